@@ -16,9 +16,10 @@ use prometheus_client::registry::Registry;
 use queues::SeenQueues;
 pub(crate) use queues::{Counted, PeerMeter};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tls::Security;
 
 /// One kind of call that ended in one way. Every label is one of those that this program
 /// has: what a client or a peer chooses is never one.
@@ -42,11 +43,18 @@ struct Release {
     version: &'static str,
 }
 
+/// Whom a certificate is shown to.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
+struct ShownTo {
+    shown_to: &'static str,
+}
+
 /// What this process counts.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     me: NodeId,
     data_dir: PathBuf,
+    certificates: Vec<(&'static str, Arc<Security>)>,
     registry: Registry,
     seen: Seen,
     leader: Mutex<Option<NodeId>>,
@@ -83,15 +91,22 @@ struct Seen {
     started: Gauge<f64, AtomicU64>,
     clock: Gauge<f64, AtomicU64>,
     disk_wait: Gauge<f64, AtomicU64>,
+    expiry: Family<ShownTo, Gauge>,
     disk: Gauge<u64, AtomicU64>,
     disk_free: Gauge<u64, AtomicU64>,
 }
 
 impl Metrics {
-    pub(crate) fn new(me: NodeId, data_dir: &Path) -> Self {
+    /// `certificates`: those that this node shows, and to whom.
+    pub(crate) fn new(
+        me: NodeId,
+        data_dir: &Path,
+        certificates: Vec<(&'static str, Arc<Security>)>,
+    ) -> Self {
         let mut metrics = Self {
             me,
             data_dir: data_dir.to_owned(),
+            certificates,
             registry: Registry::default(),
             seen: Seen::default(),
             leader: Mutex::default(),
@@ -154,6 +169,9 @@ impl Metrics {
         to.register("trimaran_clock_seconds", clock, seen.clock.clone());
         let wait = "How long the write to the log that is under way has lasted, in seconds";
         to.register("trimaran_disk_wait_seconds", wait, seen.disk_wait.clone());
+        let expiry =
+            "When the certificate expires that is shown to clients or peers, in seconds since 1970";
+        to.register("trimaran_certificate_expiry_seconds", expiry, seen.expiry.clone());
     }
 
     /// The names of counters are registered without the `_total` that they end in.
@@ -247,5 +265,10 @@ impl Metrics {
         seen.started.set(process.started);
         seen.clock.set(process.clock);
         seen.disk_wait.set(status.disk_wait.as_secs_f64());
+        for (shown_to, security) in &self.certificates {
+            if let Some(expires) = security.expires() {
+                seen.expiry.get_or_create(&ShownTo { shown_to }).set(expires);
+            }
+        }
     }
 }

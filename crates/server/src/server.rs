@@ -99,7 +99,7 @@ impl Server {
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(cluster, me));
         let identity = Identity { cluster, me, incarnation };
-        let metrics = Arc::new(Metrics::new(me, &config.data_dir));
+        let metrics = Arc::new(Metrics::new(me, &config.data_dir, transport.shown()));
         metrics.keeps(config.keep_history);
         let silence = socket::peer_silence(config.election);
         let manner = PeerManner { silence, tls: transport.peer.clone() };

@@ -39,6 +39,12 @@ impl Transport {
         })
     }
 
+    /// The certificates that are shown, and to whom.
+    pub(crate) fn shown(&self) -> Vec<(&'static str, Arc<Security>)> {
+        let both = [("clients", &self.client), ("peers", &self.peer.security)];
+        both.into_iter().filter_map(|(whom, it)| Some((whom, it.clone()?))).collect()
+    }
+
     /// Reads files again when they change, for as long as the runtime lives that this is called in.
     pub(crate) fn keep_fresh(&self) {
         let all = [&self.client, &self.metrics, &self.peer.security];

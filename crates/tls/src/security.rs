@@ -95,6 +95,15 @@ impl Security {
         read.contents.authorities.as_deref().map(Certificate::read_pem).unwrap_or_default()
     }
 
+    /// When the certificate that is shown expires, or the first of those that vouch for it: in seconds since
+    /// 1970.
+    #[must_use]
+    pub fn expires(&self) -> Option<i64> {
+        let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let (chain, _) = self.options.files.own(&read.contents).ok()??;
+        chain.iter().filter_map(|it| Some(Certificate::read(it)?.not_after)).min()
+    }
+
     /// Reads the files again whenever they change.
     pub async fn keep_fresh(self: Arc<Self>) {
         loop {

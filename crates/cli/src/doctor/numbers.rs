@@ -17,7 +17,7 @@ pub(crate) struct Numbers {
     pub(crate) files: Option<(f64, f64)>,
     /// Free bytes of its disk, and all.
     pub(crate) disk: Option<(f64, f64)>,
-    /// For how many days its certificate holds, if it shows one.
+    /// For how many days its certificates hold, the one for clients and the one for peers, if it shows any.
     pub(crate) certificate: Option<i64>,
 }
 
@@ -47,7 +47,7 @@ impl Numbers {
             history_kept: number("trimaran_history_kept_seconds"),
             files: number("process_open_fds").zip(number("process_max_fds")),
             disk: number("trimaran_disk_free_bytes").zip(number("trimaran_disk_bytes")),
-            certificate: None,
+            certificate: days_left(page),
         }
     }
 }
@@ -61,6 +61,20 @@ fn value<'a>(page: &'a str, name: &str) -> Option<&'a str> {
 fn quoted(page: &str, begins: &str) -> Option<String> {
     let rest = page.lines().find_map(|line| line.strip_prefix(begins)?.strip_prefix('"'))?;
     rest.split_once('"').map(|(text, _)| text.to_owned())
+}
+
+/// Whole days until the first of the member's certificates expires, by the member's clock.
+fn days_left(page: &str) -> Option<i64> {
+    let now = value(page, "trimaran_clock_seconds")?.parse::<f64>().ok()?;
+    let ends = |line: &str| {
+        let (_, time) =
+            line.strip_prefix("trimaran_certificate_expiry_seconds{")?.split_once("} ")?;
+        time.parse::<f64>().ok()
+    };
+    let first = page.lines().filter_map(ends).min_by(f64::total_cmp)?;
+    #[expect(clippy::cast_possible_truncation, reason = "a time in days is small")]
+    let days = ((first - now) / (24.0 * 3600.0)).floor() as i64;
+    Some(days)
 }
 
 fn syncs(page: &str) -> Vec<(f64, f64)> {
@@ -81,6 +95,8 @@ mod tests {
 trimaran_version{version=\"0.1.0\"} 1
 trimaran_clock_seconds 1003.5
 process_start_time_seconds 1000.5
+trimaran_certificate_expiry_seconds{shown_to=\"clients\"} 864000
+trimaran_certificate_expiry_seconds{shown_to=\"peers\"} 270000
 trimaran_history_bytes 12
 trimaran_history_kept_seconds 3600
 etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.001\"} 9
@@ -101,6 +117,7 @@ trimaran_disk_bytes 9
         assert_eq!((read.history, read.history_kept), (Some(12.0), Some(3600.0)));
         assert_eq!(read.files, Some((48.0, 20000.0)));
         assert_eq!(read.disk, Some((5.0, 9.0)));
+        assert_eq!(read.certificate, Some(3), "that of the peers expires first");
     }
 
     #[test]

@@ -68,7 +68,7 @@ fn next_steps(args: &RecoverArgs, into: &Path) -> String {
         "{start}{insecure} --listen-client-urls {scheme}://0.0.0.0:2379 --advertise-client-urls \
          {scheme}://{host}:2379 --listen-peer-urls {scheme}://0.0.0.0:{port}\nOn another machine others join \
          with\n  {}",
-        joining(&format!("{host}:2379"))
+        joining(&format!("{scheme}://{host}:2379"))
     )
 }
 

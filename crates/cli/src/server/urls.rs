@@ -21,7 +21,8 @@ pub(crate) fn joining(door: &str) -> String {
     if door.starts_with("https://") {
         return format!(
             "{start} --listen-client-urls https://ADDRESS:2379 --listen-peer-urls https://ADDRESS:2380, and \
-             certificates as the other nodes have them"
+             certificates as the other nodes have them; if the cluster has users, also --root-password-file with \
+             the present password of root"
         );
     }
     match is_loopback(door) {

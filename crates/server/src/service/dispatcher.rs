@@ -359,7 +359,7 @@ mod tests {
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
         let (open, closing) = watch::channel(false);
-        let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref()));
+        let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
         (Dispatcher::new(Arc::clone(&inbox), node_view, metrics, closing, nobody()), inbox, open)
     }
 
@@ -402,7 +402,7 @@ mod tests {
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
         let (_open, closing) = watch::channel(false);
-        let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref()));
+        let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
         let dispatcher = Dispatcher::new(inbox, Arc::clone(&node_view), metrics, closing, nobody())
             .patient(PATIENCE);
         node_view.leads(true);

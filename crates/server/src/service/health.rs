@@ -237,7 +237,7 @@ mod tests {
     async fn a_probe_has_its_answer_before_it_gives_up() {
         let (_open, closing) = watch::channel(false);
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
-        let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref()));
+        let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
         // Nobody serves what waits there.
         let dispatcher =
             Dispatcher::new(Arc::new(Inbox::new()), node_view, metrics, closing, nobody());

@@ -52,8 +52,7 @@ async fn numbers(caller: &Caller, members: &[Member]) -> BTreeMap<u64, Numbers> 
         async move {
             let asked = seconds();
             let page = page(security.as_deref(), &it.url, "/metrics");
-            let (page, certificate) = timeout(patience, page).await.ok()??;
-            Some(Numbers { certificate, ..Numbers::read(&page, asked, seconds()) })
+            Some(Numbers::read(&timeout(patience, page).await.ok()??, asked, seconds()))
         }
     };
     by_member(members, everybody(caller, members, ask).await)

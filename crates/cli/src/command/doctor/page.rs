@@ -8,21 +8,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 const PAGE_BYTES_MAX: u64 = 4 << 20;
 
 /// As HTTP/1.0 has it, where the end of the connection is that of the answer.
-/// With it comes for how many days the member's certificate holds, if it shows one.
-pub(super) async fn page(
-    security: Option<&Security>,
-    url: &str,
-    path: &str,
-) -> Option<(String, Option<i64>)> {
+pub(super) async fn page(security: Option<&Security>, url: &str, path: &str) -> Option<String> {
     let address = address_of(url);
     let mut socket = tls::dial(security, url).await.ok()?;
-    let days = socket.peer().and_then(|peer| Some(peer.certificate()?.days_left()));
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
     socket.write_all(request.as_bytes()).await.ok()?;
     let mut answer = Vec::new();
     // With TLS the end may come without a farewell; the answer is whole all the same.
     let _ = socket.take(PAGE_BYTES_MAX).read_to_end(&mut answer).await;
-    body(&String::from_utf8_lossy(&answer)).map(|body| (body, days))
+    body(&String::from_utf8_lossy(&answer))
 }
 
 fn body(answer: &str) -> Option<String> {

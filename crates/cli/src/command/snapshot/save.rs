@@ -94,10 +94,11 @@ struct Saving<'a> {
 impl<'a> Saving<'a> {
     fn begin(caller: &'a Caller, path: &'a Path) -> Result<Self, Failure> {
         // Whoever reads it has all data, and the hashes of passwords.
+        // One that a killed process has left may be readable for others.
+        let _ = fs::remove_file(path);
         let file = OpenOptions::new()
             .write(true)
-            .create(true)
-            .truncate(true)
+            .create_new(true)
             .mode(0o600)
             .open(path)
             .map_err(|why| Failure::io(&format!("write {}", path.display()), &why))?;

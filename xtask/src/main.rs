@@ -1,5 +1,6 @@
 //! The workbench: one word to look (`verify`), one word to mend (`fix`).
 
+mod advisories;
 mod built;
 mod docs;
 mod etcd;
@@ -27,13 +28,16 @@ The workbench of this repository.
 
 Usage: cargo xtask <WORD>
 
-  verify [--no-tests]  only reads: format, tidy, licences, clippy, tests;
+  verify [--no-tests]  only reads: format, tidy, licences, advisories, clippy, tests;
                        stops at the first fault and prints how to repeat it
   fix                  writes: format, lints that apply themselves, transcripts
   tidy                 the walls of the house: arrows, circles, sizes, banned calls,
                        invariants, words
   protos               generates the Rust code of the .proto files (crates/api/generated)
   licences             the licences of everything that is linked or built
+  advisories [--update DIR]
+                       known vulnerabilities of dependencies, offline; `--update` takes
+                       them from a clone of the RustSec database first
   docs [FILE]...       runs the `console` blocks of README.md, docs/guides and
                        the simulator.md, protocols.md and placement.md of docs
   mutants [--write] [NAME]...
@@ -90,6 +94,8 @@ fn run(words: &[&str]) -> Outcome {
         ["fix"] => fix::run(),
         ["tidy"] => tidy::run(),
         ["protos"] => tidy::protos::generate(),
+        ["advisories"] => advisories::run(),
+        ["advisories", "--update", database] => advisories::update(database),
         ["licences"] => licences::run(),
         ["docs", files @ ..] => docs::run(files),
         ["mutants", names @ ..] => mutants::run(names),

@@ -5,7 +5,7 @@ use crate::shell::{self, Program};
 
 const HELP: &str = "\
 Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--ledger FILE]
-                         [--protocol raft|paxos|zab] [--theme shards|far]
+                         [--protocol raft|paxos|zab] [--theme shards|users|far|wan]
                          [--network tcp|lossy]
 
   --minutes  worlds of the simulator for so long, from seed 1000000 on unless --from says

@@ -1,7 +1,7 @@
 //! One word that only reads: is this tree fit to be shared?
 
 use crate::shell::Program;
-use crate::{Outcome, licences, tidy};
+use crate::{Outcome, advisories, licences, tidy};
 use std::time::Instant;
 
 /// Whether the tests are one of the steps.
@@ -36,6 +36,7 @@ const STEPS: &[Step] = &[
     program("format", &["cargo", "fmt", "--all", "--check"]),
     here("tidy", tidy::run, "cargo xtask tidy"),
     here("licences", licences::run, "cargo xtask licences"),
+    here("advisories", advisories::run, "cargo xtask advisories"),
     program(
         "clippy",
         &["cargo", "clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"],

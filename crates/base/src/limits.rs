@@ -45,7 +45,11 @@ pub const HELD_PIECE_BYTES_MAX: usize = 64 << 10;
 
 /// Entry bytes in a message to a follower of which it is unknown whether it can take them;
 /// one entry still goes, whatever its size.
-pub const PROBE_BYTES_MAX: usize = 64 << 10;
+pub const PROBE_BYTES_MAX: usize = 8 << 10;
+
+/// Bytes of entries that a candidate may lack of a replica that could lead in its place: a link of 100 kB/s
+/// carries them within an election timeout.
+pub const CANDIDATE_LAG_BYTES_MAX: usize = 64 << 10;
 
 /// Entry bytes on their way to a follower behind which a commit index may wait: where there
 /// are more it leaves by itself, over the connection for what is urgent.

@@ -48,6 +48,12 @@ mutants! {
     /// Who stands and who votes writes the next promise while the last one is on its way to the
     /// disk: where syncs are slow no election ends.
     PromisesPileUp,
+    /// A replica begins an election while a candidate writes its vote to a slow disk.
+    CandidateOvertaken,
+    /// A leader whose disk hangs keeps its place though nothing is committed any more.
+    StalledLeaderStays,
+    /// A replica waits for the checkpoint of a node whose disk hangs, though another node offers one.
+    StalledSourceKept,
     /// A vote is given to a log that lacks entries.
     VoteIgnoresLog,
     /// A vote that a leader asked for is given to a log that lacks entries.
@@ -352,6 +358,8 @@ mutants! {
     RevokedBeforeFence,
     /// A node reads old rights for as long as it is cut off.
     OldRightsBelieved,
+    /// A node takes a heartbeat of the leader as proof that its copy of the users is current.
+    HeartbeatConfirmsRights,
     /// A watch goes on after its owner has lost the right.
     WatchKeepsRights,
     /// Of a transaction only the branch for the case that all comparisons hold is checked.

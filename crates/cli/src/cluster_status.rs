@@ -21,6 +21,11 @@ pub(crate) struct ClusterStatus {
 }
 
 impl ClusterStatus {
+    /// Whether the leader of some group says that this member needs more than five seconds for its entries.
+    pub(crate) fn lags(&self, member: u64) -> bool {
+        self.held.values().any(|held| held.behind.contains(&member))
+    }
+
     /// What one member says, and nothing of what it holds yet.
     pub(crate) const fn new(
         keyspaces: Vec<Keyspace>,

@@ -64,7 +64,8 @@ pub enum Input {
     /// Stand for leader now. A hint.
     Campaign,
     /// The same, because nobody else is there to do it (see `coordinator`): whoever is
-    /// refused for what its log lacks may fetch that before it asks again.
+    /// refused for what its log lacks may fetch that before it asks again. A candidate is told this
+    /// only when it cannot win any more.
     Claim,
     /// Whether a majority hears this node and is heard by it. A hint: who is told
     /// that none does does not stand by its own timer.
@@ -72,6 +73,9 @@ pub enum Input {
         /// True until something else is said.
         quorum: bool,
     },
+    /// Whether another replica is being elected (see `coordinator`). A hint: meanwhile this replica begins no
+    /// election, unless a leader hands over to it.
+    Defer(bool),
     /// Hand the leadership over, to `to` or to the best placed follower. No
     /// proposals are taken (`NotLeader(None)`) until that is done or an
     /// election timeout is over; then `lead` is told again.

@@ -22,6 +22,10 @@ use base::{Ballot, NodeId, Time, sometimes};
 use core::cmp::Reverse;
 use core::time::Duration;
 
+/// The time that a candidate gets, in syncs: its own vote and then those of the others, each behind a write that
+/// is under way, on disks that may be twice as slow as this one.
+const ELECTION_SYNCS_MAX: u32 = 8;
+
 /// What one replica tells another at every tick.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heartbeat {
@@ -29,6 +33,8 @@ pub struct Heartbeat {
     pub ballot: Ballot,
     /// Whether the sender leads.
     pub leads: bool,
+    /// Whether the sender is being elected under that ballot.
+    pub candidate: bool,
     /// Whether the sender hears a majority, and is heard by it.
     pub quorum: bool,
     /// How long the leader that it follows has been silent, if it follows one.
@@ -44,6 +50,8 @@ pub struct Own {
     pub ballot: Ballot,
     /// Who leads, if known.
     pub leader: Option<NodeId>,
+    /// Whether this replica is being elected, and its disk works.
+    pub candidate: bool,
     /// When that leader was heard.
     pub heard: Option<Time>,
     /// Where the log ends.
@@ -55,6 +63,8 @@ pub struct Own {
 struct Told {
     from: NodeId,
     at: Time,
+    /// When its ballot was first heard of.
+    ballot_since: Time,
     /// Whether the sender hears this node.
     both_ways: bool,
     heartbeat: Heartbeat,
@@ -73,6 +83,8 @@ pub struct ElectionCoordinator {
     without: Option<Time>,
     /// Whether a majority is reached, as was said last.
     reach: bool,
+    /// Whether this replica defers to a candidate, as was said last.
+    defers: bool,
     /// When to ask again whether to claim, if nothing is heard before that.
     due: Option<Time>,
     /// No claim before this.
@@ -91,6 +103,7 @@ impl ElectionCoordinator {
             young: None,
             without: None,
             reach: true,
+            defers: false,
             due: None,
             after: Time::ZERO,
         }
@@ -116,8 +129,11 @@ impl ElectionCoordinator {
         heartbeat: Heartbeat,
         own: &Own,
     ) -> bool {
-        let told = Told { from, at: now, both_ways, heartbeat };
+        let told = Told { from, at: now, ballot_since: now, both_ways, heartbeat };
         match self.told.iter_mut().find(|known| known.from == from) {
+            Some(known) if known.heartbeat.ballot == heartbeat.ballot => {
+                *known = Told { ballot_since: known.ballot_since, ..told };
+            }
             Some(known) => *known = told,
             None => self.told.push(told),
         }
@@ -130,7 +146,8 @@ impl ElectionCoordinator {
     pub fn heartbeat(&self, now: Time, own: &Own) -> Heartbeat {
         let leads = own.leader == Some(self.me);
         let silence = own.leader.and(own.heard).map(|heard| now.since(heard));
-        Heartbeat { ballot: own.ballot, leads, quorum: self.reaches(now), silence, last: own.last }
+        let Own { ballot, candidate, last, .. } = *own;
+        Heartbeat { ballot, leads, candidate, quorum: self.reaches(now), silence, last }
     }
 
     /// A tick: says whether a majority is reached, if that is news.
@@ -149,6 +166,21 @@ impl ElectionCoordinator {
         news.then_some(reach)
     }
 
+    /// Whether this replica should leave the election to another one, if that is news. `sync` is how long a
+    /// write to this node's log takes.
+    ///
+    /// A candidate asks for no vote before its own is durable. On a slow disk that takes longer than the timers of
+    /// the others, who would overtake it and then be overtaken in turn. A replica with a fast disk hardly waits:
+    /// its own election is over sooner.
+    pub fn defers(&mut self, now: Time, own: &Own, sync: Duration) -> Option<bool> {
+        let may_win = |Told { heartbeat, ballot_since, .. }: &Told| {
+            let current = heartbeat.quorum && heartbeat.ballot.round >= own.ballot.round;
+            heartbeat.candidate && current && now.since(*ballot_since) < sync * ELECTION_SYNCS_MAX
+        };
+        let defers = base::mutant!(CandidateOvertaken, self.there(now).any(may_win), false);
+        (core::mem::replace(&mut self.defers, defers) != defers).then_some(defers)
+    }
+
     /// When to ask whether to claim.
     #[must_use]
     pub const fn deadline(&self) -> Option<Time> {
@@ -164,6 +196,9 @@ impl ElectionCoordinator {
         // What was planned may not be so any more: a leader was heard since.
         self.plan(now, own);
         if self.due.take_if(|due| *due <= now).is_none() || self.content(now) {
+            return false;
+        }
+        if self.defers || own.candidate {
             return false;
         }
         sometimes!(Claimed);
@@ -208,8 +243,13 @@ impl ElectionCoordinator {
     }
 
     fn reaches(&self, now: Time) -> bool {
-        let there = |id| id == self.me || self.there(now).any(|told| told.from == id);
-        self.members.are_enough(Quorum::Lead, there)
+        self.members.are_enough(Quorum::Lead, |id| id == self.me || self.is_there(now, id))
+    }
+
+    /// Whether another replica was heard lately, and hears this node.
+    #[must_use]
+    pub fn is_there(&self, now: Time, node: NodeId) -> bool {
+        self.there(now).any(|told| told.from == node)
     }
 
     /// Who was heard lately, and hears this node.
@@ -248,13 +288,20 @@ mod tests {
 
     fn own(heard: u64, last: u64) -> Own {
         let ballot = Ballot::new(1, NodeId(3));
-        Own { ballot, leader: Some(NodeId(3)), heard: Some(at(heard)), last: place(last) }
+        Own {
+            ballot,
+            candidate: false,
+            leader: Some(NodeId(3)),
+            heard: Some(at(heard)),
+            last: place(last),
+        }
     }
 
     fn heartbeat(silence: u64, last: u64) -> Heartbeat {
         Heartbeat {
             ballot: Ballot::new(1, NodeId(3)),
             leads: false,
+            candidate: false,
             quorum: true,
             silence: Some(Duration::from_millis(silence)),
             last: place(last),
@@ -309,6 +356,20 @@ mod tests {
         );
         assert!(!coordinator.on_heartbeat(at(0), NodeId(3), true, older, &own(0, 7)));
         assert!(coordinator.on_heartbeat(at(0), NodeId(3), true, over, &own(0, 7)));
+    }
+
+    #[test]
+    fn a_candidate_gets_the_time_that_an_election_takes_on_this_disk() {
+        let mut coordinator = ElectionCoordinator::new(NodeId(1), three(), TIMING);
+        let candidate = Heartbeat { candidate: true, silence: None, ..heartbeat(0, 7) };
+        let mut defers = |ms, heartbeat| {
+            coordinator.on_heartbeat(at(ms), NodeId(2), true, heartbeat, &own(0, 7));
+            coordinator.defers(at(ms), &own(0, 7), Duration::from_secs(1))
+        };
+        assert_eq!(defers(0, Heartbeat { quorum: false, ..candidate }), None, "it cannot win");
+        assert_eq!(defers(100, candidate), Some(true));
+        assert_eq!(defers(7_900, candidate), None);
+        assert_eq!(defers(8_000, candidate), Some(false));
     }
 
     #[test]

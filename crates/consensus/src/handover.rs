@@ -24,25 +24,28 @@ pub(crate) struct Lag {
     /// The entry, and when the leader had it.
     since: Option<(Index, Time)>,
     took: Duration,
+    /// The entry before took longer than `LAG_MAX`, and the follower has not caught up since.
+    trails: bool,
 }
 
 impl Lag {
     /// Nothing was written yet.
-    pub(crate) const NONE: Self = Self { since: None, took: Duration::ZERO };
+    pub(crate) const NONE: Self = Self { since: None, took: Duration::ZERO, trails: false };
 
     /// The leader has entries up to `last`, and the follower has confirmed those up to `matched`.
     pub(crate) fn look(&mut self, now: Time, last: Index, matched: Index) {
         if let Some((_, at)) = self.since.take_if(|(index, _)| *index <= matched) {
             self.took = now.since(at);
+            self.trails = self.took > LAG_MAX && matched < last;
         }
         if self.since.is_none() && matched < last {
             self.since = Some((last, now));
         }
     }
 
-    /// Whether it lacks what the leader had `LAG_MAX` ago.
+    /// Whether entries take longer than `LAG_MAX` to reach its disk.
     pub(crate) fn is_behind(self, now: Time) -> bool {
-        self.since.is_some_and(|(_, at)| now.since(at) > LAG_MAX)
+        self.trails || self.since.is_some_and(|(_, at)| now.since(at) > LAG_MAX)
     }
 
     /// How long it took last, or takes already.

@@ -9,7 +9,7 @@ use crate::members::Named;
 use crate::members::{Change, ChangeError, Fitness, Members};
 use crate::others::Others;
 use crate::progress::Progress;
-use crate::quorum::Quorum;
+use crate::quorum::{Quorum, Tally};
 use crate::trim::Trim;
 use crate::waiting::{Reader, Rounds, needs_no_round};
 use alloc::vec::Vec;
@@ -58,6 +58,12 @@ pub(crate) trait Knowledge {
     /// committed yet.
     fn may_lead(&self) -> bool {
         self.log().roster().votes_since(self.log().commit(), self.me())
+    }
+
+    /// Whether the votes so far, and those that may still come from the nodes that it `reaches`, would elect it.
+    fn may_win(&self, votes: &Tally, reaches: impl Fn(NodeId) -> bool) -> bool {
+        let may = |id| votes.said(id).unwrap_or_else(|| id == self.me() || reaches(id));
+        self.members().are_enough(Quorum::Claim, may)
     }
 
     /// Everybody else who takes part, or did until what is not committed yet, in ascending order.

@@ -17,6 +17,7 @@ use crate::entry::{Entry, EntryKind, Place};
 use crate::members::{Members, Roster, Viewer};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use base::limits::{CANDIDATE_LAG_BYTES_MAX, MESSAGE_ENTRIES_MAX};
 use base::{Ballot, Index, Serial, invariant, mutant};
 
 /// The log of one replica.
@@ -194,6 +195,16 @@ impl Log {
         let (count, bytes) = fitting(self.entries.range(start..).take(count_max), bytes_max);
         // The number is known before anything is copied: one allocation, of the right size.
         (self.entries.range(start..start + count).cloned().collect(), bytes)
+    }
+
+    /// Whether the entries after `index` are more than a narrow link carries in the time of an election.
+    pub(crate) fn has_much_after(&self, index: Index) -> bool {
+        let (some, _) = self.batch(
+            index.min(self.last.index).next(),
+            MESSAGE_ENTRIES_MAX,
+            CANDIDATE_LAG_BYTES_MAX,
+        );
+        some.last().is_some_and(|entry| entry.index < self.last.index)
     }
 
     /// Puts `entry` into the log and writes it down; entries that stand at its

@@ -22,6 +22,8 @@ pub(crate) struct Patience {
     /// others, or one to another replica.
     written: Option<Time>,
     way: Option<Way>,
+    /// Another replica is being elected, and a higher ballot would undo that.
+    pub(crate) defers: bool,
 }
 
 /// Somebody who may be elected, and gets time for that.

@@ -175,6 +175,16 @@ impl Protocol {
         }
     }
 
+    /// Whether this replica has begun a ballot of its own, and can still win it with the nodes that it `reaches`.
+    #[must_use]
+    pub fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
+        match self {
+            Self::Raft(raft) => raft.is_candidate(reaches),
+            Self::Paxos(paxos) => paxos.is_candidate(reaches),
+            Self::Zab(zab) => zab.is_candidate(reaches),
+        }
+    }
+
     /// When the leader that is followed was heard, if one is.
     #[must_use]
     pub const fn heard(&self) -> Option<Time> {

@@ -285,8 +285,8 @@ fn no_more_places_are_open_than_a_window_has() {
     assert!(!world.node(1).answers.last().is_some_and(busy), "what is chosen makes room");
 }
 
-/// A proposer, n3, that lacks a long log: n2 has it, and n1 had it.
-fn behind_a_long_log() -> World {
+/// A proposer, n3, that lacks a long log: n2 has it, and n1 had it. n2 `reaches` a quorum or not.
+fn behind_a_long_log(reaches: bool) -> World {
     let mut world = led_by(1, 3);
     let mut seen = Vec::new();
     let id = world.ask();
@@ -299,15 +299,27 @@ fn behind_a_long_log() -> World {
     assert_eq!(world.node(1).commit, Index(10_001));
     world.crash(1, 0);
     in_vain(&mut world);
+    world.turn(2, Input::Reach { quorum: reaches });
     world.turn(3, Input::Campaign);
     world
+}
+
+/// On a narrow link the log would travel twice: in the promise, and again when n2 has lost patience and leads.
+#[test]
+fn a_replica_that_can_lead_does_not_help_one_that_lacks_much_of_its_log() {
+    let mut world = behind_a_long_log(true);
+    world.settle();
+    assert!(!world.replica(3).status().leads);
+    world.turn(2, Input::Campaign);
+    world.settle();
+    assert!(world.replica(2).status().leads);
 }
 
 /// Each part is a sign that the election is under way.
 #[test]
 fn who_has_promised_waits_while_the_parts_of_its_promise_are_asked_for() {
     choose_mutant();
-    let mut world = behind_a_long_log();
+    let mut world = behind_a_long_log(false);
     let begun = world.now;
     while !world.replica(3).status().leads {
         let flight = world.net.remove(0);
@@ -326,7 +338,7 @@ fn who_has_promised_waits_while_the_parts_of_its_promise_are_asked_for() {
 /// A long log that one acceptor has comes in parts, each no longer than a message.
 #[test]
 fn a_promise_comes_in_parts_and_a_lost_part_is_asked_for_again() {
-    let mut world = behind_a_long_log();
+    let mut world = behind_a_long_log(false);
     let (mut parts, mut lost) = (0, false);
     while !world.replica(3).status().leads {
         if world.net.is_empty() {

@@ -3,6 +3,7 @@
 
 use crate::command::{Command, DeleteRange, KeyRange, Put, Query, RangeQuery, Txn, TxnOp};
 use crate::scan::is_plain;
+use alloc::borrow::Cow;
 use alloc::vec::Vec;
 use base::limits::RANGE_PAIRS_AT_ONCE;
 
@@ -29,9 +30,9 @@ impl Access {
 
 /// A right without which a caller gets nothing.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Need {
+pub enum Need<'a> {
     /// To do this with all keys of a range, whether they exist or not.
-    Keys(KeyRange, Access),
+    Keys(Cow<'a, KeyRange>, Access),
     /// To do this with all keys that are attached to a lease.
     Lease(i64, Access),
     /// To be authenticated.
@@ -44,7 +45,7 @@ pub enum Need {
 
 impl Command {
     /// Tells each right that its caller must have.
-    pub fn each_need(&self, mut need: impl FnMut(Need)) {
+    pub fn each_need<'a>(&'a self, mut need: impl FnMut(Need<'a>)) {
         match self {
             Self::LeaseGrant(_) => need(Need::User),
             Self::LeaseRevoke { id } => need(Need::Lease(*id, Access::WRITE)),
@@ -77,7 +78,7 @@ impl Command {
         }
     }
 
-    fn each_range(&self, mut visit: impl FnMut(KeyRange, Access)) {
+    fn each_range<'a>(&'a self, mut visit: impl FnMut(Cow<'a, KeyRange>, Access)) {
         match self {
             Self::Put(put) => of_put(put, &mut visit),
             Self::DeleteRange(delete) => of_delete(delete, &mut visit),
@@ -90,7 +91,7 @@ impl Command {
     #[must_use]
     pub fn ranges(&self) -> Vec<KeyRange> {
         let mut ranges = Vec::new();
-        self.each_range(|range, _| ranges.push(range));
+        self.each_range(|range, _| ranges.push(range.into_owned()));
         ranges
     }
 
@@ -136,13 +137,13 @@ impl Query {
     }
 
     /// Tells each right that its caller must have.
-    pub fn each_need(&self, mut need: impl FnMut(Need)) {
+    pub fn each_need<'a>(&'a self, mut need: impl FnMut(Need<'a>)) {
         self.each_range(|range, access| need(Need::Keys(range, access)));
     }
 
-    fn each_range(&self, mut visit: impl FnMut(KeyRange, Access)) {
+    fn each_range<'a>(&'a self, mut visit: impl FnMut(Cow<'a, KeyRange>, Access)) {
         match self {
-            Self::Range(query) => visit(query.range.clone(), Access::READ),
+            Self::Range(query) => visit(Cow::Borrowed(&query.range), Access::READ),
             Self::Txn(txn) => of_txn(txn, &mut visit),
         }
     }
@@ -151,7 +152,7 @@ impl Query {
     #[must_use]
     pub fn ranges(&self) -> Vec<KeyRange> {
         let mut ranges = Vec::new();
-        self.each_range(|range, _| ranges.push(range));
+        self.each_range(|range, _| ranges.push(range.into_owned()));
         ranges
     }
 }
@@ -170,23 +171,23 @@ fn much_of_txn(txn: &Txn) -> bool {
     })
 }
 
-fn of_put(put: &Put, visit: &mut impl FnMut(KeyRange, Access)) {
+fn of_put<'a>(put: &'a Put, visit: &mut impl FnMut(Cow<'a, KeyRange>, Access)) {
     // Who keeps the value that is there changes it all the same.
-    visit(KeyRange::One(put.key.clone()), Access::change(put.want_previous));
+    visit(Cow::Owned(KeyRange::One(put.key.clone())), Access::change(put.want_previous));
 }
 
-fn of_delete(delete: &DeleteRange, visit: &mut impl FnMut(KeyRange, Access)) {
-    visit(delete.range.clone(), Access::change(delete.want_previous));
+fn of_delete<'a>(delete: &'a DeleteRange, visit: &mut impl FnMut(Cow<'a, KeyRange>, Access)) {
+    visit(Cow::Borrowed(&delete.range), Access::change(delete.want_previous));
 }
 
 /// Both branches, whichever will be taken, and what is nested in them.
-fn of_txn(txn: &Txn, visit: &mut dyn FnMut(KeyRange, Access)) {
-    txn.compare.iter().for_each(|it| visit(it.range.clone(), Access::READ));
+fn of_txn<'a>(txn: &'a Txn, visit: &mut dyn FnMut(Cow<'a, KeyRange>, Access)) {
+    txn.compare.iter().for_each(|it| visit(Cow::Borrowed(&it.range), Access::READ));
     let failure = base::mutant!(ElseBranchNotChecked, &txn.failure[..], &[]);
     for op in txn.success.iter().chain(failure) {
         match op {
             TxnOp::Put(put) => of_put(put, &mut |range, access| visit(range, access)),
-            TxnOp::Range(query) => visit(query.range.clone(), Access::READ),
+            TxnOp::Range(query) => visit(Cow::Borrowed(&query.range), Access::READ),
             TxnOp::DeleteRange(delete) => {
                 of_delete(delete, &mut |range, access| visit(range, access));
             }
@@ -237,9 +238,9 @@ mod tests {
         assert_eq!(
             needs,
             [
-                Need::Keys(one("a"), Access::READ),
-                Need::Keys(one("b"), Access::WRITE),
-                Need::Keys(one("c"), Access::WRITE),
+                Need::Keys(Cow::Owned(one("a")), Access::READ),
+                Need::Keys(Cow::Owned(one("b")), Access::WRITE),
+                Need::Keys(Cow::Owned(one("c")), Access::WRITE),
                 Need::Lease(7, Access::WRITE),
             ]
         );
@@ -249,7 +250,7 @@ mod tests {
     fn who_wants_to_see_what_a_key_was_reads_it() {
         let put = Put { key: "b".into(), value: None, lease: None, want_previous: true };
         let range = KeyRange::One("b".into());
-        let both = Need::Keys(range.clone(), Access { read: true, write: true });
+        let both = Need::Keys(Cow::Owned(range.clone()), Access { read: true, write: true });
         let delete = DeleteRange { range, want_previous: true };
         for command in [Command::Put(put), Command::DeleteRange(delete)] {
             command.each_need(|need| assert_eq!(need, both));

@@ -26,6 +26,8 @@ pub(crate) struct Connectivity {
     ticks: BTreeMap<NodeId, u8>,
     /// Connections that can take no more for now.
     full: BTreeSet<(NodeId, Class)>,
+    /// Followers that are reachable and did not keep up at the last tick.
+    pub(crate) lagging: BTreeSet<NodeId>,
 }
 
 /// So many heartbeats are no leftovers of a connection that is closed.
@@ -35,8 +37,8 @@ impl Connectivity {
     /// Links that are first looked at right away.
     pub(crate) fn new(every: Duration, lately: Duration, now: Time) -> Self {
         let (links, heard, ticks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let full = BTreeSet::new();
-        Self { since: now, every, next: now, lately, links, heard, ticks, full }
+        let (full, lagging) = Default::default();
+        Self { since: now, every, next: now, lately, links, heard, ticks, full, lagging }
     }
 
     /// Whether it is time for a tick; if so the next one is due one interval

@@ -295,6 +295,11 @@ pub enum Note {
         /// For how long it had stalled.
         lasted: Duration,
     },
+    /// A follower that is reachable needs more than five seconds for the entries of a group that this node leads.
+    Lagging {
+        /// Which follower.
+        peer: NodeId,
+    },
     /// A checkpoint was made.
     Checkpoint {
         /// Of which group.

@@ -13,6 +13,7 @@ const QUORUM: u8 = 2;
 const FOLLOWS: u8 = 4;
 const CALM: u8 = 8;
 const RESTS: u8 = 16;
+const CANDIDATE: u8 = 32;
 
 /// A group, how lively it is, and its heartbeat.
 pub(crate) type GroupHeartbeat = (GroupId, Activity, Heartbeat);
@@ -46,9 +47,8 @@ pub(crate) fn put_heartbeats(
         frame.put_varint(group.0);
         let activity =
             flag(*activity == Activity::Calm, CALM) | flag(*activity == Activity::Rests, RESTS);
-        frame.put_u8(
-            flag(heartbeat.leads, LEADS) | flag(heartbeat.quorum, QUORUM) | follows | activity,
-        );
+        let role = flag(heartbeat.leads, LEADS) | flag(heartbeat.candidate, CANDIDATE);
+        frame.put_u8(role | flag(heartbeat.quorum, QUORUM) | follows | activity);
         put_ballot(frame, heartbeat.ballot);
         put_ballot(frame, heartbeat.last.ballot);
         frame.put_varint(heartbeat.last.index.0);
@@ -76,7 +76,12 @@ pub(crate) fn take_heartbeats(
             CALM => Activity::Calm,
             _ => Activity::Rests,
         };
-        groups.push((group, activity, Heartbeat { ballot, leads, quorum, silence, last }));
+        let candidate = flags & CANDIDATE != 0;
+        groups.push((
+            group,
+            activity,
+            Heartbeat { ballot, leads, candidate, quorum, silence, last },
+        ));
     }
     let disk = Disk { full: own & FULL != 0, stalled: own & STALLED != 0 };
     Ok(((own & HEARS != 0, disk), groups))

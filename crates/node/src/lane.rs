@@ -153,7 +153,7 @@ impl Lane {
             outgoing: Outgoing::default(),
             requests: Requests::new(parts.request_timeout),
             watches: BTreeMap::new(),
-            users: users::Checks::new(now),
+            users: users::Checks::default(),
             jobs: Jobs::default(),
             room: Room::default(),
             stall: Stall::new(parts.patience),
@@ -180,7 +180,6 @@ impl Lane {
             // What the log knows to be committed is applied before anybody is answered.
             self.each(now, out, |replica, turn| replica.step(turn, Input::Flush));
         }
-        self.wake_up(now, out);
         match event {
             Event::Timeout => self.on_timeout(now, out),
             Event::TurnEnd => self.end_turn(now, out),
@@ -263,7 +262,7 @@ impl Lane {
         let ticks = self.connectivity.tick(now);
         if ticks {
             self.wake_if_missing(now);
-            self.watch_disk(now, out);
+            self.report_delays(now, out);
             self.send_heartbeats(now, out);
             self.replace_silent(now, out);
             self.ask_eligibility(out);
@@ -349,6 +348,7 @@ impl Lane {
         self.deliver(now, out);
         self.requests.forget_answered();
         self.outgoing.flush(out);
+        self.check_watches(now, out);
         self.tell_watches(now, out);
         self.go_to_rest(now, out);
         self.tell_identity(out);

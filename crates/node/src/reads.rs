@@ -6,7 +6,7 @@ use crate::wire::CallId;
 use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::{Index, NodeId, RequestId};
+use base::{Index, NodeId, RequestId, Time};
 
 /// Who waits for a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,7 +16,7 @@ pub(crate) enum Who {
     /// A client of this node that would do with what is here, if that were as
     /// much as an earlier life of the node may have told.
     Weak(RequestId),
-    /// This replica itself: it wants to be as far as it ever was.
+    /// This replica itself, to confirm that its state is current.
     Replica,
     /// Another node, for a client of its own, whose rights were checked by this revision of the users.
     Peer(NodeId, CallId, u64),
@@ -38,10 +38,19 @@ pub(crate) struct Reads {
     /// Reads whose question was put to the protocol, by the question's name. The protocol
     /// answers each, or refuses it, however long that takes. A name is never used twice: an
     /// answer to an old question must not answer a new one (etcd issue 20418).
-    asked: BTreeMap<RequestId, Vec<Read>>,
+    asked: BTreeMap<RequestId, Batch>,
     /// Reads that may be served once the state has applied an index.
-    waiting: BTreeMap<Index, Vec<Read>>,
+    waiting: BTreeMap<Index, Batch>,
     last_question: u64,
+    confirmed: Option<Time>,
+}
+
+/// Reads that share a read index.
+#[derive(Debug)]
+struct Batch {
+    /// When the index was requested, by the node's clock.
+    requested: Time,
+    reads: Vec<Read>,
 }
 
 impl Reads {
@@ -60,23 +69,34 @@ impl Reads {
         !(self.gathering.is_empty() && self.asked.is_empty() && self.waiting.is_empty())
     }
 
+    /// The state contains everything that was committed before this time of the node's clock: a read index
+    /// that was requested then has been applied. `None` until the first one is.
+    pub(crate) const fn confirmed(&self) -> Option<Time> {
+        self.confirmed
+    }
+
     /// One question for everything gathered.
-    pub(crate) fn ask(&mut self) -> RequestId {
+    pub(crate) fn ask(&mut self, clock: Time) -> RequestId {
         self.last_question += 1;
         let question = RequestId(self.last_question);
         // The next turn has about as many.
         let next = Vec::with_capacity(self.gathering.len());
-        self.asked.insert(question, core::mem::replace(&mut self.gathering, next));
+        let reads = core::mem::replace(&mut self.gathering, next);
+        self.asked.insert(question, Batch { requested: clock, reads });
         question
     }
 
     /// The protocol answered: serve these when `index` is applied.
     pub(crate) fn on_read_at(&mut self, question: RequestId, index: Index) {
-        if let Some(reads) = self.asked.remove(&question) {
+        if let Some(batch) = self.asked.remove(&question) {
             let index = base::mutant!(ReadNotApplied, index, Index::ZERO);
             match self.waiting.entry(index) {
-                Entry::Vacant(entry) => _ = entry.insert(reads),
-                Entry::Occupied(mut entry) => entry.get_mut().extend(reads),
+                Entry::Vacant(entry) => _ = entry.insert(batch),
+                Entry::Occupied(entry) => {
+                    let earlier = entry.into_mut();
+                    earlier.requested = earlier.requested.max(batch.requested);
+                    earlier.reads.extend(batch.reads);
+                }
             }
         }
     }
@@ -84,8 +104,8 @@ impl Reads {
     /// The protocol could not answer: the reads are gathered again. Asking
     /// twice is harmless, a read changes nothing.
     pub(crate) fn on_refused(&mut self, question: RequestId) {
-        if let Some(reads) = self.asked.remove(&question) {
-            self.gathering.extend(reads);
+        if let Some(batch) = self.asked.remove(&question) {
+            self.gathering.extend(batch.reads);
         }
     }
 
@@ -95,7 +115,10 @@ impl Reads {
             return Vec::new();
         }
         let later = self.waiting.split_off(&applied.next());
-        let mut ready = core::mem::replace(&mut self.waiting, later).into_values();
+        let mut ready = core::mem::replace(&mut self.waiting, later).into_values().map(|batch| {
+            self.confirmed = self.confirmed.max(Some(batch.requested));
+            batch.reads
+        });
         let mut reads = ready.next().unwrap_or_default();
         reads.extend(ready.flatten());
         reads
@@ -105,7 +128,7 @@ impl Reads {
     pub(crate) fn take(&mut self, wanted: impl Fn(&Read) -> bool) -> Vec<Read> {
         let wanted = |read: &mut Read| wanted(read);
         let mut taken: Vec<Read> = self.gathering.extract_if(.., wanted).collect();
-        for reads in self.asked.values_mut().chain(self.waiting.values_mut()) {
+        for Batch { reads, .. } in self.asked.values_mut().chain(self.waiting.values_mut()) {
             taken.extend(reads.extract_if(.., wanted));
         }
         taken
@@ -118,8 +141,8 @@ impl Reads {
             Who::Replica | Who::Peer(..) => true,
         };
         self.gathering.retain(keep);
-        self.asked.values_mut().for_each(|reads| reads.retain(keep));
-        self.waiting.retain(|_, reads| {
+        self.asked.values_mut().for_each(|batch| batch.reads.retain(keep));
+        self.waiting.retain(|_, Batch { reads, .. }| {
             reads.retain(keep);
             !reads.is_empty()
         });
@@ -139,20 +162,22 @@ mod tests {
         let mut reads = Reads::default();
         reads.gather(read(1));
         reads.gather(read(2));
-        let question = reads.ask();
+        let question = reads.ask(Time(7));
         assert!(!reads.any_gathered());
         reads.on_read_at(question, Index(5));
         assert_eq!(reads.ready(Index(4)), []);
+        assert_eq!(reads.confirmed(), None, "the index is known, and not applied");
         assert_eq!(reads.ready(Index(5)), [read(1), read(2)]);
+        assert_eq!(reads.confirmed(), Some(Time(7)));
     }
 
     #[test]
     fn a_refused_question_is_asked_again_under_another_name() {
         let mut reads = Reads::default();
         reads.gather(read(1));
-        let rejected = reads.ask();
+        let rejected = reads.ask(Time(7));
         reads.on_refused(rejected);
-        let again = reads.ask();
+        let again = reads.ask(Time(7));
         assert_ne!(rejected, again);
         reads.on_read_at(rejected, Index(1));
         assert_eq!(reads.ready(Index(9)), [], "the late answer is to a question of the past");
@@ -168,7 +193,7 @@ mod tests {
             reads.gather(read(10 * id));
             reads.gather(weak(id));
             if id < 3 {
-                let question = reads.ask();
+                let question = reads.ask(Time(7));
                 (id < 2).then(|| reads.on_read_at(question, Index(5)));
             }
         }
@@ -187,7 +212,7 @@ mod tests {
     fn what_is_forgotten_is_never_served() {
         let mut reads = Reads::default();
         reads.gather(read(1));
-        let question = reads.ask();
+        let question = reads.ask(Time(7));
         reads.forget(&BTreeSet::from([RequestId(1)]));
         reads.on_read_at(question, Index(1));
         assert_eq!(reads.ready(Index(1)), []);

@@ -32,6 +32,7 @@ use crate::requests::Requests;
 use crate::rest::Rest;
 use crate::restore::Restored;
 use crate::room::Room;
+use crate::stall::Stall;
 use crate::watches::Watches;
 use crate::writes::{Outcome, Owner, Writes};
 use alloc::collections::BTreeSet;
@@ -75,6 +76,8 @@ pub(crate) struct Turn<'a> {
     pub(crate) loads: &'a mut Loads,
     /// What has found no room on the disk.
     pub(crate) room: &'a mut Room,
+    /// Which disks do not answer.
+    pub(crate) stall: &'a Stall,
     /// Asks in hand.
     pub(crate) requests: &'a mut Requests,
     /// Why the lane must stop, if it must.
@@ -131,7 +134,7 @@ pub(crate) struct Replica {
     /// Another node's checkpoint that is being taken over.
     fetch: Option<Fetch>,
     writes: Writes,
-    reads: Reads,
+    pub(crate) reads: Reads,
     memory: Memory,
     /// How far other nodes had applied what they told clients of this one.
     told_by_others: Index,
@@ -156,6 +159,8 @@ pub(crate) struct Replica {
     proposals: u64,
     /// Since when a proposal found the log's queue full, and what was durable then.
     queue_full: Option<(Time, Serial)>,
+    /// The commit index of a leader that has uncommitted entries, and since when it has not moved.
+    commit_since: Option<(Index, Time)>,
     /// When the next chore may be proposed.
     housekeeping_after: Time,
     /// Whether the end of the turn has something to do here.
@@ -228,6 +233,7 @@ impl Replica {
             watches: Watches::default(),
             proposals: 0,
             queue_full: None,
+            commit_since: None,
             housekeeping_after: Time::ZERO,
             dirty: true,
         }

@@ -129,6 +129,8 @@ pub struct Status {
     pub full_disks: Vec<NodeId>,
     /// How long the operation of the log that is under way has lasted.
     pub disk_wait: Duration,
+    /// How many reachable followers need more than five seconds for the entries of a group that this node leads.
+    pub lagging: usize,
     /// For how long the disk of this node has not answered, if that is several election timeouts
     /// or was so the last time.
     pub disk_stalled: Option<Duration>,

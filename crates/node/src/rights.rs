@@ -3,6 +3,7 @@
 use crate::request::{Body, Caller, Request, StateQuery, WatchOpen};
 use crate::response::RequestError;
 use crate::users::{Access as Allowed, ROOT, Scope, User, Users, UsersQuery};
+use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 use alloc::vec::Vec;
@@ -144,7 +145,8 @@ impl Rights {
         (keys, access): (&[Bytes], Access),
     ) -> bool {
         let all = |need: &mut dyn FnMut(Need)| {
-            keys.iter().for_each(|key| need(Need::Keys(KeyRange::One(key.clone()), access)));
+            keys.iter()
+                .for_each(|key| need(Need::Keys(Cow::Owned(KeyRange::One(key.clone())), access)));
         };
         self.check(users, caller, keyspace, all).is_ok()
     }
@@ -178,7 +180,7 @@ impl Rights {
 }
 
 /// Whoever asks about itself need only be a user.
-fn of_query(users: &Users, caller: &Caller, query: &UsersQuery) -> Need {
+fn of_query(users: &Users, caller: &Caller, query: &UsersQuery) -> Need<'static> {
     use UsersQuery::{Login, Right, Role, User};
     let of_itself = match (caller, query) {
         (Caller::User { name, .. }, User(asked)) => name == asked,

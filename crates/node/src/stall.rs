@@ -20,7 +20,7 @@ pub(crate) struct Stall {
     /// segment.
     begun: Option<Time>,
     /// How long the last one took.
-    last: Duration,
+    last: Option<Duration>,
     /// Whether the one under way was too late at the last heartbeat.
     late: bool,
     /// Since when this disk has stalled.
@@ -35,7 +35,7 @@ impl Stall {
         Self {
             bound: election * STALL_ELECTIONS,
             begun: None,
-            last: Duration::ZERO,
+            last: None,
             late: false,
             since: None,
             others: BTreeSet::new(),
@@ -47,6 +47,12 @@ impl Stall {
         self.begun.map_or(Duration::ZERO, |begun| now.since(begun))
     }
 
+    /// How long the last operation took, or the one under way if that has taken longer. `unknown` stands for the
+    /// last one until there is one.
+    pub(crate) fn latency(&self, now: Time, unknown: Duration) -> Duration {
+        self.wait(now).max(self.last.unwrap_or(unknown))
+    }
+
     /// Whether this disk has stalled.
     pub(crate) const fn is_stalled(&self) -> bool {
         self.since.is_some()
@@ -54,12 +60,12 @@ impl Stall {
 
     /// How long this disk takes for what it is asked, if it has stalled.
     pub(crate) fn stalled(&self, now: Time) -> Option<Duration> {
-        self.since.map(|_| self.wait(now).max(self.last))
+        self.since.map(|_| self.latency(now, Duration::ZERO))
     }
 
     /// The operation under way has ended.
     pub(crate) fn on_done(&mut self, now: Time) {
-        self.last = self.wait(now);
+        self.last = Some(self.wait(now));
         self.begun = None;
     }
 
@@ -71,7 +77,7 @@ impl Stall {
         } else {
             self.begun = None;
         }
-        let answers = !waits || self.last < self.bound;
+        let answers = !waits || self.last.is_none_or(|last| last < self.bound);
         self.since.take_if(|_| answers).map(|since| now.since(since))
     }
 
@@ -90,7 +96,7 @@ impl Stall {
         if !(late && was_late) || self.since.is_some() {
             return None;
         }
-        (self.since, self.last) = (self.begun, wait);
+        (self.since, self.last) = (self.begun, Some(wait));
         Some(wait)
     }
 

@@ -158,7 +158,7 @@ pub enum UsersQuery {
     /// What a node needs to check a user's password. Only nodes get it.
     Login(Bytes),
     /// Nothing: whoever has this right hears that.
-    Right(Need),
+    Right(Need<'static>),
 }
 
 /// What is answered.

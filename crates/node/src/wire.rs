@@ -371,7 +371,8 @@ mod tests {
         let (ballot, body) = (Ballot::new(3, NodeId(2)), Bytes::from_static(b"put"));
         let last = Place { ballot, index: Index(400) };
         let silence = Some(Duration::from_millis(300));
-        let heartbeat = Heartbeat { ballot, leads: true, quorum: false, silence: None, last };
+        let heartbeat =
+            Heartbeat { ballot, leads: true, candidate: true, quorum: false, silence: None, last };
         let follows = Heartbeat { leads: false, quorum: true, silence, ..heartbeat };
         let moods = [Activity::Awake, Activity::Calm, Activity::Rests];
         let heartbeats = moods.map(|activity| (GroupId(300), activity, follows));

@@ -9,6 +9,7 @@
 mod harness;
 
 use base::GroupId;
+use harness::links::Links;
 use harness::{Cluster, get, options, plain, put};
 use node::event::{Answer, Body, Level, Note, Response, ShardStatus};
 use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
@@ -157,4 +158,34 @@ fn a_shard_is_not_handed_to_a_node_whose_disk_hangs() {
     let of_it = |note: &Note| matches!(note, Note::Lead { group: of, .. } if *of == group);
     assert_eq!(cluster.notes.iter().filter(|(_, note)| of_it(note)).count(), 0);
     assert!((0..3).any(|at| cluster.nodes[at].as_ref().unwrap().lane.leads(group)));
+}
+
+/// A follower counted as current for five seconds after each entry that it confirmed, however old that was.
+#[test]
+fn a_follower_that_lags_is_reported_once_and_until_it_has_caught_up() {
+    let (mut cluster, leader) = settled();
+    cluster.links = Some(Links::new(Duration::from_millis(1), 10_000));
+    let value = "v".repeat(10_000);
+    for second in 0..20 {
+        // Twice as much as the links carry.
+        for _ in 0..2 {
+            cluster.ask(leader, put("a", &value));
+            wait(&mut cluster, Duration::from_millis(500));
+        }
+        assert!(second < 15 || cluster.status(leader).lagging == 2, "after {second} s");
+    }
+    wait(&mut cluster, MINUTE);
+    assert_eq!(cluster.status(leader).lagging, 0);
+    let reports = cluster.notes.iter().filter(|(_, note)| matches!(note, Note::Lagging { .. }));
+    assert_eq!(reports.count(), 2, "one for each follower");
+}
+
+/// The clock of a quiescent group stands still. Its times were compared with the clock of the node.
+#[test]
+fn no_follower_lags_because_its_group_was_idle() {
+    let (mut cluster, leader) = settled();
+    wait(&mut cluster, MINUTE);
+    cluster.links = Some(Links::new(Duration::from_millis(50), 1_000_000));
+    cluster.ask(leader, put("a", "second"));
+    assert_eq!(shard(&mut cluster, leader).behind, []);
 }

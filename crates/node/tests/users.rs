@@ -10,12 +10,13 @@ mod harness;
 
 use base::{GroupId, KeyspaceId, WatchKey};
 use bytes::Bytes;
+use harness::links::Links;
 use harness::{Cluster, KEYSPACE, about, get, put};
 use kv::command::{Command, DeleteRange, KeyRange, LeaseGrant, Level, Put, Txn, TxnOp};
 use kv::watch::WatchFilter;
 use node::event::{
-    Answer, Body, Caller, Event, Filter, MemberChange, Request, RequestError, Response, StateQuery,
-    WatchEvent, WatchOpen,
+    Answer, Body, Caller, Class, Event, Filter, MemberChange, Request, RequestError, Response,
+    StateQuery, WatchEvent, WatchOpen,
 };
 use node::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersError, UsersQuery};
 use std::time::Duration;
@@ -204,6 +205,33 @@ fn what_reads_a_node_s_own_state_ends_within_five_seconds() {
     assert_eq!(ended(&cluster, 3), None);
     let weak = cluster.answer(behind, of(&ann, get("a1", Level::Serializable)));
     assert_eq!(weak, Response::Error(RequestError::NoLeader));
+}
+
+/// Heartbeats have a connection of their own and overtake entries. A node once took them as proof that it knew
+/// the current rights, and served a user for as long as the revocation was queued behind other entries.
+#[test]
+fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds() {
+    let mut cluster = secured();
+    let ann = user("ann");
+    live(&mut cluster, Duration::from_secs(1));
+    let leads = |at: usize, group| cluster.nodes[at].as_ref().unwrap().lane.leads(group);
+    let follows = |at: &usize| !leads(*at, GroupId::DIRECTORY) && !leads(*at, GroupId::DEFAULT);
+    let behind = (0..3).find(follows).unwrap();
+    watch(&mut cluster, behind, 1, &ann);
+    let read = of(&ann, get("a1", Level::Serializable));
+    assert!(is_done(&cluster.answer(behind, read.clone())));
+    let mut links = Links::new(Duration::from_millis(1), 1_000_000);
+    for from in 0..3 {
+        links.occupy((from, behind, Class::Bulk), cluster.now + Duration::from_secs(8));
+    }
+    cluster.links = Some(links);
+    change(&mut cluster, (behind + 1) % 3, revoke());
+    live(&mut cluster, Duration::from_secs(5));
+    assert_eq!(cluster.answer(behind, read.clone()), Response::Error(RequestError::NoLeader));
+    let ended = (WatchKey(1), WatchEvent::Error(RequestError::NoLeader));
+    assert_eq!(cluster.watched.last(), Some(&ended));
+    live(&mut cluster, Duration::from_secs(5));
+    assert_eq!(cluster.answer(behind, read), Response::Error(RequestError::Denied));
 }
 
 /// A process that stood still finds old heartbeats of its leader when it goes on.

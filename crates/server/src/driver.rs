@@ -189,6 +189,9 @@ impl Driver {
                 );
             }
             Note::DiskAnswers { lasted } => info!(?lasted, "the disk answers again"),
+            Note::Lagging { peer } => {
+                warn!(%peer, "a follower lags by more than 5 s: check its link and disk")
+            }
             Note::NonVoting => warn!(
                 "this node had another disk before: it follows and serves, but does not vote, \
                  for it has forgotten what it promised"

@@ -85,6 +85,7 @@ fn words(note: &Note) -> Option<(&'static str, String)> {
         Note::DiskAnswers { lasted } => {
             ("disk-answers", format!("the disk answers again, after {:.1} s", lasted.as_secs_f64()))
         }
+        Note::Lagging { peer } => ("lagging", format!("follower {peer} lags by more than 5 s")),
         Note::NonVoting => ("non-voting", "had another disk before, and does not vote".into()),
         Note::Healed => ("healed", "the log is whole again".into()),
         Note::Left => ("left", "leads nothing any more, and may stop".into()),

@@ -91,6 +91,7 @@ struct Seen {
     started: Gauge<f64, AtomicU64>,
     clock: Gauge<f64, AtomicU64>,
     disk_wait: Gauge<f64, AtomicU64>,
+    lagging: Gauge<u64, AtomicU64>,
     expiry: Family<ShownTo, Gauge>,
     disk: Gauge<u64, AtomicU64>,
     disk_free: Gauge<u64, AtomicU64>,
@@ -169,6 +170,8 @@ impl Metrics {
         to.register("trimaran_clock_seconds", clock, seen.clock.clone());
         let wait = "How long the write to the log that is under way has lasted, in seconds";
         to.register("trimaran_disk_wait_seconds", wait, seen.disk_wait.clone());
+        let lagging = "Reachable followers that need more than 5 s for the entries of this leader";
+        to.register("trimaran_followers_lagging", lagging, seen.lagging.clone());
         let expiry =
             "When the certificate expires that is shown to clients or peers, in seconds since 1970";
         to.register("trimaran_certificate_expiry_seconds", expiry, seen.expiry.clone());
@@ -265,6 +268,7 @@ impl Metrics {
         seen.started.set(process.started);
         seen.clock.set(process.clock);
         seen.disk_wait.set(status.disk_wait.as_secs_f64());
+        seen.lagging.set(status.lagging as u64);
         for (shown_to, security) in &self.certificates {
             if let Some(expires) = security.expires() {
                 seen.expiry.get_or_create(&ShownTo { shown_to }).set(expires);

@@ -9,6 +9,7 @@
 mod world;
 
 use api::etcd::wire::authpb::{Permission, UserAddOptions};
+use api::etcd::wire::etcdserverpb::request_op::Request as Operation;
 use api::etcd::wire::etcdserverpb::{self as wire, watch_request::RequestUnion};
 use api::etcd::wire::{v3electionpb, v3lockpb};
 use api::own::wire as own;
@@ -89,9 +90,12 @@ async fn prepare(client: &mut SendRequest<Bytes>) {
         let granted = wire::AuthUserGrantRoleRequest { user: user.into(), role: role.into() };
         done(client, "UserGrantRole", &granted).await;
     }
-    let perm = Some(Permission { perm_type: 2, key: "a".into(), range_end: "b".into() });
-    let permitted = wire::AuthRoleGrantPermissionRequest { name: "few".into(), perm };
-    done(client, "RoleGrantPermission", &permitted).await;
+    // Reading and writing from a to b, and only writing from w to x.
+    for (perm_type, key, end) in [(2, "a", "b"), (1, "w", "x")] {
+        let perm = Some(Permission { perm_type, key: key.into(), range_end: end.into() });
+        let permitted = wire::AuthRoleGrantPermissionRequest { name: "few".into(), perm };
+        done(client, "RoleGrantPermission", &permitted).await;
+    }
     for (call, body) in [
         ("Lease/LeaseGrant", frame(&wire::LeaseGrantRequest { ttl: 600, id: 7 })),
         ("KV/Put", frame(&wire::PutRequest { lease: 7, ..put("b1", "leased") })),
@@ -108,7 +112,7 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
     let name = || String::from("few");
     let delete = wire::DeleteRangeRequest { key: "b9".into(), ..Default::default() };
     // What is read only if the comparison does not hold.
-    let read = wire::request_op::Request::RequestRange(range("b1"));
+    let read = Operation::RequestRange(range("b1"));
     let txn = wire::TxnRequest {
         failure: vec![wire::RequestOp { request: Some(read) }],
         ..Default::default()
@@ -363,4 +367,47 @@ fn pages_are_for_everybody_and_have_no_keys() {
     for page in ["/", "/v3/kv/range", "/v2/keys", "/debug/pprof/"] {
         assert!(world.get_page(page).0.contains("404"), "{page}");
     }
+}
+
+/// A transaction whose only operation is in the second branch of a nested one.
+fn nested(request: Operation) -> Bytes {
+    let only = |request| vec![wire::RequestOp { request: Some(request) }];
+    let inner = wire::TxnRequest { failure: only(request), ..Default::default() };
+    frame(&wire::TxnRequest { success: only(Operation::RequestTxn(inner)), ..Default::default() })
+}
+
+/// Each request that once bypassed etcd's authorization, after a similar one that is permitted.
+#[test]
+fn published_bypasses_of_authorization_are_refused() {
+    let put_in_txn = |key: &str, prev_kv, lease| {
+        nested(Operation::RequestPut(wire::PutRequest { prev_kv, lease, ..put(key, "x") }))
+    };
+    let watch = |range_end: &'static str| {
+        let (key, range_end) = ("a".into(), range_end.into());
+        let create = wire::WatchCreateRequest { key, range_end, ..Default::default() };
+        frame(&wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
+    };
+    let cases = [
+        ("CVE-2026-33343", "KV/Txn", put_in_txn("a", false, 0), put_in_txn("b", false, 0)),
+        ("CVE-2026-44283", "KV/Txn", put_in_txn("w", false, 0), put_in_txn("w", true, 0)),
+        ("CVE-2026-44283", "KV/Txn", put_in_txn("a", true, 0), put_in_txn("a", true, 7)),
+        ("GHSA-xg4h-6gfc-h4m8", "Watch/Watch", watch("b"), watch("\0")),
+    ];
+    let world = World::new("bypasses", 1);
+    world.ready();
+    world.run(async {
+        let mut client = connect(&world).await;
+        prepare(&mut client).await;
+        let token = token(&mut client, "few").await;
+        for (advisory, call, permitted, bypass) in cases {
+            for (body, wanted) in [(permitted, None), (bypass, Some("permission denied"))] {
+                let path = format!("/etcdserverpb.{call}");
+                assert_eq!(
+                    refusal(&mut client, &path, Some(&token), body).await,
+                    wanted,
+                    "{advisory}"
+                );
+            }
+        }
+    });
 }

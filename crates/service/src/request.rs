@@ -1,6 +1,7 @@
 //! What clients want of a service, and what it answers.
 
 use crate::counter::{self, Count};
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -254,7 +255,7 @@ impl Filter {
     /// Tells each right that whoever watches must have.
     pub fn each_need(&self, mut need: impl FnMut(Need)) {
         match self {
-            Self::Etcd(filter) => need(Need::Keys(filter.range.clone(), Access::READ)),
+            Self::Etcd(filter) => need(Need::Keys(Cow::Borrowed(&filter.range), Access::READ)),
             Self::Counter => need(Need::User),
         }
     }

@@ -24,13 +24,16 @@ pub struct Chaos {
     figure8: Option<Figure8>,
     /// Who said last that it leads.
     leader: Option<usize>,
+    /// A fault is due, and waits until more than so many entries are applied.
+    waits: Option<usize>,
 }
 
 impl Chaos {
     /// Chaos that has not begun; its first alarm is set.
     pub fn new(draw: FaultDraw, prng: Prng, world: &mut World) -> Self {
         let harm = prng.clone().fork();
-        let mut chaos = Self { draw, prng, harm, over: false, figure8: None, leader: None };
+        let mut chaos =
+            Self { draw, prng, harm, over: false, figure8: None, leader: None, waits: None };
         chaos.again(world);
         chaos
     }
@@ -48,7 +51,18 @@ impl Chaos {
 
     /// The next fault is due.
     pub fn on_fault(&mut self, world: &mut World) {
-        if !self.over {
+        if self.draw.after_commit > 0 && self.prng.chance(self.draw.after_commit, 10_000) {
+            self.waits = Some(world.applied());
+        } else if !self.over {
+            self.strike(world);
+            self.again(world);
+        }
+    }
+
+    /// Injects the fault that has waited for a commit, if there was one. A cluster that is stuck gets no further
+    /// fault, which would excuse it before the progress checker or free it.
+    pub fn maybe_strike(&mut self, world: &mut World) {
+        if self.waits.take_if(|applied| world.applied() > *applied).is_some() {
             self.strike(world);
             self.again(world);
         }

@@ -10,6 +10,7 @@ pub use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
 use core::fmt;
 use core::time::Duration;
+pub(crate) use far::TRIPS_MAX;
 pub use wire::{Limits, Network, WireDraw};
 
 /// What a world is about.
@@ -32,6 +33,9 @@ pub enum Theme {
     /// Nodes that are far from each other, over links of any width, and disks that are slow
     /// from beginning to end.
     Far,
+    /// The links and disks of `Far` and the user of `Users` in a short run: the next fault comes as soon as
+    /// the cluster has recovered from the last one.
+    Wan,
 }
 
 impl Theme {
@@ -44,6 +48,7 @@ impl Theme {
         Self::Shards,
         Self::Users,
         Self::Far,
+        Self::Wan,
     ];
 
     /// Its name for people.
@@ -57,6 +62,7 @@ impl Theme {
             Self::Shards => "shards",
             Self::Users => "users",
             Self::Far => "far",
+            Self::Wan => "wan",
         }
     }
 }
@@ -174,6 +180,8 @@ pub struct CallerDraw {
 pub struct FaultDraw {
     /// The time between two faults, on average; zero is no fault at all.
     pub every: Duration,
+    /// Faults that wait, once they are due, until the cluster has committed something.
+    pub after_commit: u64,
     /// How long a node stays down, at most.
     pub down: Duration,
     /// The shortest silence after which a follower stands.
@@ -280,6 +288,12 @@ impl Draw {
         draw
     }
 
+    /// Whether authentication is enabled, and the rights of a user change.
+    #[must_use]
+    pub const fn has_users(&self) -> bool {
+        matches!(self.theme, Theme::Users | Theme::Wan)
+    }
+
     /// Whether data may come to need more room than there is.
     #[must_use]
     pub const fn is_short(&self) -> bool {
@@ -358,6 +372,7 @@ impl FaultDraw {
         let zero = Duration::ZERO;
         Self {
             every: zero,
+            after_commit: 0,
             down: zero,
             election: zero,
             cut: zero,
@@ -391,6 +406,7 @@ impl FaultDraw {
         let every: u32 = one_of(prng, &[1, 2, 4]);
         Self {
             every: election * every,
+            after_commit: 0,
             election,
             down: election * some(prng.between(1, 6)),
             cut: election * some(prng.between(1, 5)),

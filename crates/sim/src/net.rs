@@ -207,8 +207,12 @@ impl Net {
 
     /// How much later a frame comes because the link is slow for a while.
     pub(crate) fn late(&mut self, from: usize, to: usize) -> Duration {
-        let late = self.cuts.values().filter_map(|cut| cut.delays(from, to)).max();
-        late.map_or(Duration::ZERO, |late| self.prng.span(late / 2, late))
+        self.late_max(from, to).map_or(Duration::ZERO, |late| self.prng.span(late / 2, late))
+    }
+
+    /// The longest delay that a fault adds to a link, if one does.
+    pub(crate) fn late_max(&self, from: usize, to: usize) -> Option<Duration> {
+        self.cuts.values().filter_map(|cut| cut.delays(from, to)).max()
     }
 
     fn arrival(&mut self, now: Time, link: (usize, usize, Class), counts: &mut Counts) -> Time {

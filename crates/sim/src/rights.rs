@@ -41,9 +41,10 @@ pub(crate) const ELECTIONS_MAX: u32 = 200;
 /// What the administrator does, in this order and from `Role` on again and again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    Keyspace,
-    /// From now on authentication is enabled.
+    /// From now on authentication is enabled. A node that has not applied this serves weak reads to everybody,
+    /// so the keyspace comes after it.
     Begin,
+    Keyspace,
     User,
     Role,
     Permit,
@@ -89,7 +90,7 @@ impl Rights {
     pub fn new(patience: Duration, prng: Prng, world: &mut World) -> Self {
         (0..ACTORS).for_each(|actor| world.remind(patience, Alarm::Rights(actor)));
         let (right, waiting, secured) = Default::default();
-        let (stage, role, last, over, served) = (Stage::Keyspace, 0, 0, false, None);
+        let (stage, role, last, over, served) = (Stage::Begin, 0, 0, false, None);
         Self { prng, patience, stage, role, right, secured, last, waiting, over, served }
     }
 
@@ -295,10 +296,10 @@ impl Rights {
     /// The administrator has done this.
     fn on_step(&mut self, done: Stage, world: &mut World) {
         self.stage = match done {
-            Stage::Keyspace => Stage::Begin,
+            Stage::Keyspace => Stage::User,
             Stage::Begin => {
                 self.secured = Some(world.now());
-                Stage::User
+                Stage::Keyspace
             }
             Stage::User => Stage::Role,
             Stage::Role => Stage::Permit,

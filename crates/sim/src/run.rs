@@ -242,11 +242,11 @@ impl Game {
         let members = Members::new(every, draw.election, prng.fork(), &mut world);
         let churn = (draw.churn > 0)
             .then(|| Churn::new(draw.churn, draw.election, prng.fork(), &mut world));
-        let rights = (draw.theme == Theme::Users)
-            .then(|| Rights::new(draw.election, prng.fork(), &mut world));
+        let rights = draw.has_users().then(|| Rights::new(draw.election, prng.fork(), &mut world));
         let (script, least, lasted) = (plan.script, plan.least, draw.chaos);
         let (progress, evidence) = (Progress::default(), None);
-        let monitor = draw.is_far().then(|| Monitor::new(draw.limits(), draw.voters.clone()));
+        let monitor =
+            draw.is_far().then(|| Monitor::new(draw.protocol_limits(), draw.voters.clone()));
         if monitor.is_some() {
             world.remind(LOOK_EVERY, Alarm::Look);
         }
@@ -389,6 +389,7 @@ impl Game {
                 if let Some(monitor) = &mut self.monitor {
                     world.found.extend(monitor.look(world.now(), &world.sight()));
                     world.remind(LOOK_EVERY, Alarm::Look);
+                    chaos.maybe_strike(world);
                 }
             }
             Some(Alarm::Scene(number)) => runner.on_scene(number, world, operator),

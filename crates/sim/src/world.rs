@@ -13,7 +13,7 @@ use crate::check::copies::Copies;
 use crate::check::economy::Economy;
 use crate::counts::Counts;
 use crate::disk::Crash;
-use crate::draw::{Draw, Theme};
+use crate::draw::Draw;
 use crate::event_queue::EventQueue;
 use crate::history::{At, name};
 use crate::host::Host;
@@ -256,9 +256,10 @@ impl World {
             notice: draw.faults.notice,
             fails: draw.disk.fails > 0,
             fluid: draw.faults.members > Duration::ZERO,
-            caller: match draw.theme {
-                Theme::Users => Caller::User { name: Bytes::from_static(ROOT), since: u64::MAX },
-                _ => Caller::Anonymous,
+            caller: if draw.has_users() {
+                Caller::User { name: Bytes::from_static(ROOT), since: u64::MAX }
+            } else {
+                Caller::Anonymous
             },
             healed: false,
             calm: Time::ZERO,

@@ -42,6 +42,15 @@ fn a_right_that_is_lost_is_worth_nothing() {
     }
 }
 
+/// The same on far and narrow links and slow disks, where progress is demanded all the time.
+#[test]
+fn a_cluster_with_users_goes_on_over_a_wide_area_network() {
+    for protocol in ProtocolKind::ALL.iter().copied() {
+        let report = swarm(&Options { theme: Some(Theme::Wan), protocol, ..Options::default() });
+        assert!(report.counts.revoked > 30, "rights were hardly taken away");
+    }
+}
+
 #[test]
 fn shards_keep_their_promises_wherever_they_are() {
     let report = swarm(&Options { theme: Some(Theme::Shards), ..Options::default() });

@@ -150,6 +150,7 @@ pub(super) const ROOMS: &[Room] = &[
     sick("BurstEndsLeadership"),
     users("LeaseKeysNotCompared"),
     users("OldRightsBelieved"),
+    users("HeartbeatConfirmsRights"),
     users("WatchKeepsRights"),
     users("ElseBranchNotChecked"),
     rest("RestsBeforeOthers"),

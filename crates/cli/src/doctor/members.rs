@@ -87,10 +87,16 @@ pub(super) fn lag(cluster: &Cluster) -> Found {
     let newest = cluster.there().map(|(_, output)| output.raft_index).max().unwrap_or_default();
     let findings = cluster.there().filter_map(|(node, output)| {
         let behind = newest.saturating_sub(output.raft_applied_index);
-        let what = format!("{} is {behind} entries behind", node.name());
+        let what = if behind > LAG {
+            format!("{} is {behind} entries behind", node.name())
+        } else if cluster.cluster_health.cluster_status.as_ref()?.lags(node.member.id) {
+            format!("{} needs more than 5 s to store a write", node.name())
+        } else {
+            return None;
+        };
         let why = "until it has them it is no help when another node is lost";
         let cure = "look whether its disk and network keep up: trimaran status --wait";
-        (behind > LAG).then(|| Finding::new(When::Soon, what, why, cure))
+        Some(Finding::new(When::Soon, what, why, cure))
     });
     Some(findings.collect())
 }
@@ -166,5 +172,13 @@ mod tests {
         assert_eq!(lag(&cluster(some.clone())), Some(Vec::new()));
         some[2].output.as_mut().unwrap().raft_applied_index -= 1;
         assert_eq!(lag(&cluster(some)).unwrap()[0].what, "n3 is 10001 entries behind");
+    }
+
+    #[test]
+    fn a_member_that_lacks_few_large_entries_is_reported_too() {
+        let mut cluster = cluster(nodes(3));
+        let held = client::own::Held { group: 1, leader: 1, behind: vec![3], ..Default::default() };
+        cluster.cluster_health.cluster_status.as_mut().unwrap().add(vec![held], Some(1));
+        assert_eq!(lag(&cluster).unwrap()[0].what, "n3 needs more than 5 s to store a write");
     }
 }

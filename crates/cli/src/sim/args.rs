@@ -164,6 +164,8 @@ pub(super) enum ThemeName {
     Users,
     /// Nodes far apart, links of any width, disks that stay slow
     Far,
+    /// The same in short runs with many faults, and with the user of `users`
+    Wan,
 }
 
 impl From<ThemeName> for Theme {
@@ -176,6 +178,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Shards => Self::Shards,
             ThemeName::Users => Self::Users,
             ThemeName::Far => Self::Far,
+            ThemeName::Wan => Self::Wan,
         }
     }
 }

@@ -221,3 +221,38 @@ fn flags_that_would_not_be_secure_or_do_not_fit_are_refused() {
         assert!(output.code == Some(128) && output.err.contains(part), "{flags:?}: {output:?}");
     }
 }
+
+/// ZooKeeper let anybody join a quorum (CVE-2018-8012, CVE-2023-44981), and judged a certificate by where its
+/// connection came from (CVE-2026-24281). Here all connections come from 127.0.0.1.
+#[test]
+fn only_a_certificate_for_the_address_of_a_member_opens_the_peer_port() {
+    let dir = directory("tls-peers");
+    certs(&dir, &["init"]).ok();
+    certs(&dir, &["node", "member", "127.0.0.2"]).ok();
+    certs(&dir, &["node", "other", "127.0.0.3"]).ok();
+    certs(&dir, &["client", "app"]).ok();
+    let file = |flag: &str, name: &str| format!("--{flag}={}", text(&dir.join(name)));
+    let ([client1, peer1], [client2, peer2]) = (free(), free());
+    // Every certificate of a node is valid for 127.0.0.1.
+    let peer2 = peer2.replace("127.0.0.1", "127.0.0.2");
+    let start = |name: &str, (client, peer): (&str, &str), shows: &str| {
+        let flags = [
+            format!("--name={name}"),
+            format!("--listen-peer-urls=https://{peer}"),
+            format!("--initial-cluster=n1=https://{peer1},n2=https://{peer2}"),
+            file("cert-file", "member.crt"),
+            file("key-file", "member.key"),
+            file("peer-cert-file", &format!("{shows}.crt")),
+            file("peer-key-file", &format!("{shows}.key")),
+            file("peer-trusted-ca-file", "ca.crt"),
+        ];
+        server(&format!("tls-peers-{name}-{shows}"), client, &flags)
+    };
+    let (_n1, log) = start("n1", (&client1, &peer1), "member");
+    for impostor in ["app", "other"] {
+        let _n2 = start("n2", (&client2, &peer2), impostor);
+        logged(&log, &format!("its certificate is that of \"{impostor}\""));
+    }
+    let _n2 = start("n2", (&client2, &peer2), "member");
+    logged(&log, "ready to serve client requests");
+}

@@ -4,7 +4,7 @@
 
 use super::Paxos;
 use super::message::Content;
-use super::state::{Canvasser, Follower, Leader, Role};
+use super::state::{Canvasser, Follower, Leader, Proposer, Role};
 use crate::contract::Outbox;
 use crate::handover;
 use crate::leader::Knowledge;
@@ -25,6 +25,19 @@ impl Paxos {
             let alone = self.core.members().is_alone(self.core.me);
             let least = if alone { Duration::ZERO } else { self.core.timing.heartbeat * 2 };
             follower.deadline = Some(now + self.core.random(least));
+        }
+    }
+
+    /// See `Protocol::is_candidate`.
+    pub(crate) fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
+        matches!(self.role, Role::Proposer(_)) && self.core.may_win(&Tally::default(), reaches)
+    }
+
+    /// A leader of a lower ballot is alive, so its followers have ignored this candidate. The answer to it ends
+    /// its leadership: they are asked again soon.
+    pub(super) fn on_old_leader(&mut self, now: Time) {
+        if let Role::Proposer(Proposer { deadline, .. }) = &mut self.role {
+            *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
         }
     }
 
@@ -155,6 +168,9 @@ impl Paxos {
         if matches!(self.role, Role::Leader(_)) {
             return;
         }
+        if self.core.patience.defers {
+            return self.follow(now, None, out);
+        }
         self.leave_role(None, out);
         let ballot = self.core.next_ballot();
         let mut tally = Tally::default();
@@ -188,7 +204,10 @@ impl Paxos {
         }
         // Whom it has promised something may win by that, and another promise would wait for it.
         let busy = self.core.is_promising() || self.core.patience.is_bound(now, from);
-        let granted = !alive && !busy && !lacks && ballot > self.core.promised;
+        // It would have to get all of that with the promise, and nobody would serve meanwhile.
+        let better =
+            !self.core.stranded && self.core.may_lead() && self.core.log.has_much_after(commit);
+        let granted = !alive && !busy && !lacks && !better && ballot > self.core.promised;
         let about = if granted { ballot } else { self.core.promised };
         self.core.send_in(about, from, Content::CanvassAnswer { granted }, Serial::ZERO, out);
         if granted {
@@ -241,6 +260,7 @@ impl Paxos {
     /// One that is lost waits for its deadline, or for the winner.
     fn conclude_canvass(&mut self, now: Time, out: &mut Outbox) {
         if let Role::Canvasser(canvasser) = &self.role
+            && !self.core.patience.defers
             && self.core.members().verdict(&canvasser.tally, Quorum::Lead) == Verdict::Won
         {
             self.prepare(now, false, out);

@@ -70,6 +70,7 @@ impl Paxos {
             Input::Campaign => self.on_campaign(now, out),
             Input::Claim => self.on_claim(now, out),
             Input::Reach { quorum } => self.core.stranded = !quorum,
+            Input::Defer(defers) => self.core.patience.defers = defers,
             Input::Trim { upto } => self.trim(now, upto),
             Input::Restore { place, clock, members } => {
                 self.restore(now, (place, clock), members, out);
@@ -217,6 +218,9 @@ impl Paxos {
             | Content::TakeOver
                 if ballot < self.core.promised =>
             {
+                if matches!(content, Content::Learn { .. }) {
+                    self.on_old_leader(now);
+                }
                 // A leader that hands over is needed until the promise is on disk.
                 if !self.core.is_promising() {
                     self.core.send(from, Content::Nack, Serial::ZERO, out);

@@ -33,6 +33,23 @@ impl Raft {
         }
     }
 
+    /// See `Protocol::is_candidate`.
+    pub(crate) fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
+        match &self.role {
+            Role::Candidate(candidate) => self.core.may_win(&candidate.tally, reaches),
+            Role::CatchingUp(catching_up) => reaches(catching_up.from),
+            _ => false,
+        }
+    }
+
+    /// A leader of a lower ballot is alive, so its followers have ignored this candidate. The answer to it ends
+    /// its leadership: they are asked again soon.
+    pub(super) fn on_old_leader(&mut self, now: Time) {
+        if let Role::Candidate(Candidate { deadline, .. }) = &mut self.role {
+            *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
+        }
+    }
+
     pub(super) fn on_timeout(&mut self, now: Time, out: &mut Outbox) {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
@@ -59,6 +76,8 @@ impl Raft {
                 catching_up.deadline = now + self.core.retry();
                 return;
             }
+            // The entries may take longer on their link than it has waited.
+            Role::CatchingUp(_) => self.core.patience.on_vain(),
             Role::Candidate(candidate) if promising || !candidate.tally.is_refused() => {
                 if !promising {
                     self.core.patience.on_vain();
@@ -73,7 +92,7 @@ impl Raft {
             }
             Role::PreCandidate(PreCandidate { claims, .. }) => {
                 let claims = *claims;
-                if !claims || !self.maybe_pull(now, out) {
+                if !claims || self.core.patience.defers || !self.maybe_pull(now, out) {
                     self.campaign(now, claims, out);
                 }
                 return;
@@ -96,6 +115,10 @@ impl Raft {
             }
             Role::Follower(_) | Role::PreCandidate(PreCandidate { claims: false, .. }) => {
                 self.campaign(now, true, out);
+            }
+            // The vote is split.
+            Role::Candidate(candidate) if candidate.tally.is_refused() => {
+                self.campaign(now, false, out)
             }
             _ => out.drop_message("it claims already"),
         }
@@ -204,6 +227,9 @@ impl Raft {
         if matches!(self.role, Role::Leader(_)) {
             return;
         }
+        if self.core.patience.defers {
+            return self.follow(now, None, out);
+        }
         self.leave_role(None, out);
         let votes = self.votes().map(core::mem::take);
         let mut tally = Tally::default();
@@ -240,20 +266,21 @@ impl Raft {
             self.core.promise(term, None, out);
         }
         // Where a leader is alive, or is being elected, nobody is to fetch anything.
+        let longer = last > mine;
         let last = if alive || busy { Place::default() } else { mine };
         let content = Content::PreVoteAnswer { granted, last };
         self.core.send_in(term, from, content, Serial::ZERO, out);
         if granted {
-            self.give_way(now, from, out);
+            self.give_way(now, from, longer, out);
         }
     }
 
     /// Two who ask at the same moment would both win the question and split the
-    /// vote: the one with the greater number waits for the other a while, like
-    /// everybody who does not stand yet.
-    fn give_way(&mut self, now: Time, to: NodeId, out: &mut Outbox) {
+    /// vote: the one with the shorter log, or else the greater id, waits for the other a while,
+    /// like everybody who does not stand yet.
+    fn give_way(&mut self, now: Time, to: NodeId, longer: bool, out: &mut Outbox) {
         let until = now + self.core.retry();
-        let stood = to < self.core.me && matches!(self.role, Role::PreCandidate(_));
+        let stood = (longer || to < self.core.me) && matches!(self.role, Role::PreCandidate(_));
         if stood {
             self.follow(now, None, out);
         }
@@ -297,6 +324,7 @@ impl Raft {
             {
                 self.lead(now, out);
             }
+            _ if self.core.patience.defers => {}
             Role::PreCandidate(c) if verdict(&c.tally) == Verdict::Won => {
                 self.stand(now, false, out);
             }

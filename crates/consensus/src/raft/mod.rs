@@ -65,6 +65,7 @@ impl Raft {
             Input::Campaign => self.on_campaign(now, out),
             Input::Claim => self.on_claim(now, out),
             Input::Reach { quorum } => self.core.stranded = !quorum,
+            Input::Defer(defers) => self.core.patience.defers = defers,
             Input::Trim { upto } => self.trim(now, upto),
             Input::Restore { place, clock, members } => {
                 self.restore(now, (place, clock), members, out);
@@ -217,6 +218,9 @@ impl Raft {
         }
         let counts = matches!(content, Content::VoteAnswer { .. });
         if term < self.core.term && mutant!(StaleVoteCounts, true, !counts) {
+            if matches!(content, Content::Heartbeat { .. }) {
+                self.on_old_leader(now);
+            }
             return self.on_old_term(from, &content, out);
         }
         if term > self.core.term

@@ -21,7 +21,6 @@ use crate::quorum::{Quorum, Tally, Verdict};
 use crate::replica::Replica;
 use crate::waiting::Asked;
 use alloc::collections::BTreeMap;
-use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{Ballot, NodeId, Serial, Time, mutant, sometimes};
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -36,6 +35,26 @@ impl Zab {
             let alone = self.core.members().is_alone(self.core.me);
             let least = if alone { Duration::ZERO } else { self.core.timing.heartbeat * 2 };
             follower.deadline = Some(now + self.core.random(least));
+        }
+    }
+
+    /// See `Protocol::is_candidate`.
+    pub(crate) fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
+        let Role::Candidate(candidate) = &self.role else { return false };
+        match &candidate.phase {
+            Phase::Asking { .. } => false,
+            Phase::Claiming { claimed, .. } => self.core.may_win(&claimed.tally, reaches),
+            Phase::Pulling { from, .. } => reaches(*from),
+        }
+    }
+
+    /// A leader of a lower ballot is alive, so its followers have ignored this candidate. The answer to it ends
+    /// its leadership: they are asked again soon.
+    pub(super) fn on_old_leader(&mut self, now: Time) {
+        if let Role::Candidate(Candidate { deadline, phase: Phase::Claiming { .. } }) =
+            &mut self.role
+        {
+            *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
         }
     }
 
@@ -98,6 +117,8 @@ impl Zab {
             _ if !self.core.may_lead() => out.drop_message("it has no vote"),
             _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
             Role::Follower(_) => self.campaign(now, out),
+            // The promises are split.
+            Role::Candidate(candidate) if candidate.phase.is_refused() => self.campaign(now, out),
             Role::Candidate(_) | Role::Leader(_) => out.drop_message("it claims already"),
         }
     }
@@ -178,6 +199,9 @@ impl Zab {
     /// Follower -> Prospect: asks who hears no leader either, and what they promised
     /// (Z1). No promise changes, so a node that cannot win disturbs nobody.
     pub(super) fn campaign(&mut self, now: Time, out: &mut Outbox) {
+        if self.core.patience.defers {
+            return self.follow(now, None, out);
+        }
         self.leave_role(None, out);
         let claimed = self.claimed().map(core::mem::take);
         let mut tally = Tally::default();
@@ -265,6 +289,7 @@ impl Zab {
                 let joined = core::mem::take(&mut claimed.joined);
                 self.reconcile(now, self.core.history(), joined, out);
             }
+            _ if self.core.patience.defers => {}
             Phase::Asking { tally, highest, .. } if verdict(tally) == Verdict::Won => {
                 let highest = *highest;
                 self.claim(now, highest, false, out);
@@ -461,17 +486,12 @@ impl Phase {
 }
 
 impl Core {
-    /// Whether this replica may lead, and a log with the history `other` lacks more of this one than a single
-    /// message can carry.
+    /// Whether this replica may lead, and a log with the history `other` lacks much of this one.
     fn is_far_ahead(&self, other: &History) -> bool {
-        let last = self.log.last();
         if self.stranded || !self.may_lead() || self.history() <= *other {
             return false;
         }
-        let Some(near) = self.log.at_or_below(other.last) else { return true };
-        let (lacks, _) =
-            self.log.batch(near.index.next(), MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX);
-        lacks.last().is_some_and(|entry| entry.index < last.index)
+        self.log.at_or_below(other.last).is_none_or(|near| self.log.has_much_after(near.index))
     }
 
     /// Promises this epoch to `to`, and says with which log. That was written before

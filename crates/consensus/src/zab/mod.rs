@@ -69,6 +69,7 @@ impl Zab {
             Input::Campaign => self.on_campaign(now, out),
             Input::Claim => self.on_turn(now, out),
             Input::Reach { quorum } => self.core.stranded = !quorum,
+            Input::Defer(defers) => self.core.patience.defers = defers,
             Input::Trim { upto } => self.trim(now, upto),
             Input::Restore { place, clock, members } => {
                 self.restore(now, (place, clock), members, out);
@@ -261,6 +262,7 @@ impl Zab {
             return false;
         }
         if ballot.round < promised.round {
+            self.on_old_leader(now);
             self.on_other_epoch(from, ballot, content, out);
             return false;
         }

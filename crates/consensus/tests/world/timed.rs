@@ -110,10 +110,14 @@ impl Timed {
         self.end_turn();
     }
 
-    /// Every node's heartbeat. Who knows no leader is told to claim, as `coordinator` may do at any tick.
+    /// Every node's heartbeat. Who knows no leader is told to claim, as `coordinator` may do at any tick
+    /// unless it is a candidate that can still win.
     fn ticks(&mut self) {
+        let runs = |id| self.world.nodes.get(&id).is_some_and(|node| node.replica.is_some());
         let leaderless = |node: &Node| {
-            node.replica.as_ref().is_some_and(|replica| replica.status().leader.is_none())
+            node.replica
+                .as_ref()
+                .is_some_and(|it| it.status().leader.is_none() && !it.is_candidate(runs))
         };
         let all: Vec<(u64, bool)> =
             self.world.nodes.values().map(|node| (node.id.0, leaderless(node))).collect();

@@ -51,6 +51,7 @@ impl Lane {
         status.no_room = self.room.is_short();
         status.full_disks = self.full_disks(replica);
         status.disk_wait = self.stall.wait(now);
+        status.lagging = self.connectivity.lagging.len();
         status.disk_stalled = self.stall.stalled(now);
         status.stalled_disks = self.stall.blocking(self.own.me, replica.members());
         status.healing.clone_from(&self.damage);

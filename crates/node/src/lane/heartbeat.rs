@@ -7,6 +7,7 @@ use crate::heartbeat::{Disk, GroupHeartbeat};
 use crate::replica::Replica;
 use crate::rest::Activity;
 use crate::wire::PeerMessage;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
 
@@ -31,11 +32,19 @@ impl Lane {
         resting.into_iter().for_each(|(group, until)| self.groups.rest(group, until));
     }
 
-    /// A tick: has the disk stalled?
-    pub(super) fn watch_disk(&mut self, now: Time, out: &mut Vec<Action>) {
-        let Self { stall, connectivity, .. } = self;
+    /// A tick: reports a disk that has stalled, and followers that have begun to lag.
+    pub(super) fn report_delays(&mut self, now: Time, out: &mut Vec<Action>) {
+        let Self { stall, connectivity, groups, .. } = self;
         let silent_for = stall.on_tick(now, |peer| connectivity.reaches(now, peer));
         out.extend(silent_for.map(|silent_for| Action::Note(Note::DiskStalled { silent_for })));
+        let behind = groups.awake().flat_map(|replica| replica.behind(now));
+        let lagging: BTreeSet<_> = behind.filter(|peer| connectivity.reaches(now, *peer)).collect();
+        out.extend(
+            lagging
+                .difference(&connectivity.lagging)
+                .map(|&peer| Action::Note(Note::Lagging { peer })),
+        );
+        connectivity.lagging = lagging;
     }
 
     /// A tick. Tells every other node whether it is heard, and of every group that does not rest what

@@ -27,6 +27,7 @@ impl Lane {
             outgoing: &mut self.outgoing,
             loads: &mut self.jobs.loads,
             room: &mut self.room,
+            stall: &self.stall,
             requests: &mut self.requests,
             halt: &mut self.halt,
             out,

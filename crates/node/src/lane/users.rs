@@ -7,8 +7,8 @@
 //!
 //! So whoever takes a right away is answered when every shard has an entry that names the new revision (a
 //! *fence*): what was checked before is refused there from then on, wherever it comes from. What reads the state
-//! of one node, and who watches, is bound by what that node knows: one that hears nobody for
-//! [`RIGHTS_AGE_MAX`] refuses them.
+//! of one node, and who watches, is bound by what that node knows: it confirms its copy of the users with
+//! linearizable reads, and refuses both once the last confirmation is [`RIGHTS_AGE_MAX`] old.
 
 use super::Lane;
 use super::remote_requests::Behalf;
@@ -16,8 +16,9 @@ use crate::directory::Change;
 use crate::event::{Action, Answer, RequestError, Response, WatchEvent, WatchOpen};
 use crate::groups::Groups;
 use crate::keyspace::ServiceKind;
+use crate::reads::Who;
 use crate::replica::Replica;
-use crate::request::{Body, Caller, Request};
+use crate::request::{Body, Caller, Request, StateQuery};
 use crate::rights::{Granted, Rights};
 use crate::users::{Identity, Users, UsersChange};
 use alloc::boxed::Box;
@@ -32,20 +33,16 @@ use service::request::{ALL_LEASES, Access, Command, LeaseAsk, LeaseStatus, Query
 /// after that.
 const RIGHTS_AGE_MAX: Duration = Duration::from_secs(4);
 
-/// Watches whose rights are checked at one tick: a million in less than five seconds.
+/// A node confirms its copy of the users again when the last confirmation is this old.
+const CONFIRM_AFTER: Duration = Duration::from_millis(500);
+
+/// Watches whose rights are checked in one turn: a million in less than five seconds.
 const WATCHES_AT_ONCE: usize = 32_768;
 
 /// What the lane remembers of callers and their rights.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Checks {
     rights: Rights,
-    /// When it was known last that no newer users are in force than those that are known here; never in this life if
-    /// there is none.
-    known: Option<Time>,
-    /// When the last event was handled.
-    last: Time,
-    /// Until then, messages may be old: they may have waited while this process was paused.
-    stale_until: Time,
     /// Everything was told to all shards up to this revision of the users, as far as this node knows.
     fenced: u64,
     /// Changes of the users that are made, and of which not all shards know.
@@ -58,7 +55,7 @@ pub(super) struct Checks {
     /// that has come.
     watched: u64,
     checking: u64,
-    next: Bound<WatchKey>,
+    checked_up_to: Option<WatchKey>,
     /// What was told last of how callers are known, and of which revision of the users that is.
     identity: Identity,
     told: u64,
@@ -84,28 +81,6 @@ struct Waiting {
 }
 
 impl Checks {
-    pub(super) fn new(now: Time) -> Self {
-        let (rights, fences, waiting, watches, identity) = Default::default();
-        let (next, known, fenced) = (Bound::Unbounded, None, 0);
-        let (watched, checking, told) = (0, 0, 0);
-        let (last, stale_until) = (now, now);
-        Self {
-            rights,
-            known,
-            last,
-            stale_until,
-            fenced,
-            fences,
-            waiting,
-            watches,
-            watched,
-            checking,
-            next,
-            identity,
-            told,
-        }
-    }
-
     /// A watch is over.
     pub(super) fn forget(&mut self, key: WatchKey) {
         self.watches.remove(&key);
@@ -170,30 +145,19 @@ impl Lane {
         if is_known { Ok(granted) } else { Err(RequestError::NoLeader) }
     }
 
-    /// Whether this node has heard of the users lately. While a leader is heard that does not give up, nobody else
-    /// can have changed them.
-    fn knows_rights(&mut self, now: Time) -> bool {
-        if let Some(replica) = self.groups.get(GroupId::DIRECTORY) {
-            let hears = |leader| self.connectivity.hears(now, leader);
-            let led = replica.leads() || replica.leader().is_some_and(hears);
-            let is_new = now >= self.users.stale_until;
-            if led && is_new && replica.machine().applied() >= replica.protocol_status().commit {
-                self.users.known = Some(now);
-            }
-        }
-        let late = self.users.known.is_none_or(|known| now.since(known) > RIGHTS_AGE_MAX);
-        !mutant!(OldRightsBelieved, late, false)
-    }
-
-    /// Called for every event. If the last one was long ago, the process was paused, and messages that waited say
-    /// nothing about the present rights. So watches end before they deliver what was written meanwhile.
-    pub(super) fn wake_up(&mut self, now: Time, out: &mut Vec<Action>) {
-        let last = core::mem::replace(&mut self.users.last, now);
-        if now.since(last) > RIGHTS_AGE_MAX {
-            self.users.known = None;
-            self.users.stale_until = now + self.patience;
-            self.check_watches(now, out);
-        }
+    /// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove
+    /// that: they overtake entries on a narrow link, and wait in the socket of a paused process.
+    #[must_use]
+    pub fn knows_rights(&self, now: Time) -> bool {
+        let Some(replica) = self.groups.get(GroupId::DIRECTORY) else { return false };
+        let heard = || replica.leader().and_then(|leader| self.connectivity.heard(leader));
+        let confirmed = replica.reads.confirmed();
+        let confirmed = mutant!(HeartbeatConfirmsRights, confirmed, confirmed.max(heard()));
+        mutant!(
+            OldRightsBelieved,
+            confirmed.is_some_and(|at| now.since(at) <= RIGHTS_AGE_MAX),
+            true
+        )
     }
 
     /// Watching is reading, again and again.
@@ -305,7 +269,13 @@ impl Lane {
         let all = all.filter(|keyspace| keyspace.service == ServiceKind::Etcd);
         let shards = all.flat_map(|keyspace| &keyspace.shards);
         let shards = shards.map(|shard| shard.group).chain([GroupId::DEFAULT]);
-        let left = shards.map(|group| (group, false)).collect();
+        // An attempt that has timed out may have set some. On slow disks no single one has the time for all.
+        let lacks =
+            |group: &GroupId| self.groups.get(*group).is_none_or(|it| it.fence() < revision);
+        let left: BTreeMap<_, _> = shards.filter(lacks).map(|group| (group, false)).collect();
+        if left.is_empty() {
+            return self.requests.answer(client, answer.0, answer.1);
+        }
         let number = self.remote_requests.next();
         self.users.fences.insert(number, Fences { client, answer, revision, left });
         self.send_fences(now, out);
@@ -350,48 +320,54 @@ impl Lane {
         }
     }
 
-    /// A tick: shards that were not reached are told again, and watches end whose owners have lost the right.
+    /// A tick: fences that did not arrive are sent again, and the copy of the users is confirmed. That begins
+    /// with the first user, so that rights are known at the moment when authentication is enabled.
     pub(super) fn follow_users(&mut self, now: Time, out: &mut Vec<Action>) {
         if !self.users.fences.is_empty() {
             self.send_fences(now, out);
         }
-        self.check_watches(now, out);
+        let is_due = |Replica { reads, .. }: &Replica| {
+            !reads.any() && reads.confirmed().is_none_or(|at| now.since(at) >= CONFIRM_AFTER)
+        };
+        if self.users().is_some_and(|it| !it.users.is_empty())
+            && self.groups.get(GroupId::DIRECTORY).is_some_and(is_due)
+        {
+            self.one(now, out, GroupId::DIRECTORY, |replica, _| {
+                replica.read(Who::Replica, StateQuery::Members);
+            });
+        }
     }
 
-    fn check_watches(&mut self, now: Time, out: &mut Vec<Action>) {
-        let is_known = self.knows_rights(now);
-        let Self { groups, watches, users: checks, .. } = self;
-        let Some(users) = users_of(groups) else { return };
-        let revision = users.revision();
-        if !users.enabled() || checks.watched == revision && is_known {
-            checks.watched = if users.enabled() { checks.watched } else { revision };
+    /// Ends the watches whose owners have lost the right, or may have. Called before watches get events.
+    pub(super) fn check_watches(&mut self, now: Time, out: &mut Vec<Action>) {
+        if self.watches.is_empty() {
             return;
         }
-        let mut over = Vec::new();
-        let mut last = Bound::Unbounded;
-        if checks.next == Bound::Unbounded {
-            checks.checking = revision;
+        let is_known = self.knows_rights(now);
+        let Self { groups, watches, users: checks, .. } = self;
+        let Some(users) = users_of(groups).filter(|users| users.enabled()) else { return };
+        if checks.watched == users.revision() && is_known {
+            return;
         }
-        for key in watches.range((checks.next, Bound::Unbounded)).take(WATCHES_AT_ONCE) {
-            last = Bound::Excluded(*key.0);
-            let why = match checks.watches.get(key.0) {
-                _ if !is_known => Some(RequestError::NoLeader),
+        if checks.checked_up_to.is_none() {
+            checks.checking = users.revision();
+        }
+        let from = checks.checked_up_to.map_or(Bound::Unbounded, Bound::Excluded);
+        let mut keys = watches.range((from, Bound::Unbounded)).map(|(key, _)| *key);
+        let mut over = Vec::new();
+        for key in keys.by_ref().take(WATCHES_AT_ONCE) {
+            checks.checked_up_to = Some(key);
+            let why = match checks.watches.get(&key) {
                 // It was opened while authentication was disabled.
                 None => Some(RequestError::Nobody),
+                _ if !is_known => Some(RequestError::NoLeader),
                 Some(open) => checks.rights.of_watch(users, open).err(),
             };
-            over.extend(mutant!(WatchKeepsRights, why, None).map(|why| (*key.0, why)));
+            over.extend(mutant!(WatchKeepsRights, why, None).map(|why| (key, why)));
         }
-        let is_done = match last {
-            Bound::Excluded(key) => {
-                watches.range((Bound::Excluded(key), Bound::Unbounded)).next().is_none()
-            }
-            _ => true,
-        };
-        checks.next = if is_done { Bound::Unbounded } else { last };
-        if is_done && is_known {
+        if keys.next().is_none() {
             // What has changed meanwhile is for the next round.
-            checks.watched = checks.checking;
+            (checks.watched, checks.checked_up_to) = (checks.checking, None);
         }
         for (key, why) in over {
             self.with_watch(now, key, |replica| replica.watches.close(key));

@@ -123,8 +123,13 @@ impl Replica {
         // One that is on its way is taken to its end though there is a newer one: what that has
         // beside it is little, and the log goes on from either.
         let free = self.fetch.as_ref().is_none_or(|fetch| {
-            let heard = turn.connectivity.hears(turn.clock, fetch.from());
-            fetch.is_over(applied) || !heard && !fetch.is_busy()
+            let source = fetch.from();
+            let heard = turn.connectivity.hears(turn.clock, source);
+            // A source sends nothing while its disk hangs, or while it does not hear this node.
+            let sends =
+                !turn.stall.has(self.me, source) && self.coordinator.is_there(turn.now, source);
+            let stays = heard && (source == from || base::mutant!(StalledSourceKept, sends, true));
+            fetch.is_over(applied) || !stays && !fetch.is_busy()
         });
         if !news || !free {
             return;

@@ -15,7 +15,10 @@ impl Replica {
             self.step(turn, Input::Tick);
         }
         self.follow_disk(turn);
-        let own = self.own();
+        self.hand_over_if_stuck(turn);
+        let mut own = self.own(turn.now);
+        own.candidate &= !turn.stall.is_stalled();
+        self.maybe_defer(turn, &own);
         if let Some(quorum) = self.coordinator.tick(turn.now, &own) {
             self.step(turn, Input::Reach { quorum });
         }
@@ -35,9 +38,26 @@ impl Replica {
         self.queue_full.take_if(|_| writes);
     }
 
+    /// A leader whose disk has stalled commits with the disks of its followers. If it cannot, because it does not
+    /// reach one or cannot read the checkpoint that one needs, they may be able to among themselves.
+    fn hand_over_if_stuck(&mut self, turn: &mut Turn<'_>) {
+        let status = self.leads().then(|| self.protocol.status());
+        let waits = status.filter(|it| it.commit < it.last).map(|it| it.commit);
+        self.commit_since.take_if(|(commit, _)| Some(*commit) != waits);
+        let Some(commit) = waits else { return };
+        let (_, since) = *self.commit_since.get_or_insert((commit, turn.now));
+        let stuck =
+            turn.stall.is_stalled() && turn.now.since(since) >= self.patience * STALL_ELECTIONS;
+        if base::mutant!(StalledLeaderStays, stuck, false)
+            && turn.stall.blocking(self.me, self.members()).is_empty()
+        {
+            self.leave(turn);
+        }
+    }
+
     /// The same of one that rests: of a moment ago.
     pub(crate) fn last_heartbeat(&self, clock: Time) -> Heartbeat {
-        self.coordinator.heartbeat(self.time(clock), &self.own())
+        self.coordinator.heartbeat(self.time(clock), &self.own(self.time(clock)))
     }
 
     /// Another replica's heartbeat. A leader that says that it leads no more is as
@@ -50,23 +70,35 @@ impl Replica {
         (activity, heartbeat): (Activity, Heartbeat),
     ) {
         self.on_activity(turn, from, activity, heartbeat);
-        if self.coordinator.on_heartbeat(turn.now, from, both_ways, heartbeat, &self.own()) {
+        let own = self.own(turn.now);
+        if self.coordinator.on_heartbeat(turn.now, from, both_ways, heartbeat, &own) {
             base::sometimes!(Abdicated);
             self.step(turn, Input::Link { peer: from, up: false });
+        }
+        self.maybe_defer(turn, &own);
+    }
+
+    fn maybe_defer(&mut self, turn: &mut Turn<'_>, own: &Own) {
+        // After a start the disk may be slow.
+        let sync = turn.stall.latency(turn.clock, self.patience / 2);
+        if let Some(defers) = self.coordinator.defers(turn.now, own, sync) {
+            self.step(turn, Input::Defer(defers));
         }
     }
 
     /// Claims, if it is time.
     pub(super) fn maybe_claim(&mut self, turn: &mut Turn<'_>) {
         if self.coordinator.deadline().is_some_and(|due| due <= turn.now)
-            && self.coordinator.claims(turn.now, &self.own())
+            && self.coordinator.claims(turn.now, &self.own(turn.now))
         {
             self.step(turn, Input::Claim);
         }
     }
 
-    fn own(&self) -> Own {
+    fn own(&self, now: Time) -> Own {
         let (status, heard) = (self.protocol.status(), self.protocol.heard());
-        Own { ballot: status.ballot, leader: status.leader, heard, last: self.protocol.last() }
+        let candidate = self.protocol.is_candidate(|node| self.coordinator.is_there(now, node));
+        let last = self.protocol.last();
+        Own { ballot: status.ballot, leader: status.leader, candidate, heard, last }
     }
 }

@@ -44,6 +44,7 @@ impl Replica {
             no_room: false,
             full_disks: Vec::new(),
             disk_wait: Duration::ZERO,
+            lagging: 0,
             disk_stalled: None,
             stalled_disks: Vec::new(),
             healing: None,
@@ -62,8 +63,8 @@ impl Replica {
     }
 
     /// Who has a vote and lacks what was written a while ago, as far as this node leads and knows.
-    pub(crate) fn behind(&self, now: Time) -> Vec<NodeId> {
-        let mut behind = self.protocol.behind(now);
+    pub(crate) fn behind(&self, clock: Time) -> Vec<NodeId> {
+        let mut behind = self.protocol.behind(self.time(clock));
         behind.retain(|node| self.members().votes(*node));
         behind
     }

@@ -117,7 +117,7 @@ impl Replica {
         }
         self.maybe_read_through();
         if self.reads.any_gathered() {
-            let question = self.reads.ask();
+            let question = self.reads.ask(turn.clock);
             self.step(turn, Input::Read { id: question });
         }
     }

@@ -63,6 +63,11 @@ impl Links {
         fills
     }
 
+    /// A connection is busy with other data until then.
+    pub(crate) fn occupy(&mut self, name: Name, until: Time) {
+        self.lines.entry(name).or_default().busy = until;
+    }
+
     /// What is on its way from one node to another one is lost.
     pub(crate) fn cut(&mut self, now: Time, from: usize, to: usize) {
         for ((a, b, _), line) in &mut self.lines {

@@ -238,7 +238,11 @@ impl Dispatcher {
     }
 
     /// Refuses a caller without this right. For what is done without the lane.
-    pub(super) async fn permit(&self, about: &About, right: Need) -> Result<(), tonic::Status> {
+    pub(super) async fn permit(
+        &self,
+        about: &About,
+        right: Need<'static>,
+    ) -> Result<(), tonic::Status> {
         let query = StateQuery::Users(UsersQuery::Right(right));
         let asked = about.request(Body::Read(query)).with(Level::Serializable);
         match self.ask(asked, 0).await? {

@@ -26,7 +26,7 @@ pub struct Sight {
     /// The last entry of the keyspace that any node has applied.
     pub committed: Index,
     /// How much longer than usual an election may take: while links and disks bring a node what others have,
-    /// if that is a checkpoint or more than a segment of the log, and until the kernel gives up a connection
+    /// while a fault makes round trips longer, and until the kernel gives up a connection
     /// for entries that a firewall has forgotten.
     pub transfer: Duration,
 }
@@ -38,6 +38,8 @@ pub struct Monitor {
     voters: Voters,
     well: Vec<Option<Time>>,
     joined: BTreeMap<(usize, usize), Time>,
+    /// When any node or link last failed or came back.
+    changed: Time,
     /// When a leader was last seen that reached enough others to commit.
     led: Time,
     /// When something was last committed.
@@ -54,16 +56,22 @@ impl Monitor {
     pub fn new(limits: Limits, voters: Voters) -> Self {
         let (well, joined, committed) = (Vec::new(), BTreeMap::new(), Index::ZERO);
         let (led, wrote, transfer) = (Time::ZERO, Time::ZERO, Duration::ZERO);
-        Self { limits, voters, well, joined, led, wrote, committed, transfer }
+        Self { limits, voters, well, joined, changed: Time::ZERO, led, wrote, committed, transfer }
     }
 
     /// Looks at the cluster; says what has taken too long.
     pub fn look(&mut self, now: Time, sight: &Sight) -> Option<Violation> {
         self.note(now, sight);
+        if now.since(self.led) <= self.limits.lead && now.since(self.wrote) <= self.limits.commit {
+            return None;
+        }
         let (since, quorum) = self.quorum()?;
         let who: Vec<String> = quorum.iter().map(|node| name(*node)).collect();
         let late = |last: Time, most: Duration, what: &str| {
-            let most = most + self.transfer;
+            // A candidate outside the quorum may fail just before it wins, or come back with a higher ballot. That
+            // excuses one election, however often it happens.
+            let most =
+                most + self.transfer + self.changed.since(last.max(since)).min(self.limits.lead);
             let (took, well) = (now.since(last.max(since)), now.since(since));
             let who = who.join(", ");
             let say = || {
@@ -80,11 +88,17 @@ impl Monitor {
     fn note(&mut self, now: Time, sight: &Sight) {
         self.well.resize(sight.well.len(), None);
         for (since, well) in self.well.iter_mut().zip(&sight.well) {
+            if since.is_some() != *well {
+                self.changed = now;
+            }
             *since = well.then(|| since.unwrap_or(now));
         }
         let joined = |one, other| sight.joined.has(one, other) && sight.joined.has(other, one);
         for one in 0..sight.well.len() {
             for other in 0..one {
+                if joined(one, other) != self.joined.contains_key(&(other, one)) {
+                    self.changed = now;
+                }
                 if joined(one, other) {
                     self.joined.entry((other, one)).or_insert(now);
                 } else {
@@ -184,6 +198,21 @@ mod tests {
         says(watch(60, 60, 20, [true; 3]), "nothing was committed for 11.0s");
         says(watch(60, 2, 60, [false, true, true]), "n2, n3 were well");
         assert_eq!(watch(60, 2, 2, [true, false, true]), None, "no majority is well");
+    }
+
+    #[test]
+    fn a_node_that_fails_all_the_time_excuses_one_election() {
+        let lead = Duration::from_secs(5);
+        let mut monitor =
+            Monitor::new(Limits { lead, commit: lead * 2 }, Voters::majority((0..3).map(voter)));
+        let joined =
+            ALL.iter().fold(Links::default(), |links, (one, other)| links.and(*one, *other));
+        let found = (0..60).find(|second| {
+            let sight =
+                Sight { well: vec![second % 2 == 0, true, true], joined, ..Sight::default() };
+            monitor.look(Time::ZERO + Duration::from_secs(*second), &sight).is_some()
+        });
+        assert_eq!(found, Some(11));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Worlds whose nodes are far from each other and whose disks are slow, from beginning to
 //! end. What such a cluster may take for an election follows from both.
 
-use super::{Draw, Limits, NetDraw, Network, Theme, WireDraw, ms, one_of, some, us};
+use super::{Draw, Limits, NetDraw, Network, ProtocolKind, Theme, WireDraw, ms, one_of, some, us};
 use base::limits::FRAME_BYTES_MAX;
 use base::prng::Prng;
 use core::time::Duration;
@@ -10,7 +10,7 @@ use core::time::Duration;
 /// way, the vote's, the voters', the opening entry's at both, and one for chance.
 const SYNCS_MAX: u32 = 6;
 /// The same for round trips, with those that open a connection.
-const TRIPS_MAX: u32 = 10;
+pub(crate) const TRIPS_MAX: u32 = 10;
 /// Times at which nobody hears a leader, or two stand at once.
 const ELECTIONS_MAX: u32 = 4;
 
@@ -34,6 +34,15 @@ impl Draw {
         Limits { lead, commit: lead + self.sync() * 2 + self.trip() * 4 + self.callers.patience }
     }
 
+    /// The same for the protocol of this world. A leader of Zab serves after a third write, of its history.
+    #[must_use]
+    pub fn protocol_limits(&self) -> Limits {
+        let Limits { lead, commit } = self.limits();
+        let history =
+            if self.protocol == ProtocolKind::Zab { self.sync() * 2 } else { Duration::ZERO };
+        Limits { lead: lead + history, commit: commit + history }
+    }
+
     /// What stands for an election timeout where it is demanded that something happens
     /// within some of them.
     #[must_use]
@@ -46,7 +55,7 @@ impl Draw {
     /// Whether the world is about distance and slow disks.
     #[must_use]
     pub fn is_far(&self) -> bool {
-        self.theme == Theme::Far
+        matches!(self.theme, Theme::Far | Theme::Wan)
     }
 
     /// What carries messages in a world that is not about distance: TCP in most, unless one is
@@ -92,6 +101,25 @@ impl Draw {
         (faults.sick, faults.hang_ups) = (one_of(prng, &[0, 2_000]), one_of(prng, &[0, 1_000]));
         faults.operator = lead * one_of(prng, &[0, 2]);
         self.chaos = faults.every * some(prng.between(10, 16));
+    }
+
+    /// Keeps links and disks, and leaves out what takes most of the time of a run: quiet periods between faults,
+    /// large values and large files.
+    pub(super) fn shorten(&mut self, prng: &mut Prng) {
+        (self.segment_bytes, self.checkpoint_bytes) =
+            (256 << 10, one_of(prng, &[64 << 10, 16 << 20]));
+        self.nodes = if prng.chance(1, 8) { 5 } else { 3 };
+        self.chaos = self.election;
+        let rate = self.wire.as_ref().map_or(0, |wire| wire.rate);
+        let Self { faults, callers, .. } = self;
+        (faults.every, faults.after_commit) = (self.election * 3 / 2, 7_500);
+        faults.down = self.election * one_of(prng, &[1, 4]);
+        faults.cut = one_of(prng, &[ms(1_000), ms(4_000), ms(12_000)]);
+        // The callers need about as long for their requests as the faults take.
+        callers.callers = 160;
+        callers.think = ms(4_000);
+        // They fill at most a quarter of a link.
+        callers.bytes = one_of(prng, &[0, 200, 2_000]).min(rate / 250);
     }
 
     fn slow_down(&mut self, prng: &mut Prng) {

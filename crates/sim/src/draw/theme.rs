@@ -16,6 +16,10 @@ impl Draw {
             Theme::Leases => self.lease_out(prng),
             Theme::Shards | Theme::Users => {}
             Theme::Far => return self.stretch(prng),
+            Theme::Wan => {
+                self.stretch(prng);
+                return self.shorten(prng);
+            }
             Theme::Checkpoints => {
                 self.fall_behind(prng);
                 self.fill_disks(prng);

@@ -217,12 +217,12 @@ impl Game {
     /// The log is done again; every node tells what it keeps of its history;
     /// everything is held against it.
     pub(super) fn judge(&mut self, draw: &Draw) {
-        // Who knows of no leader of the metadata lets nobody watch who needs rights.
+        // A node that has not confirmed the rights of users lets nobody watch.
         let end = self.world.now() + draw.election_budget() * live::ELECTIONS_MAX;
-        while self.rights.is_some() && !self.world.knows_rights() && self.step(end).is_some() {}
-        // All others hear of that leader.
-        let end = self.world.now() + draw.election;
-        while self.rights.is_some() && self.step(end).is_some() {}
+        while draw.has_users()
+            && !self.world.knows_rights(draw.election)
+            && self.step(end).is_some()
+        {}
         let Self { world, watchers, history, .. } = self;
         let now = Replay::new(world.applied_log().lines());
         let compacted = now.ok().and_then(|replay| replay.end().compacted);
@@ -230,7 +230,7 @@ impl Game {
         let mut whole: Vec<usize> =
             (0..world.size()).map(|node| watchers.witness(node, from, world, history)).collect();
         let settled = watchers.settle(world);
-        let end = self.world.now() + draw.election_budget() * 2;
+        let end = self.world.now() + draw.election * 2;
         while self.step(end).is_some() {}
         // What a node itself proposed just now is on its way to the others.
         let end = end + draw.election_budget() * live::ELECTIONS_MAX;

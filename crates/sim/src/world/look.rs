@@ -4,8 +4,9 @@ use super::World;
 use crate::applied_log::AppliedLog;
 use crate::check::deleted::Held;
 use crate::check::progress::Sight;
+use crate::draw::TRIPS_MAX;
 use crate::history::name;
-use crate::host::Host;
+use crate::host::{Host, local};
 use crate::net::Links;
 use crate::tcp::Key;
 use base::{GroupId, Index, NodeId, Time};
@@ -71,11 +72,13 @@ impl World {
         self.tcp.as_ref().map_or(Duration::ZERO, |tcp| tcp.takes(bytes)) + sync * files
     }
 
-    /// Whether somebody leads the metadata group, of which the users are a part.
+    /// Whether all nodes have confirmed their copy of the users, for at least so much longer.
     #[must_use]
-    pub fn knows_rights(&self) -> bool {
-        let leads = |host: &Host| host.lane.as_ref().is_some_and(|it| it.leads(GroupId::DIRECTORY));
-        self.hosts.iter().any(leads)
+    pub fn knows_rights(&self, longer: Duration) -> bool {
+        let knows = |host: &Host| {
+            host.lane.as_ref().is_some_and(|it| it.knows_rights(local(self.now + longer, host)))
+        };
+        self.hosts.iter().all(knows)
     }
 
     /// Every shard as each node has it, for people.
@@ -122,13 +125,16 @@ impl World {
         let joined = all().filter(|(one, other)| one != other && passes(*one, *other));
         let leads = |host: &Host| host.lane.as_ref().is_some_and(|it| it.leads(GroupId::DEFAULT));
         let leads = self.hosts.iter().enumerate().filter(|(_, host)| leads(host));
+        let late = all().filter_map(|(one, other)| self.net.late_max(one, other)).max();
         Sight {
             runs: self.hosts.iter().map(runs).collect(),
             well: self.hosts.iter().map(well).collect(),
             joined: joined.fold(Links::default(), |links, (one, other)| links.and(one, other)),
             leads: leads.map(|(node, _)| node).collect(),
             committed: self.applied_log.last(),
-            transfer: self.catch_up_time() + self.silence(),
+            transfer: self.catch_up_time()
+                + self.silence()
+                + late.unwrap_or_default() * 2 * TRIPS_MAX,
         }
     }
 
@@ -144,9 +150,6 @@ impl World {
         let missing = self.applied_log.lines().iter().skip(least);
         let bytes: u64 = missing.map(|line| line.entry.body.len() as u64).sum();
         let segments = u32::try_from(bytes / self.segment_bytes).unwrap_or(u32::MAX);
-        if segments == 0 {
-            return Duration::ZERO;
-        }
         let sync = self.hosts.iter().map(|host| host.disk.sync()).max().unwrap_or_default();
         self.tcp.as_ref().map_or(Duration::ZERO, |tcp| tcp.takes(bytes))
             + sync * SEGMENT_SYNCS * segments

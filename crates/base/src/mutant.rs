@@ -54,6 +54,8 @@ mutants! {
     StalledLeaderStays,
     /// A replica waits for the checkpoint of a node whose disk hangs, though another node offers one.
     StalledSourceKept,
+    /// A leader takes no writes while it waits for a successor whose disk hangs.
+    HungHeirAwaited,
     /// A vote is given to a log that lacks entries.
     VoteIgnoresLog,
     /// A vote that a leader asked for is given to a log that lacks entries.

@@ -50,7 +50,7 @@ pub struct Own {
     pub ballot: Ballot,
     /// Who leads, if known.
     pub leader: Option<NodeId>,
-    /// Whether this replica is being elected, and its disk works.
+    /// Whether this replica is a candidate that can still win.
     pub candidate: bool,
     /// When that leader was heard.
     pub heard: Option<Time>,
@@ -83,7 +83,7 @@ pub struct ElectionCoordinator {
     without: Option<Time>,
     /// Whether a majority is reached, as was said last.
     reach: bool,
-    /// Whether this replica defers to a candidate, as was said last.
+    /// Whether this replica defers to a candidate.
     defers: bool,
     /// When to ask again whether to claim, if nothing is heard before that.
     due: Option<Time>,
@@ -166,13 +166,13 @@ impl ElectionCoordinator {
         news.then_some(reach)
     }
 
-    /// Whether this replica should leave the election to another one, if that is news. `sync` is how long a
-    /// write to this node's log takes.
+    /// Decides whether this replica leaves the election to another one; returns `Some` if that has changed.
+    /// `sync` is how long a write to this node's log takes.
     ///
     /// A candidate asks for no vote before its own is durable. On a slow disk that takes longer than the timers of
     /// the others, who would overtake it and then be overtaken in turn. A replica with a fast disk hardly waits:
     /// its own election is over sooner.
-    pub fn defers(&mut self, now: Time, own: &Own, sync: Duration) -> Option<bool> {
+    pub fn update_deferral(&mut self, now: Time, own: &Own, sync: Duration) -> Option<bool> {
         let may_win = |Told { heartbeat, ballot_since, .. }: &Told| {
             let current = heartbeat.quorum && heartbeat.ballot.round >= own.ballot.round;
             heartbeat.candidate && current && now.since(*ballot_since) < sync * ELECTION_SYNCS_MAX
@@ -364,7 +364,7 @@ mod tests {
         let candidate = Heartbeat { candidate: true, silence: None, ..heartbeat(0, 7) };
         let mut defers = |ms, heartbeat| {
             coordinator.on_heartbeat(at(ms), NodeId(2), true, heartbeat, &own(0, 7));
-            coordinator.defers(at(ms), &own(0, 7), Duration::from_secs(1))
+            coordinator.update_deferral(at(ms), &own(0, 7), Duration::from_secs(1))
         };
         assert_eq!(defers(0, Heartbeat { quorum: false, ..candidate }), None, "it cannot win");
         assert_eq!(defers(100, candidate), Some(true));

@@ -270,8 +270,11 @@ impl<P: Peer> Leader<P> {
         let Some(transfer) = &mut self.transfer else { return };
         let to = transfer.to;
         let heir = self.peers.get(&to);
-        // One that stands is silent until its promise is written; one that lacks entries is gone.
-        let there = heir.is_some_and(|it| it.as_ref().may_lead(now, core.timing()));
+        // One that stands is silent until its promise is written; one that lacks entries is gone, or
+        // its disk hangs.
+        let keeps_up = |it: &Progress| mutant!(HungHeirAwaited, it.lag().is_short(now), true);
+        let there =
+            heir.map(P::as_ref).is_some_and(|it| it.may_lead(now, core.timing()) && keeps_up(it));
         let matched = self.peers.matched(to).filter(|matched| there || *matched == last);
         let in_sync = heir.is_some_and(P::is_in_sync);
         if (matched.is_none() || in_sync) && transfer.is_due(matched, last) {

@@ -10,6 +10,9 @@ use core::time::Duration;
 /// So many times the wait doubles.
 const DOUBLINGS_MAX: u32 = 3;
 
+/// A candidate asks again every heartbeat or two, so this is the time of about two elections.
+const REFUSALS_MAX: u8 = 16;
+
 /// A disk that took longer than this for a promise hung, and says nothing of the others.
 const SYNC_MAX: Duration = Duration::from_secs(5);
 
@@ -22,6 +25,8 @@ pub(crate) struct Patience {
     /// others, or one to another replica.
     written: Option<Time>,
     way: Option<Way>,
+    /// How often a candidate was refused because this replica has much more of the log.
+    refusals: u8,
     /// Another replica is being elected, and a higher ballot would undo that.
     pub(crate) defers: bool,
 }
@@ -61,7 +66,14 @@ impl Patience {
 
     /// Somebody leads.
     pub(crate) const fn on_leader(&mut self) {
-        (self.vain, self.way) = (0, None);
+        (self.vain, self.way, self.refusals) = (0, None, 0);
+    }
+
+    /// Counts the refusal of a candidate that lacks much of this log. Returns false if there were too many: this
+    /// replica has not won meanwhile, and may be unable to.
+    pub(crate) const fn refuse_lagging(&mut self) -> bool {
+        self.refusals = self.refusals.saturating_add(1);
+        self.refusals <= REFUSALS_MAX
     }
 
     /// `to` would get this replica's promise, and may get others': this one does not stand before

@@ -315,6 +315,17 @@ fn a_replica_that_can_lead_does_not_help_one_that_lacks_much_of_its_log() {
     assert!(world.replica(2).status().leads);
 }
 
+/// n2 may reach a majority and still not win, if one of them has a hung disk.
+#[test]
+fn a_replica_that_does_not_come_to_lead_supports_a_short_log_in_the_end() {
+    let mut world = behind_a_long_log(true);
+    for _ in 0..20 {
+        world.settle();
+        world.turn(3, Input::Campaign);
+    }
+    assert!(world.replica(3).status().leads);
+}
+
 /// Each part is a sign that the election is under way.
 #[test]
 fn who_has_promised_waits_while_the_parts_of_its_promise_are_asked_for() {

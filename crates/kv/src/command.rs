@@ -450,6 +450,8 @@ pub enum RequestError {
     Denied,
     /// Nothing was done: what shows who the caller is does not hold any more.
     TokenInvalid,
+    /// Nothing was done: this node cannot confirm that its copy of the users is current. Another node may.
+    RightsUnconfirmed,
 }
 
 /// One change, as watches see it.

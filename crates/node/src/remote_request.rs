@@ -145,7 +145,7 @@ pub(crate) fn decode_answer(body: Bytes) -> Result<RemoteAnswer, CodecError> {
 }
 
 /// All refusals in the order of their codes, from 1 on.
-const REFUSALS: [RequestError; 21] = [
+const REFUSALS: [RequestError; 22] = [
     RequestError::NoLeader,
     RequestError::LeaderChanged,
     RequestError::TimedOut,
@@ -167,6 +167,7 @@ const REFUSALS: [RequestError; 21] = [
     RequestError::Nobody,
     RequestError::Denied,
     RequestError::TokenInvalid,
+    RequestError::RightsUnconfirmed,
 ];
 
 fn code_of(why: RequestError) -> u8 {

@@ -200,11 +200,15 @@ fn what_reads_a_node_s_own_state_ends_within_five_seconds() {
     cluster.cut = Some(behind);
     change(&mut cluster, other, revoke());
     live(&mut cluster, Duration::from_secs(5));
-    assert_eq!(ended(&cluster, 1), Some(RequestError::NoLeader), "it cannot know any more");
+    assert_eq!(
+        ended(&cluster, 1),
+        Some(RequestError::RightsUnconfirmed),
+        "it cannot know any more"
+    );
     assert_eq!(ended(&cluster, 2), Some(RequestError::Denied));
     assert_eq!(ended(&cluster, 3), None);
     let weak = cluster.answer(behind, of(&ann, get("a1", Level::Serializable)));
-    assert_eq!(weak, Response::Error(RequestError::NoLeader));
+    assert_eq!(weak, Response::Error(RequestError::RightsUnconfirmed));
 }
 
 /// Heartbeats have a connection of their own and overtake entries. A node once took them as proof that it knew
@@ -227,8 +231,11 @@ fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds(
     cluster.links = Some(links);
     change(&mut cluster, (behind + 1) % 3, revoke());
     live(&mut cluster, Duration::from_secs(5));
-    assert_eq!(cluster.answer(behind, read.clone()), Response::Error(RequestError::NoLeader));
-    let ended = (WatchKey(1), WatchEvent::Error(RequestError::NoLeader));
+    assert_eq!(
+        cluster.answer(behind, read.clone()),
+        Response::Error(RequestError::RightsUnconfirmed)
+    );
+    let ended = (WatchKey(1), WatchEvent::Error(RequestError::RightsUnconfirmed));
     assert_eq!(cluster.watched.last(), Some(&ended));
     live(&mut cluster, Duration::from_secs(5));
     assert_eq!(cluster.answer(behind, read), Response::Error(RequestError::Denied));
@@ -250,8 +257,8 @@ fn a_node_that_stood_still_knows_nothing_of_rights_until_it_hears_something_new(
     cluster.run(|cluster| cluster.outgoing.iter().any(heartbeat));
     cluster.now += Duration::from_secs(6);
     cluster.run(|cluster| !cluster.outgoing.iter().any(heartbeat));
-    assert_eq!(read(&mut cluster), Response::Error(RequestError::NoLeader));
-    let ended = (WatchKey(1), WatchEvent::Error(RequestError::NoLeader));
+    assert_eq!(read(&mut cluster), Response::Error(RequestError::RightsUnconfirmed));
+    let ended = (WatchKey(1), WatchEvent::Error(RequestError::RightsUnconfirmed));
     assert_eq!(cluster.watched.last(), Some(&ended));
     live(&mut cluster, Duration::from_secs(2));
     assert!(is_done(&read(&mut cluster)));

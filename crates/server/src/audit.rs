@@ -141,6 +141,14 @@ impl Audit {
         self.end(record, result);
     }
 
+    /// A call of this gRPC path was refused before its caller was known.
+    pub(crate) fn unauthenticated(&self, path: &str, from: IpAddr, why: &str) {
+        let operation = cut(path.as_bytes());
+        let record =
+            Record { user: None, from: Some(from), operation, keys: Vec::new(), wanted: true };
+        self.end(record, Err(why));
+    }
+
     /// What came of it: nothing was wrong, or this.
     pub(crate) fn end(&self, record: Record, result: Result<(), &str>) {
         let is_refused = result.is_err_and(|why| REFUSALS.iter().any(|text| why.contains(text)));

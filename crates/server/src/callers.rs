@@ -62,6 +62,8 @@ struct Claims {
     revision: u64,
     /// Until when it holds, in seconds since 1970.
     exp: u64,
+    /// The cluster that made it: several may have the same keys. Tokens that an operator's service signs need none.
+    cluster: Option<String>,
 }
 
 impl std::fmt::Debug for Callers {
@@ -170,7 +172,12 @@ impl Callers {
             Keys::Cluster { ttl } | Keys::Jwt { ttl, .. } => *ttl,
         };
         let exp = (clock::wall_ms() + millis(ttl)).div_ceil(1_000);
-        let claims = Claims { username: name.to_owned(), revision, exp };
+        let claims = Claims {
+            username: name.to_owned(),
+            revision,
+            exp,
+            cluster: Some(self.cluster.to_string()),
+        };
         let made = match &self.keys {
             Keys::Cluster { .. } => {
                 let secret = self.secret().ok_or(Status::NO_LEADER)?;
@@ -198,7 +205,8 @@ impl Callers {
             }
             Keys::Jwt { verify, algorithm, .. } => decode(token, verify, &validation(*algorithm)),
         };
-        token.ok().map(|token| token.claims)
+        let claims: Claims = token.ok()?.claims;
+        claims.cluster.as_ref().is_none_or(|it| *it == self.cluster.to_string()).then_some(claims)
     }
 
     /// What tokens are signed with. A cluster that was restored from a backup has none at first.
@@ -308,6 +316,19 @@ mod tests {
         }
         here.set(Identity { enabled: true, secret: "another".into() });
         assert_eq!(here.caller(&headers(&token), None), invalid, "users were switched on again");
+    }
+
+    #[test]
+    fn a_token_is_of_its_cluster_though_another_one_has_the_same_keys() {
+        let [here, elsewhere] = [1, 2].map(|cluster| {
+            let (sign, verify) =
+                (Some(EncodingKey::from_secret(b"k")), DecodingKey::from_secret(b"k"));
+            let keys = Keys::Jwt { sign, verify, algorithm: Algorithm::HS256, ttl: HOUR };
+            Callers { keys, ..callers(cluster, HOUR) }
+        });
+        let token = headers(&here.token("ann", 7).expect("a token"));
+        assert!(here.caller(&token, None).is_ok());
+        assert_eq!(elsewhere.caller(&token, None), Err(Status::INVALID_TOKEN));
     }
 
     #[test]

@@ -387,7 +387,10 @@ fn published_bypasses_of_authorization_are_refused() {
         let create = wire::WatchCreateRequest { key, range_end, ..Default::default() };
         frame(&wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
     };
+    let alarm = |action| frame(&wire::AlarmRequest { action, member_id: 1, alarm: 1 });
     let cases = [
+        ("CVE-2026-33413", "Maintenance/Alarm", alarm(0), alarm(1)),
+        ("CVE-2026-33413", "Maintenance/Alarm", alarm(0), alarm(2)),
         ("CVE-2026-33343", "KV/Txn", put_in_txn("a", false, 0), put_in_txn("b", false, 0)),
         ("CVE-2026-44283", "KV/Txn", put_in_txn("w", false, 0), put_in_txn("w", true, 0)),
         ("CVE-2026-44283", "KV/Txn", put_in_txn("a", true, 0), put_in_txn("a", true, 7)),

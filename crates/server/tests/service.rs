@@ -140,6 +140,33 @@ fn garbage_closes_its_own_connection_and_no_other() {
     });
 }
 
+/// CVE-2023-44487: streams that are reset at once count towards no limit of open streams.
+#[test]
+fn a_flood_of_streams_that_are_reset_at_once_harms_no_other_connection() {
+    let frame = |kind: u8, flags: u8, stream: u32, body: &[u8]| {
+        let length = u8::try_from(body.len()).unwrap();
+        [&[0, 0, length, kind, flags][..], &stream.to_be_bytes(), body].concat()
+    };
+    let mut flood = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(4, 0, 0, &[])].concat();
+    for stream in (1..200_000).step_by(2) {
+        // HEADERS for `POST http://t/`, and RST_STREAM with CANCEL.
+        flood.extend(frame(1, 4, stream, &[0x83, 0x86, 0x84, 1, 1, b't']));
+        flood.extend(frame(3, 0, stream, &8_u32.to_be_bytes()));
+    }
+    let world = World::new("rapid-reset", 1);
+    world.ready();
+    world.run(async {
+        let mut client = connect(&world).await;
+        let address = world.nodes[0].config.listen_client[0].address;
+        let (mut from, mut to) = TcpStream::connect(address).await.unwrap().into_split();
+        let mut answers = Vec::new();
+        // The server closes the connection if it does not keep up, and writing fails then.
+        let attack = async move { to.write_all(&flood).await };
+        let _ = tokio::join!(attack, from.read_to_end(&mut answers), works(&mut client));
+        works(&mut client).await;
+    });
+}
+
 #[test]
 fn a_client_that_gives_up_or_ran_out_of_time_harms_nobody() {
     let world = World::new("cancel", 1);

@@ -10,7 +10,6 @@ pub use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
 use core::fmt;
 use core::time::Duration;
-pub(crate) use far::TRIPS_MAX;
 pub use wire::{Limits, Network, WireDraw};
 
 /// What a world is about.

@@ -108,6 +108,8 @@ statuses! {
     TOO_MANY_REQUESTS = ResourceExhausted, "too many requests";
     /// No leader is known.
     NO_LEADER = Unavailable, "no leader";
+    /// Ours. etcd's Go client gives a watch up for good at "no leader", and resumes it after this.
+    RIGHTS_UNCONFIRMED = Unavailable, "member cannot confirm permissions";
     /// Leadership moved while the request was under way.
     LEADER_CHANGED = Unavailable, "leader changed";
     /// No decision came in time.
@@ -296,6 +298,7 @@ impl From<RequestError> for Status {
             RequestError::LearnerBehind => Self::LEARNER_BEHIND,
             RequestError::Fixed => Self::NOT_CAPABLE,
             RequestError::RightsChanged => Self::AUTH_OLD_REVISION,
+            RequestError::RightsUnconfirmed => Self::RIGHTS_UNCONFIRMED,
             RequestError::Nobody => Self::USER_EMPTY,
             RequestError::Denied => Self::PERMISSION_DENIED,
             RequestError::TokenInvalid => Self::INVALID_TOKEN,

@@ -75,6 +75,7 @@ impl Asked {
         let passes = matches!(
             why,
             RequestError::NoLeader
+                | RequestError::RightsUnconfirmed
                 | RequestError::LeaderChanged
                 | RequestError::TimedOut
                 | RequestError::OutcomeLost

@@ -99,7 +99,11 @@ pub enum WatchEvent {
 pub fn end_of_stream(why: RequestError) -> Option<Status> {
     // A shard that is elsewhere, or has gone there, is watched there.
     let moves_on = matches!(why, RequestError::Elsewhere | RequestError::LeaderChanged);
-    (moves_on || matches!(why, RequestError::NoLeader | RequestError::Stopped)).then(|| why.into())
+    let of_node = matches!(
+        why,
+        RequestError::NoLeader | RequestError::Stopped | RequestError::RightsUnconfirmed
+    );
+    (moves_on || of_node).then(|| why.into())
 }
 
 /// One Watch stream of one client.

@@ -45,7 +45,8 @@ pub(super) fn certificates(cluster: &Cluster) -> Found {
     let known = cluster.numbered().filter_map(|(node, it)| Some((node.name(), it.certificate?)));
     let ends = known.filter(|(_, days)| *days < DAYS_LEFT_MIN).map(|(name, days)| {
         let what = format!("the certificate of {name} {}", end(days));
-        let why = "then clients and other nodes refuse it";
+        let why =
+            "then clients or other nodes refuse it; trimaran_certificate_expiry_seconds says which";
         let cure = format!(
             "trimaran certs node {name} HOST --force, and copy it there: no restart is needed"
         );

@@ -215,7 +215,7 @@ fn only_here(flag: &str, listen: &[Listen], asks: bool) -> Result<(), String> {
         "--{flag}: {scheme}://{address} can be reached from other machines, and nobody who does so is asked for a \
          certificate or password over TLS: whoever reaches it may read and change everything\n  \
          try: --{flag} {scheme}://127.0.0.1:{port} to stay on this machine, or an https URL with certificates \
-         (`trimaran certs --help`) or, for clients, --root-password-file, or add --insecure if only friends are on that network"
+         (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure if only friends are on that network"
     ))
 }
 

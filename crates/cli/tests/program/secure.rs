@@ -230,6 +230,7 @@ fn a_running_cluster_gets_tls_and_users_and_other_certificates_without_a_failed_
             let text = text.expect("it was written");
             // Neither values nor passwords nor tokens, which are JSON in base 64.
             assert!(!text.contains("hidden") && !text.contains("eyJ"), "{name}.{kind}");
+            assert!(!text.contains("PRIVATE KEY"), "{name}.{kind}");
             let says = |part: &str| kind == "log" || text.contains(part);
             assert!(says("\"keys\":[\"k\"]") && says("\"user\":\"root\""), "{name}.{kind}");
         }

@@ -207,7 +207,8 @@ impl Paxos {
         // It would have to get all of that with the promise, and nobody would serve meanwhile.
         let better =
             !self.core.stranded && self.core.may_lead() && self.core.log.has_much_after(commit);
-        let granted = !alive && !busy && !lacks && !better && ballot > self.core.promised;
+        let granted = !alive && !busy && !lacks && ballot > self.core.promised;
+        let granted = granted && !(better && self.core.patience.refuse_lagging());
         let about = if granted { ballot } else { self.core.promised };
         self.core.send_in(about, from, Content::CanvassAnswer { granted }, Serial::ZERO, out);
         if granted {

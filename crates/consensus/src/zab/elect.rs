@@ -229,7 +229,7 @@ impl Zab {
             // Whom it has promised something may win by that, and another promise would wait for it.
             return out.drop_message("another one has its promise");
         }
-        if self.core.is_far_ahead(&history) {
+        if self.core.is_far_ahead(&history) && self.core.patience.refuse_lagging() {
             // To lead, it would have to fetch all of that first, and nobody would serve meanwhile.
             out.drop_message("its log is too old");
             return self.on_turn(now, out);

@@ -24,6 +24,7 @@ use crate::users::{Identity, Users, UsersChange};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use base::limits::WATCHES_MAX;
 use base::{GroupId, RequestId, Time, WatchKey, mutant};
 use core::ops::Bound;
 use core::time::Duration;
@@ -36,8 +37,8 @@ const RIGHTS_AGE_MAX: Duration = Duration::from_secs(4);
 /// A node confirms its copy of the users again when the last confirmation is this old.
 const CONFIRM_AFTER: Duration = Duration::from_millis(500);
 
-/// Watches whose rights are checked in one turn: a million in less than five seconds.
-const WATCHES_AT_ONCE: usize = 32_768;
+/// Watches whose rights are checked in one turn: all of them in less than a second.
+const WATCHES_AT_ONCE: usize = WATCHES_MAX / 8;
 
 /// What the lane remembers of callers and their rights.
 #[derive(Debug, Default)]
@@ -142,7 +143,7 @@ impl Lane {
         }
         let granted = rights.of_request(users, request)?;
         // Whoever asks others is refused there if this node is behind.
-        if is_known { Ok(granted) } else { Err(RequestError::NoLeader) }
+        if is_known { Ok(granted) } else { Err(RequestError::RightsUnconfirmed) }
     }
 
     /// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove
@@ -173,7 +174,7 @@ impl Lane {
             return Ok(());
         };
         rights.of_watch(users, open)?;
-        is_known.then_some(()).ok_or(RequestError::NoLeader)?;
+        is_known.then_some(()).ok_or(RequestError::RightsUnconfirmed)?;
         watches.insert(key, Box::new(open.clone()));
         Ok(())
     }
@@ -264,7 +265,7 @@ impl Lane {
         if !made || fenced >= revision {
             return self.requests.answer(client, answer.0, answer.1);
         }
-        // Clients reach no counter.
+        // Only etcd's data model has clients, and so only it has fences.
         let all = self.directory().into_iter().flat_map(|it| it.keyspaces().all());
         let all = all.filter(|keyspace| keyspace.service == ServiceKind::Etcd);
         let shards = all.flat_map(|keyspace| &keyspace.shards);
@@ -349,18 +350,21 @@ impl Lane {
         if checks.watched == users.revision() && is_known {
             return;
         }
+        // After a pause of the process, no watch may get the events that have waited for it.
+        let most = if is_known { WATCHES_AT_ONCE } else { usize::MAX };
+        checks.checked_up_to.take_if(|_| !is_known);
         if checks.checked_up_to.is_none() {
             checks.checking = users.revision();
         }
         let from = checks.checked_up_to.map_or(Bound::Unbounded, Bound::Excluded);
         let mut keys = watches.range((from, Bound::Unbounded)).map(|(key, _)| *key);
         let mut over = Vec::new();
-        for key in keys.by_ref().take(WATCHES_AT_ONCE) {
+        for key in keys.by_ref().take(most) {
             checks.checked_up_to = Some(key);
             let why = match checks.watches.get(&key) {
                 // It was opened while authentication was disabled.
                 None => Some(RequestError::Nobody),
-                _ if !is_known => Some(RequestError::NoLeader),
+                _ if !is_known => Some(RequestError::RightsUnconfirmed),
                 Some(open) => checks.rights.of_watch(users, open).err(),
             };
             over.extend(mutant!(WatchKeepsRights, why, None).map(|why| (key, why)));

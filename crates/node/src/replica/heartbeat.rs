@@ -81,7 +81,7 @@ impl Replica {
     fn maybe_defer(&mut self, turn: &mut Turn<'_>, own: &Own) {
         // After a start the disk may be slow.
         let sync = turn.stall.latency(turn.clock, self.patience / 2);
-        if let Some(defers) = self.coordinator.defers(turn.now, own, sync) {
+        if let Some(defers) = self.coordinator.update_deferral(turn.now, own, sync) {
             self.step(turn, Input::Defer(defers));
         }
     }

@@ -231,7 +231,7 @@ impl Connection {
             Err(why) => {
                 let about = About::of_node();
                 let (deadline, leases, large, record) = (None, Vec::new(), None, None);
-                self.refuse_stranger(&why);
+                self.refuse_stranger(parts.uri.path(), &why);
                 let call = Call { method, about, deadline, respond, leases, large, record };
                 self.refuse(call, &why);
             }
@@ -261,7 +261,7 @@ impl Connection {
             // Whoever needs another token gets it whatever became of the old one.
             Err(_) if FOR_ALL.iter().any(|path| request.uri().path().starts_with(path)) => {}
             Err(why) => {
-                self.refuse_stranger(&why);
+                self.refuse_stranger(request.uri().path(), &why);
                 let _ = respond.send_response(trailers::refusal(&why), true);
                 return self.house.count.other(request.uri().path(), why.code as i32);
             }
@@ -413,10 +413,10 @@ impl Connection {
     }
 
     /// Somebody shows a token that does not hold.
-    fn refuse_stranger(&self, why: &Status) {
+    fn refuse_stranger(&self, path: &str, why: &Status) {
         if let Some(audit) = self.house.dispatcher.audit().filter(|_| *why == Status::INVALID_TOKEN)
         {
-            audit.login("", self.client.from, Err(&why.text));
+            audit.unauthenticated(path, self.client.from, &why.text);
         }
     }
 

@@ -39,6 +39,7 @@ const TEXTS: &[(&str, Meaning)] = &[
     ("sequence number has a gap", Keyspace(KvError::SequenceGap { expected: 0 })),
     ("revision of auth store is old", Keyspace(KvError::RightsChanged)),
     ("no leader", Node(RequestError::NoLeader)),
+    ("member cannot confirm permissions", Node(RequestError::RightsUnconfirmed)),
     ("leader changed", Node(RequestError::LeaderChanged)),
     ("request timed out", Node(RequestError::TimedOut)),
     ("request timed out, possibly due to connection lost", Node(RequestError::OutcomeLost)),

@@ -9,8 +9,6 @@ use core::time::Duration;
 /// Of all syncs that an election may wait for, one after the other: the one that was under
 /// way, the vote's, the voters', the opening entry's at both, and one for chance.
 const SYNCS_MAX: u32 = 6;
-/// The same for round trips, with those that open a connection.
-pub(crate) const TRIPS_MAX: u32 = 10;
 /// Times at which nobody hears a leader, or two stand at once.
 const ELECTIONS_MAX: u32 = 4;
 
@@ -29,8 +27,9 @@ impl Draw {
     /// How long a majority that is well may be without a leader, and without a write.
     #[must_use]
     pub fn limits(&self) -> Limits {
-        let lead =
-            self.sync() * SYNCS_MAX + self.trip() * TRIPS_MAX + self.election * ELECTIONS_MAX;
+        let lead = self.sync() * SYNCS_MAX
+            + self.trip() * Limits::TRIPS_MAX
+            + self.election * ELECTIONS_MAX;
         Limits { lead, commit: lead + self.sync() * 2 + self.trip() * 4 + self.callers.patience }
     }
 

@@ -11,6 +11,11 @@ pub struct Limits {
     pub commit: Duration,
 }
 
+impl Limits {
+    /// The round trips that an election may wait for, with those that open a connection.
+    pub(crate) const TRIPS_MAX: u32 = 10;
+}
+
 /// What connections between nodes are like, where they are those of TCP.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WireDraw {

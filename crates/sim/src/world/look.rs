@@ -4,7 +4,7 @@ use super::World;
 use crate::applied_log::AppliedLog;
 use crate::check::deleted::Held;
 use crate::check::progress::Sight;
-use crate::draw::TRIPS_MAX;
+use crate::draw::Limits;
 use crate::history::name;
 use crate::host::{Host, local};
 use crate::net::Links;
@@ -134,7 +134,7 @@ impl World {
             committed: self.applied_log.last(),
             transfer: self.catch_up_time()
                 + self.silence()
-                + late.unwrap_or_default() * 2 * TRIPS_MAX,
+                + late.unwrap_or_default() * 2 * Limits::TRIPS_MAX,
         }
     }
 

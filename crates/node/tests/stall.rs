@@ -11,8 +11,9 @@ mod harness;
 use base::GroupId;
 use harness::links::Links;
 use harness::{Cluster, get, options, plain, put};
-use node::event::{Answer, Body, Level, Note, Response, ShardStatus};
+use node::event::{Answer, Body, Class, Level, Note, Response, ShardStatus};
 use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The election timeout is half a second here.
@@ -188,4 +189,68 @@ fn no_follower_lags_because_its_group_was_idle() {
     cluster.links = Some(Links::new(Duration::from_millis(50), 1_000_000));
     cluster.ask(leader, put("a", "second"));
     assert_eq!(shard(&mut cluster, leader).behind, []);
+}
+
+/// The leader kept its place, and then the follower kept waiting for its checkpoint: two healthy nodes took no write.
+#[test]
+fn writes_go_on_when_a_follower_needs_a_checkpoint_from_a_disk_that_hangs() {
+    let (mut cluster, leader) = settled();
+    let (behind, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.kill(behind);
+    wait(&mut cluster, Duration::from_secs(2));
+    for _ in 0..40 {
+        cluster.answer(leader, put("a", &"v".repeat(10_000)));
+    }
+    // Neither its log is written nor its chunks are read.
+    cluster.stalled.insert(leader);
+    cluster.start(behind);
+    let mut links = Links::new(Duration::from_millis(1), 10_000_000);
+    links.occupy((leader, behind, Class::Checkpoints), cluster.now + MINUTE);
+    cluster.links = Some(links);
+    assert!(is_done(&cluster.put(other, "a", "second")));
+    assert!(
+        cluster
+            .notes
+            .iter()
+            .any(|(at, note)| *at == behind && matches!(note, Note::Installed { .. }))
+    );
+}
+
+/// The leader took no writes for four times as long as its successor had lagged.
+#[test]
+fn a_handover_to_a_node_whose_disk_hangs_is_called_off() {
+    let (mut cluster, leader) = settled();
+    let hung = (leader + 1) % 3;
+    cluster.stalled.insert(hung);
+    assert!(is_done(&cluster.put(leader, "a", "second")));
+    wait(&mut cluster, Duration::from_secs(4));
+    let id = cluster.nodes[hung].as_ref().unwrap().me;
+    cluster.ask(leader, plain(Body::MoveLeader(id)));
+    assert!(is_done(&cluster.put(leader, "a", "third")));
+}
+
+/// While one candidate wrote its vote, the two others agreed on a higher ballot.
+#[test]
+fn nobody_overtakes_a_candidate_that_waits_for_its_slow_disk() {
+    let (mut cluster, _) = settled();
+    let sync = |cluster: &mut Cluster| {
+        cluster.stalled.extend(0..3);
+        wait(cluster, Duration::from_millis(1_400));
+        cluster.unstall();
+    };
+    for failover in 0..20 {
+        let leader = cluster.leader();
+        cluster.ask(leader, put("a", "the nodes learn how slow their disks are"));
+        (0..3).for_each(|_| sync(&mut cluster));
+        cluster.kill(leader);
+        cluster.start(leader);
+        cluster.notes.clear();
+        (0..10).for_each(|_| sync(&mut cluster));
+        let term = |(_, note): &(usize, Note)| match note {
+            Note::Lead { group: GroupId::DEFAULT, term, .. } => Some(*term),
+            _ => None,
+        };
+        let terms: BTreeSet<u64> = cluster.notes.iter().filter_map(term).collect();
+        assert!(cluster.led() && terms.len() <= 2, "failover {failover}: {terms:?}");
+    }
 }

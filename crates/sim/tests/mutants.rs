@@ -9,12 +9,13 @@ mod lair;
 
 use base::mutant::Mutant;
 use lair::Lair;
-use sim::run;
 use sim::shrink::{NotShrunk, shrink};
+use sim::{Options, run};
 use std::io::Write;
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
+use std::time::Duration;
 
 /// Which bugs are hunted, if not all.
 const NAMED: &str = "TRIMARAN_MUTANT";
@@ -118,9 +119,11 @@ fn what_a_mutant_breaks_is_made_small() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let bug = Mutant::ReadWithoutQuorum;
     bug.choose();
-    let fails = |lair: &Lair<'_>| !bug.on() || !run(lair.options()).passed();
+    // In a long run, 400 attempts do not get rid of what precedes a late failure.
+    let short = |lair: &Lair<'_>| Options { time: Some(Duration::from_secs(1)), ..lair.options() };
+    let fails = |lair: &Lair<'_>| !bug.on() || !run(short(lair)).passed();
     let lair = Lair::all("ReadWithoutQuorum").find(fails).expect("some world reads what is old");
-    let shrunk = shrink(&lair.options(), 400, &mut |_, _| ());
+    let shrunk = shrink(&short(&lair), 400, &mut |_, _| ());
     let on = bug.on();
     Mutant::None.choose();
     match shrunk {

@@ -92,6 +92,11 @@ const fn rest(name: &'static str) -> Room {
     Room { name, test: "crates/node/tests/rest.rs", protocol: "" }
 }
 
+/// Nodes whose disks are slow or hang.
+const fn stall(name: &'static str) -> Room {
+    Room { name, test: "crates/node/tests/stall.rs", protocol: "" }
+}
+
 /// Whose rights come and go.
 const fn users(name: &'static str) -> Room {
     Room { name, test: "crates/node/tests/users.rs", protocol: "" }
@@ -125,6 +130,10 @@ pub(super) const ROOMS: &[Room] = &[
     slow_disks("PromisesPileUp"),
     slow_disks("SilentWhileWriting"),
     slow_disks("TransferUnmeasured"),
+    stall("CandidateOvertaken"),
+    stall("StalledLeaderStays"),
+    stall("StalledSourceKept"),
+    stall("HungHeirAwaited"),
     far("LostEntriesNotMissed"),
     far("SilentLossNotMissed"),
     far("LateTakenForLost"),

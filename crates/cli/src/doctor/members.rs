@@ -94,7 +94,7 @@ pub(super) fn lag(cluster: &Cluster) -> Found {
         } else {
             return None;
         };
-        let why = "until it has them it is no help when another node is lost";
+        let why = "until it has caught up it is no help when another node is lost";
         let cure = "look whether its disk and network keep up: trimaran status --wait";
         Some(Finding::new(When::Soon, what, why, cure))
     });

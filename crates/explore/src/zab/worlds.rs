@@ -153,6 +153,16 @@ pub const LONG: &[Scope] = &[
         slow: &[2],
         ..QUIET
     },
+    // A new epoch has no entry of its own: without a command, no read can be stale.
+    Scope {
+        name: "reads-and-command",
+        about: "two linearizable reads at the leaders, a command and a second epoch",
+        budget: Budget { reads: 2, stands: 1, proposals: 1, ..NOTHING },
+        those_at: &[2],
+        reading: &[1, 2],
+        slow: &[],
+        ..QUIET
+    },
     Scope {
         name: "read-at-follower",
         about: "a linearizable read at a follower, a command and a second epoch",

@@ -10,6 +10,10 @@ use crate::wire::PeerMessage;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
+use core::time::Duration;
+
+/// A lagging follower that is silent for longer counts as unreachable.
+const LAGGING_SILENCE_MAX: Duration = Duration::from_secs(30);
 
 impl Lane {
     /// Those wake that wait for nobody else: one who takes part is not heard.
@@ -38,7 +42,13 @@ impl Lane {
         let silent_for = stall.on_tick(now, |peer| connectivity.reaches(now, peer));
         out.extend(silent_for.map(|silent_for| Action::Note(Note::DiskStalled { silent_for })));
         let behind = groups.awake().flat_map(|replica| replica.behind(now));
-        let lagging: BTreeSet<_> = behind.filter(|peer| connectivity.reaches(now, *peer)).collect();
+        // On a congested link heartbeats are late too: that does not end a lag.
+        let lagged = |peer| {
+            connectivity.lagging.contains(&peer)
+                && connectivity.silence(now, peer) < LAGGING_SILENCE_MAX
+        };
+        let lagging: BTreeSet<_> =
+            behind.filter(|peer| connectivity.reaches(now, *peer) || lagged(*peer)).collect();
         out.extend(
             lagging
                 .difference(&connectivity.lagging)

@@ -120,7 +120,11 @@ fn what_a_mutant_breaks_is_made_small() {
     let bug = Mutant::ReadWithoutQuorum;
     bug.choose();
     // In a long run, 400 attempts do not get rid of what precedes a late failure.
-    let short = |lair: &Lair<'_>| Options { time: Some(Duration::from_secs(1)), ..lair.options() };
+    let short = |lair: &Lair<'_>| Options {
+        time: Some(Duration::from_secs(1)),
+        nodes: Some(3),
+        ..lair.options()
+    };
     let fails = |lair: &Lair<'_>| !bug.on() || !run(short(lair)).passed();
     let lair = Lair::all("ReadWithoutQuorum").find(fails).expect("some world reads what is old");
     let shrunk = shrink(&short(&lair), 400, &mut |_, _| ());

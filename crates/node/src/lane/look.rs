@@ -52,6 +52,12 @@ impl Lane {
         self.groups.range(GroupId::DEFAULT.next()..).map(|(group, _)| group)
     }
 
+    /// Bytes of the log that are not durable yet.
+    #[must_use]
+    pub fn pending_bytes(&self) -> usize {
+        self.wal.pending_bytes()
+    }
+
     /// How many groups rest here, because nothing happens in them.
     #[must_use]
     pub fn resting(&self) -> usize {

@@ -149,7 +149,11 @@ impl World {
             ends.min().map_or(usize::MAX, |last| usize::try_from(last.0).unwrap_or(usize::MAX));
         let missing = self.applied_log.lines().iter().skip(least);
         let bytes: u64 = missing.map(|line| line.entry.body.len() as u64).sum();
-        let segments = u32::try_from(bytes / self.segment_bytes).unwrap_or(u32::MAX);
+        // What has arrived may still wait for the disk.
+        let pending =
+            self.hosts.iter().filter_map(|host| Some(host.lane.as_ref()?.pending_bytes())).max();
+        let segments = u32::try_from((bytes + pending.unwrap_or(0) as u64) / self.segment_bytes)
+            .unwrap_or(u32::MAX);
         let sync = self.hosts.iter().map(|host| host.disk.sync()).max().unwrap_or_default();
         self.tcp.as_ref().map_or(Duration::ZERO, |tcp| tcp.takes(bytes))
             + sync * SEGMENT_SYNCS * segments

@@ -38,9 +38,7 @@ async fn save(
     if caller.endpoints.len() != 1 {
         let given = caller.endpoints.join(" ");
         return Err(Failure::arguments(format!(
-            "snapshot must be requested to one selected node, not multiple [{given}]\n  try: --endpoints {}; \
-             the others are found from there",
-            caller.endpoints[0]
+            "snapshot must be requested to one selected node, not multiple [{given}]"
         )));
     }
     let path = Path::new(path);

@@ -64,9 +64,9 @@ impl Patience {
         self.vain = (self.vain + 1).min(DOUBLINGS_MAX);
     }
 
-    /// Somebody leads.
+    /// Somebody leads. That election is over, so a vote for it that is still being written earns it no more time.
     pub(crate) const fn on_leader(&mut self) {
-        (self.vain, self.way, self.refusals) = (0, None, 0);
+        (self.vain, self.written, self.way, self.refusals) = (0, None, None, 0);
     }
 
     /// Counts the refusal of a candidate that lacks much of this log. Returns false if there were too many: this

@@ -6,11 +6,14 @@ mod log;
 mod resolve;
 
 use crate::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
+use crate::control::ControlPlane;
 use crate::directory::Own;
 use crate::eligibility::Eligibility;
 use crate::event::Member;
 use crate::factory::{Factory, NewReplica};
-use crate::lane::{Lane, Parts};
+use crate::groups::Groups;
+use crate::host::ReplicaHost;
+use crate::lane::Lane;
 use crate::past::Past;
 use crate::peers;
 pub use crate::peers::Peer;
@@ -269,6 +272,7 @@ fn assemble(
     let mut prng = base::prng::Prng::new(options.seed);
     let mut groups = BTreeMap::new();
     let factory = Factory {
+        lease_ttl_min_s: lease_floor_s(options.timing.election),
         owner,
         protocol: bootstrap.protocol,
         timing: options.timing,
@@ -301,25 +305,9 @@ fn assemble(
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
     let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
     let own = Own { me: owner.node, name, owner, client_urls, bootstrap };
-    let (timing, request_timeout) = (options.timing, options.request_timeout);
-    let patience = options.timing.election;
-    let lease_floor_s = lease_floor_s(patience);
-    let parts = Parts {
-        own,
-        wal,
-        groups,
-        factory,
-        pasts,
-        replace_after: options.replace_after,
-        eligibility,
-        healing,
-        timing,
-        patience,
-        request_timeout,
-        prng,
-        lease_floor_s,
-    };
-    Ok(Lane::new(parts, now))
+    let groups = Groups::new(groups);
+    let host = ReplicaHost::new(own, groups, factory, wal, options.request_timeout, prng, now);
+    Ok(Lane::new(host, ControlPlane::new(options.replace_after, pasts, eligibility, healing)))
 }
 
 /// What stays in memory below a checkpoint: not more than half of the log that

@@ -1,106 +1,274 @@
-//! The control plane: it gives shards their places, makes keyspaces, and lets members go.
+//! The control plane: membership, placement, shard moves and repair.
 //!
-//! It takes no part in the work of the event loop. With every heartbeat it looks at a [`View`] of the node, and
-//! what it wants done is a list of [`Step`]s, which the node carries out like the requests of any client. What
-//! has been done stands in the log of the metadata group, so whoever leads that next goes on from there.
+//! ```text
+//!   planner --changes--> metadata group --+--> membership: the members of each group, and the peers
+//!                                         +--> shards: which replicas this node runs
+//! ```
+//!
+//! It is a caller of the [`ReplicaHost`], like the request pipeline. No read or write of a keyspace passes through it.
 
-pub(crate) mod keyspaces;
-mod placement;
-mod removal;
+mod membership;
+mod planner;
+mod repair;
+pub(crate) mod shards;
 
-use crate::connectivity::Connectivity;
-use crate::directory::{Change, Directory};
-use crate::event::{Note, Response};
-use crate::groups::Groups;
-use crate::job::Planning;
-use crate::replica::Replica;
-use crate::requests::Requests;
-use crate::room::Room;
-use crate::stall::Stall;
-use alloc::collections::BTreeSet;
+use crate::directory::Change;
+use crate::eligibility::Eligibility;
+use crate::event::{Action, Member, MemberChange, Note, Response};
+use crate::execute::{Execution, write_metadata};
+use crate::groups::Whom;
+use crate::host::ReplicaHost;
+use crate::job::{Job, Kept};
+use crate::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace};
+use crate::past::Past;
+use crate::watch_table::WatchTable;
+use crate::writes::Owner;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId, Time};
+use cluster::place::Placed;
+use cluster::plan::PlanError;
 use core::time::Duration;
+use membership::MembershipReconciler;
+use planner::{DUTIES, Planner, Step, View};
+use repair::Repair;
+use shards::ShardReconciler;
 
-/// What the control plane sees of the node.
-pub(crate) struct View<'a> {
-    pub(crate) now: Time,
-    /// This node.
-    pub(crate) me: NodeId,
-    /// How long a change of leader may take.
-    pub(crate) patience: Duration,
-    /// The node is about to stop.
-    pub(crate) leaving: bool,
-    /// The metadata of the cluster, as far as this node has applied it.
-    pub(crate) directory: &'a Directory,
-    pub(crate) groups: &'a Groups,
-    /// Groups that begin here, and those whose checkpoints are being removed.
-    pub(crate) unsettled: BTreeSet<GroupId>,
-    pub(crate) connectivity: &'a Connectivity,
-    pub(crate) requests: &'a Requests,
-    pub(crate) room: &'a Room,
-    pub(crate) stall: &'a Stall,
-}
-
-/// What the control plane wants done.
+/// The control plane of one node.
 #[derive(Debug)]
-pub(crate) enum Step {
-    /// Write this to the log of the metadata group: the request is answered when it is applied.
-    Change(RequestId, Change),
-    /// Write these there. Nobody waits for them: what is lost is said again.
-    Announce(Vec<Change>),
-    /// Find places for shards.
-    Plan(Planning),
-    /// Hand the leadership of a group over.
-    HandOver(GroupId, NodeId),
-    /// Answer a request.
-    Respond(RequestId, Response),
-    /// Something people should know.
-    Note(Note),
+pub(crate) struct ControlPlane {
+    planner: Planner,
+    pub(crate) membership: MembershipReconciler,
+    pub(crate) shards: ShardReconciler,
+    pub(crate) repair: Repair,
+    /// During a graceful shutdown: until when the node waits for others to take over its leaderships.
+    leaving: Option<Time>,
 }
 
-/// What the control plane has under way.
-#[derive(Debug)]
-pub(crate) struct Control {
-    placement: placement::Placement,
-    /// New keyspaces that wait for members; each is a request in hand.
-    unplaced: Vec<keyspaces::Unplaced>,
-    /// Members that are to leave; each is a request in hand.
-    removals: Vec<removal::Removal>,
-}
+impl ControlPlane {
+    /// `damage` describes what the log has lost, if anything.
+    pub(crate) fn new(
+        replace_after: Option<Duration>,
+        pasts: BTreeMap<GroupId, Past>,
+        eligibility: Eligibility,
+        damage: Option<String>,
+    ) -> Self {
+        Self {
+            planner: Planner::new(replace_after),
+            membership: MembershipReconciler::default(),
+            shards: ShardReconciler::new(pasts),
+            repair: Repair::new(eligibility, damage),
+            leaving: None,
+        }
+    }
 
-/// The duties of the control plane, in their order.
-pub(crate) const DUTIES: [fn(&mut Control, &View<'_>, &mut Vec<Step>); 6] = [
-    Control::hand_out_leaders,
-    Control::announce_settled,
-    Control::confirm_deletion,
-    Control::balance,
-    Control::place_keyspaces,
-    Control::remove_members,
-];
+    /// Takes one step towards the state that the metadata describes. Runs once per heartbeat interval.
+    pub(crate) fn tick(
+        &mut self,
+        host: &mut ReplicaHost,
+        watches: &mut WatchTable,
+        now: Time,
+        out: &mut Vec<Action>,
+    ) {
+        self.repair.check_eligibility(host, out);
+        self.membership.reconcile(host, now, out);
+        move_leaders_off_full_disk(host, now, out);
+        self.shards.reconcile(host, watches, out);
+        for duty in DUTIES {
+            self.plan(host, now, out, duty);
+        }
+        self.membership.send_removal_notices(host);
+        self.membership.verify_own_removal(host);
+        repair::request_progress(host);
+    }
 
-impl Control {
-    /// After `replace_after` of silence the shards of a node are held elsewhere; `None`: never.
-    pub(crate) const fn new(replace_after: Option<Duration>) -> Self {
-        let placement = placement::Placement::new(replace_after);
-        Self { placement, unplaced: Vec::new(), removals: Vec::new() }
+    /// Starts a membership change. It goes to the metadata first, and the groups follow.
+    pub(crate) fn change_members(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        id: RequestId,
+        change: MemberChange,
+        out: &mut Vec<Action>,
+    ) -> Execution {
+        let change = match change {
+            MemberChange::Add { peer_urls, learner } => {
+                let (name, client_urls) = (String::new(), Vec::new());
+                let id = NodeId(host.prng.next().max(1));
+                Change::Join(Member { id, name, peer_urls, client_urls, learner })
+            }
+            MemberChange::Promote(node) => Change::Promote(node),
+            MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
+            MemberChange::Remove(node) => {
+                host.requests.admit(now, id, GroupId::DIRECTORY, 0)?;
+                self.plan(host, now, out, |planner, view, steps| {
+                    planner.remove_member(view, (id, node), steps);
+                });
+                return Ok(None);
+            }
+        };
+        write_metadata(host, now, id, &change, out)
+    }
+
+    /// Starts a change of the keyspaces or of their placement.
+    pub(crate) fn change_keyspaces(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        id: RequestId,
+        change: KeyspaceChange,
+        out: &mut Vec<Action>,
+    ) -> Execution {
+        let change = match change {
+            KeyspaceChange::Remove(keyspace) => Change::DeleteKeyspace(keyspace),
+            KeyspaceChange::Drain { node, on } => Change::Drain { node, on },
+            KeyspaceChange::Replicate { keyspace, replicas } => {
+                Change::Replicate { keyspace, replicas }
+            }
+            KeyspaceChange::Place { group, mut nodes } => {
+                if let Some(away) = nodes.iter().find(|node| !host.reaches(now, **node)) {
+                    return Ok(Some(Response::KeyspaceUnchanged(KeyspaceError::Away(*away))));
+                }
+                nodes.sort_unstable();
+                Change::Place { group, nodes }
+            }
+            KeyspaceChange::Create(new) => {
+                host.requests.admit(now, id, GroupId::DIRECTORY, 0)?;
+                self.plan(host, now, out, |planner, view, steps| {
+                    planner.create_keyspace(view, (id, new), steps);
+                });
+                return Ok(None);
+            }
+        };
+        write_metadata(host, now, id, &change, out)
+    }
+
+    /// A background job has placed the shards of a new keyspace.
+    pub(crate) fn on_planned(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        request: (RequestId, NewKeyspace),
+        placed: Result<Vec<Placed>, PlanError>,
+        out: &mut Vec<Action>,
+    ) {
+        let step = planner::keyspaces::planned(request, placed, host.factory.protocol);
+        run_step(host, now, step, out);
+    }
+
+    /// A background job has found the shards that should move.
+    pub(crate) fn on_balanced(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        changes: Vec<(GroupId, Placed)>,
+        out: &mut Vec<Action>,
+    ) {
+        self.plan(host, now, out, |planner, view, steps| planner.on_balanced(view, changes, steps));
+    }
+
+    /// The first checkpoint of a new shard is on disk.
+    pub(crate) fn on_shard_created(&mut self, host: &mut ReplicaHost, now: Time, kept: Kept) {
+        // A node that may have lost a disk does not know how it has voted.
+        self.shards.start_replica(host, now, kept, !self.repair.may_vote());
+        self.membership.on_new_replica();
+    }
+
+    /// Shows the node to the planner, and runs the steps that it returns.
+    fn plan(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        out: &mut Vec<Action>,
+        duty: impl FnOnce(&mut Planner, &View<'_>, &mut Vec<Step>),
+    ) {
+        let Some(directory) = host.directory() else { return };
+        let view =
+            View { now, host, directory, shards: &self.shards, leaving: self.leaving.is_some() };
+        let mut steps = Vec::new();
+        duty(&mut self.planner, &view, &mut steps);
+        steps.into_iter().for_each(|step| run_step(host, now, step, out));
+    }
+
+    /// Begins a graceful shutdown: transfers all leaderships.
+    pub(crate) fn begin_shutdown(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        out: &mut Vec<Action>,
+    ) {
+        self.leaving.get_or_insert(now + host.election_timeout() * 2);
+        host.for_all_replicas(now, out, |replica, turn| replica.transfer_leadership(turn, None));
+    }
+
+    /// Reports that the node may stop once it leads no group that another node could lead, or the time is over.
+    /// A running transfer extends the time, because the target's disk may be slow.
+    pub(crate) fn check_shutdown(&mut self, host: &ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        let Some(until) = self.leaving else { return };
+        let logs = || host.groups.iter().map(|(_, replica)| &replica.log);
+        let leads = logs().any(|log| log.leads() && !log.members().is_alone(log.me));
+        if leads && now < until {
+            return;
+        }
+        if leads && logs().any(|log| log.protocol().status().transfer.is_some()) {
+            self.leaving = Some(now + host.election_timeout());
+        } else {
+            self.leaving = None;
+            out.push(Action::Note(Note::Left));
+        }
+    }
+
+    pub(crate) const fn deadline(&self) -> Option<Time> {
+        self.leaving
     }
 }
 
-impl View<'_> {
-    /// Since when this node leads the metadata group, if it does.
-    fn leads_since(&self) -> Option<Time> {
-        self.groups.get(GroupId::DIRECTORY).and_then(Replica::leads_since)
+fn run_step(host: &mut ReplicaHost, now: Time, step: Step, out: &mut Vec<Action>) {
+    match step {
+        Step::Change(id, change) if host.requests.has(id) => {
+            let body = change.encode_checked(host.requests.checked(id));
+            host.with_replica(now, out, GroupId::DIRECTORY, |replica, turn| {
+                replica.write(turn, Owner::Client(id), body);
+            });
+        }
+        // The request has expired.
+        Step::Change(..) => {}
+        Step::Announce(changes) => {
+            host.with_replica(now, out, GroupId::DIRECTORY, |replica, turn| {
+                if replica.log.leader().is_some() {
+                    changes
+                        .iter()
+                        .for_each(|it| replica.write(turn, Owner::Housekeeping, it.encode()));
+                }
+            });
+        }
+        Step::Plan(planning) => out.push(Action::Job(Job::plan(planning))),
+        Step::HandOver(group, to) => {
+            host.with_replica(now, out, group, |it, turn| it.transfer_leadership(turn, Some(to)));
+        }
+        Step::Respond(id, response) => host.requests.answer(id, 1, response),
+        Step::Note(note) => out.push(Action::Note(note)),
     }
+}
 
-    /// How long a node has been silent, as far as this one can know: it has led the metadata group
-    /// `since` then.
-    fn silence(&self, since: Time, id: NodeId) -> Duration {
-        let heard = self.connectivity.heard(id).unwrap_or(Time::ZERO).max(since);
-        if id == self.me { Duration::ZERO } else { self.now.since(heard) }
+/// While this node's disk is full, transfers its leaderships to members that have space. The target is random:
+/// one that is far behind cannot take over, and the next attempt should ask another.
+fn move_leaders_off_full_disk(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+    let reachable = host.peers.ids().filter(|peer| host.connectivity.reaches(now, *peer));
+    host.room.on_tick(reachable.collect());
+    if !host.room.should_hand_over(now, host.election_timeout()) {
+        return;
     }
-
-    fn is_there(&self, node: NodeId) -> bool {
-        node == self.me || self.connectivity.hears(self.now, node)
-    }
+    let random = host.prng.next();
+    host.for_replicas(Whom::Awake, now, out, |replica, turn| {
+        let members = replica.log.members();
+        let mut targets = members.voters();
+        targets.retain(|voter| turn.room.has_space(*voter));
+        let target =
+            random.checked_rem(targets.len() as u64).and_then(|at| targets.get(at as usize));
+        if let Some(target) = target.filter(|_| turn.room.is_enough(replica.log.me, members)) {
+            replica.transfer_leadership(turn, Some(*target));
+        }
+    });
 }

@@ -3,7 +3,8 @@
 
 use crate::outgoing::Sender;
 use crate::past::Past;
-use crate::replica::{Limits, Replica, Start};
+use crate::replica::log::ReplicatedLog;
+use crate::replica::{Limits, Replica};
 use crate::restore::Restored;
 use base::prng::Prng;
 use base::{Era, GroupId, Time};
@@ -26,6 +27,8 @@ pub(crate) struct Factory {
     pub(crate) timing: Timing,
     pub(crate) retention: Retention,
     pub(crate) limits: Limits,
+    /// The shortest time to live that a lease is granted, in seconds.
+    pub(crate) lease_ttl_min_s: u64,
 }
 
 /// What one of them begins with.
@@ -52,9 +55,9 @@ impl Factory {
         prng: &mut Prng,
         now: Time,
     ) -> Result<Replica, OpenError> {
-        let Self { owner, protocol, timing, retention, limits } = *self;
+        let Self { owner, protocol, timing, retention, limits, .. } = *self;
         let NewReplica { group, state, stable, first, non_voting, healing, past } = new;
-        let Past { incarnation, promise } = past;
+        let incarnation = past.incarnation;
         let protocol = state.protocol.unwrap_or(protocol);
         let members = state.members.clone().unwrap_or_else(|| first.clone());
         let (me, seed) = (owner.node, prng.next());
@@ -67,10 +70,9 @@ impl Factory {
         let sender = Sender { incarnation, ..self.sender(group) };
         let process = prng.next();
         let healing = healing.then(|| Healing::new(process, me, members));
-        let parts =
-            Start { sender, setup, first, promise, protocol, state, process, limits, healing, now };
-        let mut replica = Replica::new(parts);
-        behind.into_iter().for_each(|bytes| replica.keep.on_entry(bytes));
+        let log = ReplicatedLog::new(protocol, &setup, sender, past, limits.pending_bytes, now);
+        let mut replica = Replica::new(log, state, &setup, first, process, limits, healing);
+        behind.into_iter().for_each(|bytes| replica.checkpoints.keep.on_entry(bytes));
         Ok(replica)
     }
 

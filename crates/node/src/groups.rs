@@ -138,7 +138,8 @@ impl Groups {
         let Self { all, awake, due, touched, writing, .. } = self;
         touched.retain(|group| {
             let Some(replica) = all.get(group) else { return false };
-            let (alarm, next) = (awake.entry(*group).or_default(), replica.alarm_clock());
+            let alarm = awake.entry(*group).or_default();
+            let next = replica.deadline().map(|due| replica.rest.clock(due));
             // Most that happens only puts off what is next: then it is looked at once too often,
             // and not sorted in again in every turn.
             let early = alarm.is_some_and(|alarm| now < alarm && next.is_none_or(|it| alarm <= it));
@@ -147,10 +148,10 @@ impl Groups {
                 due.extend(next.map(|next| (next, *group)));
                 *alarm = next;
             }
-            if replica.waits_for_disk() {
+            if replica.log.waits_for_disk() {
                 writing.insert(*group);
             }
-            replica.is_dirty()
+            replica.log.dirty
         });
     }
 
@@ -179,9 +180,13 @@ impl Groups {
         group: GroupId,
         heard: impl Fn(NodeId) -> Option<Time>,
     ) -> Option<&mut Replica> {
+        if self.touched.binary_search(&group).is_ok() {
+            return self.all.get_mut(&group);
+        }
         if self.resting.remove(&group).is_some() {
             base::sometimes!(Woken);
-            self.all.get_mut(&group)?.wake(now, heard);
+            let Replica { log, rest, .. } = self.all.get_mut(&group)?;
+            rest.wake(now, log.leader().filter(|_| !log.leads()).and_then(heard));
             self.awake.insert(group, None);
         }
         self.get_mut(group)
@@ -233,14 +238,17 @@ impl Groups {
         heartbeat: &Heartbeat,
     ) -> bool {
         let rests = self.resting.contains_key(&group);
-        let replica = self.all.get(&group).filter(|_| rests);
-        let Some(asks) = replica.and_then(|replica| replica.rests_on(activity, heartbeat)) else {
+        let Some(Replica { log, .. }) = self.all.get(&group).filter(|_| rests) else {
             return false;
         };
-        if asks {
+        let position = (log.protocol().status().ballot, log.protocol().last());
+        let idle_here =
+            activity == Activity::Calm && (heartbeat.ballot, heartbeat.last) == position;
+        if idle_here && log.leads() {
+            // The follower has missed that the leader is quiescent.
             self.asked.insert(group);
         }
-        true
+        idle_here || activity == Activity::Rests
     }
 
     /// Those that rest and must say so again.

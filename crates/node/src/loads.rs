@@ -1,24 +1,12 @@
-//! The background jobs of a lane: its checkpoints, and reads of checkpoint chunks for other nodes.
+//! The queue for reading checkpoint chunks for other nodes.
 //!
 //! Only a few chunks are read at one time, and none for a node whose connection has no room. The
 //! other requests wait here, so the chunks take no memory yet, and no node needs to ask again.
 
 use crate::job::Load;
 use alloc::collections::VecDeque;
+use base::NodeId;
 use base::limits::{LOADS_MAX, LOADS_WAITING_MAX};
-use base::{GroupId, NodeId};
-
-/// The background jobs of a lane.
-#[derive(Debug, Default)]
-pub(crate) struct Jobs {
-    /// Chunks for other nodes.
-    pub(crate) loads: Loads,
-    /// A checkpoint may be due: some group wanted one.
-    pub(crate) wanted: bool,
-    /// Groups whose checkpoints come next: when one is due all are made, so that
-    /// none keeps the log that they share from getting shorter.
-    pub(crate) round: VecDeque<GroupId>,
-}
 
 /// What is read for others, and what is to be.
 #[derive(Debug, Default)]

@@ -79,25 +79,26 @@ impl Machine {
         }
     }
 
-    /// Reads the state as it is; `None` if this is not the machine to ask.
-    pub(crate) fn query(&self, query: &StateQuery) -> Option<Response> {
+    /// Reads the current state. A query for another kind of machine gets [`RequestError::NoSuchKeyspace`].
+    pub(crate) fn query(&self, query: &StateQuery) -> Response {
+        let wrong_machine = || Response::Error(RequestError::NoSuchKeyspace);
         match (self, query) {
             (Self::Service(state), StateQuery::Service(query)) => {
-                state.query(query).map(Response::Service)
+                state.query(query).map_or_else(wrong_machine, Response::Service)
             }
             (Self::Directory(directory), StateQuery::Members) => {
-                Some(Response::Members(directory.members()))
+                Response::Members(directory.members())
             }
             (Self::Directory(directory), StateQuery::Keyspaces) => {
-                Some(Response::Keyspaces(directory.keyspaces().all().cloned().collect()))
+                Response::Keyspaces(directory.keyspaces().all().cloned().collect())
             }
             (Self::Directory(directory), StateQuery::Drained) => {
-                Some(Response::Drained(directory.keyspaces().drained().collect()))
+                Response::Drained(directory.keyspaces().drained().collect())
             }
             (Self::Directory(directory), StateQuery::Users(query)) => {
-                Some(Response::Users(directory.users().query(query)))
+                Response::Users(directory.users().query(query))
             }
-            _ => None,
+            _ => wrong_machine(),
         }
     }
 

@@ -1,436 +1,427 @@
-//! One group's copy on this node: its protocol, its state machine, and the
-//! people who wait for them.
+//! One group's copy on this node. It passes events to its parts, and the output of the protocol back to them.
+//!
+//! ```text
+//!   write_path --proposals--> log --committed entries--> state --changes--> watches
+//!   read_path --read index--> log                        state <--> checkpoints
+//!   leadership --campaigns--> log
+//! ```
 
-mod ask;
-mod checkpoint;
-mod heartbeat;
-mod leader_queries;
-mod look;
-mod members;
-mod rest;
-mod transfer;
-mod turn;
-mod weak;
+mod checkpoints;
+mod leadership;
+pub(crate) mod log;
+mod messages;
+pub(crate) mod pending_changes;
+mod read_path;
+mod state;
+mod timers;
+mod write_path;
 
-use crate::connectivity::Connectivity;
-use crate::directory::Own;
-use crate::duplicates::Duplicates;
-use crate::event::{Action, Halt, Note, Response, WatchOpen};
+use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response, Status};
 use crate::fetch::Fetch;
-use crate::keep::Keep;
-use crate::leader_queries::LeaderQueries;
-use crate::loads::Loads;
+use crate::job::{Job, Kept, Unfit};
 use crate::machine::Machine;
-use crate::memory::Memory;
-use crate::numbered::Numbered;
-use crate::outgoing::{Outgoing, Sender};
 use crate::past::Past;
-use crate::peers::Peers;
-use crate::reads::{Read, Reads, Who};
-use crate::request::StateQuery;
-use crate::requests::Requests;
+use crate::reads::Who;
 use crate::rest::Rest;
 use crate::restore::Restored;
-use crate::room::Room;
-use crate::stall::Stall;
+use crate::snapshot::Snapshot;
+use crate::turn::Turn;
 use crate::watches::Watches;
-use crate::writes::{Outcome, Owner, Writes};
+use crate::writes::{Outcome, Owner};
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use base::{Ballot, Incarnation, Index, NodeId, RequestId, Revision, Serial, Time, WatchKey};
+use base::{Index, NodeId, RequestId, Time};
 use bytes::Bytes;
-use consensus::contract::{self, Input, Lead, Outbox, Setup, Write};
-use consensus::coordinator::ElectionCoordinator;
-use consensus::entry::{Entry, Place};
+use checkpoints::Checkpointer;
+use consensus::contract::{Answer, Input, Lead, Setup};
+use consensus::entry::{EntryKind, Place};
 use consensus::heal::Healing;
-use consensus::members::Members;
-use consensus::protocol::Protocol;
+use consensus::members::{self, Members};
 use core::time::Duration;
-use journal::record::{Record, RecordKind};
-use journal::slot::{self, Slot};
-use journal::wal::Wal;
-use service::volatile::{self, Volatile};
+use journal::checkpoint::Contents;
+use leadership::LeadershipPolicy;
+use log::ReplicatedLog;
+use read_path::ReadPath;
+use service::state::State;
+use service::volatile;
+use state::AppliedState;
+use write_path::WritePath;
 
-/// What a replica works with during a turn; it belongs to the lane.
-#[derive(Debug)]
-pub(crate) struct Turn<'a> {
-    /// The group's time: it stands still while the group rests.
-    pub(crate) now: Time,
-    /// The node's time.
-    pub(crate) clock: Time,
-    /// Up to which serial writes are durable.
-    pub(crate) durable: Serial,
-    /// What this node can tell the directory.
-    pub(crate) own: &'a Own,
-    /// The other nodes.
-    pub(crate) peers: &'a Peers,
-    /// Which of them are heard.
-    pub(crate) connectivity: &'a Connectivity,
-    /// Up to where the directory was applied when all groups of this node were as it says.
-    pub(crate) reconciled: Index,
-    /// The lane's log.
-    pub(crate) wal: &'a mut Wal,
-    /// Messages to other nodes.
-    pub(crate) outgoing: &'a mut Outgoing,
-    /// Chunks for other nodes.
-    pub(crate) loads: &'a mut Loads,
-    /// What has found no room on the disk.
-    pub(crate) room: &'a mut Room,
-    /// Which disks do not answer.
-    pub(crate) stall: &'a Stall,
-    /// Asks in hand.
-    pub(crate) requests: &'a mut Requests,
-    /// Why the lane must stop, if it must.
-    pub(crate) halt: &'a mut Option<Halt>,
-    /// What is to be done.
-    pub(crate) out: &'a mut Vec<Action>,
-}
-
-/// What a replica may take.
+/// The resource limits of a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Limits {
-    /// What its service may take.
     pub(crate) service: volatile::Limits,
-    /// Bytes of the log that make a checkpoint due.
+    /// A checkpoint is due after this many bytes of log.
     pub(crate) checkpoint_bytes: u64,
-    /// Changes that one turn takes out of a compacted keyspace.
+    /// How many compacted changes one turn frees.
     pub(crate) sweep_per_turn: usize,
-    /// Record bytes that wait for the disk before nothing more is proposed.
+    /// Proposals are rejected while more bytes than this wait for the disk.
     pub(crate) pending_bytes: usize,
 }
 
 /// One group's copy on this node.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    sender: Sender,
-    /// The incarnation on its log records: records of another one make the earlier ones void.
-    life: Incarnation,
-    me: NodeId,
-    patience: Duration,
-    protocol: Protocol,
-    /// Who takes part until the log or a checkpoint names others.
-    first: Members,
-    /// Up to where the directory was read when the members were as it says.
-    pub(crate) reconciled: Index,
-    /// The newest promise, as it stands in the log.
-    promise: Option<(Ballot, Bytes)>,
-    coordinator: ElectionCoordinator,
-    rest: Rest,
-    outbox: Outbox,
-    lead: Lead,
-    /// By the node's clock.
-    lead_since: Time,
-    /// The serial of the newest write, and up to which the protocol was told of durability.
-    written: Serial,
-    reported: Serial,
-    machine: Machine,
-    /// What was applied last: its place and log time.
-    last: (Place, u64),
-    /// The checkpoints.
-    pub(crate) keep: Keep,
-    /// A follower lacks what neither the log in memory nor the newest
-    /// checkpoint holds: another one is due.
-    owes: bool,
-    /// Another node's checkpoint that is being taken over.
-    fetch: Option<Fetch>,
-    writes: Writes,
-    pub(crate) reads: Reads,
-    memory: Memory,
-    /// How far other nodes had applied what they told clients of this one.
-    told_by_others: Index,
-    duplicates: Duplicates,
-    numbered: Numbered,
-    /// What the service of the group keeps beside its state.
-    volatile: Volatile<Who>,
-    leader_queries: LeaderQueries,
-    /// Requests whose clients wait until the space that they free is free.
-    wait_for_sweep: BTreeSet<RequestId>,
-    /// Those of them that are applied, with their answers.
-    unswept: Vec<(RequestId, Response)>,
-    /// Who waits for leadership to move, and to whom.
-    moves: Vec<(RequestId, NodeId)>,
-    /// The node has lost its promises: it has nothing to say in the log of itself.
-    pub(crate) non_voting: bool,
-    /// Part of the log was lost and is not all here again.
-    pub(crate) healing: Option<Healing>,
-    limits: Limits,
-    /// The watches of the keyspace.
+    pub(crate) log: ReplicatedLog,
+    pub(crate) state: AppliedState,
+    pub(crate) writes: WritePath,
+    pub(crate) reads: ReadPath,
     pub(crate) watches: Watches,
-    proposals: u64,
-    /// Since when a proposal found the log's queue full, and what was durable then.
-    queue_full: Option<(Time, Serial)>,
-    /// The commit index of a leader that has uncommitted entries, and since when it has not moved.
-    commit_since: Option<(Index, Time)>,
-    /// When the next chore may be proposed.
-    housekeeping_after: Time,
-    /// Whether the end of the turn has something to do here.
-    dirty: bool,
-}
-
-/// What a replica starts with.
-#[derive(Debug)]
-pub(crate) struct Start {
-    pub(crate) sender: Sender,
-    pub(crate) setup: Setup,
-    /// Who takes part until the log or a checkpoint names others.
-    pub(crate) first: Members,
-    /// The newest promise in the log.
-    pub(crate) promise: Option<(Ballot, Bytes)>,
-    pub(crate) protocol: Protocol,
-    pub(crate) state: Restored,
-    /// Names this life of the process, so that nothing said to an earlier one counts.
-    pub(crate) process: u64,
-    pub(crate) limits: Limits,
+    pub(crate) checkpoints: Checkpointer,
+    pub(crate) leadership: LeadershipPolicy,
+    pub(crate) rest: Rest,
+    /// The members until the log or a checkpoint names others.
+    initial_members: Members,
+    /// The applied index of the metadata at which the members last matched it.
+    pub(crate) reconciled: Index,
+    /// The node may have lost its votes. It proposes no housekeeping commands.
+    non_voting: bool,
+    /// Set while a lost part of the log is being repaired from peers.
     pub(crate) healing: Option<Healing>,
-    /// When it starts.
-    pub(crate) now: Time,
 }
 
 impl Replica {
-    /// A replica that starts with what its disk says.
-    pub(crate) fn new(start: Start) -> Self {
-        let Start { sender, setup, first, promise, protocol, .. } = start;
-        let Start { state, process, limits, healing, now, .. } = start;
-        let (me, patience) = (setup.me, setup.timing.election);
-        let status = protocol.status();
-        let volatile = state.machine.service();
-        let volatile = volatile.map_or(Volatile::None, |it| Volatile::new(it, limits.service));
+    /// `process` is a random number that keeps responses to an earlier process from matching requests of this one.
+    pub(crate) fn new(
+        log: ReplicatedLog,
+        state: Restored,
+        setup: &Setup,
+        initial_members: Members,
+        process: u64,
+        limits: Limits,
+        healing: Option<Healing>,
+    ) -> Self {
         Self {
-            sender,
-            life: sender.incarnation,
-            me,
-            patience,
-            protocol,
-            first,
-            promise,
-            reconciled: Index::ZERO,
-            coordinator: ElectionCoordinator::new(me, setup.members.clone(), setup.timing),
+            state: AppliedState::new(state.machine, state.place, state.clock, limits.service),
+            writes: WritePath::new(process, limits.sweep_per_turn),
+            reads: ReadPath::new(process, log.lead_since, log.election_timeout),
+            watches: Watches::default(),
+            checkpoints: Checkpointer::new(state.keep, limits.checkpoint_bytes),
+            leadership: LeadershipPolicy::new(setup),
             rest: Rest::default(),
-            outbox: Outbox::default(),
-            lead: Lead { ballot: status.ballot, leader: status.leader },
-            lead_since: now,
-            written: Serial::ZERO,
-            reported: Serial::ZERO,
-            machine: state.machine,
-            last: (state.place, state.clock),
-            keep: state.keep,
-            owes: false,
-            fetch: None,
-            writes: Writes::new(process),
-            reads: Reads::default(),
-            memory: Memory::new(now, patience),
-            told_by_others: Index::ZERO,
-            duplicates: Duplicates::default(),
-            numbered: Numbered::default(),
-            volatile,
-            leader_queries: LeaderQueries::new(process),
-            wait_for_sweep: BTreeSet::new(),
-            unswept: Vec::new(),
-            moves: Vec::new(),
+            initial_members,
+            reconciled: Index::ZERO,
             non_voting: setup.non_voting,
             healing,
-            limits,
-            watches: Watches::default(),
-            proposals: 0,
-            queue_full: None,
-            commit_since: None,
-            housekeeping_after: Time::ZERO,
-            dirty: true,
+            log,
         }
     }
 
-    /// One input of the protocol, and all that follows from it.
+    /// Writes a command to the group's log, through the leader. `owner` gets the outcome.
+    pub(crate) fn write(&mut self, turn: &mut Turn<'_>, owner: Owner, body: Bytes) {
+        self.writes.write(turn, &mut self.log, &self.state.machine, owner, body);
+        self.advance(turn);
+    }
+
+    /// Steps the protocol and handles its output.
     pub(crate) fn step(&mut self, turn: &mut Turn<'_>, input: Input) {
-        let sender =
-            if let Input::ProtocolMessage { from, .. } = &input { Some(*from) } else { None };
-        self.outbox.serial = turn.wal.last_serial();
-        self.protocol.step(turn.now, input, &mut self.outbox);
-        if let (Some(from), Some(why)) = (sender, self.outbox.dropped.take()) {
-            turn.out.push(Action::Note(Note::Dropped { from, why }));
-        }
-        self.drain(turn);
+        self.log.step(turn, input);
+        self.advance(turn);
     }
 
-    /// Takes everything out of the protocol's outbox.
-    fn drain(&mut self, turn: &mut Turn<'_>) {
-        self.dirty = true;
-        let promised = self.outbox.serial;
-        // What is taken out leaves its room behind: a step allocates nothing here.
-        let mut writes = core::mem::take(&mut self.outbox.writes);
-        for write in writes.drain(..) {
-            if let Write::Entry { entry, .. } | Write::Slot { entry, .. } = &write {
-                self.keep.on_entry(entry.body.len());
+    /// Handles the output of the protocol, if it was stepped, and the writes that have an outcome.
+    fn advance(&mut self, turn: &mut Turn<'_>) {
+        if self.log.has_output() {
+            self.log.persist(turn, |bytes| self.checkpoints.keep.on_entry(bytes));
+            if let Some(lead) = self.log.outbox.lead.take() {
+                self.on_leader_change(turn, lead);
             }
-            if let Write::Vote { ballot, body } = &write {
-                self.promise = Some((*ballot, body.clone()));
+            for answer in self.log.outbox.answers.drain(..) {
+                match answer {
+                    Answer::ReadAt { id, index } => self.reads.pending.on_read_at(id, index),
+                    Answer::Error { id, .. } => self.reads.pending.on_refused(id),
+                    Answer::Accepted { .. } => {}
+                }
             }
-            self.written = turn.wal.append(self.record(write));
-        }
-        self.outbox.writes = writes;
-        base::invariant!(I74, turn.wal.last_serial() == promised, "the log counts as we do");
-        for parcel in self.outbox.parcels.drain(..) {
-            turn.outgoing.post(self.sender, parcel, turn.durable);
-        }
-        if let Some(lead) = self.outbox.lead.take() {
-            self.on_lead(turn, lead);
-        }
-        for answer in self.outbox.answers.drain(..) {
-            match answer {
-                contract::Answer::ReadAt { id, index } => self.reads.on_read_at(id, index),
-                contract::Answer::Error { id, .. } => self.reads.on_refused(id),
-                contract::Answer::Accepted { .. } => {}
+            if let Some(commit) = self.log.outbox.commit.take() {
+                self.apply(turn, commit);
             }
         }
-        if let Some(commit) = self.outbox.commit.take() {
-            turn.wal.committed(turn.clock, self.sender.group, self.life, commit);
-            self.apply(turn, commit);
+        if !self.writes.outcomes.is_empty() {
+            self.complete_writes(turn);
         }
-        let behind = core::mem::take(&mut self.outbox.behind);
-        self.offer(turn, behind);
+        if !self.log.outbox.behind.is_empty() {
+            let behind = core::mem::take(&mut self.log.outbox.behind);
+            self.checkpoints.offer(turn, &self.log, behind);
+        }
     }
 
-    fn record(&self, write: Write) -> Record {
-        let (Sender { group, era, .. }, incarnation) = (self.sender, self.life);
-        let (kind, body) = match write {
-            Write::Entry { entry, cut, chosen } => {
-                let Entry { index, ballot, kind, clock, body } = entry;
-                let (entry_kind, distance) = (kind as u8, slot::distance(index, chosen));
-                (RecordKind::Entry { index, ballot, entry_kind, clock, distance, cut }, body)
-            }
-            Write::Slot { entry, accepted, chosen } => {
-                let Entry { index, ballot, kind, clock, body } = entry;
-                let entry_kind = kind as u8;
-                Slot { index, ballot, accepted, entry_kind, clock, chosen, body }.record()
-            }
-            Write::Again { first, last, accepted, chosen } => {
-                (slot::again((first, last), accepted, chosen), Bytes::new())
-            }
-            Write::Vote { ballot, body } => (RecordKind::Vote { ballot }, body),
-            Write::Cut { from } => (RecordKind::Cut { index: from }, Bytes::new()),
-            Write::Restore { place, keep } => {
-                let (index, ballot) = (place.index, place.ballot);
-                (RecordKind::Restore { index, ballot, keep }, Bytes::new())
-            }
-        };
-        Record { group, incarnation, era, kind, body }
-    }
-
-    fn on_lead(&mut self, turn: &mut Turn<'_>, lead: Lead) {
-        (self.lead, self.lead_since) = (lead, turn.clock);
-        if self.leads() {
-            self.duplicates.lead(lead.ballot);
-        }
-        self.writes.on_lead();
-        lead.leader.into_iter().for_each(|leader| self.leader_queries.on_lead(leader));
-        let (group, term, leader) = (self.sender.group, self.term(), lead.leader);
+    fn on_leader_change(&mut self, turn: &mut Turn<'_>, lead: Lead) {
+        (self.log.lead, self.log.lead_since) = (lead, turn.clock);
+        self.writes.on_leader_change(&self.log);
+        let (group, term, leader) = (self.log.sender.group, self.log.term(), lead.leader);
         turn.out.push(Action::Note(Note::Lead { group, term, leader }));
-        self.on_moved(turn);
+        if let Some(leader) = leader {
+            self.reads.on_new_leader(leader);
+            self.leadership.on_new_leader(turn, &self.log);
+        }
     }
 
     fn apply(&mut self, turn: &mut Turn<'_>, commit: Index) {
-        let mut outcomes = Vec::new();
-        while self.machine.applied() < commit {
-            let index = self.machine.applied().next();
-            let Some(entry) = self.protocol.entry(index) else {
-                base::invariant!(I75, false, "{index} is chosen and not in the log");
+        let Self { log, state, writes, .. } = self;
+        let group = log.sender.group;
+        turn.wal.committed(turn.clock, group, log.past.incarnation, commit);
+        while state.machine.applied() < commit {
+            let index = state.machine.applied().next();
+            let Some(entry) = log.protocol().entry(index) else {
+                base::invariant!(I75, false, "{index} is committed and not in the log");
                 return;
             };
-            let (ballot, place, clock) =
-                (entry.ballot, entry.place(self.last.0.ballot), entry.clock);
-            let Ok(answer) = self.machine.apply(entry) else {
-                *turn.halt = Some(Halt::UnknownCommand { group: self.sender.group, index });
+            let Ok(response) = state.apply(entry, turn.now) else {
+                *turn.halt = Some(Halt::UnknownCommand { group, index });
                 return;
             };
-            self.last = (place, clock);
-            if let Some(state) = self.machine.service() {
-                self.volatile.on_applied(state, turn.now);
-            }
-            self.writes.on_applied(index, ballot, answer, &mut outcomes);
+            writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
         }
-        // Multi-Paxos may commit the first entry of a leadership after a later one began, and
-        // then something older behind it. What a leader in force has committed ends all before it.
-        let ballot = self.last.0.ballot;
-        if ballot == self.lead.ballot {
-            let (applied, until) = (self.machine.applied(), turn.now + self.unknown_timeout());
-            let entry = |index| self.protocol.entry(index);
-            self.writes.on_begun(ballot, applied, entry, until, &mut outcomes);
-        }
-        self.deliver(turn, outcomes);
+        writes.resolve_old_writes(turn.now, log, state);
     }
 
-    fn deliver(&mut self, turn: &mut Turn<'_>, outcomes: Vec<Outcome>) {
-        for Outcome { owner, result } in outcomes {
+    fn complete_writes(&mut self, turn: &mut Turn<'_>) {
+        let Self { log, state, writes, reads, .. } = self;
+        for Outcome { owner, result } in core::mem::take(&mut writes.outcomes) {
             match (owner, result) {
-                (Owner::Housekeeping, Ok(_)) => self.housekeeping_after = turn.now,
-                // A leader that takes nothing now will not at once: it is not run at.
-                (Owner::Housekeeping, Err(_)) => {
-                    self.housekeeping_after = turn.now + self.unknown_timeout()
+                (Owner::Client(id), Ok(response)) => {
+                    let response = response.unwrap_or(Response::Members(Vec::new()));
+                    writes.respond(turn, log, state, id, response);
                 }
-                (Owner::Service(number), result) => {
-                    self.on_proposed_for_service(turn, number, result.is_ok());
+                (Owner::Client(id), Err(why)) => {
+                    writes.respond(turn, log, state, id, Response::Error(why));
                 }
-                (Owner::Client(id), Err(why)) => self.reply(turn, id, Response::Error(why)),
-                (Owner::Client(id), Ok(answer)) => {
-                    self.reply(turn, id, answer.unwrap_or(Response::Members(Vec::new())));
+                (Owner::Housekeeping, result) => {
+                    writes.on_housekeeping_done(turn.now, log, result.is_ok());
+                }
+                (Owner::Service(number), Ok(_)) => {
+                    reads.on_service_command_applied(turn, log, state, number);
+                }
+                (Owner::Service(number), Err(_)) => {
+                    state.volatile.on_dropped(number, turn.now + log.election_timeout);
                 }
             }
         }
     }
 
-    fn reply(&mut self, turn: &mut Turn<'_>, id: RequestId, answer: Response) {
-        if self.wait_for_sweep.remove(&id)
-            && self.machine.service().is_some_and(|it| !it.is_swept())
-        {
-            self.unswept.push((id, answer));
+    /// Writes up to `turn.durable` are on disk.
+    pub(crate) fn on_durable(&mut self, turn: &mut Turn<'_>) {
+        self.log.on_durable(turn);
+        self.advance(turn);
+    }
+
+    /// Ends a turn: retries what waited for a leader, sends the batched messages and serves the reads that are ready.
+    pub(crate) fn end_turn(&mut self, turn: &mut Turn<'_>) {
+        if !self.log.dirty {
             return;
         }
-        turn.requests.answer(id, self.term(), answer);
+        self.propose_first_entry(turn);
+        if !self.non_voting {
+            self.writes.housekeeping(turn, &mut self.log, &mut self.state);
+            self.advance(turn);
+        }
+        self.propose_for_service(turn);
+        if self.log.leader().is_some() {
+            for (owner, body) in self.writes.pending.unpark() {
+                // A client that has left may have sent another copy of its write.
+                if !matches!(owner, Owner::Client(id) if !turn.requests.has(id)) {
+                    self.write(turn, owner, body);
+                }
+            }
+            self.reads.flush(turn, &mut self.log, &mut self.state);
+            self.advance(turn);
+        }
+        turn.connectivity.without_room(Class::Bulk, &mut self.log.outbox.full);
+        self.step(turn, Input::Flush);
+        self.reads.serve_ready(turn, &mut self.log, &mut self.state);
+        self.writes.sweep(turn, &self.log, &mut self.state.machine);
+        self.log.dirty = false;
     }
 
-    /// A linearizable read.
-    pub(crate) fn read(&mut self, who: Who, query: StateQuery) {
-        self.dirty = true;
-        self.reads.gather(Read { who, query });
+    /// Begins a leadership with an empty entry if the protocol does not. Once it is applied, every node knows the
+    /// outcome of the writes that it sent to former leaders.
+    fn propose_first_entry(&mut self, turn: &mut Turn<'_>) {
+        let (protocol, ballot) = (self.log.protocol(), self.log.lead.ballot);
+        if self.log.leads()
+            && self.state.place.ballot < ballot
+            && protocol.entry(protocol.status().last).is_none_or(|entry| entry.ballot < ballot)
+        {
+            // If the log is busy, a later turn tries again.
+            let _ = self.log.propose(turn, EntryKind::Open, Bytes::new());
+            self.advance(turn);
+        }
     }
 
-    /// Opens a watch; says at which revision.
-    pub(crate) fn watch(&mut self, key: WatchKey, open: WatchOpen) -> Revision {
-        self.dirty = true;
-        let current = self.machine.service().map_or_else(Default::default, |it| it.revision());
-        self.watches.open(key, open, current)
+    /// Proposes the next command that the service of a leader wants, such as the expiry of a lease.
+    fn propose_for_service(&mut self, turn: &mut Turn<'_>) {
+        let lag = self.clock_lag();
+        let Self { log, state: AppliedState { machine, volatile, .. }, writes, reads, .. } = self;
+        if !log.leads() || !log.protocol().status().serves {
+            for (who, query) in volatile.stop_leading() {
+                reads.postpone(turn, log, who, &query);
+            }
+            return;
+        }
+        let Some(service) = machine.service() else { return };
+        let Some((number, body)) = volatile.propose(service, lag, turn.now) else { return };
+        match log.propose(turn, EntryKind::Command, body.clone()) {
+            Ok((index, ballot)) => {
+                writes.pending.place(Owner::Service(number), index, ballot, body)
+            }
+            Err(_) => volatile.on_dropped(number, turn.now + log.election_timeout),
+        }
+        self.advance(turn);
     }
 
-    /// Asks whether these watches are up to date.
-    pub(crate) fn progress(&mut self, key: WatchKey, all: Vec<WatchKey>) {
-        self.dirty = true;
-        self.watches.progress(key, all);
+    /// How much of the time that a service counts may be lost when the leader dies.
+    fn clock_lag(&self) -> Duration {
+        self.log.election_timeout / 8
     }
 
-    /// Gives a watch more room.
-    pub(crate) fn credit(&mut self, key: WatchKey, batches: u32) {
-        self.dirty = true;
-        self.watches.credit(key, batches);
+    /// Proposes a membership change. Returns whether the protocol accepted it.
+    pub(crate) fn change_members(&mut self, turn: &mut Turn<'_>, change: members::Change) -> bool {
+        let accepted = self.log.submit(turn, |id| Input::Change { id, change }).is_ok();
+        self.advance(turn);
+        accepted
     }
 
-    /// Nobody waits for these any more; says which were never proposed.
-    pub(crate) fn forget(&mut self, asks: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
-        self.reads.forget(asks);
-        self.leader_queries.forget(asks);
-        self.volatile.forget(|who| matches!(who, Who::Client(id) if asks.contains(id)));
-        self.wait_for_sweep.retain(|id| !asks.contains(id));
-        self.moves.retain(|(id, _)| !asks.contains(id));
-        self.unswept.retain(|(id, _)| !asks.contains(id));
-        self.writes.forget(asks)
+    /// If this replica leads, begins a transfer to `to`, or to the most up-to-date follower.
+    pub(crate) fn transfer_leadership(&mut self, turn: &mut Turn<'_>, to: Option<NodeId>) {
+        if self.log.leads() {
+            self.step(turn, Input::Transfer { to });
+        }
     }
 
-    /// From now on it speaks in this name.
-    pub(crate) fn speak_as(&mut self, incarnation: Incarnation) {
-        self.sender.incarnation = incarnation;
-        self.protocol.live_as(incarnation.0);
+    /// Makes this replica an ordinary voter: the node has established that it has lost no vote.
+    pub(crate) fn regain_vote(&mut self, turn: &mut Turn<'_>) {
+        (self.non_voting, self.healing) = (false, None);
+        self.step(turn, Input::RegainVote);
     }
 
-    /// What is left of it: the promise that must outlive it, and the state.
+    /// Answers requests whose deadline has passed. Only a write that was never proposed is known to have failed.
+    pub(crate) fn expire(&mut self, turn: &mut Turn<'_>, expired: &BTreeSet<RequestId>) {
+        self.reads.expire_snapshots(turn, &self.log, &self.state, expired);
+        self.reads.forget(expired);
+        self.state.volatile.forget(|who| matches!(who, Who::Client(id) if expired.contains(id)));
+        self.leadership.transfers.retain(|(id, _)| !expired.contains(id));
+        let failed = self.writes.forget(expired);
+        for id in expired {
+            let why =
+                if failed.contains(id) { RequestError::NoLeader } else { RequestError::TimedOut };
+            self.log.respond(turn, *id, Response::Error(why));
+        }
+    }
+
+    /// A checkpoint of this replica is on disk.
+    pub(crate) fn on_checkpoint(&mut self, turn: &mut Turn<'_>, kept: Kept) {
+        base::sometimes!(CheckpointMade);
+        let Contents { group, index, .. } = kept.contents;
+        let (chunks, bytes) = (kept.contents.chunks.len(), kept.contents.bytes());
+        turn.out.push(Action::Note(Note::Checkpoint { group, index, chunks, bytes }));
+        self.checkpoints.on_written(turn, kept);
+        self.step(turn, Input::Trim { upto: index });
+    }
+
+    /// Passes news to the running checkpoint fetch, if there is one, and continues it.
+    pub(crate) fn update_fetch(&mut self, turn: &mut Turn<'_>, update: impl FnOnce(&mut Fetch)) {
+        if let Some(fetch) = &mut self.checkpoints.fetch {
+            update(fetch);
+            self.checkpoints.continue_fetch(turn, &self.log, self.state.machine.applied());
+        }
+    }
+
+    /// Installs a fetched checkpoint, whose manifest is on disk. The state, the checkpoints and the start of the
+    /// log change together.
+    pub(crate) fn install(
+        &mut self,
+        turn: &mut Turn<'_>,
+        built: Result<(Kept, Box<Machine>), Unfit>,
+    ) {
+        let Self { log, state, checkpoints, writes, .. } = self;
+        let (kept, machine) = match built {
+            Ok((kept, machine)) => (kept, *machine),
+            Err(why) => {
+                return checkpoints.on_install_failed(turn, log, state.machine.applied(), why);
+            }
+        };
+        checkpoints.fetch = None;
+        let Contents { group, index, ballot, clock, .. } = kept.contents;
+        let (place, bytes) = (Place { ballot, index }, kept.contents.bytes());
+        if !log.protocol().takes(place) {
+            // The log has caught up meanwhile. The checkpoint is as good as a local one.
+            checkpoints.on_written(turn, kept);
+            return turn.out.push(Action::Job(Job::take_apart(machine)));
+        }
+        base::sometimes!(CheckpointInstalled);
+        let members = Members::decode(&kept.contents.members);
+        let members = members.unwrap_or_else(|_| self.initial_members.clone());
+        turn.out.push(Action::Job(Job::take_apart(state.replace(machine, place, clock))));
+        if let Some(service) = base::mutant!(WatchSkipsInstall, None, state.machine.service()) {
+            self.watches.lose_places(State::revision(service));
+        }
+        checkpoints.keep.on_installed(kept);
+        writes.pending.on_skipped(index, &mut writes.outcomes);
+        self.advance(turn);
+        self.step(turn, Input::Restore { place, clock, members });
+        turn.wal.release_behind(group, index);
+        turn.out.push(Action::Note(Note::Installed { group, index, bytes }));
+    }
+
+    pub(crate) const fn machine(&self) -> &Machine {
+        &self.state.machine
+    }
+
+    /// Whether this replica learns of commits as soon as others do: it votes and needs no checkpoint.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.log.leads()
+            || self.checkpoints.fetch.is_none() && self.log.members().votes(self.log.me)
+    }
+
+    /// The voters that lack entries which this leader wrote a while ago.
+    pub(crate) fn lagging_voters(&self, clock: Time) -> Vec<NodeId> {
+        let mut lagging = self.log.protocol().behind(self.rest.time(clock));
+        lagging.retain(|node| self.log.members().votes(*node));
+        lagging
+    }
+
+    /// A partial snapshot of the local state, if there has been no leader for `timeout`.
+    pub(crate) fn snapshot_without_leader(
+        &self,
+        clock: Time,
+        timeout: Duration,
+    ) -> Option<Snapshot> {
+        let leaderless = self.log.leader().is_none() && clock.since(self.log.lead_since) >= timeout;
+        leaderless.then(|| self.state.snapshot(true))
+    }
+
+    /// The status of this replica. The fields about the whole node are left empty.
+    pub(crate) fn status(&self) -> Status {
+        let Self { log, state, .. } = self;
+        let (writes_parked, writes_forwarded, writes_placed) = self.writes.pending.waiting();
+        Status {
+            protocol: log.protocol().kind(),
+            leader: log.leader(),
+            term: log.term(),
+            commit: log.protocol().status().commit,
+            applied: state.machine.applied(),
+            state: state.machine.service().map_or_else(Default::default, State::summary),
+            quota: state.limits.quota,
+            learner: log.members().learns(log.me),
+            no_room: false,
+            full_disks: Vec::new(),
+            disk_wait: Duration::ZERO,
+            lagging: 0,
+            disk_stalled: None,
+            stalled_disks: Vec::new(),
+            healing: None,
+            queues: Queues {
+                writes_parked,
+                writes_forwarded,
+                writes_placed,
+                ..self.watches.queues()
+            },
+        }
+    }
+
+    /// Retires the replica. Returns its vote, which must outlive it, and its state.
     pub(crate) fn into_parts(self) -> (Past, Machine) {
-        (Past { incarnation: self.life, promise: self.promise }, self.machine)
+        (self.log.past, self.state.machine)
     }
 }

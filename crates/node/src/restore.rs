@@ -75,7 +75,13 @@ pub(crate) fn restore(
     Ok(Restored { machine, place, clock, protocol, members, keep, damaged })
 }
 
-fn restored(machine: Machine, kept: Kept, older: Option<Kept>, damaged: Vec<String>) -> Restored {
+/// The state of the checkpoint `kept`.
+pub(crate) fn restored(
+    machine: Machine,
+    kept: Kept,
+    older: Option<Kept>,
+    damaged: Vec<String>,
+) -> Restored {
     let Contents { index, ballot, clock, protocol, .. } = kept.contents;
     let protocol = ProtocolKind::from_u8(protocol);
     let members = Members::decode(&kept.contents.members).ok();

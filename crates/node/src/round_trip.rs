@@ -35,6 +35,11 @@ impl RoundTrips {
         Self { process, heard: BTreeMap::new(), measured: BTreeMap::new() }
     }
 
+    /// The random number that identifies this process.
+    pub(crate) const fn own_process(&self) -> u64 {
+        self.process
+    }
+
     /// What is said to a peer now.
     pub(crate) fn stamp(&self, now: Time, peer: NodeId) -> Stamp {
         let echo = self.heard.get(&peer).map(|(stamp, came)| (stamp.sent, now.since(*came)));

@@ -1,6 +1,6 @@
 //! New keyspaces: their shards get places as soon as there are members to hold them.
 
-use super::{Control, Step, View};
+use super::{Planner, Step, View};
 use crate::directory::Change;
 use crate::event::Response;
 use crate::job::{Places, Planning};
@@ -22,16 +22,15 @@ pub(super) struct Unplaced {
     until: Time,
 }
 
-impl Control {
+impl Planner {
     /// Somebody wants a keyspace.
     pub(crate) fn create_keyspace(
         &mut self,
         view: &View<'_>,
         (id, new): (RequestId, NewKeyspace),
-        until: Time,
         steps: &mut Vec<Step>,
     ) {
-        self.place_keyspace(view, Unplaced { id, new, until }, steps);
+        self.place_keyspace(view, Unplaced { id, new, until: view.wait_until() }, steps);
     }
 
     /// What new keyspaces wait for may have happened.
@@ -69,7 +68,8 @@ impl Control {
         let nodes = self.holders(view, now);
         let there = nodes.iter().filter(|node| node.stays).count();
         // Who has a vote is known before the metadata group has heard of anybody.
-        let voters = view.groups.get(GroupId::DIRECTORY).map(|it: &Replica| it.members().voters());
+        let voters =
+            view.host.groups.get(GroupId::DIRECTORY).map(|it: &Replica| it.log.members().voters());
         let able = voters.into_iter().flatten().filter(|id| !keyspaces.is_drained(*id)).count();
         let replicas = new.replicas.unwrap_or(REPLICAS_USUAL.min(able));
         if there < replicas.min(able) && now < *until {

@@ -9,7 +9,7 @@
 //!
 //! What has been done stands in the directory. Whoever asks again, at any node, goes on from there.
 
-use super::{Control, Step, View};
+use super::{Planner, Step, View};
 use crate::directory::Change;
 use crate::event::{MemberError, Note, Response};
 use crate::keyspace::Shard;
@@ -44,16 +44,16 @@ enum Next {
     End(MemberError),
 }
 
-impl Control {
+impl Planner {
     /// Somebody wants a member to leave, and hears until then how it is.
     pub(crate) fn remove_member(
         &mut self,
         view: &View<'_>,
         (id, node): (RequestId, NodeId),
-        until: Time,
         steps: &mut Vec<Step>,
     ) {
-        let removal = Removal { id, node, until, drained: false, tell_after: view.now };
+        let removal =
+            Removal { id, node, until: view.wait_until(), drained: false, tell_after: view.now };
         self.go_on_removing(view, removal, steps);
     }
 
@@ -66,7 +66,7 @@ impl Control {
 
     fn go_on_removing(&mut self, view: &View<'_>, mut removal: Removal, steps: &mut Vec<Step>) {
         let Removal { id, node, .. } = removal;
-        if !view.requests.has(id) {
+        if !view.host.requests.has(id) {
             return;
         }
         match next(view, &removal) {
@@ -81,7 +81,7 @@ impl Control {
             }
             Next::Drain if view.now < removal.tell_after => {}
             Next::Drain => {
-                removal.tell_after = view.now + view.patience * 2;
+                removal.tell_after = view.now + view.host.election_timeout() * 2;
                 steps.push(Step::Announce(Vec::from([Change::Drain { node, on: true }])));
             }
             Next::Wait { drained } => removal.drained = drained,
@@ -98,8 +98,8 @@ fn next(view: &View<'_>, removal: &Removal) -> Next {
         return Next::Propose(Change::Remove { node, dead: false });
     }
     let heard = view.is_there(node);
-    let silence = view.connectivity.silence(view.now, node);
-    let dead = !heard && silence >= view.patience * DEAD_AFTER;
+    let silence = view.host.connectivity.silence(view.now, node);
+    let dead = !heard && silence >= view.host.election_timeout() * DEAD_AFTER;
     if base::mutant!(CopiesDroppedFirst, dead, true) {
         let spared = keyspaces.shards().all(|shard| does_without(view, shard, node));
         return match spared {

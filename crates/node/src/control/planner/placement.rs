@@ -10,7 +10,8 @@
 //!
 //! Every step is an entry of a log: whoever leads after a crash goes on with what stands there.
 
-use super::{Control, Step, View};
+use super::{Planner, Step, View};
+use crate::control::membership::has_members;
 use crate::directory::{Change, Keyspaces};
 use crate::event::{Member, Note, Reason};
 use crate::job::{Places, Planning};
@@ -53,7 +54,7 @@ impl Placement {
     }
 }
 
-impl Control {
+impl Planner {
     /// Whoever leads the metadata group looks whether every shard is where it should be.
     pub(super) fn balance(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
         let Some(since) = view.leads_since() else { return };
@@ -120,7 +121,8 @@ impl Control {
             steps.push(Step::Note(Note::Assigned { group, from, to, leader, why }));
             assigned.push(Change::Assign { group, nodes, leader });
         }
-        self.placement.plan_again = (!assigned.is_empty()).then_some(view.now + view.patience * 2);
+        self.placement.plan_again =
+            (!assigned.is_empty()).then_some(view.now + view.host.election_timeout() * 2);
         steps.push(Step::Announce(assigned));
     }
 
@@ -143,20 +145,20 @@ impl Control {
     /// Shards are led where the metadata says, so that all nodes have their share. Whoever
     /// should lead gets there after a while: it may have come back just now, or be about to go.
     pub(super) fn hand_out_leaders(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
-        let View { now, me, patience, .. } = *view;
+        let (now, me, patience) = (view.now, view.host.own.me, view.host.election_timeout());
         if now < self.placement.next_look || view.leaving {
             return;
         }
         let due = |(group, replica): (GroupId, &Replica)| {
-            let since = replica.leads_since()?;
+            let since = replica.log.leads_since()?;
             let leader = view.directory.keyspaces().shard(group)?.leader;
-            let fit = leader != me && view.connectivity.hears(now, leader);
-            let fit = fit && !view.room.is_full(leader) && !view.stall.has(me, leader);
+            let fit = leader != me && view.host.connectivity.hears(now, leader);
+            let fit = fit && !view.host.room.is_full(leader) && !view.host.stall.has(me, leader);
             // One without a vote gets no leadership, and must not keep the next shard waiting.
-            let fit = fit && replica.members().votes(leader);
+            let fit = fit && replica.log.members().votes(leader);
             (fit && since + patience * 6 <= now).then_some(Step::HandOver(group, leader))
         };
-        match view.groups.iter().find_map(due) {
+        match view.host.groups.iter().find_map(due) {
             None => self.placement.next_look = now + patience,
             Some(step) => steps.push(step),
         }
@@ -170,14 +172,14 @@ impl Control {
         let there = |shard: &&Shard| {
             // A leader that is to go does not say it: those who stay may not know yet that they are enough
             // without it, and it is gone as soon as the metadata group has read this.
-            let stays = |it: &&Replica| it.leads() && it.members().votes(view.me);
-            let replica = view.groups.get(shard.group);
+            let stays = |it: &&Replica| it.log.leads() && it.log.members().votes(view.host.own.me);
+            let replica = view.host.groups.get(shard.group);
             let replica = base::mutant!(
                 LeavesBeforeOthersKnow,
                 replica.filter(stays),
-                replica.filter(|it| it.leads())
+                replica.filter(|it| it.log.leads())
             );
-            replica.is_some_and(|it| it.has_reconciled(&view.directory.wanted(shard.group)))
+            replica.is_some_and(|it| has_members(&it.log, &view.directory.wanted(shard.group)))
         };
         let moving = view.directory.keyspaces().shards().filter(|shard| shard.moving);
         let settled = { moving.filter(there) }
@@ -185,7 +187,7 @@ impl Control {
         let settled: Vec<Change> = settled.collect();
         if !settled.is_empty() {
             // Whoever led the metadata group may have been replaced, and nobody waits for this.
-            self.placement.next_word = view.now + view.patience * 2;
+            self.placement.next_word = view.now + view.host.election_timeout() * 2;
             steps.push(Step::Announce(settled));
         }
     }
@@ -193,15 +195,16 @@ impl Control {
     /// Says that nothing is left here of keyspaces that were deleted. Once enough nodes have said so, there
     /// may be others of the same names.
     pub(super) fn confirm_deletion(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
-        let (node, keyspaces) = (view.me, view.directory.keyspaces());
+        let (node, keyspaces) = (view.host.own.me, view.directory.keyspaces());
         let Some(until) = keyspaces.deletion_to_confirm(node) else { return };
         let (confirmed, again) = self.placement.cleared;
-        let here = view.groups.iter().map(|(group, _)| group).chain(view.unsettled.iter().copied());
+        let here =
+            view.host.groups.iter().map(|(group, _)| group).chain(view.shards.in_transition());
         let left = { here }.any(|group| keyspaces.is_gone(group));
         if left || (until <= confirmed && view.now < again) {
             return;
         }
-        self.placement.cleared = (until, view.now + view.patience * 2);
+        self.placement.cleared = (until, view.now + view.host.election_timeout() * 2);
         steps.push(Step::Announce(Vec::from([Change::Cleared { node, until }])));
     }
 }

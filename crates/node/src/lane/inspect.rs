@@ -1,9 +1,9 @@
-//! What can be seen of a lane from outside. Nothing here changes it.
+//! Read-only access to a lane for its driver, the simulator's checkers and tests.
 
 use super::Lane;
-use crate::replica::Replica;
+use crate::authorizer::knows_rights;
 use base::checksum::hash64;
-use base::{GroupId, Incarnation, Index, NodeId, Revision};
+use base::{GroupId, Incarnation, Index, NodeId, Revision, Time};
 use consensus::contract::Status;
 use consensus::entry::Entry;
 use consensus::kind::ProtocolKind;
@@ -14,13 +14,13 @@ impl Lane {
     /// How far a group's log is applied here.
     #[must_use]
     pub fn applied(&self, group: GroupId) -> Option<Index> {
-        Some(self.groups.get(group)?.machine().applied())
+        Some(self.host.groups.get(group)?.machine().applied())
     }
 
     /// How far the history of the keyspace `default` is here.
     #[must_use]
     pub fn revision(&self) -> Revision {
-        let state = self.groups.get(GroupId::DEFAULT).and_then(|it| it.machine().service());
+        let state = self.host.groups.get(GroupId::DEFAULT).and_then(|it| it.machine().service());
         state.map_or(Revision::ZERO, State::revision)
     }
 
@@ -28,7 +28,7 @@ impl Lane {
     /// that applied as much.
     #[must_use]
     pub fn state_hash(&self, group: GroupId) -> Option<(Index, u64)> {
-        let machine = self.groups.get(group)?.machine();
+        let machine = self.host.groups.get(group)?.machine();
         Some((machine.applied(), machine.state_hash()))
     }
 
@@ -37,68 +37,87 @@ impl Lane {
     /// on every node that has a checkpoint of this place.
     #[must_use]
     pub fn checkpoint_hash(&self, group: GroupId) -> Option<(Index, u64)> {
-        let contents = self.groups.get(group)?.newest_checkpoint()?;
+        let contents = &self.host.groups.get(group)?.checkpoints.keep.newest()?.contents;
         Some((contents.index, hash64(&contents.encode())))
     }
 
     /// Who takes part in a group, as far as this node knows that it is chosen.
     #[must_use]
     pub fn members(&self, group: GroupId) -> Option<&Members> {
-        self.groups.get(group).map(Replica::members)
+        self.host.groups.get(group).map(|it| it.log.members())
     }
 
     /// The shards of keyspaces beside `default` that are here.
     pub fn shards_here(&self) -> impl Iterator<Item = GroupId> {
-        self.groups.range(GroupId::DEFAULT.next()..).map(|(group, _)| group)
+        self.host.groups.range(GroupId::DEFAULT.next()..).map(|(group, _)| group)
     }
 
     /// Bytes of the log that are not durable yet.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
-        self.wal.pending_bytes()
+        self.host.wal.pending_bytes()
     }
 
     /// How many groups rest here, because nothing happens in them.
     #[must_use]
     pub fn resting(&self) -> usize {
-        self.groups.resting()
+        self.host.groups.resting()
     }
 
     /// What a group speaks, if it is here.
     #[must_use]
     pub fn protocol(&self, group: GroupId) -> Option<ProtocolKind> {
-        self.groups.get(group).map(Replica::protocol)
+        self.host.groups.get(group).map(|it| it.log.protocol().kind())
     }
 
     /// How a group's protocol is here.
     #[must_use]
     pub fn protocol_status(&self, group: GroupId) -> Option<Status> {
-        self.groups.get(group).map(Replica::protocol_status)
+        self.host.groups.get(group).map(|it| it.log.protocol().status())
     }
 
     /// Whether this node leads a group, as far as it knows.
     #[must_use]
     pub fn leads(&self, group: GroupId) -> bool {
-        self.groups.get(group).is_some_and(Replica::leads)
+        self.host.groups.get(group).is_some_and(|it| it.log.leads())
     }
 
     /// Whether a group has applied here all that an earlier life of this node may
     /// have told of it.
     #[must_use]
     pub fn remembers(&self, group: GroupId) -> bool {
-        self.groups.get(group).is_some_and(Replica::remembers)
+        self.host.groups.get(group).is_some_and(|it| it.reads.has_recovered())
     }
 
     /// The life of a node's disk that the directory has, as far as it was applied here.
     #[must_use]
     pub fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
-        self.groups.get(GroupId::DIRECTORY)?.machine().incarnation(node)
+        self.host.groups.get(GroupId::DIRECTORY)?.machine().incarnation(node)
     }
 
     /// What stands at an index of a group's log, if it was applied here and is
     /// still in the log.
     #[must_use]
     pub fn entry(&self, group: GroupId, index: Index) -> Option<&Entry> {
-        self.groups.get(group)?.entry(index)
+        let replica = self.host.groups.get(group)?;
+        replica.log.protocol().entry(index).filter(|_| index <= replica.machine().applied())
+    }
+
+    /// Whether this node is known not to have lost a disk, and with it its votes.
+    #[must_use]
+    pub fn may_vote(&self) -> bool {
+        self.control.repair.may_vote()
+    }
+
+    /// Whether a damaged log is being repaired from peers.
+    #[must_use]
+    pub fn is_healing(&self) -> bool {
+        self.control.repair.damage().is_some()
+    }
+
+    /// Whether this node has recently confirmed its copy of the users.
+    #[must_use]
+    pub fn knows_rights(&self, now: Time) -> bool {
+        knows_rights(&self.host, now)
     }
 }

@@ -1,0 +1,274 @@
+//! Makes the members of each group and the peers of this node match the metadata, and stops a removed node.
+
+use crate::directory::{Change, Role, Wanted};
+use crate::event::{Action, Halt, Member, Note};
+use crate::groups::Whom;
+use crate::host::ReplicaHost;
+use crate::outgoing::Sender;
+use crate::peers::{Peer, PeerRef};
+use crate::replica::Replica;
+use crate::replica::log::ReplicatedLog;
+use crate::replica::pending_changes::pending_changes;
+use crate::turn::Turn;
+use crate::wire::PeerMessage;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use base::{GroupId, Index, NodeId, Time};
+use consensus::members::{self, Members};
+
+/// How far this node has carried out the membership that the metadata describes.
+#[derive(Debug, Default)]
+pub(crate) struct MembershipReconciler {
+    /// The applied index of the metadata at which all local groups last matched it.
+    reconciled: Index,
+    /// Removed members that were heard since the last tick, with the nonce of their question.
+    former_members: BTreeMap<NodeId, u64>,
+    /// An unverified message has claimed since the last tick that this node was removed.
+    removal_claimed: bool,
+    /// Sent only to known members, so a notice that repeats it comes from one.
+    nonce: Option<u64>,
+    /// The groups that have verifiably removed this node.
+    removed_from: BTreeSet<GroupId>,
+}
+
+impl MembershipReconciler {
+    /// Updates the peers, and takes one step in each group whose members differ from the metadata.
+    pub(super) fn reconcile(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        self.update_peers(host, out);
+        let Some(directory) = host.directory() else { return };
+        let applied = directory.applied();
+        let changed = self.reconciled < applied;
+        let behind = host.groups.iter().filter(|(_, it)| changed && it.reconciled < applied);
+        let behind: Vec<_> = behind.map(|(group, _)| (group, directory.wanted(group))).collect();
+        host.for_replicas(Whom::Awake, now, out, publish_members);
+        let mut all_match = true;
+        for (group, wanted) in behind {
+            if let Some(replica) =
+                host.groups.get_mut(group).filter(|it| has_members(&it.log, &wanted))
+            {
+                replica.reconciled = applied;
+            } else {
+                all_match = false;
+                host.with_replica(now, out, group, |it, turn| {
+                    propose_next_change(it, turn, &wanted)
+                });
+            }
+        }
+        if all_match {
+            self.reconciled = applied;
+        }
+        // A shard that is stuck must not block changes of the cluster.
+        let on_all_nodes = [GroupId::DIRECTORY, GroupId::DEFAULT].into_iter();
+        if on_all_nodes
+            .filter_map(|group| host.groups.get(group))
+            .all(|it| it.reconciled >= applied)
+        {
+            host.reconciled = applied;
+        }
+    }
+
+    pub(super) const fn on_new_replica(&mut self) {
+        self.reconciled = Index::ZERO;
+    }
+
+    /// The peers are the members, and former members as long as a group may need them or they are heard.
+    fn update_peers(&self, host: &mut ReplicaHost, out: &mut Vec<Action>) {
+        let Some((directory, replica)) = host.directory().zip(host.groups.get(GroupId::DIRECTORY))
+        else {
+            return;
+        };
+        // After a restart the node may need a new member to learn that its addition is committed.
+        let joining =
+            pending_changes(&replica.log, directory.applied()).filter_map(|it| match it {
+                Change::Join(member) => Some(member),
+                _ => None,
+            });
+        let joining: Vec<Member> = joining.collect();
+        let mut known: BTreeMap<NodeId, PeerRef<'_>> = BTreeMap::new();
+        if !directory.has(host.own.me) {
+            // This node is about to join, or has not applied the metadata yet.
+            known.extend(host.own.bootstrap.members.iter().map(|it| (it.id, it.into())));
+        }
+        known.extend(directory.all().map(|it| (it.id, it.into())));
+        for member in &joining {
+            known.entry(member.id).or_insert(member.into());
+        }
+        if directory.has_lost_members() {
+            let participants = host.groups.awake().flat_map(|it| it.log.participants());
+            for id in participants.chain(self.former_members.keys().copied()) {
+                if let Some(urls) = directory.gone(id) {
+                    known.entry(id).or_insert(PeerRef { id, name: "", urls });
+                }
+            }
+        }
+        known.remove(&host.own.me);
+        if !host.peers.are(&known) {
+            let known = known.into_iter().map(|(id, peer)| (id, peer.into())).collect();
+            out.extend(host.peers.replace(known).map(Action::Peers));
+        }
+    }
+
+    /// Remembers the sender of a frame if it was removed, so that the next tick notifies it.
+    pub(crate) fn on_frame(&mut self, host: &ReplicaHost, from: NodeId) {
+        if host.directory().is_some_and(|it| it.gone(from).is_some()) {
+            self.former_members.entry(from).or_default();
+        }
+    }
+
+    /// A node asks whether a group has removed it. The next tick answers, except for a deleted shard, which has
+    /// no replica that could.
+    pub(crate) fn on_verify_removal(
+        &mut self,
+        host: &mut ReplicaHost,
+        from: NodeId,
+        group: GroupId,
+        nonce: u64,
+    ) {
+        let Some(asked) = self.former_members.get_mut(&from) else { return };
+        *asked = nonce;
+        if host.directory().is_some_and(|it| it.keyspaces().is_gone(group))
+            && let Some(replica) = host.groups.get(GroupId::DIRECTORY)
+        {
+            let sender = Sender { group, ..replica.log.sender };
+            host.outgoing.send(sender, from, PeerMessage::RemovalNotice { nonce });
+        }
+    }
+
+    /// Notifies former members of the groups that have removed them. A follower sends its leader's address instead.
+    pub(super) fn send_removal_notices(&mut self, host: &mut ReplicaHost) {
+        for (node, nonce) in core::mem::take(&mut self.former_members) {
+            for (_, Replica { log, .. }) in host.groups.iter() {
+                let leader = log.leader().and_then(|leader| host.peers.get(leader));
+                if log.protocol().status().serves && !log.participants().contains(&node) {
+                    host.outgoing.send(log.sender, node, PeerMessage::RemovalNotice { nonce });
+                } else if let Some(Peer { id, urls, .. }) = leader.filter(|it| it.id != node) {
+                    let address = PeerMessage::Here { node: *id, urls: urls.clone() };
+                    host.outgoing.send(log.sender, node, address);
+                }
+            }
+        }
+    }
+
+    /// A group has removed this node. After the metadata group has, the node hands over its leaderships, because
+    /// its metadata is no longer updated. After all groups have, it stops.
+    pub(crate) fn on_removal_notice(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        group: GroupId,
+        nonce: u64,
+        out: &mut Vec<Action>,
+    ) {
+        let known = host.directory().is_some_and(|it| it.gone(host.own.me).is_some());
+        if !known && self.nonce != Some(nonce) {
+            self.removal_claimed = true;
+            return;
+        }
+        self.removed_from.insert(group);
+        if host.groups.iter().all(|(group, _)| self.removed_from.contains(&group)) {
+            host.halt = Some(Halt::Removed);
+        } else if self.removed_from.contains(&GroupId::DIRECTORY) {
+            let heard = host.peers.ids().filter(|peer| host.connectivity.hears(now, *peer));
+            let heard: Vec<NodeId> = heard.collect();
+            host.for_all_replicas(now, out, |replica, turn| {
+                // The next voter by id: two removed nodes that chose the most up-to-date follower could pass the
+                // leadership back and forth for ever.
+                let mut voters = replica.log.members().voters();
+                voters.retain(|voter| heard.contains(voter));
+                if let Some(next) =
+                    voters.iter().find(|id| **id > replica.log.me).or(voters.first())
+                {
+                    replica.transfer_leadership(turn, Some(*next));
+                }
+            });
+        }
+    }
+
+    /// After an unverified notice, asks the known members at their known addresses whether it is true.
+    pub(super) fn verify_own_removal(&mut self, host: &mut ReplicaHost) {
+        if !core::mem::take(&mut self.removal_claimed) {
+            return;
+        }
+        let nonce = *self.nonce.get_or_insert_with(|| host.prng.next().max(1));
+        let Some(replica) = host.groups.get(GroupId::DIRECTORY) else { return };
+        let Some(directory) = replica.machine().directory() else { return };
+        // A node that has just started may know only the configuration in its log, or its initial cluster.
+        let (participants, initial) = (replica.log.participants(), &host.own.bootstrap.members);
+        let is_initial =
+            |node| !directory.has(host.own.me) && initial.iter().any(|it| it.id == node);
+        let knows = |node| directory.has(node) || participants.contains(&node) || is_initial(node);
+        for node in host.peers.ids().filter(|node| knows(*node)) {
+            for (_, replica) in host.groups.iter().filter(|it| !self.removed_from.contains(&it.0)) {
+                host.outgoing.send(replica.log.sender, node, PeerMessage::VerifyRemoval { nonce });
+            }
+        }
+    }
+}
+
+/// Passes a changed configuration to the election coordinator, the repair and the node's log.
+fn publish_members(replica: &mut Replica, turn: &mut Turn<'_>) {
+    let (group, members) = (replica.log.sender.group, replica.log.members());
+    if replica.leadership.coordinator.on_members(members) {
+        if let Some(healing) = &mut replica.healing {
+            healing.on_members(members);
+        }
+        turn.out.push(Action::Note(Note::Members { group, members: members.clone() }));
+    }
+}
+
+/// Whether a group has committed the configuration that the metadata wants.
+pub(super) fn has_members(log: &ReplicatedLog, wanted: &Wanted) -> bool {
+    let (protocol, members) = (log.protocol(), log.members());
+    protocol.roster().since() <= protocol.status().commit
+        && !members.is_joint()
+        && !members.voters().is_empty()
+        && base::mutant!(FollowsOldWord, members.by() == wanted.by, true)
+        && wanted.roles.iter().all(|(node, role)| next_change(members, *node, *role).is_none())
+}
+
+/// If the replica leads, proposes one change towards the wanted configuration.
+fn propose_next_change(replica: &mut Replica, turn: &mut Turn<'_>, wanted: &Wanted) {
+    if !replica.log.protocol().status().serves {
+        return;
+    }
+    let members = replica.log.members();
+    if members.by() < wanted.by {
+        // The group first logs the metadata index that it acts on, so that a later leader with older metadata
+        // does not undo the move.
+        replica.change_members(turn, members::Change::Follow(wanted.by));
+        return;
+    }
+    if base::mutant!(FollowsOldWord, members.by() > wanted.by, false) {
+        base::sometimes!(OldWordLeft);
+        return;
+    }
+    let changes = wanted.roles.iter().filter_map(|(node, role)| next_change(members, *node, *role));
+    let mut changes: Vec<_> = changes.collect();
+    // A shard gets its new replica before it loses the old one. In the other groups a removal is urgent: a member
+    // that is gone still counts in their quorums.
+    let grows = |change: &members::Change| !matches!(change, members::Change::Remove(_));
+    if replica.log.sender.group > GroupId::DEFAULT && changes.iter().any(grows) {
+        changes.retain(grows);
+    }
+    for change in changes {
+        if replica.change_members(turn, change) {
+            return;
+        }
+    }
+}
+
+/// The change that brings a node closer to its role.
+fn next_change(members: &Members, node: NodeId, role: Role) -> Option<members::Change> {
+    let is_member = members.votes(node) || members.learns(node);
+    match role {
+        Role::Gone => is_member.then_some(members::Change::Remove(node)),
+        // A voter becomes a learner by being removed and added again.
+        Role::Leaving if members.votes(node) => Some(members::Change::Remove(node)),
+        Role::Learner | Role::Leaving if !is_member => Some(members::Change::Add(node, 0)),
+        Role::Voter { since, .. } if !is_member => Some(members::Change::Add(node, since)),
+        Role::Voter { started: true, .. } if members.learns(node) => {
+            Some(members::Change::Promote(node))
+        }
+        Role::Learner | Role::Leaving | Role::Voter { .. } => None,
+    }
+}

@@ -1,0 +1,96 @@
+//! Decides where shards belong, creates keyspaces and removes members.
+//!
+//! The planner changes nothing itself: it reads a [`View`] of the node and returns [`Step`]s. Its progress is in
+//! the log of the metadata group, so the next leader of that group continues from there.
+
+pub(crate) mod keyspaces;
+mod placement;
+mod removal;
+
+use super::shards::ShardReconciler;
+use crate::directory::{Change, Directory};
+use crate::event::{Note, Response};
+use crate::host::ReplicaHost;
+use crate::job::Planning;
+use alloc::vec::Vec;
+use base::{GroupId, NodeId, RequestId, Time};
+use core::time::Duration;
+
+/// What the planner sees of the node.
+pub(crate) struct View<'a> {
+    pub(crate) now: Time,
+    pub(crate) host: &'a ReplicaHost,
+    /// The metadata of the cluster, as far as this node has applied it.
+    pub(crate) directory: &'a Directory,
+    pub(crate) shards: &'a ShardReconciler,
+    /// The node is about to stop.
+    pub(crate) leaving: bool,
+}
+
+/// What the planner wants done.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// Write this to the log of the metadata group: the request is answered when it is applied.
+    Change(RequestId, Change),
+    /// Write these there. Nobody waits for them: what is lost is said again.
+    Announce(Vec<Change>),
+    /// Find places for shards.
+    Plan(Planning),
+    /// Hand the leadership of a group over.
+    HandOver(GroupId, NodeId),
+    /// Answer a request.
+    Respond(RequestId, Response),
+    /// Something people should know.
+    Note(Note),
+}
+
+/// What the planner has under way.
+#[derive(Debug)]
+pub(crate) struct Planner {
+    placement: placement::Placement,
+    /// New keyspaces that wait for members; each is a request in hand.
+    unplaced: Vec<keyspaces::Unplaced>,
+    /// Members that are to leave; each is a request in hand.
+    removals: Vec<removal::Removal>,
+}
+
+/// The duties of the planner, in their order.
+pub(crate) const DUTIES: [fn(&mut Planner, &View<'_>, &mut Vec<Step>); 6] = [
+    Planner::hand_out_leaders,
+    Planner::announce_settled,
+    Planner::confirm_deletion,
+    Planner::balance,
+    Planner::place_keyspaces,
+    Planner::remove_members,
+];
+
+impl Planner {
+    /// After `replace_after` of silence the shards of a node are held elsewhere; `None`: never.
+    pub(crate) const fn new(replace_after: Option<Duration>) -> Self {
+        let placement = placement::Placement::new(replace_after);
+        Self { placement, unplaced: Vec::new(), removals: Vec::new() }
+    }
+}
+
+impl View<'_> {
+    /// Since when this node leads the metadata group, if it does.
+    fn leads_since(&self) -> Option<Time> {
+        self.host.groups.get(GroupId::DIRECTORY).and_then(|it| it.log.leads_since())
+    }
+
+    /// How long a node has been silent, as far as this one can know: it has led the metadata group
+    /// `since` then.
+    fn silence(&self, since: Time, id: NodeId) -> Duration {
+        let heard = self.host.connectivity.heard(id).unwrap_or(Time::ZERO).max(since);
+        if id == self.host.own.me { Duration::ZERO } else { self.now.since(heard) }
+    }
+
+    /// How long a new request may wait in the planner. Its client must learn the reason before it times out.
+    fn wait_until(&self) -> Time {
+        self.now + self.host.requests.timeout() / 2
+    }
+
+    fn is_there(&self, node: NodeId) -> bool {
+        node == self.host.own.me || self.host.connectivity.hears(self.now, node)
+    }
+}

@@ -1,0 +1,146 @@
+//! Gives a node its vote back after it has started with a new disk ([`crate::eligibility`]) or a damaged log
+//! ([`consensus::heal`]).
+
+use crate::directory::Change;
+use crate::eligibility::Eligibility;
+use crate::event::{Action, Note};
+use crate::host::ReplicaHost;
+use crate::job::Job;
+use crate::replica::Replica;
+use crate::replica::pending_changes::pending_changes;
+use crate::wire::PeerMessage;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{GroupId, Incarnation, NodeId, Serial, Time};
+use consensus::contract::Input;
+
+/// What keeps this node from voting.
+#[derive(Debug)]
+pub(crate) struct Repair {
+    eligibility: Eligibility,
+    /// If the log is damaged: a description for operators, and how far the repair is.
+    damage: Option<(String, RepairStage)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum RepairStage {
+    /// Some replica still lacks entries.
+    CatchingUp,
+    /// Each replica writes the vote that it could otherwise contradict. This is the last of those writes.
+    PersistingVotes(Serial),
+    /// The file that marks the log as damaged is being removed.
+    RemovingMarker,
+}
+
+impl Repair {
+    pub(super) fn new(eligibility: Eligibility, damage: Option<String>) -> Self {
+        Self { eligibility, damage: damage.map(|what| (what, RepairStage::CatchingUp)) }
+    }
+
+    /// Whether the node is known not to have lost a disk.
+    pub(crate) fn may_vote(&self) -> bool {
+        !self.eligibility.is_non_voting()
+    }
+
+    /// What the log has lost and not yet recovered.
+    pub(crate) fn damage(&self) -> Option<&str> {
+        self.damage.as_ref().map(|(what, _)| what.as_str())
+    }
+
+    /// Asks the peers that have not answered whether they know an earlier disk of this node. It asks at every
+    /// tick, because the messages are tiny and the voters may have changed.
+    pub(super) fn check_eligibility(&mut self, host: &mut ReplicaHost, out: &mut Vec<Action>) {
+        self.conclude_eligibility(host, out);
+        let peers: Vec<_> = host.peers.ids().filter(|peer| self.eligibility.asks(*peer)).collect();
+        peers.into_iter().for_each(|peer| host.send(peer, PeerMessage::WhoAmI));
+    }
+
+    /// Answers that question of a peer, unless this node may have lost the answer.
+    pub(crate) fn on_who_am_i(&self, host: &mut ReplicaHost, from: NodeId, asked: Incarnation) {
+        let replica = host.groups.get(GroupId::DIRECTORY);
+        let Some(replica) = replica.filter(|_| self.damage.is_none()) else { return };
+        let known = replica.machine().incarnation(from).or_else(|| {
+            pending_changes(&replica.log, replica.machine().applied()).find_map(|it| match it {
+                Change::Incarnation { node, incarnation } if node == from => Some(incarnation),
+                _ => None,
+            })
+        });
+        host.send(from, PeerMessage::YouAre { asked, known });
+    }
+
+    /// Handles a peer's answer.
+    pub(crate) fn on_you_are(
+        &mut self,
+        host: &ReplicaHost,
+        from: NodeId,
+        asked: Incarnation,
+        known: Option<Incarnation>,
+        out: &mut Vec<Action>,
+    ) {
+        if self.eligibility.on_answer(from, asked, known) {
+            return out.push(Action::Note(Note::NonVoting));
+        }
+        self.conclude_eligibility(host, out);
+    }
+
+    fn conclude_eligibility(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
+        let replica = host.groups.get(GroupId::DIRECTORY);
+        if replica.is_some_and(|it| self.eligibility.proves(it.log.members())) {
+            out.push(Action::Job(Job::regain_vote()));
+        }
+    }
+
+    /// The disk now records that this node may vote.
+    pub(crate) fn on_vote_regained(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        out: &mut Vec<Action>,
+    ) {
+        self.eligibility.on_written();
+        if self.damage.is_none() {
+            host.for_all_replicas(now, out, Replica::regain_vote);
+        }
+    }
+
+    /// Moves the repair of a damaged log to its next stage if possible.
+    pub(crate) fn advance(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        let Some((_, stage)) = &mut self.damage else { return };
+        if *stage == RepairStage::CatchingUp {
+            // No short circuit: each replica remembers the moment at which it was complete.
+            let mut complete = true;
+            for Replica { healing, log, .. } in host.groups.all_mut() {
+                complete &= healing.as_mut().is_none_or(|it| it.is_whole(&log.protocol().status()));
+            }
+            if complete {
+                host.for_all_replicas(now, out, |it, turn| it.step(turn, Input::PersistVote));
+                *stage = RepairStage::PersistingVotes(host.wal.last_serial());
+            }
+        }
+        if matches!(*stage, RepairStage::PersistingVotes(serial) if serial <= host.durable()) {
+            *stage = RepairStage::RemovingMarker;
+            out.push(Action::Job(Job::healed()));
+        }
+    }
+
+    /// The disk no longer marks the log as damaged.
+    pub(crate) fn on_repaired(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        base::sometimes!(Healed);
+        self.damage = None;
+        out.push(Action::Note(Note::Healed));
+        if self.may_vote() {
+            host.for_all_replicas(now, out, Replica::regain_vote);
+        }
+    }
+}
+
+/// Asks all peers how far their logs are, for each replica under repair. The answer keeps changing, so it asks at
+/// every tick.
+pub(super) fn request_progress(host: &mut ReplicaHost) {
+    for Replica { healing, log, .. } in host.groups.awake() {
+        let Some(healing) = healing else { continue };
+        for peer in host.peers.ids() {
+            host.outgoing.send(log.sender, peer, PeerMessage::HowFar { ctx: healing.ctx() });
+        }
+    }
+}

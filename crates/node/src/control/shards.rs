@@ -1,0 +1,279 @@
+//! Creates and removes local replicas until this node holds the shards that the metadata assigns to it.
+
+use crate::directory::Directory;
+use crate::event::{Action, RequestError, Response};
+use crate::factory::{FIRST_ERA, NewReplica};
+use crate::host::ReplicaHost;
+use crate::job::{self, Job, Kept};
+use crate::keyspace::{ServiceKind, Shard};
+use crate::machine::Machine;
+use crate::past::Past;
+use crate::replica::Replica;
+use crate::restore::restored;
+use crate::watch_table::WatchTable;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use base::{Ballot, GroupId, Incarnation, Index, NodeId, Serial, Time};
+use bytes::Bytes;
+use consensus::contract::Stable;
+use consensus::kind::ProtocolKind;
+use consensus::members::Members;
+use consensus::protocol::Protocol;
+use consensus::quorum::Voters;
+use journal::checkpoint::{Contents, Slot};
+use journal::record::{Record, RecordKind};
+
+/// How many replicas are created, or removed, at one time.
+const AT_ONCE: usize = 32;
+
+/// The replicas that are being created or removed, and what remains of removed ones.
+#[derive(Debug)]
+pub(crate) struct ShardReconciler {
+    /// The applied index of the metadata at which the local replicas last matched it.
+    reconciled: Index,
+    creating: BTreeMap<GroupId, Creation>,
+    /// Removed replicas whose checkpoints are being deleted.
+    clearing: BTreeSet<GroupId>,
+    /// The votes of removed replicas. They bind the node if it holds the shard again.
+    pasts: BTreeMap<GroupId, Past>,
+}
+
+/// A replica that is being created: first a log record, then an empty checkpoint.
+#[derive(Debug)]
+struct Creation {
+    /// The first members of a new shard; empty if this node joins an existing one.
+    founders: Vec<NodeId>,
+    service: ServiceKind,
+    protocol: ProtocolKind,
+    past: Past,
+    /// The record that must be durable before the checkpoint; `None` once the checkpoint has begun.
+    waits_for: Option<Serial>,
+}
+
+impl ShardReconciler {
+    pub(super) const fn new(pasts: BTreeMap<GroupId, Past>) -> Self {
+        Self {
+            reconciled: Index::ZERO,
+            creating: BTreeMap::new(),
+            clearing: BTreeSet::new(),
+            pasts,
+        }
+    }
+
+    pub(super) fn reconcile(
+        &mut self,
+        host: &mut ReplicaHost,
+        watches: &mut WatchTable,
+        out: &mut Vec<Action>,
+    ) {
+        let applied = host.directory().map_or(Index::ZERO, Directory::applied);
+        if self.reconciled < applied {
+            // After a start the metadata may still assign a shard that this node has given up since. A replica
+            // created for it would get the incarnation of the removed one.
+            let is_current =
+                host.groups.get(GroupId::DIRECTORY).is_some_and(|it| it.reads.has_recovered());
+            let is_current = base::mutant!(FoundsByOldWord, is_current, true);
+            let obsolete = obsolete_replicas(host);
+            self.forget_deleted(host);
+            if is_current {
+                self.create_missing(host);
+            }
+            restore_incarnations(host);
+            if is_current && obsolete.is_empty() && self.in_transition().next().is_none() {
+                self.reconciled = applied;
+            }
+            let removed =
+                obsolete.into_iter().filter(|it| self.maybe_remove(host, watches, *it, out));
+            let removed: BTreeSet<GroupId> = removed.collect();
+            if !removed.is_empty() {
+                out.push(Action::Job(Job::clear(removed)));
+            }
+        }
+        self.write_first_checkpoints(host, out);
+    }
+
+    /// The groups that have files on this node but no running replica.
+    pub(super) fn in_transition(&self) -> impl Iterator<Item = GroupId> {
+        self.clearing.iter().chain(self.creating.keys()).copied()
+    }
+
+    pub(crate) fn is_creating(&self, group: GroupId) -> bool {
+        self.creating.contains_key(&group)
+    }
+
+    /// Drops the votes and log records of deleted shards, once their checkpoints, which need the records, are gone.
+    fn forget_deleted(&mut self, host: &mut ReplicaHost) {
+        self.pasts.retain(|group, _| {
+            let deleted = host.directory().is_some_and(|it| it.keyspaces().is_gone(*group));
+            let forget = deleted && !self.clearing.contains(group);
+            if forget {
+                host.wal.delete(*group);
+            }
+            !forget
+        });
+    }
+
+    /// Begins to create the assigned replicas that are missing. That includes a shard which is already moving
+    /// away: only its first members can start it.
+    fn create_missing(&mut self, host: &mut ReplicaHost) {
+        let Some(keyspaces) = host.directory().map(Directory::keyspaces) else { return };
+        let exists = |group| {
+            host.groups.has(group) || self.is_creating(group) || self.clearing.contains(&group)
+        };
+        let missing = |shard: &Shard| {
+            let since = shard.since(host.own.me).filter(|_| !exists(shard.group))?;
+            let founders = if since == shard.made { shard.founders.clone() } else { Vec::new() };
+            let keyspace = keyspaces.of_shard(shard.group)?;
+            Some((shard.group, keyspace.service, keyspace.protocol, founders, Incarnation(since.0)))
+        };
+        let count = AT_ONCE.saturating_sub(self.creating.len());
+        let missing: Vec<_> = keyspaces.shards().filter_map(missing).take(count).collect();
+        for (group, service, protocol, founders, incarnation) in missing {
+            // The first record of a new incarnation voids those of earlier ones, so it must repeat their vote.
+            let old = self.pasts.remove(&group).and_then(|past| past.promise);
+            let promise = base::mutant!(OldPromiseForgotten, old, None).map(|(ballot, body)| {
+                // A vote that this version cannot decode is kept as it is.
+                (ballot, Protocol::without_log(protocol, &body).unwrap_or(body))
+            });
+            let empty =
+                RecordKind::Restore { index: Index::ZERO, ballot: Ballot::ZERO, keep: false };
+            let (kind, body) = match promise.clone() {
+                Some((ballot, body)) => (RecordKind::Vote { ballot }, body),
+                None => (empty, Bytes::new()),
+            };
+            let record = Record { group, incarnation, era: FIRST_ERA, kind, body };
+            let (past, waits_for) = (Past { incarnation, promise }, Some(host.wal.append(record)));
+            self.creating.insert(group, Creation { founders, service, protocol, past, waits_for });
+        }
+    }
+
+    /// A new replica begins with an empty checkpoint, so that its members are known after a crash.
+    fn write_first_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
+        for (&group, creation) in &mut self.creating {
+            if creation.waits_for.take_if(|serial| *serial <= host.durable()).is_none() {
+                continue;
+            }
+            let members = match creation.founders.as_slice() {
+                [] => Bytes::new(),
+                founders => {
+                    let voters = Voters::majority(founders.iter().copied());
+                    Members::new(voters).since(creation.past.incarnation.0).encode()
+                }
+            };
+            let protocol = creation.protocol as u8;
+            let (index, ballot, chunks) = (Index::ZERO, Ballot::ZERO, Vec::new());
+            let contents = Contents { group, index, ballot, clock: 0, chunks, protocol, members };
+            let source = Machine::new(group, creation.service).freeze();
+            let job = job::Checkpoint::new(host.own.owner, (Slot::A, None), contents, source);
+            out.push(Action::Job(Job::checkpoint(job)));
+        }
+    }
+
+    /// The disk has no space for the first checkpoint. The replica is created again later, with the same vote.
+    pub(crate) fn cancel_creation(&mut self, group: GroupId) {
+        if let Some(Creation { past, .. }) = self.creating.remove(&group) {
+            self.pasts.insert(group, past);
+        }
+    }
+
+    /// Starts a replica whose first checkpoint is on disk.
+    pub(super) fn start_replica(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        kept: Kept,
+        non_voting: bool,
+    ) {
+        let group = kept.contents.group;
+        let Some(Creation { past, service, .. }) = self.creating.remove(&group) else { return };
+        let first = Members::new(Voters::majority([]));
+        let state = restored(Machine::new(group, service), kept, None, Vec::new());
+        let vote = past.promise.as_ref().map(|(_, body)| body.clone());
+        let stable = Stable { vote, durable: host.durable(), ..Stable::default() };
+        let new = NewReplica { group, state, stable, first, non_voting, healing: false, past };
+        match host.factory.replica(new, &mut host.prng, now) {
+            Ok(replica) => host.groups.insert(group, replica),
+            Err(why) => base::invariant!(I148, false, "{group} is new and cannot begin: {why}"),
+        }
+    }
+
+    /// Removes a replica unless it is busy with a checkpoint. Its clients get an error that makes them retry: the
+    /// shard has moved, or a new keyspace may have the same name.
+    fn maybe_remove(
+        &mut self,
+        host: &mut ReplicaHost,
+        watches: &mut WatchTable,
+        group: GroupId,
+        out: &mut Vec<Action>,
+    ) -> bool {
+        if host.groups.get(group).is_none_or(|replica| !replica.checkpoints.is_idle()) {
+            return false;
+        }
+        let Some(replica) = host.groups.remove(group) else { return false };
+        let (term, why) = (replica.log.term(), RequestError::LeaderChanged);
+        for id in host.requests.of(group) {
+            host.requests.answer(id, term, Response::Error(why));
+        }
+        watches.fail(|it| it == group, term, why, out);
+        let (past, machine) = replica.into_parts();
+        self.pasts.insert(group, past);
+        self.clearing.insert(group);
+        out.push(Action::Job(Job::take_apart(machine)));
+        true
+    }
+
+    /// The checkpoints of these groups are deleted, so their log can be released. In the opposite order a crash
+    /// would leave checkpoints that seem to have lost their log.
+    pub(crate) fn on_cleared(&mut self, host: &mut ReplicaHost, groups: BTreeSet<GroupId>) {
+        for group in groups {
+            self.clearing.remove(&group);
+            host.wal.release(group, Index(u64::MAX));
+        }
+    }
+}
+
+/// The next local replicas of shards that have moved away or were deleted.
+fn obsolete_replicas(host: &ReplicaHost) -> Vec<GroupId> {
+    let Some(directory) = host.directory() else { return Vec::new() };
+    let (me, keyspaces) = (host.own.me, directory.keyspaces());
+    let has_moved = |(group, replica): &(GroupId, &Replica)| {
+        // A node that leaves the cluster is needed until every group has notified it.
+        let Some(shard) = keyspaces.shard(*group).filter(|_| directory.has(me)) else {
+            return false;
+        };
+        let created = Index(replica.log.sender.incarnation.0);
+        let moved = shard.since(me) != Some(created) && created <= directory.applied();
+        base::mutant!(ReplicaGoesEarly, moved, !shard.nodes.contains(&me))
+    };
+    let moved = host.groups.range(GroupId::DEFAULT.next()..).filter(has_moved).take(AT_ONCE);
+    let deleted = host.groups.iter().filter(|(group, _)| keyspaces.is_gone(*group)).take(AT_ONCE);
+    moved.chain(deleted).map(|(group, _)| group).collect()
+}
+
+/// A replica that has lost its log uses the incarnation of the disk until the metadata gives it back its own.
+fn restore_incarnations(host: &mut ReplicaHost) {
+    let shards = host.groups.range(GroupId::DEFAULT.next()..);
+    let lost = shards.filter(|(_, it)| it.log.sender.incarnation == host.own.owner.incarnation);
+    let assigned = |group| host.directory()?.keyspaces().shard(group)?.since(host.own.me);
+    let lost: Vec<_> = lost.filter_map(|(group, _)| Some((group, assigned(group)?))).collect();
+    for (group, since) in lost {
+        if let Some(replica) = host.groups.get_mut(group) {
+            replica.log.set_incarnation(Incarnation(since.0));
+        }
+    }
+}
+
+/// Whether a message comes from a replica that its shard has removed, or that does not know its incarnation yet.
+pub(crate) fn is_stale_sender(
+    host: &ReplicaHost,
+    group: GroupId,
+    from: NodeId,
+    incarnation: Incarnation,
+) -> bool {
+    let Some(directory) = host.directory() else { return false };
+    let shard = directory.keyspaces().shard(group);
+    let assigned = shard.and_then(|shard| shard.since(from)).map_or(0, |since| since.0);
+    // Either the local metadata or the group's log may be behind.
+    let named = host.groups.get(group).map_or(0, |replica| replica.log.members().life(from));
+    incarnation.0 < assigned.max(named) || directory.incarnation(from) == Some(incarnation)
+}

@@ -1,0 +1,229 @@
+//! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
+
+use crate::directory::Change;
+use crate::event::{Action, Level, Queues, RequestError, Response, ShardStatus, Status};
+use crate::host::ReplicaHost;
+use crate::reads::Who;
+use crate::replica::Replica;
+use crate::request::StateQuery;
+use crate::writes::Owner;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::limits::ENTRY_BYTES_MAX;
+use base::{GroupId, NodeId, RequestId, Time};
+use service::request::{Command, Envelope, Query};
+use service::state::Summary;
+
+/// The response if it is known at once; `Ok(None)` if the request was admitted and is answered later.
+pub(crate) type Execution = Result<Option<Response>, RequestError>;
+
+/// Starts a write. A command that is invalid in every state, or has no space, costs no log entry.
+pub(crate) fn write(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    envelope: &Envelope,
+    mut command: Command,
+    out: &mut Vec<Action>,
+) -> Execution {
+    let (group, numbered) = (GroupId(envelope.keyspace.0), envelope.sequence.is_some());
+    command.complete(&mut host.prng, host.factory.lease_ttl_min_s);
+    let started = host.with_replica(now, out, group, |replica, turn| {
+        let Replica { log, state, writes, .. } = replica;
+        if !state.service().is_some_and(|it| it.takes(&command, numbered)) {
+            return Err(RequestError::NoSuchKeyspace);
+        }
+        let fits_quota = state.check_quota(&command);
+        log.dirty |= !fits_quota;
+        // A numbered write goes to the log in any case: a rejected command uses up its number too.
+        if !numbered
+            && let Some(error) = state.service().and_then(|it| it.refusal(&command, fits_quota))
+        {
+            return Ok(Some(Response::Service(error)));
+        }
+        let body = command.encode(envelope);
+        if body.len() > ENTRY_BYTES_MAX {
+            return Err(RequestError::TooLarge);
+        }
+        // Only the leader knows how much of its log is left.
+        let left = if log.leads() { turn.wal.room() } else { u64::MAX };
+        let left = left.saturating_sub(body.len() as u64);
+        if !turn.room.admits(log.me, log.members(), command.is_free(), left) {
+            return Err(RequestError::NoSpace);
+        }
+        turn.requests.admit(now, id, group, body.len())?;
+        if command.waits_for_sweep() {
+            writes.wait_for_sweep(id);
+        }
+        replica.write(turn, Owner::Client(id), body);
+        Ok(None)
+    });
+    started.unwrap_or(Err(RequestError::NoSuchKeyspace))
+}
+
+/// Starts a write to the metadata group.
+pub(crate) fn write_metadata(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    change: &Change,
+    out: &mut Vec<Action>,
+) -> Execution {
+    let body = change.encode_checked(host.requests.checked_now());
+    host.requests.admit(now, id, GroupId::DIRECTORY, body.len())?;
+    host.with_replica(now, out, GroupId::DIRECTORY, |replica, turn| {
+        replica.write(turn, Owner::Client(id), body);
+    });
+    Ok(None)
+}
+
+/// Serves a serializable read, or starts a read that must wait.
+pub(crate) fn read(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    group: GroupId,
+    query: StateQuery,
+    consistency: Level,
+) -> Execution {
+    let replica = host.groups.get(group).ok_or(RequestError::NoSuchKeyspace)?;
+    let who = match consistency {
+        Level::Linearizable => Who::Client(id),
+        // Metadata never waits: operators need the list of members most when there is no leader.
+        Level::Serializable
+            if group == GroupId::DIRECTORY
+                || replica.reads.can_serve_locally(replica.machine().applied()) =>
+        {
+            return read_locally(host, replica, &query).map(Some);
+        }
+        Level::Serializable => {
+            base::sometimes!(WeakReadWaited);
+            Who::Weak(id)
+        }
+    };
+    if matches!(query, StateQuery::Snapshot { partial: true })
+        && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
+    {
+        return Ok(Some(Response::Snapshot(snapshot)));
+    }
+    host.requests.admit(now, id, group, size_of::<StateQuery>())?;
+    if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
+        reads.read(log, who, query);
+    }
+    Ok(None)
+}
+
+fn read_locally(
+    host: &ReplicaHost,
+    replica: &Replica,
+    query: &StateQuery,
+) -> Result<Response, RequestError> {
+    if host.requests.checked_now() < replica.state.fence() {
+        return Err(RequestError::RightsChanged);
+    }
+    Ok(match replica.machine().query(query) {
+        // Until the first entry of the metadata is applied, the node knows only its initial cluster.
+        Response::Members(none) if none.is_empty() => {
+            Response::Members(host.own.bootstrap.members.clone())
+        }
+        response => response,
+    })
+}
+
+/// Starts a query that only the leader can answer.
+pub(crate) fn query_leader(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    group: GroupId,
+    query: Query,
+    out: &mut Vec<Action>,
+) -> Execution {
+    let service = host.groups.get(group).and_then(|it| it.state.service());
+    if !service.is_some_and(|state| state.answers(&query)) {
+        return Err(RequestError::NoSuchKeyspace);
+    }
+    host.requests.admit(now, id, group, size_of::<Query>())?;
+    host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
+        reads.query_leader(turn, log, state, id, query);
+    });
+    Ok(None)
+}
+
+/// Transfers the leadership of `default`, and that of the metadata group if this node has it too.
+pub(crate) fn move_leader(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    to: NodeId,
+    out: &mut Vec<Action>,
+) -> Execution {
+    if !host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) {
+        return Err(RequestError::NotLeader);
+    }
+    if to == host.own.me {
+        return Ok(Some(Response::Moved));
+    }
+    if !host.peers.has(to) {
+        return Err(RequestError::BadTransferee);
+    }
+    host.requests.admit(now, id, GroupId::DEFAULT, size_of::<NodeId>())?;
+    host.with_replica(now, out, GroupId::DIRECTORY, |replica, turn| {
+        replica.transfer_leadership(turn, Some(to));
+    });
+    host.with_replica(now, out, GroupId::DEFAULT, |replica, turn| {
+        replica.transfer_leadership(turn, Some(to));
+        replica.leadership.await_transfer(turn, &replica.log, id, to);
+    });
+    Ok(None)
+}
+
+/// The status of this node and its replica of `default`. `damage` describes data that is being repaired.
+pub(crate) fn status(host: &ReplicaHost, now: Time, damage: Option<&str>) -> Execution {
+    let replica = host.groups.get(GroupId::DEFAULT).ok_or(RequestError::NoSuchKeyspace)?;
+    let (asks, ask_bytes) = host.requests.in_hand();
+    let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
+    let status = replica.status();
+    Ok(Some(Response::Status(Box::new(Status {
+        no_room: host.room.is_short(),
+        full_disks: blocking_full_disks(host, replica),
+        disk_wait: host.stall.wait(now),
+        lagging: host.connectivity.lagging.len(),
+        disk_stalled: host.stall.stalled(now),
+        stalled_disks: host.stall.blocking(host.own.me, replica.log.members()),
+        healing: damage.map(Box::from),
+        queues: Queues { asks, ask_bytes, log_bytes, messages, ..status.queues },
+        ..status
+    }))))
+}
+
+/// The status of every shard on this node, `default` first.
+pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
+    let status = |(group, replica): (GroupId, &Replica)| {
+        let Status { leader, term, state, .. } = replica.status();
+        let Summary { revision, keys, bytes, alarms, .. } = state;
+        let members = replica.log.members();
+        ShardStatus {
+            group,
+            leader,
+            term,
+            revision,
+            keys,
+            bytes,
+            voters: members.voters(),
+            reached: members.voters().into_iter().filter(|id| host.reaches(now, *id)).collect(),
+            non_voting: replica.log.protocol().status().non_voting,
+            read_only: !alarms.is_empty() || !blocking_full_disks(host, replica).is_empty(),
+            stalled: host.stall.of(host.own.me, members),
+            behind: replica.lagging_voters(now),
+            full: host.room.full_of(host.own.me, members),
+        }
+    };
+    Response::Shards(host.groups.range(GroupId::DEFAULT..).map(status).collect())
+}
+
+/// The members whose full disks stop the writes of a group; empty if a quorum has space.
+fn blocking_full_disks(host: &ReplicaHost, replica: &Replica) -> Vec<NodeId> {
+    let (me, members) = (host.own.me, replica.log.members());
+    if host.room.is_enough(me, members) { Vec::new() } else { host.room.full_of(me, members) }
+}

@@ -1,0 +1,244 @@
+//! The replicas of a lane, and the disk, network and request table that they share.
+
+use crate::connectivity::Connectivity;
+use crate::directory::{Directory, Own};
+use crate::event::{Action, Halt, Note};
+use crate::factory::Factory;
+use crate::groups::{Groups, Whom};
+use crate::keyspace::Keyspace;
+use crate::loads::Loads;
+use crate::outgoing::Outgoing;
+use crate::peers::{self, Peers};
+use crate::replica::Replica;
+use crate::requests::Requests;
+use crate::room::Room;
+use crate::round_trip::RoundTrips;
+use crate::stall::Stall;
+use crate::turn::Turn;
+use crate::users::Users;
+use crate::wire::PeerMessage;
+use alloc::vec::Vec;
+use base::prng::Prng;
+use base::{GroupId, Index, KeyspaceId, NodeId, Serial, Time};
+use consensus::coordinator::lately;
+use core::time::Duration;
+use journal::disk::DiskDone;
+use journal::wal::Wal;
+
+/// Runs replicas. It knows nothing of routing, authorization or placement: those are its callers.
+#[derive(Debug)]
+pub(crate) struct ReplicaHost {
+    /// This node's identity and addresses.
+    pub(crate) own: Own,
+    pub(crate) groups: Groups,
+    pub(crate) factory: Factory,
+    pub(crate) wal: Wal,
+    /// I76: only what the log has confirmed as durable. Every acknowledgement relies on it.
+    durable: Serial,
+    /// Which disks are full.
+    pub(crate) room: Room,
+    /// Which disks have stalled.
+    pub(crate) stall: Stall,
+    /// Checkpoint chunks to read for other nodes.
+    pub(crate) loads: Loads,
+    pub(crate) peers: Peers,
+    pub(crate) connectivity: Connectivity,
+    pub(crate) round_trips: RoundTrips,
+    pub(crate) outgoing: Outgoing,
+    pub(crate) requests: Requests,
+    /// The applied index of the metadata at which the groups that span all nodes last had the members it names.
+    pub(crate) reconciled: Index,
+    pub(crate) prng: Prng,
+    /// Set when the lane must stop.
+    pub(crate) halt: Option<Halt>,
+}
+
+impl ReplicaHost {
+    pub(crate) fn new(
+        own: Own,
+        groups: Groups,
+        factory: Factory,
+        wal: Wal,
+        request_timeout: Duration,
+        mut prng: Prng,
+        now: Time,
+    ) -> Self {
+        let timing = factory.timing;
+        Self {
+            peers: Peers::new(peers::first(&own.bootstrap, own.me)),
+            own,
+            groups,
+            factory,
+            durable: wal.durable(),
+            wal,
+            room: Room::default(),
+            stall: Stall::new(timing.election),
+            loads: Loads::default(),
+            connectivity: Connectivity::new(timing.heartbeat, lately(timing), now),
+            round_trips: RoundTrips::new(prng.next()),
+            outgoing: Outgoing::default(),
+            requests: Requests::new(request_timeout),
+            reconciled: Index::ZERO,
+            prng,
+            halt: None,
+        }
+    }
+
+    fn split<'a>(&'a mut self, now: Time, out: &'a mut Vec<Action>) -> (&'a mut Groups, Turn<'a>) {
+        let turn = Turn {
+            now,
+            clock: now,
+            durable: self.durable,
+            own: &self.own,
+            connectivity: &self.connectivity,
+            reconciled: self.reconciled,
+            wal: &mut self.wal,
+            outgoing: &mut self.outgoing,
+            loads: &mut self.loads,
+            room: &mut self.room,
+            stall: &self.stall,
+            requests: &mut self.requests,
+            halt: &mut self.halt,
+            out,
+        };
+        (&mut self.groups, turn)
+    }
+
+    /// Wakes the replica of a group and runs `work` on it. Returns `None` if this node has none.
+    pub(crate) fn with_replica<T>(
+        &mut self,
+        now: Time,
+        out: &mut Vec<Action>,
+        group: GroupId,
+        work: impl FnOnce(&mut Replica, &mut Turn<'_>) -> T,
+    ) -> Option<T> {
+        let (groups, mut turn) = self.split(now, out);
+        let replica = groups.wake(now, group, |node| turn.connectivity.heard(node))?;
+        turn.now = replica.rest.time(now);
+        Some(work(replica, &mut turn))
+    }
+
+    /// Runs `work` on the selected replicas.
+    pub(crate) fn for_replicas(
+        &mut self,
+        whom: Whom,
+        now: Time,
+        out: &mut Vec<Action>,
+        mut work: impl FnMut(&mut Replica, &mut Turn<'_>),
+    ) {
+        let (groups, mut turn) = self.split(now, out);
+        groups.each(whom, |replica| {
+            turn.now = replica.rest.time(now);
+            work(replica, &mut turn);
+        });
+    }
+
+    /// Wakes all replicas and runs `work` on each.
+    pub(crate) fn for_all_replicas(
+        &mut self,
+        now: Time,
+        out: &mut Vec<Action>,
+        work: impl FnMut(&mut Replica, &mut Turn<'_>),
+    ) {
+        self.wake_if(now, |_| true);
+        self.for_replicas(Whom::Awake, now, out, work);
+    }
+
+    pub(crate) fn wake(&mut self, now: Time, group: GroupId) -> Option<&mut Replica> {
+        self.groups.wake(now, group, |node| self.connectivity.heard(node))
+    }
+
+    /// Wakes the replicas that match, and those that have been quiescent for the longest allowed time.
+    pub(crate) fn wake_if(&mut self, now: Time, matches: impl Fn(&Replica) -> bool) {
+        self.groups.wake_if(now, |node| self.connectivity.heard(node), matches);
+    }
+
+    /// Quiesces the replicas that have decided to in this turn.
+    pub(crate) fn quiesce_replicas(&mut self, now: Time, out: &mut Vec<Action>) {
+        let mut quiescent = Vec::new();
+        self.for_replicas(Whom::Touched, now, out, |replica, turn| {
+            if let Some(until) = replica.maybe_quiesce(turn) {
+                quiescent.push((replica.log.sender.group, until));
+            }
+        });
+        quiescent.into_iter().for_each(|(group, until)| self.groups.rest(group, until));
+    }
+
+    /// Starts one disk operation for all records of the turn, unless one is running.
+    pub(crate) fn flush_wal(&mut self, now: Time, out: &mut Vec<Action>) {
+        if let Some(op) = self.wal.next_op(now) {
+            out.push(Action::Disk(op));
+            let early = self.wal.last_serial();
+            base::mutant!(AckBeforeSync, (), self.on_durable(now, early, out));
+        }
+        // Records that wait for free space do not show a stalled disk.
+        let waits = self.wal.is_busy() || self.wal.waits_for_segment() && !self.room.is_short();
+        if let Some(lasted) = self.stall.end_turn(now, waits) {
+            out.push(Action::Note(Note::DiskAnswers { lasted }));
+        }
+    }
+
+    /// A disk operation of the write-ahead log has ended.
+    pub(crate) fn on_disk(&mut self, now: Time, done: DiskDone, out: &mut Vec<Action>) {
+        self.stall.on_done(now);
+        match self.wal.on_done(now, done) {
+            Ok(durable) => self.on_durable(now, durable, out),
+            Err(error) => self.halt = Some(Halt::Disk(error)),
+        }
+    }
+
+    fn on_durable(&mut self, now: Time, durable: Serial, out: &mut Vec<Action>) {
+        base::invariant!(I76, durable <= self.wal.last_serial());
+        if durable > self.durable {
+            self.durable = durable;
+            self.outgoing.release(durable);
+            self.for_replicas(Whom::Written, now, out, Replica::on_durable);
+        }
+    }
+
+    /// Sends a message that concerns the node and not one group.
+    pub(crate) fn send(&mut self, to: NodeId, message: PeerMessage) {
+        if let Some(replica) = self.groups.get(GroupId::DIRECTORY) {
+            self.outgoing.send(replica.log.sender, to, message);
+        }
+    }
+
+    pub(crate) const fn durable(&self) -> Serial {
+        self.durable
+    }
+
+    pub(crate) const fn election_timeout(&self) -> Duration {
+        self.factory.timing.election
+    }
+
+    /// The cluster's metadata, as far as this node has applied it.
+    pub(crate) fn directory(&self) -> Option<&Directory> {
+        self.groups.get(GroupId::DIRECTORY)?.machine().directory()
+    }
+
+    pub(crate) fn users(&self) -> Option<&Users> {
+        self.directory().map(Directory::users)
+    }
+
+    /// A keyspace other than `default`, if this node knows of it.
+    pub(crate) fn keyspace(&self, id: KeyspaceId) -> Option<&Keyspace> {
+        self.directory()?.keyspaces().get(id)
+    }
+
+    /// The term of a group for responses; 1 if this node has no replica of it.
+    pub(crate) fn term(&self, group: GroupId) -> u64 {
+        self.groups.get(group).map_or(1, |replica| replica.log.term())
+    }
+
+    /// Whether the local replica of a group can serve requests without delay. A follower with a full or stalled
+    /// disk cannot: it buffers one window of entries, and then the leader sends no more.
+    pub(crate) fn can_serve(&self, group: GroupId) -> bool {
+        let disk_works = || !self.room.is_short() && !self.stall.is_stalled();
+        self.groups.get(group).is_some_and(|it| it.log.leads() || it.is_caught_up() && disk_works())
+    }
+
+    /// Whether `node` is this one, or messages get through in both directions.
+    pub(crate) fn reaches(&self, now: Time, node: NodeId) -> bool {
+        node == self.own.me || self.connectivity.reaches(now, node)
+    }
+}

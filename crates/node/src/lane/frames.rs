@@ -1,0 +1,98 @@
+//! Decodes frames from other nodes, and passes each message to a component of the lane or to a replica.
+
+use super::Lane;
+use crate::control::shards::is_stale_sender;
+use crate::event::{Action, Class, Note};
+use crate::groups::Whom;
+use crate::wire::{self, PeerMessage, Post};
+use alloc::vec::Vec;
+use base::{GroupId, NodeId, Time};
+use bytes::Bytes;
+
+impl Lane {
+    pub(super) fn on_frame(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        frame: Bytes,
+        out: &mut Vec<Action>,
+    ) {
+        let dropped = |why| Action::Note(Note::Dropped { from, why });
+        let Ok(mut posts) = wire::decode_frame(frame) else {
+            return out.push(dropped("frame cannot be read"));
+        };
+        self.control.membership.on_frame(&self.host, from);
+        if !self.host.peers.has(from) {
+            out.push(dropped("not a member"));
+            // The sender may have joined while this node was away, or may have been removed.
+            posts.retain(|it| {
+                matches!(it.message, PeerMessage::Here { .. } | PeerMessage::VerifyRemoval { .. })
+            });
+        }
+        for post in posts {
+            if let Err(why) = self.on_message(now, from, post, out) {
+                out.push(dropped(why));
+            }
+        }
+    }
+
+    /// Fails with the reason if the message is dropped.
+    fn on_message(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        post: Post,
+        out: &mut Vec<Action>,
+    ) -> Result<(), &'static str> {
+        let Self { host, router, control, detector, subrequests, .. } = self;
+        let Post { group, incarnation, message, .. } = post;
+        match message {
+            PeerMessage::Heartbeat { hears, disk, groups } => {
+                detector.on_heartbeat(host, now, from, (hears, disk), groups, out);
+            }
+            PeerMessage::Stamp(stamp) => host.round_trips.on_stamp(now, from, stamp),
+            PeerMessage::Here { node, urls } => {
+                if node != host.own.me && !host.peers.has(node) {
+                    host.peers.on_here(node, urls);
+                }
+            }
+            PeerMessage::Lost { class } => {
+                host.for_replicas(Whom::Awake, now, out, |it, turn| {
+                    it.on_responses_lost(turn, from, class)
+                });
+                if class != Class::Checkpoints {
+                    router.remote.resend(host, from);
+                }
+            }
+            PeerMessage::RemoteRequest { call_id, process, body } => {
+                router.remote.on_call(host, subrequests, (from, call_id), group, process, &body)?;
+                self.run_subrequests(now, out);
+            }
+            PeerMessage::RemoteAnswer { call_id, body } => {
+                router.remote.on_response(host, now, from, call_id, body)?;
+            }
+            PeerMessage::WhoAmI => control.repair.on_who_am_i(host, from, incarnation),
+            PeerMessage::YouAre { asked, known } => {
+                control.repair.on_you_are(host, from, asked, known, out)
+            }
+            PeerMessage::VerifyRemoval { nonce } => {
+                control.membership.on_verify_removal(host, from, group, nonce)
+            }
+            PeerMessage::RemovalNotice { nonce } => {
+                control.membership.on_removal_notice(host, now, group, nonce, out)
+            }
+            message => {
+                let stale =
+                    group > GroupId::DEFAULT && is_stale_sender(host, group, from, incarnation);
+                if base::mutant!(OldReplicaHeard, stale, false) {
+                    return Err("an earlier replica");
+                }
+                let handled = host.with_replica(now, out, group, |replica, turn| {
+                    replica.on_message(turn, from, incarnation, message);
+                });
+                handled.ok_or("unknown group")?;
+            }
+        }
+        Ok(())
+    }
+}

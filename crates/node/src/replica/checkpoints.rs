@@ -1,0 +1,284 @@
+//! The checkpoints of a replica: writes them, offers them to followers that are behind, and fetches one when
+//! the replica is behind itself.
+
+use super::log::ReplicatedLog;
+use super::state::AppliedState;
+use crate::event::{Action, Note};
+use crate::fetch::{Fetch, Got, Next, Offer};
+use crate::job::{self, Job, Kept, Unfit};
+use crate::keep::Keep;
+use crate::turn::Turn;
+use crate::wire::PeerMessage;
+use alloc::vec::Vec;
+use base::{ChunkId, Index, NodeId, Time};
+use bytes::Bytes;
+use consensus::coordinator::ElectionCoordinator;
+use consensus::entry::Place;
+use core::time::Duration;
+use journal::checkpoint::{Chunk, Contents};
+
+/// The checkpoints of one group on this node.
+#[derive(Debug)]
+pub(crate) struct Checkpointer {
+    pub(crate) keep: Keep,
+    /// A follower needs entries that neither the log in memory nor the newest checkpoint holds.
+    pub(super) needed_by_follower: bool,
+    /// The checkpoint that is being fetched from another node.
+    pub(super) fetch: Option<Fetch>,
+    /// A checkpoint is due after this many bytes of log.
+    interval_bytes: u64,
+}
+
+impl Checkpointer {
+    pub(super) const fn new(keep: Keep, interval_bytes: u64) -> Self {
+        Self { keep, needed_by_follower: false, fetch: None, interval_bytes }
+    }
+
+    /// Whether a checkpoint should be written. The log must have grown by at least half the size of the newest
+    /// one: a restart reads all of that anyway, and writing it again is expensive.
+    pub(crate) fn is_due(&self) -> bool {
+        let newest = self.keep.newest().map_or(0, |kept| kept.contents.bytes());
+        self.needed_by_follower || self.keep.since() > self.interval_bytes.max(newest / 2)
+    }
+
+    /// Whether another checkpoint would change anything.
+    pub(crate) fn is_outdated(&self, applied: Index) -> bool {
+        self.needed_by_follower || !self.keep.is_settled(applied)
+    }
+
+    /// Whether no checkpoint is being written or fetched.
+    pub(crate) const fn is_idle(&self) -> bool {
+        !self.keep.is_writing() && self.fetch.is_none()
+    }
+
+    pub(super) fn deadline(&self, election_timeout: Duration) -> Option<Time> {
+        self.fetch.as_ref()?.deadline(election_timeout)
+    }
+
+    /// Starts a checkpoint of the current state, unless nothing is new or the local log is not durable that far.
+    /// Returns whether it did.
+    pub(crate) fn maybe_begin(
+        &mut self,
+        turn: &mut Turn<'_>,
+        log: &ReplicatedLog,
+        state: &AppliedState,
+    ) -> bool {
+        let (protocol, index) = (log.protocol(), state.machine.applied());
+        if !base::mutant!(CheckpointBeforeLog, protocol.durable() >= index, true) {
+            base::sometimes!(CheckpointWaited);
+            return false;
+        }
+        let members = protocol.roster().at(index);
+        if members.voters().is_empty() {
+            // This replica joined later, and does not know the members at this index.
+            return false;
+        }
+        self.needed_by_follower = false;
+        if !self.is_idle() || index == Index::ZERO || self.keep.is_settled(index) {
+            return false;
+        }
+        base::invariant!(I80, state.place.index == index, "{} and {index}", state.place.index);
+        let ahead = state.machine.service().map_or(index, |_| index.next());
+        let contents = Contents {
+            group: log.sender.group,
+            index: base::mutant!(CheckpointPlaceAhead, index, ahead),
+            ballot: state.place.ballot,
+            clock: state.clock,
+            chunks: Vec::new(),
+            protocol: protocol.kind() as u8,
+            // With flexible quorums the members cannot change.
+            members: if members.is_majority() { members.encode() } else { Bytes::new() },
+        };
+        let target = (self.keep.next_slot(), self.keep.next_in_place_of());
+        let job = job::Checkpoint::new(turn.own.owner, target, contents, state.machine.freeze());
+        turn.out.push(Action::Job(Job::checkpoint(job.unless(self.keep.begin()))));
+        true
+    }
+
+    /// A checkpoint is on disk, so the log up to the older one can be released.
+    pub(super) fn on_written(&mut self, turn: &mut Turn<'_>, kept: Kept) {
+        let group = kept.contents.group;
+        self.keep.on_written(kept);
+        turn.wal.release(group, self.keep.released());
+    }
+
+    /// Offers the newest checkpoint to followers that need trimmed entries, if the log continues from it.
+    pub(super) fn offer(
+        &mut self,
+        turn: &mut Turn<'_>,
+        log: &ReplicatedLog,
+        behind: Vec<(NodeId, Index)>,
+    ) {
+        let first = log.protocol().status().first;
+        let reaches_log = |kept: &&Kept| {
+            base::mutant!(TrimBeyondCheckpoint, kept.contents.index.next() >= first, true)
+        };
+        let Some(Kept { contents, .. }) = self.keep.newest().filter(reaches_log) else {
+            self.needed_by_follower = true;
+            return;
+        };
+        let offer = Offer { id: contents.id(), index: contents.index, bytes: contents.bytes() };
+        for (peer, _) in behind.into_iter().filter(|(_, has)| *has < offer.index) {
+            log.send(turn, peer, PeerMessage::Offer(offer));
+        }
+    }
+
+    /// Another node requests a chunk, or the list of a checkpoint's chunks.
+    pub(super) fn on_want(
+        &self,
+        turn: &mut Turn<'_>,
+        log: &ReplicatedLog,
+        from: NodeId,
+        id: ChunkId,
+    ) {
+        let chunk = self.keep.find(id).map(|(slot, chunk)| (slot, chunk, None));
+        // The list is in memory, but it queues behind the chunks that were requested earlier. If it overtook
+        // them, the other node would take them for lost.
+        let found = chunk.or_else(|| {
+            let plain = self.keep.contents(id)?.encode();
+            let bytes = u32::try_from(plain.len()).unwrap_or(u32::MAX);
+            Some((self.keep.next_slot(), Chunk { id, bytes }, Some(plain)))
+        });
+        let queued = found.is_some_and(|(slot, chunk, plain)| {
+            let (owner, group, begun) = (turn.own.owner, log.sender.group, plain.is_some());
+            turn.loads.add(job::Load { owner, group, slot, chunk, to: from, plain, begun })
+        });
+        if !queued {
+            // The other node resumes with the next offer, and keeps the chunks that it has.
+            log.send(turn, from, PeerMessage::Gone { id });
+        }
+    }
+
+    /// Another node offers its checkpoint. Its contents are committed, so the sender need not be the leader.
+    pub(super) fn on_offer(
+        &mut self,
+        turn: &mut Turn<'_>,
+        log: &ReplicatedLog,
+        coordinator: &ElectionCoordinator,
+        applied: Index,
+        from: NodeId,
+        offer: Offer,
+    ) {
+        let useful = offer.index > applied && turn.room.may_fetch(turn.clock);
+        // A running fetch is completed even if a newer checkpoint exists: the log continues from either.
+        let free = self.fetch.as_ref().is_none_or(|fetch| {
+            let source = fetch.from();
+            let heard = turn.connectivity.hears(turn.clock, source);
+            // A source sends nothing while its disk hangs, or while it does not hear this node.
+            let sends = !turn.stall.has(log.me, source) && coordinator.is_there(turn.now, source);
+            let stays = heard && (source == from || base::mutant!(StalledSourceKept, sends, true));
+            fetch.is_over(applied) || !stays && !fetch.is_busy()
+        });
+        if !useful || !free {
+            return;
+        }
+        base::sometimes!(CheckpointOffered);
+        // A local checkpoint would be older, and both would be written to the same slot.
+        self.keep.cancel();
+        let (group, Offer { index, bytes, .. }) = (log.sender.group, offer);
+        turn.out.push(Action::Note(Note::Behind { group, index, bytes, from }));
+        self.fetch = Some(Fetch::new(from, offer, turn.now));
+        self.continue_fetch(turn, log, applied);
+    }
+
+    /// The running fetch, if `source` serves it.
+    pub(super) fn fetch_from(&mut self, source: NodeId) -> Option<&mut Fetch> {
+        self.fetch.as_mut().filter(|fetch| fetch.from() == source)
+    }
+
+    /// A chunk, or the list of chunks, has arrived.
+    pub(super) fn on_part(
+        &mut self,
+        turn: &mut Turn<'_>,
+        log: &ReplicatedLog,
+        applied: Index,
+        from: NodeId,
+        id: ChunkId,
+        plain: Bytes,
+    ) {
+        let (owner, group, slot) = (turn.own.owner, log.sender.group, self.keep.next_slot());
+        let Some(fetch) = self.fetch_from(from) else { return };
+        let job = match fetch.on_part(turn.now, id, &plain) {
+            Got::ChunkSearch(contents) => {
+                let (wanted, begun) = (contents.chunks, false);
+                Job::search_chunks(job::ChunkSearch { group, slot, wanted, begun })
+            }
+            Got::Save(chunk) => {
+                Job::save(job::Save { owner, group, slot, chunk, plain: Some(plain), good: false })
+            }
+            Got::Nothing => return self.continue_fetch(turn, log, applied),
+        };
+        turn.out.push(Action::Job(job));
+    }
+
+    /// The source no longer has the chunk `id`, or is unreachable if `id` is `None`. Another offer will come.
+    pub(super) fn on_gone(&mut self, applied: Index, source: NodeId, id: Option<ChunkId>) {
+        match (self.fetch_from(source), id) {
+            (Some(fetch), Some(id)) => fetch.on_gone(id),
+            (Some(fetch), None) => fetch.on_source_gone(),
+            (None, _) => {}
+        }
+        self.fetch.take_if(|fetch| fetch.is_over(applied));
+    }
+
+    /// The disk has no space for the fetched checkpoint. A later offer resumes the fetch.
+    pub(crate) fn on_disk_full(&mut self, applied: Index, installing: bool) {
+        self.fetch.take_if(|fetch| {
+            installing || {
+                fetch.on_no_room();
+                fetch.is_over(applied)
+            }
+        });
+    }
+
+    /// No state could be built from the fetched chunks.
+    pub(super) fn on_install_failed(
+        &mut self,
+        turn: &mut Turn<'_>,
+        log: &ReplicatedLog,
+        applied: Index,
+        why: Unfit,
+    ) {
+        match why {
+            Unfit::Damaged(chunks) => {
+                base::sometimes!(FetchedChunkDamaged);
+                if let Some(fetch) = &mut self.fetch {
+                    fetch.on_lacking(chunks);
+                }
+                self.continue_fetch(turn, log, applied);
+            }
+            Unfit::Unreadable(why) => {
+                self.fetch = None;
+                let (group, why) = (log.sender.group, alloc::format!("{why}"));
+                turn.out.push(Action::Note(Note::Unreadable { group, why }));
+            }
+        }
+    }
+
+    /// Requests the missing chunks, or starts the job that builds the state once none is missing.
+    pub(super) fn continue_fetch(
+        &mut self,
+        turn: &mut Turn<'_>,
+        log: &ReplicatedLog,
+        applied: Index,
+    ) {
+        self.fetch.take_if(|fetch| fetch.is_over(applied));
+        let Some(fetch) = &mut self.fetch else { return };
+        let from = fetch.from();
+        match fetch.next(turn.now, log.election_timeout) {
+            Some(Next::Ask(ids)) => {
+                ids.into_iter().for_each(|id| log.send(turn, from, PeerMessage::Want { id }));
+            }
+            Some(Next::Install(contents)) => {
+                if log.protocol().takes(Place { ballot: contents.ballot, index: contents.index }) {
+                    let job = job::Install::new(turn.own.owner, self.keep.next_slot(), contents);
+                    turn.out.push(Action::Job(Job::install(job)));
+                } else {
+                    // The chunks stay on disk for the next offer.
+                    self.fetch = None;
+                }
+            }
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Decides when a replica campaigns, leaves an election to another one, or gives up its leadership.
+
+use super::log::ReplicatedLog;
+use crate::event::{RequestError, Response};
+use crate::stall::STALL_ELECTIONS;
+use crate::turn::Turn;
+use alloc::vec::Vec;
+use base::{Index, NodeId, RequestId, Time};
+use consensus::contract::{Input, Setup};
+use consensus::coordinator::{ElectionCoordinator, Heartbeat, Own};
+
+/// The election policy of one replica. It returns inputs for the protocol and never steps it.
+#[derive(Debug)]
+pub(crate) struct LeadershipPolicy {
+    pub(crate) coordinator: ElectionCoordinator,
+    /// The commit index of a leader that has uncommitted entries, and since when it has not moved.
+    commit_since: Option<(Index, Time)>,
+    /// Requests that wait for a leadership transfer, with their targets.
+    pub(super) transfers: Vec<(RequestId, NodeId)>,
+}
+
+impl LeadershipPolicy {
+    pub(super) fn new(setup: &Setup) -> Self {
+        let coordinator = ElectionCoordinator::new(setup.me, setup.members.clone(), setup.timing);
+        Self { coordinator, commit_since: None, transfers: Vec::new() }
+    }
+
+    /// What the coordinator needs to know about this replica.
+    pub(super) fn own(&self, now: Time, log: &ReplicatedLog) -> Own {
+        let protocol = log.protocol();
+        let (status, heard, last) = (protocol.status(), protocol.heard(), protocol.last());
+        let candidate = protocol.is_candidate(|node| self.coordinator.is_there(now, node));
+        Own { ballot: status.ballot, leader: status.leader, candidate, heard, last }
+    }
+
+    pub(crate) fn heartbeat(&self, now: Time, log: &ReplicatedLog) -> Heartbeat {
+        self.coordinator.heartbeat(now, &self.own(now, log))
+    }
+
+    /// Whether this leader should hand over because it cannot commit.
+    ///
+    /// A leader whose disk has stalled commits with the disks of its followers. If it does not reach one, or cannot
+    /// read the checkpoint that one needs, they may still be able to commit among themselves.
+    pub(super) fn check_commit_stuck(&mut self, turn: &Turn<'_>, log: &ReplicatedLog) -> bool {
+        let status = log.leads().then(|| log.protocol().status());
+        let waits = status.filter(|it| it.commit < it.last).map(|it| it.commit);
+        self.commit_since.take_if(|(commit, _)| Some(*commit) != waits);
+        let Some(commit) = waits else { return false };
+        let (_, since) = *self.commit_since.get_or_insert((commit, turn.now));
+        let late = turn.now.since(since) >= log.election_timeout * STALL_ELECTIONS;
+        base::mutant!(StalledLeaderStays, turn.stall.is_stalled() && late, false)
+            && turn.stall.blocking(log.me, log.members()).is_empty()
+    }
+
+    /// The input for a replica that begins or ceases to defer to another candidate.
+    pub(super) fn update_deferral(
+        &mut self,
+        turn: &Turn<'_>,
+        log: &ReplicatedLog,
+        own: &Own,
+    ) -> Option<Input> {
+        // Until the first sync is measured, the disk is assumed to be slow.
+        let sync = turn.stall.latency(turn.clock, log.election_timeout / 2);
+        self.coordinator.update_deferral(turn.now, own, sync).map(Input::Defer)
+    }
+
+    /// Whether it is this replica's turn to campaign.
+    pub(super) fn should_campaign(&mut self, now: Time, log: &ReplicatedLog) -> bool {
+        self.coordinator.deadline().is_some_and(|due| due <= now)
+            && self.coordinator.claims(now, &self.own(now, log))
+    }
+
+    /// Responds to `id` when the transfer to `to` ends, or at once if the protocol did not begin it.
+    pub(crate) fn await_transfer(
+        &mut self,
+        turn: &mut Turn<'_>,
+        log: &ReplicatedLog,
+        id: RequestId,
+        to: NodeId,
+    ) {
+        if log.protocol().status().transfer == Some(to) {
+            self.transfers.push((id, to));
+        } else {
+            log.respond(turn, id, Response::Error(RequestError::BadTransferee));
+        }
+    }
+
+    pub(super) fn on_new_leader(&mut self, turn: &mut Turn<'_>, log: &ReplicatedLog) {
+        for (id, to) in self.transfers.drain(..) {
+            let response = if log.leader() == Some(to) {
+                base::sometimes!(LeadershipMoved);
+                Response::Moved
+            } else {
+                Response::Error(RequestError::TimedOut)
+            };
+            log.respond(turn, id, response);
+        }
+    }
+}

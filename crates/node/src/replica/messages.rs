@@ -1,0 +1,124 @@
+//! Passes messages and connection events to the parts of a replica.
+
+use super::Replica;
+use crate::event::Class;
+use crate::fetch::Fetch;
+use crate::reads::Who;
+use crate::turn::Turn;
+use crate::wire::PeerMessage;
+use base::{Incarnation, NodeId};
+use consensus::contract::Input;
+use consensus::heal::SoFar;
+
+impl Replica {
+    /// Handles a message from another replica of the group.
+    pub(crate) fn on_message(
+        &mut self,
+        turn: &mut Turn<'_>,
+        from: NodeId,
+        incarnation: Incarnation,
+        message: PeerMessage,
+    ) {
+        let Self { log, state, writes, reads, checkpoints, .. } = self;
+        let applied = state.machine.applied();
+        // The configuration may name another replica of the same node. This one then has no vote.
+        let named = log.members().life(from);
+        let another = base::mutant!(AnotherVotes, named != 0 && incarnation.0 != named, false);
+        match message {
+            PeerMessage::ProtocolMessage(message) => {
+                if let Some(message) = if another { message.of_another() } else { Some(message) } {
+                    log.step(turn, Input::ProtocolMessage { from, message });
+                }
+            }
+            PeerMessage::Forward { call_id, ballot, body } => {
+                writes.on_forward(turn, log, &state.machine, (from, call_id), ballot, &body);
+            }
+            PeerMessage::Forwarded { call_id, place } => {
+                writes.on_forwarded(log, applied, (from, call_id), place);
+            }
+            PeerMessage::NotProposed { call_id, why } => {
+                writes.on_not_proposed(turn.now, log, (from, call_id), why);
+            }
+            PeerMessage::LeaderQuery { call_id, checked, query } => {
+                reads.on_leader_query(turn, log, Who::Peer(from, call_id, checked), *query);
+            }
+            PeerMessage::LeaderAnswer { call_id, answer } => {
+                reads.on_leader_answer(turn, log, call_id, answer.map(|it| *it));
+            }
+            PeerMessage::Offer(offer) => {
+                checkpoints.on_offer(turn, log, &self.leadership.coordinator, applied, from, offer);
+            }
+            PeerMessage::Want { id } => checkpoints.on_want(turn, log, from, id),
+            PeerMessage::Part { id, plain } => {
+                checkpoints.on_part(turn, log, applied, from, id, plain)
+            }
+            PeerMessage::Gone { id } => checkpoints.on_gone(applied, from, Some(id)),
+            PeerMessage::HowFar { ctx } => {
+                log.send(turn, from, PeerMessage::SoFar(SoFar::new(ctx, &log.protocol().status())));
+            }
+            PeerMessage::SoFar(progress) => {
+                if let Some(healing) = self.healing.as_mut().filter(|_| !another) {
+                    healing.on_answer(from, progress);
+                }
+            }
+            // The lane handles these.
+            PeerMessage::WhoAmI
+            | PeerMessage::YouAre { .. }
+            | PeerMessage::Heartbeat { .. }
+            | PeerMessage::Stamp(_)
+            | PeerMessage::Here { .. }
+            | PeerMessage::Lost { .. }
+            | PeerMessage::RemoteRequest { .. }
+            | PeerMessage::RemoteAnswer { .. }
+            | PeerMessage::VerifyRemoval { .. }
+            | PeerMessage::RemovalNotice { .. } => {}
+        }
+        self.advance(turn);
+    }
+
+    /// The link to a peer went up or down. A peer that is down will answer nothing.
+    pub(crate) fn on_link(&mut self, turn: &mut Turn<'_>, peer: NodeId, up: bool) {
+        self.step(turn, Input::Link { peer, up });
+        if !up {
+            self.writes.pending.on_lost(peer, &mut self.writes.outcomes);
+            self.advance(turn);
+            self.checkpoints.on_gone(self.state.machine.applied(), peer, None);
+        }
+    }
+
+    /// Messages to a peer on the connection `class` may be lost.
+    pub(crate) fn on_requests_lost(&mut self, turn: &mut Turn<'_>, peer: NodeId, class: Class) {
+        match class {
+            Class::Urgent => {
+                self.step(turn, Input::Lost { peer, bulk: false });
+                self.reads.resend(turn, &self.log, peer);
+                self.request_chunks_again(turn, peer);
+            }
+            Class::Bulk => {
+                self.step(turn, Input::Lost { peer, bulk: true });
+                self.writes.resend(turn, &self.log, peer);
+            }
+            // The peer is notified, and requests its chunks again.
+            Class::Checkpoints => {}
+        }
+    }
+
+    /// Messages from a peer on the connection `class` may be lost. The urgent one also carries the notices
+    /// about the others.
+    pub(crate) fn on_responses_lost(&mut self, turn: &mut Turn<'_>, peer: NodeId, class: Class) {
+        if class == Class::Urgent {
+            self.step(turn, Input::Lost { peer, bulk: false });
+            self.reads.resend(turn, &self.log, peer);
+            self.writes.resend(turn, &self.log, peer);
+        }
+        if class != Class::Bulk {
+            self.request_chunks_again(turn, peer);
+        }
+    }
+
+    fn request_chunks_again(&mut self, turn: &mut Turn<'_>, peer: NodeId) {
+        if self.checkpoints.fetch_from(peer).is_some() {
+            self.update_fetch(turn, Fetch::on_lost);
+        }
+    }
+}

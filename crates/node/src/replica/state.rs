@@ -1,0 +1,90 @@
+//! The state of one group: the result of applying its log.
+
+use crate::event::Response;
+use crate::machine::Machine;
+use crate::reads::Who;
+use crate::snapshot::{Snapshot, Source};
+use base::Time;
+use consensus::entry::{Entry, Place};
+use service::request::Command;
+use service::state::{State, UnknownCommand};
+use service::volatile::{Limits, Volatile};
+
+/// A state machine and the position up to which it has applied the log.
+#[derive(Debug)]
+pub(crate) struct AppliedState {
+    pub(super) machine: Machine,
+    /// The position of the last applied entry.
+    pub(super) place: Place,
+    /// The log time of that entry.
+    pub(super) clock: u64,
+    /// What the service keeps in memory beside its replicated state.
+    pub(super) volatile: Volatile<Who>,
+    pub(super) limits: Limits,
+}
+
+impl AppliedState {
+    pub(super) fn new(machine: Machine, place: Place, clock: u64, limits: Limits) -> Self {
+        let volatile = machine.service().map_or(Volatile::None, |it| Volatile::new(it, limits));
+        Self { machine, place, clock, volatile, limits }
+    }
+
+    /// Applies the next committed entry. Returns the response if the entry is a command.
+    pub(super) fn apply(
+        &mut self,
+        entry: &Entry,
+        now: Time,
+    ) -> Result<Option<Response>, UnknownCommand> {
+        let response = self.machine.apply(entry)?;
+        (self.place, self.clock) = (entry.place(self.place.ballot), entry.clock);
+        if let Some(state) = self.machine.service() {
+            self.volatile.on_applied(state, now);
+        }
+        Ok(response)
+    }
+
+    /// Replaces the state with that of a checkpoint. Returns the old one.
+    pub(super) fn replace(&mut self, machine: Machine, place: Place, clock: u64) -> Machine {
+        let old = base::mutant!(
+            InstallKeepsMachine,
+            core::mem::replace(&mut self.machine, machine),
+            machine
+        );
+        // A damaged disk does not record the service of a group. The checkpoint does.
+        if let Some(state) = self.machine.service().filter(|state| !self.volatile.is_for(state)) {
+            self.volatile = Volatile::new(state, self.limits);
+        }
+        (self.place, self.clock) = (place, clock);
+        old
+    }
+
+    /// The state of the group's service; `None` for the metadata group.
+    pub(crate) const fn service(&self) -> Option<&State> {
+        self.machine.service()
+    }
+
+    /// The lowest revision of the users against which a request must have been authorized.
+    pub(crate) fn fence(&self) -> u64 {
+        let fence = self.machine.service().map_or(0, State::fence);
+        base::mutant!(OldRightsApplied, fence, 0)
+    }
+
+    /// Whether a command fits the quota. If it does not, the service will want to raise an alarm.
+    pub(crate) fn check_quota(&mut self, command: &Command) -> bool {
+        self.machine.service().is_none_or(|state| self.volatile.has_space(state, command))
+    }
+
+    /// Whether all compacted history has been freed.
+    pub(super) fn is_swept(&self) -> bool {
+        self.machine.service().is_none_or(State::is_swept)
+    }
+
+    /// The whole state, for a backup.
+    pub(super) fn snapshot(&self, partial: bool) -> Snapshot {
+        let source = match self.machine.directory() {
+            Some(directory) => Source::Directory(Some(directory.for_backup().encode())),
+            None => self.machine.freeze(),
+        };
+        Snapshot::new(self.place, self.clock, partial, source)
+    }
+}

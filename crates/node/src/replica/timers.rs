@@ -1,0 +1,143 @@
+//! The timers and heartbeats of a replica, and the conditions under which it stops them ([`crate::rest`]).
+
+use super::Replica;
+use crate::rest::{Activity, NAP, Stand};
+use crate::turn::Turn;
+use base::time::earliest;
+use base::{NodeId, Time};
+use consensus::contract::{Input, Status};
+use consensus::coordinator::Heartbeat;
+use core::time::Duration;
+
+impl Replica {
+    /// When [`Replica::on_timeout`] has work to do, by the group's clock.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        let consensus =
+            earliest(self.log.protocol().deadline(), self.leadership.coordinator.deadline());
+        earliest(consensus, self.work_deadline())
+    }
+
+    /// The same without the timers of elections and replication.
+    fn work_deadline(&self) -> Option<Time> {
+        let service = self.state.machine.service();
+        let deadlines = [
+            service.and_then(|it| self.state.volatile.deadline(it, self.clock_lag())),
+            (!self.state.is_swept()).then_some(Time::ZERO),
+            self.writes.pending.deadline(),
+            self.reads.deadline(),
+            self.watches.deadline(),
+            self.checkpoints.deadline(self.log.election_timeout),
+        ];
+        deadlines.into_iter().fold(None, earliest)
+    }
+
+    pub(crate) fn on_timeout(&mut self, turn: &mut Turn<'_>) {
+        if self.log.protocol().deadline().is_some_and(|due| due <= turn.now) {
+            self.step(turn, Input::Timeout);
+        }
+        if self.leadership.should_campaign(turn.now, &self.log) {
+            self.step(turn, Input::Claim);
+        }
+        self.reads.on_timeout(turn, &mut self.log, &mut self.state);
+        self.writes.on_timeout(turn, &self.log);
+        self.advance(turn);
+        self.checkpoints.continue_fetch(turn, &self.log, self.state.machine.applied());
+        self.log.dirty |= self.deadline().is_some_and(|due| due <= turn.now)
+            || self.reads.needs_flush()
+            || self.writes.pending.any_parked();
+    }
+
+    /// Runs once per heartbeat interval. Returns this replica's part of the node's heartbeat.
+    pub(crate) fn tick(&mut self, turn: &mut Turn<'_>) -> (Activity, Heartbeat) {
+        let activity = self.update_activity(turn);
+        if activity != Activity::Rests {
+            self.step(turn, Input::Tick);
+        }
+        if self.log.check_queue_stuck(turn) {
+            self.transfer_leadership(turn, None);
+        }
+        if self.leadership.check_commit_stuck(turn, &self.log) {
+            self.transfer_leadership(turn, None);
+        }
+        let mut own = self.leadership.own(turn.now, &self.log);
+        own.candidate &= !turn.stall.is_stalled();
+        if let Some(input) = self.leadership.update_deferral(turn, &self.log, &own) {
+            self.step(turn, input);
+        }
+        if let Some(quorum) = self.leadership.coordinator.tick(turn.now, &own) {
+            self.step(turn, Input::Reach { quorum });
+        }
+        (activity, self.leadership.coordinator.heartbeat(turn.now, &own))
+    }
+
+    /// Handles another replica's heartbeat. `both_ways`: the sender hears this node.
+    pub(crate) fn on_heartbeat(
+        &mut self,
+        turn: &mut Turn<'_>,
+        from: NodeId,
+        both_ways: bool,
+        activity: Activity,
+        heartbeat: Heartbeat,
+    ) {
+        let position = (heartbeat.ballot, heartbeat.last);
+        self.rest.on_activity(turn.now, from, activity, position);
+        let leader_quiesces = self.log.leader() == Some(from) && activity == Activity::Rests;
+        if leader_quiesces && self.idle_position(turn) == Some(position) {
+            self.rest.note(turn.now, Some(position), Duration::ZERO);
+            self.rest.tire();
+        }
+        let own = self.leadership.own(turn.now, &self.log);
+        if self.leadership.coordinator.on_heartbeat(turn.now, from, both_ways, heartbeat, &own) {
+            // A leader that has stepped down is treated like one whose connection has closed.
+            base::sometimes!(Abdicated);
+            self.step(turn, Input::Link { peer: from, up: false });
+        }
+        if let Some(input) = self.leadership.update_deferral(turn, &self.log, &own) {
+            self.step(turn, input);
+        }
+    }
+
+    /// The end of the log, if all of it is committed and applied and the replica has no other work.
+    fn idle_position(&self, turn: &Turn<'_>) -> Option<Stand> {
+        let Self { log, state, checkpoints, .. } = self;
+        let Status { ballot, last, commit, confirmed, transfer, serves, .. } =
+            log.protocol().status();
+        let applied = last == commit && confirmed == last && state.machine.applied() == last;
+        let settled = applied && !log.waits_for_disk() && !log.members().is_joint();
+        let led = log.leader().is_some() && transfer.is_none() && (serves || !log.leads());
+        let no_requests =
+            self.reads.is_idle() && self.writes.is_idle() && self.leadership.transfers.is_empty();
+        let no_jobs =
+            self.healing.is_none() && checkpoints.is_idle() && !checkpoints.needed_by_follower;
+        let idle = settled
+            && led
+            && no_requests
+            && no_jobs
+            && self.work_deadline().is_none()
+            && state.machine.service().is_none_or(|it| state.volatile.is_idle(it))
+            && (self.non_voting || state.machine.housekeeping(turn.own, log.leads()).is_none());
+        idle.then(|| (ballot, log.protocol().last()))
+    }
+
+    /// A leader quiesces once it and all other members have been idle at the same position.
+    fn update_activity(&mut self, turn: &Turn<'_>) -> Activity {
+        let (now, position, timeout) =
+            (turn.now, self.idle_position(turn), self.log.election_timeout);
+        let long_enough = self.rest.note(now, position, timeout);
+        let Some(position) = position.filter(|_| long_enough) else { return Activity::Awake };
+        let is_idle = |id| id == self.log.me || self.rest.has_heard(now, id, position, timeout / 2);
+        let all_idle = || self.log.participants().into_iter().all(is_idle);
+        if !self.log.leads() || !base::mutant!(RestsBeforeOthers, all_idle(), true) {
+            return Activity::Calm;
+        }
+        self.rest.tire();
+        Activity::Rests
+    }
+
+    /// Quiesces at the end of a turn if that was decided and the replica is still idle. Returns when to wake it.
+    pub(crate) fn maybe_quiesce(&mut self, turn: &Turn<'_>) -> Option<Time> {
+        let quiesces =
+            self.rest.is_idle() && self.rest.fall_asleep(turn.clock, self.idle_position(turn));
+        quiesces.then(|| turn.clock + self.state.volatile.longest_rest().min(NAP))
+    }
+}

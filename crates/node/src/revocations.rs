@@ -1,0 +1,104 @@
+//! Delays the response to a change of the users until no shard accepts what the change forbids.
+//!
+//! Each shard gets a log entry, the *fence*, that names the new revision of the users. After it the shard rejects
+//! every request that was authorized against an older revision, whichever node it comes from.
+
+use crate::event::{Answer, Response};
+use crate::host::ReplicaHost;
+use crate::keyspace::ServiceKind;
+use crate::request::{Body, Request};
+use crate::subrequests::{Continuation, Subrequests};
+use crate::users::Users;
+use alloc::collections::BTreeMap;
+use base::{GroupId, RequestId, mutant};
+use service::request::Command;
+
+/// The changes of the users that are applied but not acknowledged. Each is an admitted request.
+#[derive(Debug, Default)]
+pub(crate) struct Revocations {
+    /// All shards are known to have a fence at this revision of the users, or a later one.
+    fenced: u64,
+    pending: BTreeMap<u64, PendingRevocation>,
+    last: u64,
+}
+
+#[derive(Debug)]
+struct PendingRevocation {
+    client: RequestId,
+    term: u64,
+    response: Response,
+    revision: u64,
+    /// The shards that lack the fence, and whether it is in flight to them.
+    shards: BTreeMap<GroupId, bool>,
+}
+
+impl Revocations {
+    /// The metadata group has answered a change of the users. Even one that changed nothing needs fences: an
+    /// earlier attempt may not have reached all shards.
+    pub(crate) fn on_users_changed(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        client: RequestId,
+        (term, response): (u64, Response),
+    ) {
+        let revision = host.users().map_or(0, Users::restricted);
+        let fenced = mutant!(RevokedBeforeFence, self.fenced, u64::MAX);
+        if !matches!(response, Response::Users(_)) || fenced >= revision {
+            return host.requests.answer(client, term, response);
+        }
+        // Only etcd's data model has clients, and so only it has fences.
+        let all = host.directory().into_iter().flat_map(|it| it.keyspaces().all());
+        let all = all.filter(|it| it.service == ServiceKind::Etcd).flat_map(|it| &it.shards);
+        let groups = all.map(|shard| shard.group).chain([GroupId::DEFAULT]);
+        // An attempt that has timed out may have set some. On slow disks no single one has the time for all.
+        let lacks =
+            |group: &GroupId| host.groups.get(*group).is_none_or(|it| it.state.fence() < revision);
+        let shards: BTreeMap<_, _> = groups.filter(lacks).map(|group| (group, false)).collect();
+        if shards.is_empty() {
+            return host.requests.answer(client, term, response);
+        }
+        self.last += 1;
+        self.pending
+            .insert(self.last, PendingRevocation { client, term, response, revision, shards });
+        self.send_fences(host, subrequests);
+    }
+
+    /// Sends the fences that are missing and not in flight.
+    pub(crate) fn send_fences(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests) {
+        // The client of an expired request was told that its outcome is unknown.
+        self.pending.retain(|_, it| host.requests.has(it.client));
+        for (number, PendingRevocation { revision, shards, .. }) in &mut self.pending {
+            for (group, in_flight) in shards.iter_mut().filter(|(_, in_flight)| !**in_flight) {
+                *in_flight = true;
+                let fence = Request::of_node(*group, Body::Write(Command::fence(*revision)));
+                subrequests.submit_to(*group, fence, Continuation::Fence(*number, *group));
+            }
+        }
+    }
+
+    /// Handles a shard's response to a fence.
+    pub(crate) fn on_fence(
+        &mut self,
+        host: &mut ReplicaHost,
+        number: u64,
+        group: GroupId,
+        response: &Response,
+    ) {
+        let Some(PendingRevocation { shards, .. }) = self.pending.get_mut(&number) else { return };
+        let applied =
+            matches!(response, Response::Service(Answer::Kv(reply)) if reply.result.is_ok());
+        // "No such keyspace" proves nothing: the other node may not know of the shard yet.
+        if applied || host.directory().is_some_and(|it| it.keyspaces().is_gone(group)) {
+            shards.remove(&group);
+        } else {
+            shards.insert(group, false);
+        }
+        if shards.is_empty()
+            && let Some(done) = self.pending.remove(&number)
+        {
+            self.fenced = self.fenced.max(done.revision);
+            host.requests.answer(done.client, done.term, done.response);
+        }
+    }
+}

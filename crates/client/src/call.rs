@@ -32,7 +32,7 @@ enum Try<T> {
     /// No connection: certainly not sent.
     NotSent(String),
     /// Sent, and the answer was an error.
-    Metadata(Status),
+    Failed(Status),
     /// Sent, and no answer in time.
     Silent,
 }
@@ -90,8 +90,8 @@ impl Client {
             match attempt((slot, &self.about.said), self.share(&goal, deadline), call).await {
                 Try::Done(answer) => return Ok(Round::Done(answer)),
                 Try::NotSent(why) => tried.push(format!("{}: {why}", slot.name)),
-                Try::Metadata(status) if !try_elsewhere(&status) => return Err(status.into()),
-                Try::Metadata(status) => heard = Some(status.message().to_owned()),
+                Try::Failed(status) if !try_elsewhere(&status) => return Err(status.into()),
+                Try::Failed(status) => heard = Some(status.message().to_owned()),
                 Try::Silent => heard = Some(format!("{} does not answer", slot.name)),
             }
             self.avoid(&goal);
@@ -114,18 +114,18 @@ impl Client {
             let endpoint = goal.slot.name.clone();
             let text = match attempt((&goal.slot, &self.about.said), deadline, &call).await {
                 Try::Done(answer) => return Ok(answer),
-                Try::Metadata(status) if error::refused(&status) => return Err(status.into()),
+                Try::Failed(status) if error::refused(&status) => return Err(status.into()),
                 Try::NotSent(why) => {
                     tried.push(format!("{endpoint}: {why}"));
                     self.avoid(&goal);
                     continue;
                 }
-                Try::Metadata(status) if error::leaderless(&status) => {
+                Try::Failed(status) if error::leaderless(&status) => {
                     heard = Some(status.into());
                     self.avoid(&goal);
                     continue;
                 }
-                Try::Metadata(status) => status.message().to_owned(),
+                Try::Failed(status) => status.message().to_owned(),
                 Try::Silent => "no answer in time".to_owned(),
             };
             self.avoid(&goal);
@@ -189,7 +189,7 @@ impl Client {
                     Try::Done(answer) => return Ok(answer),
                     Try::NotSent(why) => tried.push(format!("{endpoint}: {why}")),
                     // What a second try is refused says nothing of the first.
-                    Try::Metadata(status) if error::refused(&status) => {
+                    Try::Failed(status) if error::refused(&status) => {
                         return Err(match sent {
                             None => status.into(),
                             Some((endpoint, _)) => {
@@ -198,10 +198,10 @@ impl Client {
                             }
                         });
                     }
-                    Try::Metadata(status) if error::leaderless(&status) => {
+                    Try::Failed(status) if error::leaderless(&status) => {
                         heard = Some(status.into())
                     }
-                    Try::Metadata(status) => sent = Some((endpoint, status.message().to_owned())),
+                    Try::Failed(status) => sent = Some((endpoint, status.message().to_owned())),
                     Try::Silent => sent = Some((endpoint, "no answer in time".to_owned())),
                 }
                 self.avoid(&goal);
@@ -308,7 +308,7 @@ where
             if try_elsewhere(&status) && !status.message().starts_with("etcdserver:") {
                 slot.forget().await;
             }
-            Try::Metadata(status)
+            Try::Failed(status)
         }
         Err(_) => {
             if begun.elapsed() >= SILENCE_MAX {

@@ -2,7 +2,8 @@
 
 use crate::error::Fault;
 use std::io;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 /// Every connection of TLS begins with a record of this type.
@@ -22,6 +23,9 @@ const HTTP2: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
 /// The first frame of [`HTTP2`], which every server of HTTP/2 may send.
 const SETTINGS_BYTES: usize = 9;
 
+/// How long a rejected connection stays open for the other side to close it.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+
 /// Waits for the first byte. If it is none of TLS, answers and gives the connection up.
 pub(crate) async fn check(socket: &mut TcpStream) -> io::Result<()> {
     let mut first = [0; 3];
@@ -32,10 +36,18 @@ pub(crate) async fn check(socket: &mut TcpStream) -> io::Result<()> {
         [b'P', b'R', ..] => socket.write_all(HTTP2).await?,
         _ => socket.write_all(HTTP1).await?,
     }
-    socket.shutdown().await?;
-    // With unread bytes the system would take the answer back.
-    while socket.read(&mut [0; 1024]).await.is_ok_and(|count| count > 0) {}
+    close_gracefully(socket).await;
     Err(io::Error::other(Fault("it speaks without TLS where TLS is needed".into())))
+}
+
+/// Closes a rejected connection so that the other side can read the reason. Closing a socket with unread bytes
+/// resets the connection, and the other side then sees only that its write has failed.
+pub(crate) async fn close_gracefully(socket: &mut TcpStream) {
+    let drain = async {
+        socket.shutdown().await?;
+        tokio::io::copy(socket, &mut tokio::io::sink()).await
+    };
+    let _ = tokio::time::timeout(DRAIN_MAX, drain).await;
 }
 
 /// Whether this is what a port with TLS says to a client without: the above, or an alert of TLS.

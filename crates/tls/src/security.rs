@@ -47,8 +47,14 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
     let Some((config, _)) = &loaded.accepts else {
         return Err(io::Error::other(Fault("there is no certificate to accept with".into())));
     };
-    let stream = TlsAcceptor::from(Arc::clone(config)).accept(socket).await.map_err(explained)?;
-    Ok(Stream::secure(TlsStream::Server(stream), None, receiver))
+    match TlsAcceptor::from(Arc::clone(config)).accept(socket).into_fallible().await {
+        Ok(stream) => Ok(Stream::secure(TlsStream::Server(stream), None, receiver)),
+        Err((why, mut socket)) => {
+            // Under TLS 1.3 the client sends its first request before it learns that it is rejected.
+            plaintext::close_gracefully(&mut socket).await;
+            Err(explained(why))
+        }
+    }
 }
 
 /// Dials `http://host:port` or `https://host:port`, the latter with TLS.

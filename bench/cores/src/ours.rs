@@ -1,7 +1,7 @@
 //! Our protocols, driven as a lane drives them.
 
 use crate::{Buffer, Cluster, KEPT, Machine};
-use base::{Index, NodeId, RequestId, Serial, Time};
+use base::{Index, NodeId, RequestId, Lsn, Time};
 use bytes::Bytes;
 use consensus::contract::{Input, Outbox, Parcel, Retention, Setup, Stable, Timing, Write};
 use consensus::entry::{Entry, EntryKind};
@@ -39,7 +39,7 @@ struct Node {
     me: NodeId,
     replica: Protocol,
     out: Outbox,
-    durable: Serial,
+    durable: Lsn,
     /// Messages that wait for the disk.
     held: VecDeque<Parcel>,
     log: Buffer,
@@ -100,7 +100,7 @@ impl Node {
             me,
             replica,
             out: Outbox::default(),
-            durable: Serial::ZERO,
+            durable: Lsn::ZERO,
             held: VecDeque::new(),
             log: Buffer::default(),
             links,
@@ -115,8 +115,8 @@ impl Node {
 
     /// What was written in the turn before is durable.
     fn begin(&mut self, now: Time, mail: &mut Mail) {
-        if self.durable < self.out.serial {
-            self.durable = self.out.serial;
+        if self.durable < self.out.lsn {
+            self.durable = self.out.lsn;
             self.step(now, Input::Durable(self.durable));
         }
         while self.held.front().is_some_and(|parcel| parcel.after() <= self.durable)

@@ -59,7 +59,7 @@ number!(
 number!(
     /// The place of a write in a lane's log. Every write gets the next one;
     /// durability is one growing serial, never an index.
-    Serial, "s"
+    Lsn, "s"
 );
 number!(
     /// A stretch of a group's log under one protocol and one set of members.
@@ -99,7 +99,7 @@ fn show_id(prefix: &str, id: u64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 
 impl GroupId {
     /// The group that replicates the directory: nodes, keyspaces, shard map, users.
-    pub const DIRECTORY: Self = Self(0);
+    pub const METADATA: Self = Self(0);
     /// The group that replicates the keyspace `default`.
     pub const DEFAULT: Self = Self(1);
 }

@@ -19,7 +19,7 @@ pub mod sha256;
 pub mod time;
 
 pub use id::{
-    Ballot, ChunkId, ClusterId, Era, GroupId, Incarnation, Index, KeyspaceId, NodeId, RequestId,
-    Revision, Serial, WatchKey,
+    Ballot, ChunkId, ClusterId, Era, GroupId, Incarnation, Index, KeyspaceId, Lsn, NodeId,
+    RequestId, Revision, WatchKey,
 };
 pub use time::Time;

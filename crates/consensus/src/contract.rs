@@ -1,6 +1,6 @@
 //! The one face that every protocol has: one way in, one outbox, one deadline.
 //!
-//! Order is data. The k-th write of a lane gets the k-th [`Serial`]; a message
+//! Order is data. The k-th write of a lane gets the k-th [`Lsn`]; a message
 //! says after which serial it may leave and cannot be taken out earlier;
 //! durability comes back as one growing serial. A rewritten index has a new
 //! serial, so an old confirmation can never be mistaken for a new one.
@@ -10,7 +10,7 @@ use crate::members::{Change, ChangeError, Members};
 use crate::message::ProtocolMessage;
 use alloc::vec::Vec;
 use base::limits::{HELD_BYTES, PINNED_BYTES_MAX, TAIL_BYTES, TAIL_ENTRIES};
-use base::{Ballot, Index, NodeId, RequestId, Serial, mutant};
+use base::{Ballot, Index, Lsn, NodeId, RequestId, mutant};
 use bytes::Bytes;
 
 /// What happens to a replica. A bad message is dropped, counted and named; no
@@ -44,7 +44,7 @@ pub enum Input {
         id: RequestId,
     },
     /// Every write with a serial up to this one is on stable storage.
-    Durable(Serial),
+    Durable(Lsn),
     /// What the node knows of the link to a peer: a hint, it may cost an
     /// election and never safety.
     Link {
@@ -189,19 +189,19 @@ pub struct Parcel {
     /// The replica it goes to.
     pub to: NodeId,
     message: ProtocolMessage,
-    after: Serial,
+    after: Lsn,
 }
 
 impl Parcel {
     /// The message, once everything it vouches for is on stable storage; the
     /// message itself until then. There is no other way to the message.
-    pub fn release(self, durable: Serial) -> Result<(NodeId, ProtocolMessage), Self> {
+    pub fn release(self, durable: Lsn) -> Result<(NodeId, ProtocolMessage), Self> {
         if self.after <= durable { Ok((self.to, self.message)) } else { Err(self) }
     }
 
     /// The write it waits for.
     #[must_use]
-    pub const fn after(&self) -> Serial {
+    pub const fn after(&self) -> Lsn {
         self.after
     }
 }
@@ -262,11 +262,11 @@ pub struct Lead {
 pub struct Outbox {
     /// The serial of the newest write. Set by the caller to the lane's before
     /// a step; a step only adds to it.
-    pub serial: Serial,
+    pub lsn: Lsn,
     /// Peers whose connection can take no more entries now: they wait in the log. Set by
     /// the caller before [`Input::Flush`].
     pub full: Vec<NodeId>,
-    /// Writes in order: the last one has the serial `self.serial`.
+    /// Writes in order: the last one has the serial `self.lsn`.
     pub writes: Vec<Write>,
     /// Messages, in the order they were written.
     pub parcels: Vec<Parcel>,
@@ -297,26 +297,26 @@ impl Outbox {
 
     /// Adds a write and says its serial.
     #[inline]
-    pub fn write(&mut self, write: Write) -> Serial {
-        self.serial = self.serial.next();
+    pub fn write(&mut self, write: Write) -> Lsn {
+        self.lsn = self.lsn.next();
         self.writes.push(write);
-        self.serial
+        self.lsn
     }
 
     /// The entry that is written at `index` is accepted once more. Places that follow on one
     /// another are one write.
-    pub fn write_again(&mut self, index: Index, accepted: Ballot, chosen: Index) -> Serial {
+    pub fn write_again(&mut self, index: Index, accepted: Ballot, chosen: Index) -> Lsn {
         if let Some(Write::Again { last, accepted: under, .. }) = self.writes.last_mut()
             && (last.next(), *under) == (index, accepted)
         {
             *last = index;
-            return self.serial;
+            return self.lsn;
         }
         self.write(Write::Again { first: index, last: index, accepted, chosen })
     }
 
     /// Adds a message that must not leave before `after` is durable.
-    pub fn send(&mut self, to: NodeId, message: ProtocolMessage, after: Serial) {
+    pub fn send(&mut self, to: NodeId, message: ProtocolMessage, after: Lsn) {
         self.parcels.push(Parcel { to, message, after });
     }
 
@@ -350,7 +350,7 @@ pub struct Stable {
     /// checkpoint does not hold of it is told by the first step.
     pub chosen: Index,
     /// The serial up to which all this was read back, hence is durable.
-    pub durable: Serial,
+    pub durable: Lsn,
 }
 
 /// Times of one group, the same on all its replicas.

@@ -18,7 +18,7 @@ use crate::members::{Members, Roster, Viewer};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use base::limits::{CANDIDATE_LAG_BYTES_MAX, MESSAGE_ENTRIES_MAX};
-use base::{Ballot, Index, Serial, invariant, mutant};
+use base::{Ballot, Index, Lsn, invariant, mutant};
 
 /// The log of one replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -36,7 +36,7 @@ pub struct Log {
     runs: Vec<(Index, Ballot)>,
     /// Writes that are not known to be durable: once the serial is, the log is
     /// on this disk up to the index. Both columns never go down.
-    writes: VecDeque<(Serial, Index)>,
+    writes: VecDeque<(Lsn, Index)>,
     durable: Index,
     commit: Index,
     uncommitted_bytes: usize,
@@ -215,8 +215,8 @@ impl Log {
             self.cut(entry.index);
         }
         let chosen = self.commit;
-        let serial = out.write(Write::Entry { entry: entry.clone(), cut, chosen });
-        self.writes.push_back((serial, entry.index));
+        let lsn = out.write(Write::Entry { entry: entry.clone(), cut, chosen });
+        self.writes.push_back((lsn, entry.index));
         self.push_next(entry);
         cut
     }
@@ -228,8 +228,8 @@ impl Log {
         if longer {
             let from = end.next();
             self.cut(from);
-            let serial = out.write(Write::Cut { from });
-            self.writes.push_back((serial, end));
+            let lsn = out.write(Write::Cut { from });
+            self.writes.push_back((lsn, end));
         }
         longer
     }
@@ -238,13 +238,13 @@ impl Log {
     /// before it; `commit_to` says so. Log time is made to never go back: it is that of
     /// the entry before, if the entry's own is earlier. The write that holds it may not be
     /// durable yet.
-    pub fn learn(&mut self, mut entry: Entry, pending: Option<Serial>) {
+    pub fn learn(&mut self, mut entry: Entry, pending: Option<Lsn>) {
         let index = entry.index;
         entry.clock = entry.clock.max(self.clock);
         self.push(entry);
-        let newest = self.writes.back().map(|(serial, _)| *serial);
+        let newest = self.writes.back().map(|(lsn, _)| *lsn);
         match newest.max(pending) {
-            Some(serial) => self.writes.push_back((serial, index)),
+            Some(lsn) => self.writes.push_back((lsn, index)),
             None => self.durable = index,
         }
     }
@@ -303,9 +303,9 @@ impl Log {
         (self.last, self.clock) = (self.place(index).unwrap_or(self.base), clock);
     }
 
-    /// Every write up to `serial` is durable.
-    pub fn on_durable(&mut self, serial: Serial) {
-        let done = self.writes.partition_point(|(written, _)| *written <= serial);
+    /// Every write up to `lsn` is durable.
+    pub fn on_durable(&mut self, lsn: Lsn) {
+        let done = self.writes.partition_point(|(written, _)| *written <= lsn);
         if let Some((_, index)) = self.writes.drain(..done).next_back() {
             self.durable = index;
         }
@@ -313,20 +313,20 @@ impl Log {
     }
 
     /// Counts the writes from `zero` on, which is durable.
-    pub fn count_from(&mut self, zero: Serial) {
-        for (serial, _) in &mut self.writes {
-            *serial = Serial(serial.0.saturating_sub(zero.0));
+    pub fn count_from(&mut self, zero: Lsn) {
+        for (lsn, _) in &mut self.writes {
+            *lsn = Lsn(lsn.0.saturating_sub(zero.0));
         }
     }
 
     /// The write after which the log is on disk up to `index`; zero if it is already.
     #[must_use]
-    pub fn written(&self, index: Index) -> Serial {
+    pub fn written(&self, index: Index) -> Lsn {
         if index <= self.durable {
-            return Serial::ZERO;
+            return Lsn::ZERO;
         }
         let pending = self.writes.partition_point(|(_, end)| *end < index);
-        self.writes.get(pending).map_or(Serial::ZERO, |(serial, _)| *serial)
+        self.writes.get(pending).map_or(Lsn::ZERO, |(lsn, _)| *lsn)
     }
 
     /// Everything up to `index` is chosen. Says whether that is news.
@@ -401,18 +401,18 @@ mod tests {
     #[test]
     fn an_old_confirmation_does_not_cover_a_rewritten_index() {
         let (mut log, mut out) = log(&[1, 1, 1]);
-        assert_eq!(log.written(Index(3)), Serial(3));
+        assert_eq!(log.written(Index(3)), Lsn(3));
         assert!(log.put(entry(2, 2), &mut out));
-        log.on_durable(Serial(3));
-        assert_eq!((log.durable(), log.written(Index(2))), (Index(1), Serial(4)));
-        log.on_durable(Serial(4));
-        assert_eq!((log.durable(), log.written(Index(2))), (Index(2), Serial::ZERO));
+        log.on_durable(Lsn(3));
+        assert_eq!((log.durable(), log.written(Index(2))), (Index(1), Lsn(4)));
+        log.on_durable(Lsn(4));
+        assert_eq!((log.durable(), log.written(Index(2))), (Index(2), Lsn::ZERO));
     }
 
     #[test]
     fn a_cut_takes_durable_entries_back() {
         let (mut log, mut out) = log(&[1, 1, 1]);
-        log.on_durable(Serial(3));
+        log.on_durable(Lsn(3));
         log.put(entry(2, 2), &mut out);
         assert_eq!((log.durable(), log.last()), (Index(1), place(2, 2)));
     }
@@ -420,14 +420,14 @@ mod tests {
     #[test]
     fn a_cut_that_puts_nothing_there_is_a_write_of_its_own() {
         let (mut log, mut out) = log(&[1, 1, 1]);
-        log.on_durable(Serial(2));
+        log.on_durable(Lsn(2));
         assert!(!log.cut_above(Index(3), &mut out));
         assert!(log.cut_above(Index(1), &mut out));
         assert_eq!(out.writes.last(), Some(&Write::Cut { from: Index(2) }));
         assert_eq!((log.durable(), log.last()), (Index(1), place(1, 1)));
         log.put(entry(2, 2), &mut out);
-        log.on_durable(Serial(4));
-        assert_eq!((log.durable(), log.written(Index(2))), (Index(1), Serial(5)));
+        log.on_durable(Lsn(4));
+        assert_eq!((log.durable(), log.written(Index(2))), (Index(1), Lsn(5)));
     }
 
     #[test]

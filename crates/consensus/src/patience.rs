@@ -4,7 +4,7 @@
 
 use crate::contract::{Outbox, Timing};
 use base::prng::Prng;
-use base::{Index, NodeId, Serial, Time, mutant};
+use base::{Index, Lsn, NodeId, Time, mutant};
 use core::time::Duration;
 
 /// So many times the wait doubles.
@@ -125,15 +125,10 @@ impl Patience {
 /// which write. While its `promise` is being written nothing counts; that it is there is said at once
 /// all the same, or a new leader would give up. Only the answer to the first that it hears waits, for
 /// the leader to go on from there.
-pub(crate) fn confirm(
-    promise: Serial,
-    durable: Serial,
-    matched: Index,
-    out: &Outbox,
-) -> (Index, Serial) {
+pub(crate) fn confirm(promise: Lsn, durable: Lsn, matched: Index, out: &Outbox) -> (Index, Lsn) {
     let busy = promise > durable && out.writes.is_empty();
     if mutant!(SilentWhileWriting, busy, false) {
-        (Index::ZERO, Serial::ZERO)
+        (Index::ZERO, Lsn::ZERO)
     } else {
         (matched, promise)
     }

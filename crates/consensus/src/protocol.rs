@@ -13,7 +13,7 @@ use crate::zab::Zab;
 use alloc::vec::Vec;
 use base::codec::CodecError;
 use base::time::earliest;
-use base::{Ballot, Index, NodeId, Serial, Time};
+use base::{Ballot, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 
 /// One replica of one group. Pure: the same stable state, setup and inputs
@@ -73,7 +73,7 @@ impl Protocol {
     /// states apart: all that is remembered has just happened at `now`, every
     /// deadline is there, chance begins anew from `seed`, and writes are counted
     /// from the newest that is durable. Its serial is returned.
-    pub fn timeless(&mut self, now: Time, seed: u64) -> Serial {
+    pub fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
         match self {
             Self::Raft(raft) => raft.timeless(now, seed),
             Self::Paxos(paxos) => paxos.timeless(now, seed),
@@ -138,11 +138,11 @@ impl Protocol {
 
     /// Since when this replica takes part, where its node may have taken part before under its id:
     /// before the first step, or when it becomes known. What the log says of a former one is not about this.
-    pub fn live_as(&mut self, life: u64) {
+    pub fn set_incarnation(&mut self, life: u64) {
         match self {
-            Self::Raft(raft) => raft.live_as(life),
-            Self::Paxos(paxos) => paxos.live_as(life),
-            Self::Zab(zab) => zab.live_as(life),
+            Self::Raft(raft) => raft.set_incarnation(life),
+            Self::Paxos(paxos) => paxos.set_incarnation(life),
+            Self::Zab(zab) => zab.set_incarnation(life),
         }
     }
 

@@ -3,7 +3,7 @@
 
 mod world;
 
-use base::{Ballot, Index, NodeId, Serial};
+use base::{Ballot, Index, Lsn, NodeId};
 use consensus::contract::{Input, Retention, Status, Write};
 use consensus::entry::{ENTRY_COST, Entry, EntryKind, Place};
 use consensus::message::ProtocolMessage;
@@ -230,7 +230,7 @@ fn the_leader_goes_on_when_the_restore_is_on_disk_and_not_before() {
     let seen = world.install(3, checkpoint);
     assert_eq!(said(&seen), [Content::AppendAnswer { matched: Index(6) }]);
     assert!(world.net.is_empty());
-    world.durable(3, Serial(u64::MAX));
+    world.durable(3, Lsn(u64::MAX));
     world.settle();
     assert_eq!(status(&mut world, 3).last, Index(7));
 }
@@ -371,7 +371,7 @@ fn a_checkpoint_waits_for_the_promise_of_its_term() {
     let message = ProtocolMessage::Raft(Message { term: 4, non_voting: false, content });
     world.deliver(Flight { from: NodeId(3), to: NodeId(2), message });
     assert!(world.replica(2).takes(place(9, 2)) && !world.replica(2).takes(place(9, 4)));
-    world.durable(2, Serial(u64::MAX));
+    world.durable(2, Lsn(u64::MAX));
     assert!(world.replica(2).takes(place(9, 4)));
 }
 

@@ -5,7 +5,7 @@
 
 mod world;
 
-use base::{Ballot, Index, NodeId, Serial, Time};
+use base::{Ballot, Index, Lsn, NodeId, Time};
 use consensus::contract::{Input, Write};
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::message::ProtocolMessage;
@@ -44,9 +44,9 @@ fn wake(world: &mut World, id: u64, term: u64, vote: u64, terms: &[u64]) {
     let (cut, chosen) = (false, Index::ZERO);
     let entries = entries(terms).into_iter().map(|entry| Write::Entry { entry, cut, chosen });
     let node = world.node(id);
-    node.disk = (1..).map(Serial).zip(std::iter::once(vote).chain(entries)).collect();
-    node.serial = node.disk.last().unwrap().0;
-    node.durable = node.serial;
+    node.disk = (1..).map(Lsn).zip(std::iter::once(vote).chain(entries)).collect();
+    node.lsn = node.disk.last().unwrap().0;
+    node.durable = node.lsn;
     world.restart(id);
 }
 
@@ -199,7 +199,7 @@ fn s5_2_a_vote_leaves_when_it_is_on_disk_and_not_before() {
     world.slow_disk(1, true);
     tell(&mut world, 2, 1, 1, Content::Vote { last: place(&[]) });
     assert!(world.net.is_empty());
-    world.durable(1, Serial(1));
+    world.durable(1, Lsn(1));
     assert_eq!(world.net.len(), 1);
 }
 
@@ -269,7 +269,7 @@ fn s5_3_a_leader_appends_and_sends_in_parallel_and_commits_by_a_majority() {
     let answer = world.net.pop().unwrap();
     world.deliver(answer);
     assert_eq!(world.node(1).commit, Index(1), "one disk of three");
-    world.durable(1, Serial(u64::MAX));
+    world.durable(1, Lsn(u64::MAX));
     assert_eq!(world.node(1).commit, Index(2), "two of three");
 }
 
@@ -387,7 +387,7 @@ fn s5_3_an_answer_waits_for_the_term_as_well_as_for_the_entries() {
     world.slow_disk(1, true);
     tell(&mut world, 3, 1, 3, append(&[1], &[2], 0));
     assert!(world.net.is_empty());
-    let all = world.node(1).serial;
+    let all = world.node(1).lsn;
     world.durable(1, all);
     assert_eq!(world.net.len(), 1);
 }

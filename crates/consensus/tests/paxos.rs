@@ -197,7 +197,7 @@ fn what_stands_on_a_disk_is_accepted_again_by_one_small_write() {
     let before = slots(&mut world, 2);
     lead_alone(&mut world, 2, &[1]);
     let second = ballot(&mut world, 2);
-    let again = |it: &&(base::Serial, Write)| matches!(it.1, Write::Again { .. });
+    let again = |it: &&(base::Lsn, Write)| matches!(it.1, Write::Again { .. });
     let written = world.node(2).disk.iter().find(again).map(|(_, write)| write.clone());
     let (first_place, last, chosen) = (Index(2), Index(9), Index(1));
     let expected = Write::Again { first: first_place, last, accepted: second, chosen };
@@ -423,7 +423,7 @@ fn a_ballot_is_asked_for_when_its_owner_cannot_forget_it() {
         world.deliver(flight);
     }
     assert!(world.net.is_empty(), "the promise is not on disk yet");
-    let all = world.node(1).serial;
+    let all = world.node(1).lsn;
     world.durable(1, all);
     assert_eq!(world.net.iter().filter(|flight| asks(flight)).count(), 2);
 }
@@ -438,7 +438,7 @@ fn a_promise_is_told_when_it_cannot_be_forgotten() {
     world.turn(1, Input::Campaign);
     world.settle_without(&[3]);
     assert!(!world.replica(1).status().leads, "only n1 has its promise on disk");
-    let all = world.node(2).serial;
+    let all = world.node(2).lsn;
     world.durable(2, all);
     world.settle_without(&[3]);
     assert!(world.replica(1).status().leads);

@@ -65,7 +65,7 @@ fn the_term_is_on_disk_before_anything_is_asked_for_and_nothing_is_confirmed() {
     assert!(messages(&world).is_empty(), "{:?}", messages(&world));
     let term = world.replica(5).status().ballot.round;
     assert_eq!(term, 2, "one above all that it knows");
-    let written = world.node(5).serial;
+    let written = world.node(5).lsn;
     world.durable(5, written);
     let asked = messages(&world);
     assert!(matches!(asked.as_slice(), [(5, 2 | 3, Content::Pull { .. })]), "{asked:?}");

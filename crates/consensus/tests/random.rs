@@ -11,7 +11,7 @@ mod world;
 
 use base::check::Mark;
 use base::prng::Prng;
-use base::{Ballot, Index, NodeId, Serial};
+use base::{Ballot, Index, Lsn, NodeId};
 use consensus::contract::{Answer, Input, Retention, Write};
 use consensus::entry::{Entry, EntryKind};
 use consensus::members::{Change, Members};
@@ -208,10 +208,10 @@ impl Run {
 
     fn sync(&mut self, id: u64) {
         let node = self.world.node(id);
-        let next = node.durable.next().0.min(node.serial.0);
-        let most = if self.prng.chance(1, 2) { next } else { node.serial.0 };
+        let next = node.durable.next().0.min(node.lsn.0);
+        let most = if self.prng.chance(1, 2) { next } else { node.lsn.0 };
         let upto = self.prng.between(next, most);
-        self.feed(id, Input::Durable(Serial(upto)));
+        self.feed(id, Input::Durable(Lsn(upto)));
     }
 
     fn pass(&mut self) {
@@ -244,7 +244,7 @@ impl Run {
     fn crash(&mut self, id: u64) {
         let node = self.world.node(id);
         if node.replica.is_some() {
-            let unsynced = node.serial.0 - node.durable.0;
+            let unsynced = node.lsn.0 - node.durable.0;
             let keep = self.prng.between(0, unsynced);
             self.world.crash(id, keep as usize);
         }
@@ -399,7 +399,7 @@ impl Run {
         let nodes = self.world.nodes.values();
         // A lost disk was one of those that made it chosen; what came after it is none.
         let has = |node: &&world::Node| {
-            let synced = node.disk.iter().take_while(|(serial, _)| *serial <= node.durable);
+            let synced = node.disk.iter().take_while(|(lsn, _)| *lsn <= node.durable);
             let synced = synced.map(|(_, write)| write).filter(|_| !node.setup.non_voting);
             let mut here = false;
             for write in synced.chain(node.lost.iter().filter(|_| node.setup.non_voting)) {
@@ -527,7 +527,7 @@ impl Run {
         self.offer(None);
         for _ in 0..10_000 {
             for id in 1..=self.world.nodes.len() as u64 {
-                let all = self.world.node(id).serial;
+                let all = self.world.node(id).lsn;
                 if all > self.world.node(id).durable {
                     self.feed(id, Input::Durable(all));
                 }

@@ -3,7 +3,7 @@
 mod world;
 
 use base::codec::CodecError;
-use base::{Ballot, Index, NodeId, Serial, Time};
+use base::{Ballot, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 use consensus::contract::{Input, Outbox, Retention, Setup, Stable, Write};
 use consensus::entry::{Entry, EntryKind, Place};
@@ -39,7 +39,7 @@ fn vote() -> Bytes {
 }
 
 fn stable(vote: Option<Bytes>, entries: Vec<Entry>) -> Stable {
-    Stable { vote, entries, durable: Serial(9), ..Stable::default() }
+    Stable { vote, entries, durable: Lsn(9), ..Stable::default() }
 }
 
 #[test]

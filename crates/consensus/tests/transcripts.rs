@@ -6,7 +6,7 @@
 
 mod world;
 
-use base::{NodeId, Serial};
+use base::{Lsn, NodeId};
 use consensus::contract::{Input, Retention};
 use consensus::protocol::ProtocolKind;
 use std::fmt::Write as _;
@@ -209,7 +209,7 @@ fn propose(world: &mut World, id: u64, bodies: &[&str]) -> Vec<String> {
 }
 
 fn durable(world: &mut World, id: u64, upto: u64) -> Vec<String> {
-    let upto = world.node(id).serial.min(Serial(upto));
+    let upto = world.node(id).lsn.min(Lsn(upto));
     let seen = world.durable(id, upto);
     tell(world, id, &seen)
 }

@@ -119,7 +119,7 @@ fn the_follower_is_brought_up_to_date_first() {
     transfer(&mut world, 1, Some(3));
     world.settle();
     assert_eq!(world.leader(), Some(1));
-    let all = world.node(3).serial;
+    let all = world.node(3).lsn;
     world.durable(3, all);
     world.slow_disk(3, false);
     world.settle();

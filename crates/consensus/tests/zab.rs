@@ -4,7 +4,7 @@
 mod world;
 
 use base::limits::PROTOCOL_MESSAGE_BYTES_MAX;
-use base::{Ballot, Index, NodeId, Serial};
+use base::{Ballot, Index, Lsn, NodeId};
 use consensus::contract::{Answer, Input, Refusal, Write};
 use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
@@ -186,7 +186,7 @@ fn the_tail_of_a_dead_epoch_is_cut_by_a_record_of_its_own() {
     world.turn(2, Input::Tick);
     world.settle();
     assert_eq!(commands(&mut world, 1), [""; 0]);
-    let cut = |(_, write): &&(Serial, Write)| matches!(write, Write::Cut { from: Index(1) });
+    let cut = |(_, write): &&(Lsn, Write)| matches!(write, Write::Cut { from: Index(1) });
     assert_eq!(world.node(1).disk.iter().filter(cut).count(), 1);
     world.crash(1, 0);
     world.restart(1);
@@ -299,7 +299,7 @@ fn the_log_is_written_before_f_a_and_f_a_before_the_answer() {
         matches!(message.content, Content::AckNewLeader { .. })
     };
     let gate = seen.iter().find(ack);
-    let last = world.node(3).serial;
+    let last = world.node(3).lsn;
     assert!(
         matches!(gate, Some(Output::ProtocolMessage { after, gated: true, .. }) if *after == last)
     );

@@ -7,7 +7,7 @@ use crate::net::Flight;
 use crate::part::Part;
 use crate::scope::Scope;
 use crate::{raft, spoken};
-use base::{Index, NodeId, RequestId, Serial, Time};
+use base::{Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::{Answer, Input, Outbox, Parcel, Retention, Setup, Stable, Timing, Write};
 use consensus::entry::{Entry, EntryKind, Place};
@@ -34,7 +34,7 @@ pub struct Node {
     /// Written and not synced, in order.
     pub pending: Vec<Write>,
     /// Messages by number that wait for the k-th of these.
-    pub gated: Vec<(Serial, u32)>,
+    pub gated: Vec<(Lsn, u32)>,
     /// Up to where it has told what is committed.
     pub applied: Index,
     /// Which life this is.
@@ -108,7 +108,7 @@ impl Node {
         let counted = self.replica.timeless(NOW, self.seed());
         assert!(counted.0 == turn.synced, "the replica counts writes as its driver does");
         for (after, _) in &mut self.gated {
-            *after = Serial(after.0 - counted.0);
+            *after = Lsn(after.0 - counted.0);
         }
         // One that leaves stays on its way: that it leaves again is no difference.
         self.gated.sort_unstable_by_key(|(after, message)| (*message, *after));
@@ -177,8 +177,8 @@ impl Node {
         messages: &mut Interner<Flight>,
         turn: &mut Turn,
     ) {
-        let serial = Serial(turn.synced + self.pending.len() as u64);
-        let mut out = Outbox { serial, ..Outbox::default() };
+        let lsn = Lsn(turn.synced + self.pending.len() as u64);
+        let mut out = Outbox { lsn, ..Outbox::default() };
         self.replica.step(now, input, &mut out);
         turn.writes.extend(out.writes.iter().cloned());
         self.pending.append(&mut out.writes);
@@ -211,7 +211,7 @@ impl Node {
         turn: &mut Turn,
     ) {
         let after = parcel.after();
-        let Ok((to, message)) = parcel.release(Serial(u64::MAX)) else { return };
+        let Ok((to, message)) = parcel.release(Lsn(u64::MAX)) else { return };
         match spoken::part(&message) {
             Part::Question if !scope.pre_votes => {
                 turn.question.get_or_insert((to, message));
@@ -242,16 +242,16 @@ impl Node {
             let write = self.pending.remove(0);
             self.disk.put(&write);
             turn.synced += 1;
-            let serial = turn.synced;
-            let free = |(after, message): (Serial, u32)| (after.0 <= serial).then_some(message);
+            let lsn = turn.synced;
+            let free = |(after, message): (Lsn, u32)| (after.0 <= lsn).then_some(message);
             let leaving: Vec<u32> = self.gated.iter().copied().filter_map(free).collect();
-            self.gated.retain(|(after, _)| after.0 > serial);
+            self.gated.retain(|(after, _)| after.0 > lsn);
             for message in leaving {
                 let flight = messages.get(message).as_ref().clone();
                 self.leave(flight, messages, turn);
             }
         }
-        self.feed(NOW, Input::Durable(Serial(turn.synced)), scope, messages, turn);
+        self.feed(NOW, Input::Durable(Lsn(turn.synced)), scope, messages, turn);
     }
 
     /// Where pre-votes are no messages, the first that is asked says yes, and that it

@@ -8,7 +8,7 @@ use crate::record::{ALIGN, Found, Link, Seal, decode, may_begin};
 use crate::segment::{self, FoundHead, HEAD_BYTES, Head};
 use crate::stretch::Stretches;
 use alloc::string::String;
-use base::Serial;
+use base::Lsn;
 
 /// Records that were durable and cannot be read.
 pub(crate) struct Missing {
@@ -17,9 +17,9 @@ pub(crate) struct Missing {
     /// Where the first of them should stand.
     pub(crate) offset: u64,
     /// The first of them.
-    pub(crate) from: Serial,
+    pub(crate) from: Lsn,
     /// The last that is known.
-    pub(crate) to: Serial,
+    pub(crate) to: Lsn,
 }
 
 /// Looks behind the end for proof that something durable is missing there.
@@ -52,7 +52,7 @@ pub(crate) fn find_missing(
         // was the one at the floor before the floor.
         behind.witness = behind.witness.max(floor.first);
     }
-    if behind.witness <= history.tail.serial {
+    if behind.witness <= history.tail.lsn {
         return Ok(None);
     }
     let (file, offset) = match (behind.headless, end) {
@@ -60,14 +60,14 @@ pub(crate) fn find_missing(
         (None, Some(end)) => (end.file.clone(), end.segment.offset),
         (None, None) => (segment::file_name(options.lane, floor.number), 0),
     };
-    let (from, to) = (history.tail.serial.next(), behind.witness);
+    let (from, to) = (history.tail.lsn.next(), behind.witness);
     Ok(Some(Missing { file, offset, from, to }))
 }
 
 /// What stands behind the end of the readable log.
 struct Behind {
     /// The highest serial that was durable.
-    witness: Serial,
+    witness: Lsn,
     /// The file behind which nothing but its head is missing.
     headless: Option<String>,
     /// Number and generation of the newest segment that is known.
@@ -107,7 +107,7 @@ impl Behind {
             }
             FoundHead::Good(head) => {
                 // It does not follow what was read, although it is whole.
-                let last = history.tail.serial.next().max(head.first.prev());
+                let last = history.tail.lsn.next().max(head.first.prev());
                 self.witness = self.witness.max(last);
                 head.generation
             }
@@ -116,10 +116,10 @@ impl Behind {
         let seal = Seal::new(&options.owner, options.lane, generation);
         let records = Stretches::new(disk, &file.name, file.size);
         each_valid_link(records, &seal, HEAD_BYTES, |link| {
-            if link.serial == history.tail.serial.next() {
+            if link.lsn == history.tail.lsn.next() {
                 self.headless = Some(file.name.clone());
             }
-            self.witness = self.witness.max(link.serial);
+            self.witness = self.witness.max(link.lsn);
         })
     }
 }
@@ -152,7 +152,7 @@ fn each_valid_link(
                 Found::BadBody { link, .. } => link,
                 _ => continue,
             };
-            if link.durable < link.serial {
+            if link.durable < link.lsn {
                 visit(link);
             }
         }

@@ -3,7 +3,7 @@
 use crate::record::{ALIGN, Link, Record, Seal, encode_header};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use base::Serial;
+use base::Lsn;
 use base::limits::DISK_OP_BYTES_MAX;
 use bytes::Bytes;
 
@@ -53,7 +53,7 @@ impl Buffer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Tail {
     /// The newest record that was encoded.
-    pub(crate) serial: Serial,
+    pub(crate) lsn: Lsn,
     /// The hash of its header.
     pub(crate) hash: u64,
 }
@@ -66,11 +66,11 @@ pub(crate) struct Batch {
     /// How many bytes that are.
     pub(crate) bytes: usize,
     /// The newest serial in it.
-    pub(crate) last: Serial,
+    pub(crate) last: Lsn,
     /// The newest serial in it that is no witness, if any.
-    pub(crate) last_wanted: Option<Serial>,
+    pub(crate) last_wanted: Option<Lsn>,
     /// The `durable` that its records carry.
-    pub(crate) durable: Serial,
+    pub(crate) durable: Lsn,
 }
 
 impl Batch {
@@ -81,24 +81,24 @@ impl Batch {
     pub(crate) fn fill(
         buffer: &mut Buffer,
         tail: &mut Tail,
-        durable: Serial,
+        durable: Lsn,
         seal: &Seal,
         room: usize,
         note: &mut dyn FnMut(&Record),
     ) -> Self {
-        let mut batch = Self { durable, last: tail.serial, ..Self::default() };
+        let mut batch = Self { durable, last: tail.lsn, ..Self::default() };
         // Most bodies are small, and copied here: one piece of memory for all of them.
         let mut scratch = Vec::with_capacity(buffer.bytes.min(room).min(SCRATCH_BYTES));
         let room = room.min(DISK_OP_BYTES_MAX);
         while let Some(record) = buffer.pop_within(room - batch.bytes) {
-            let durable = base::mutant!(TornWriteTakenForDamage, durable, tail.serial);
-            let link = Link { serial: tail.serial.next(), durable, prev_hash: tail.hash };
+            let durable = base::mutant!(TornWriteTakenForDamage, durable, tail.lsn);
+            let link = Link { lsn: tail.lsn.next(), durable, prev_hash: tail.hash };
             tail.hash = encode_header(&record, &link, seal, &mut scratch);
-            tail.serial = link.serial;
-            batch.last = link.serial;
+            tail.lsn = link.lsn;
+            batch.last = link.lsn;
             note(&record);
             if !record.kind.is_witness() {
-                batch.last_wanted = Some(link.serial);
+                batch.last_wanted = Some(link.lsn);
             }
             batch.bytes += record.stored_bytes();
             batch.push_body(record.body, &mut scratch);

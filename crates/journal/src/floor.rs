@@ -12,7 +12,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::crc32c;
 use base::codec::{CodecError, Reader, Writer};
-use base::{Ballot, Era, GroupId, Incarnation, Index, NodeId, Serial};
+use base::{Ballot, Era, GroupId, Incarnation, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMFLR\0";
@@ -27,11 +27,11 @@ pub(crate) struct Floor {
     /// Its generation.
     pub(crate) generation: u64,
     /// The serial of its first record.
-    pub(crate) first: Serial,
+    pub(crate) first: Lsn,
     /// What that record carries as `prev_hash`.
     pub(crate) prev_hash: u64,
     /// Everything up to here was durable when this was written.
-    pub(crate) durable: Serial,
+    pub(crate) durable: Lsn,
     /// What the records before `first` add up to.
     pub(crate) groups: BTreeMap<GroupId, Summary>,
 }
@@ -69,7 +69,7 @@ impl Summary {
 impl Default for Floor {
     /// The beginning of every log.
     fn default() -> Self {
-        let (first, durable, groups) = (Serial(1), Serial::ZERO, BTreeMap::new());
+        let (first, durable, groups) = (Lsn(1), Lsn::ZERO, BTreeMap::new());
         Self { number: 1, generation: 1, first, prev_hash: 0, durable, groups }
     }
 }
@@ -144,9 +144,9 @@ fn parse(content: &Bytes) -> Result<FoundFloor, CodecError> {
     let mut floor = Floor {
         number: reader.u64()?,
         generation: reader.u64()?,
-        first: Serial(reader.u64()?),
+        first: Lsn(reader.u64()?),
         prev_hash: reader.u64()?,
-        durable: Serial(reader.u64()?),
+        durable: Lsn(reader.u64()?),
         groups: BTreeMap::new(),
     };
     for _ in 0..reader.varint()? {
@@ -202,9 +202,9 @@ mod tests {
         Floor {
             number: 4,
             generation: 5,
-            first: Serial(60),
+            first: Lsn(60),
             prev_hash: 6,
-            durable: Serial(70),
+            durable: Lsn(70),
             groups: groups.into_iter().map(|(group, it)| (GroupId(group), it)).collect(),
         }
     }

@@ -9,7 +9,7 @@ use crate::segment_index::SegmentIndex;
 use crate::slot;
 use crate::stretch::Stretches;
 use alloc::collections::BTreeMap;
-use base::{Ballot, Era, GroupId, Incarnation, Index, Serial};
+use base::{Ballot, Era, GroupId, Incarnation, Index, Lsn};
 use bytes::Bytes;
 
 /// An entry as the log holds it.
@@ -28,7 +28,7 @@ pub struct RecoveredEntry {
     /// The group's own bytes.
     pub body: Bytes,
     /// Its place in the lane's log.
-    pub serial: Serial,
+    pub lsn: Lsn,
 }
 
 /// What one group finds.
@@ -123,9 +123,9 @@ pub(crate) struct History {
     /// Where the log stands.
     pub(crate) tail: Tail,
     /// The highest `durable` of any record or segment head.
-    pub(crate) recorded: Serial,
+    pub(crate) recorded: Lsn,
     /// The newest serial that is no witness.
-    pub(crate) wanted: Serial,
+    pub(crate) wanted: Lsn,
     pub(crate) groups: BTreeMap<GroupId, GroupRecovered>,
     /// What each segment holds.
     pub(crate) segment_index: SegmentIndex,
@@ -145,9 +145,9 @@ impl History {
     pub(crate) fn new(floor: Floor, held: &BTreeMap<GroupId, Index>) -> Self {
         let of = |(group, summary): (&GroupId, &Summary)| (*group, summary.into());
         Self {
-            tail: Tail { serial: floor.first.prev(), hash: floor.prev_hash },
+            tail: Tail { lsn: floor.first.prev(), hash: floor.prev_hash },
             recorded: floor.durable,
-            wanted: Serial::ZERO,
+            wanted: Lsn::ZERO,
             groups: floor.groups.iter().map(of).collect(),
             held: held.clone(),
             segment_index: SegmentIndex::new(floor),
@@ -165,7 +165,7 @@ impl History {
         loop {
             match decode(&file.from(offset)?, seal) {
                 Found::Good { link, record, hash, stored } if self.follows(&link) => {
-                    self.tail = Tail { serial: link.serial, hash };
+                    self.tail = Tail { lsn: link.lsn, hash };
                     self.add(link, record);
                     offset += stored;
                 }
@@ -176,9 +176,9 @@ impl History {
     }
 
     fn follows(&self, link: &Link) -> bool {
-        link.serial == self.tail.serial.next()
+        link.lsn == self.tail.lsn.next()
             && link.prev_hash == self.tail.hash
-            && link.durable < link.serial
+            && link.durable < link.lsn
     }
 
     fn add(&mut self, link: Link, record: Record) {
@@ -190,7 +190,7 @@ impl History {
             of_it.into_iter().for_each(|state| state.chosen = state.chosen.max(kind.committed()));
             return;
         }
-        self.wanted = link.serial;
+        self.wanted = link.lsn;
         let fresh = || GroupRecovered::new(incarnation, era);
         let state = self.groups.entry(group).or_insert_with(fresh);
         if state.incarnation != incarnation {
@@ -203,17 +203,15 @@ impl History {
                 if cut {
                     state.cut(index);
                 }
-                let (body, accepted, serial) = (own_copy(&body), ballot, link.serial);
-                let entry =
-                    RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, serial };
+                let (body, accepted, lsn) = (own_copy(&body), ballot, link.lsn);
+                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
                 state.put(index, entry, self.held.get(&group));
             }
             RecordKind::Slot { index, accepted, entry_kind, clock, inherited, .. } => {
                 let body = own_copy(&body);
                 let (ballot, body) = if inherited { slot::open(&body) } else { (accepted, body) };
-                let serial = link.serial;
-                let entry =
-                    RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, serial };
+                let lsn = link.lsn;
+                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
                 state.put(index, entry, self.held.get(&group));
             }
             RecordKind::Again { first, last, accepted, .. } => {

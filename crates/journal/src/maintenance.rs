@@ -9,7 +9,7 @@ use crate::segment::{self, Loose};
 use crate::segment_index::SegmentIndex;
 use alloc::vec;
 use alloc::vec::Vec;
-use base::{Serial, sometimes};
+use base::{Lsn, sometimes};
 
 /// The files beside the log, and what is under way there.
 #[derive(Debug, Default)]
@@ -74,7 +74,7 @@ impl Maintenance {
         options: &Options,
         segment_index: &mut SegmentIndex,
         (number, needed): (u64, u64),
-        durable: Serial,
+        durable: Lsn,
     ) -> Option<Vec<DiskOp>> {
         let lacks = self.next.is_none_or(|size| size < needed);
         if lacks && !self.short {

@@ -23,7 +23,7 @@ use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use base::codec::CodecError;
-use base::{GroupId, Index, Serial, Time, sometimes};
+use base::{GroupId, Index, Lsn, Time, sometimes};
 use bytes::Bytes;
 use core::fmt;
 
@@ -46,7 +46,7 @@ pub struct Report {
     /// Records in them.
     pub records: u64,
     /// The serial that some record or head proves durable.
-    pub witness: Serial,
+    pub witness: Lsn,
     /// Bytes behind the end of the log that were made zeros.
     pub cut_bytes: u64,
     /// There was no log, and one was begun.
@@ -68,9 +68,9 @@ pub enum RecoverError {
         /// Where the first of them should stand.
         offset: u64,
         /// The first serial that is missing.
-        from: Serial,
+        from: Lsn,
         /// The last serial that is known to have been durable.
-        to: Serial,
+        to: Lsn,
     },
     /// The log belongs to somebody else.
     Foreign {
@@ -232,7 +232,7 @@ fn next_head(
     let fits = file.number == number
         && head.number == number
         && head.generation == generation
-        && head.first == history.tail.serial.next()
+        && head.first == history.tail.lsn.next()
         && head.prev_hash == history.tail.hash;
     Ok(fits.then_some(head))
 }
@@ -292,7 +292,7 @@ fn finish(
     let floor = history.segment_index.floor();
     let report = Report {
         segments: end.segment.number - floor.number + 1,
-        records: history.tail.serial.next().0 - floor.first.0,
+        records: history.tail.lsn.next().0 - floor.first.0,
         witness: history.recorded,
         cut_bytes,
         fresh: false,
@@ -313,7 +313,7 @@ fn begin(
         number: 1,
         generation: 1,
         size: options.segment_bytes.max(HEAD_BYTES as u64),
-        first: Serial(1),
+        first: Lsn(1),
         prev_hash: 0,
     };
     let file = segment::file_name(head.lane, head.number);

@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::crc32c;
 use base::codec::{CodecError, Reader, Writer};
-use base::{ClusterId, Incarnation, NodeId, Serial};
+use base::{ClusterId, Incarnation, Lsn, NodeId};
 use bytes::Bytes;
 
 /// Bytes of the block that a segment begins with; the first record follows it.
@@ -32,7 +32,7 @@ pub struct Head {
     pub size: u64,
     /// The serial of its first record. Everything before it is durable, for the
     /// head is written after that was synced.
-    pub first: Serial,
+    pub first: Lsn,
     /// The hash that its first record carries as `prev_hash`.
     pub prev_hash: u64,
 }
@@ -148,7 +148,7 @@ fn parse(fields: &[u8]) -> Result<Head, CodecError> {
         number: reader.u64()?,
         generation: reader.u64()?,
         size: reader.u64()?,
-        first: Serial(reader.u64()?),
+        first: Lsn(reader.u64()?),
         prev_hash: reader.u64()?,
     })
 }
@@ -168,7 +168,7 @@ mod tests {
             number: 5,
             generation: 6,
             size: 7,
-            first: Serial(8),
+            first: Lsn(8),
             prev_hash: 9,
         }
     }

@@ -6,7 +6,7 @@ use crate::record::{Record, RecordKind};
 use crate::segment::{Head, Loose};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use base::{GroupId, Incarnation, Index, Serial, invariant};
+use base::{GroupId, Incarnation, Index, Lsn, invariant};
 use bytes::Bytes;
 
 /// The segments of the log, oldest first; records go to the last.
@@ -20,12 +20,12 @@ pub(crate) struct SegmentIndex {
     /// What is released once the log is durable up to a record. I150: the entry at the place of a
     /// checkpoint that was taken over outlives the moment in which the log says that it was, for it
     /// alone shows that what stands behind it is void.
-    releasing: BTreeMap<GroupId, (Serial, Index)>,
+    releasing: BTreeMap<GroupId, (Lsn, Index)>,
     /// The newest life of each replica: what was released is of that life.
     lives: BTreeMap<GroupId, Incarnation>,
     /// Deleted groups, each with the newest record that there was when it was deleted. They are
     /// left out of the next floor, and forgotten here once no segment has a record of them.
-    deleted: BTreeMap<GroupId, Serial>,
+    deleted: BTreeMap<GroupId, Lsn>,
     /// No segment can go, and nothing has happened since that was found.
     settled: bool,
 }
@@ -103,7 +103,7 @@ impl SegmentIndex {
     }
 
     /// The same, as soon as the log is durable up to `last`.
-    pub(crate) fn release_behind(&mut self, group: GroupId, index: Index, last: Serial) {
+    pub(crate) fn release_behind(&mut self, group: GroupId, index: Index, last: Lsn) {
         self.releasing.insert(group, (last, index));
     }
 
@@ -116,12 +116,12 @@ impl SegmentIndex {
     }
 
     /// `group` was deleted for ever: no record after `last` is of it, and nobody asks for those before.
-    pub(crate) fn delete(&mut self, group: GroupId, last: Serial) {
+    pub(crate) fn delete(&mut self, group: GroupId, last: Lsn) {
         self.deleted.insert(group, last);
         self.settled = false;
     }
 
-    fn let_go(&mut self, durable: Serial) {
+    fn let_go(&mut self, durable: Lsn) {
         let due = self.releasing.iter().filter(|(_, (last, _))| *last <= durable);
         let due: Vec<(GroupId, Index)> = due.map(|(group, (_, index))| (*group, *index)).collect();
         for (group, index) in due {
@@ -132,7 +132,7 @@ impl SegmentIndex {
 
     /// A later beginning of the log, if its oldest segments are not needed. What a segment voids or promises counts only when the
     /// next one is open, for then it is durable.
-    pub(crate) fn rise(&mut self, durable: Serial) -> Option<Floor> {
+    pub(crate) fn rise(&mut self, durable: Lsn) -> Option<Floor> {
         self.let_go(durable);
         if self.settled {
             return None;

@@ -19,7 +19,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use base::limits::{DISK_OP_BYTES_MAX, ENTRY_BYTES_MAX, WITNESS_DELAY};
 use base::time::earliest;
-use base::{GroupId, Incarnation, Index, Serial, Time, invariant, sometimes};
+use base::{GroupId, Incarnation, Index, Lsn, Time, invariant, sometimes};
 use core::time::Duration;
 
 /// An idle lane waits no longer than this with its witness, however slow its disk was.
@@ -37,9 +37,9 @@ pub struct Wal {
     /// What is done beside the log.
     maintenance: Maintenance,
     /// The newest record that was appended. I30: the k-th append is serial k.
-    last: Serial,
-    /// I32: `durable <= tail.serial <= last`, and `durable` never goes back.
-    durable: Serial,
+    last: Lsn,
+    /// I32: `durable <= tail.lsn <= last`, and `durable` never goes back.
+    durable: Lsn,
     tail: Tail,
     buffer: Buffer,
     /// I33: at most one operation is under way.
@@ -96,9 +96,9 @@ pub(crate) struct Begun {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Witness {
     /// The newest durable serial that is not itself a witness.
-    pub(crate) wanted: Serial,
+    pub(crate) wanted: Lsn,
     /// The highest `durable` that a durable record or head carries.
-    pub(crate) recorded: Serial,
+    pub(crate) recorded: Lsn,
     /// When an idle lane makes `wanted` recorded.
     pub(crate) due: Option<Time>,
 }
@@ -142,8 +142,8 @@ impl Wal {
             segment,
             segment_index,
             maintenance,
-            last: tail.serial,
-            durable: tail.serial,
+            last: tail.lsn,
+            durable: tail.lsn,
             tail,
             buffer: Buffer::default(),
             flight: None,
@@ -156,8 +156,8 @@ impl Wal {
     }
 
     /// Adds a record to what is written next, and says its serial: always one
-    /// more than [`Self::last_serial`].
-    pub fn append(&mut self, record: Record) -> Serial {
+    /// more than [`Self::last_lsn`].
+    pub fn append(&mut self, record: Record) -> Lsn {
         invariant!(I35, record.body.len() <= ENTRY_BYTES_MAX + ORIGIN_BYTES);
         self.last = self.last.next();
         self.commits.on_record(&record);
@@ -183,13 +183,13 @@ impl Wal {
     /// The serial of the newest record, durable or not. The log itself appends
     /// witnesses in [`Self::next_op`], so ask before every step, never remember.
     #[must_use]
-    pub const fn last_serial(&self) -> Serial {
+    pub const fn last_lsn(&self) -> Lsn {
         self.last
     }
 
     /// Everything up to here survives a power loss.
     #[must_use]
-    pub const fn durable(&self) -> Serial {
+    pub const fn durable(&self) -> Lsn {
         self.durable
     }
 
@@ -335,7 +335,7 @@ impl Wal {
 
     /// Learns how the operation ended, and says up to where the log is now
     /// durable. After an error the log never asks for an operation again.
-    pub fn on_done(&mut self, now: Time, done: DiskDone) -> Result<Serial, DiskError> {
+    pub fn on_done(&mut self, now: Time, done: DiskDone) -> Result<Lsn, DiskError> {
         let flight = self.flight.take();
         match (done, flight) {
             (DiskDone::Failed(error), _) => {
@@ -382,7 +382,7 @@ impl Wal {
         let mut batch = Batch::fill(buffer, tail, self.durable, seal, room, note);
         invariant!(I34, batch.bytes <= room);
         invariant!(I36, batch.bytes <= DISK_OP_BYTES_MAX);
-        invariant!(I30, self.buffer.bytes() > 0 || self.tail.serial == self.last);
+        invariant!(I30, self.buffer.bytes() > 0 || self.tail.lsn == self.last);
         let parts = core::mem::take(&mut batch.parts);
         self.flight = Some(Flight::Write(batch));
         DiskOp::Write { file: self.file.clone(), offset: self.segment.offset, parts }
@@ -409,14 +409,14 @@ impl Wal {
     /// The head is an operation of its own, before the first record: a segment
     /// with records and no head was damaged, never torn.
     fn write_head(&mut self, size: u64) -> DiskOp {
-        invariant!(I37, self.durable == self.tail.serial);
+        invariant!(I37, self.durable == self.tail.lsn);
         let head = Head {
             owner: self.options.owner,
             lane: self.options.lane,
             number: self.segment.number + 1,
             generation: self.segment.seal.generation() + 1,
             size,
-            first: self.tail.serial.next(),
+            first: self.tail.lsn.next(),
             prev_hash: self.tail.hash,
         };
         self.flight = Some(Flight::Open(head));

@@ -16,7 +16,7 @@ mod kit;
 use base::check::Mark;
 use base::checksum::content_id;
 use base::prng::Prng;
-use base::{Ballot, GroupId, Index, NodeId, Serial, Time};
+use base::{Ballot, GroupId, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 use journal::checkpoint::{
     Chunk, Contents, Found, Slot, find, leftovers, write_chunk, write_manifest,
@@ -109,7 +109,7 @@ impl Moment {
 #[derive(Clone, Default)]
 struct Promised {
     /// Everything up to here was reported durable.
-    acknowledged: Serial,
+    acknowledged: Lsn,
     /// Everything that was ever given to the log and may be on disk.
     appended: Rc<Vec<Record>>,
     /// Up to where each group was released.
@@ -245,7 +245,7 @@ impl Life {
         self.back.clear();
         let found = recover(&mut self.recorder, &options(true), &BTreeMap::new()).unwrap();
         self.wal = found.wal;
-        let kept = self.wal.last_serial();
+        let kept = self.wal.last_lsn();
         let promised = &mut self.recorder.promised;
         assert!(kept >= promised.acknowledged);
         Rc::make_mut(&mut promised.appended).truncate(kept.0 as usize);
@@ -293,7 +293,7 @@ impl Life {
         }
         let op = self.wal.next_op(self.now);
         let appended = &mut self.recorder.promised.appended;
-        if self.wal.last_serial().0 > appended.len() as u64 {
+        if self.wal.last_lsn().0 > appended.len() as u64 {
             Rc::make_mut(appended).push(witness());
         }
         self.fore = op.map(|op| self.recorder.begin(op));
@@ -495,7 +495,7 @@ fn check(image: &MemoryDisk, moment: &Moment, before: &str, prng: &mut Prng, tal
     let promised = &moment.promised;
     let mut recorder = Recorder::new(image.clone(), promised.clone());
     let first = recovered(&mut recorder, promised, before);
-    let kept = first.wal.last_serial();
+    let kept = first.wal.last_lsn();
     tally.lost += u64::from(kept.0 < promised.appended.len() as u64);
     tally.gone += u64::from(first.groups.values().any(|group| group.released > Index(0)));
     if first.report.cut_bytes > 0 {
@@ -506,7 +506,7 @@ fn check(image: &MemoryDisk, moment: &Moment, before: &str, prng: &mut Prng, tal
     let mut disk = recorder.disk;
     let second = recovered(&mut disk, promised, before);
     assert_eq!(second.groups, first.groups, "{before}: a second look sees something else");
-    assert_eq!(second.wal.last_serial(), kept, "{before}");
+    assert_eq!(second.wal.last_lsn(), kept, "{before}");
     assert_eq!(second.report.cut_bytes, 0, "{before}: the cut was not whole");
     go_on(second, disk, promised, before, prng);
 }
@@ -516,7 +516,7 @@ fn check(image: &MemoryDisk, moment: &Moment, before: &str, prng: &mut Prng, tal
 fn recovered(disk: &mut dyn Disk, promised: &Promised, before: &str) -> Recovered {
     let found = recover(disk, &options(promised.known), &BTreeMap::new())
         .unwrap_or_else(|error| panic!("{before}: a tear made recovery refuse: {error}"));
-    let kept = found.wal.last_serial();
+    let kept = found.wal.last_lsn();
     let acknowledged = promised.acknowledged;
     assert!(kept >= acknowledged, "{before}: {kept} of {acknowledged}");
     assert!(kept.0 <= promised.appended.len() as u64, "{before}: {kept} was invented");
@@ -597,7 +597,7 @@ fn go_on(
         wal.release(*group, *index);
     }
     let mut promised = promised.clone();
-    let kept = wal.last_serial().0 as usize;
+    let kept = wal.last_lsn().0 as usize;
     // As large as what was lost here, so that a stale record behind it would stand
     // where the next one is looked for.
     let lost = promised.appended.get(kept).map_or(300, |record| record.body.len());

@@ -9,7 +9,7 @@
 mod kit;
 
 use base::prng::Prng;
-use base::{Serial, Time};
+use base::{Lsn, Time};
 use journal::disk::Disk;
 use journal::memory::MemoryDisk;
 use journal::record::{Found, HEADER_BYTES, Record, Seal, decode};
@@ -51,7 +51,7 @@ struct Stretch {
     start: usize,
     end: usize,
     /// The first serial that is lost with it.
-    serial: Serial,
+    lsn: Lsn,
 }
 
 fn stretches(disk: &mut MemoryDisk) -> Vec<Stretch> {
@@ -60,12 +60,12 @@ fn stretches(disk: &mut MemoryDisk) -> Vec<Stretch> {
     for (file, size) in files {
         let content = disk.read(&file, size).unwrap();
         let FoundHead::Good(head) = segment::decode(&content[..HEAD_BYTES]) else { continue };
-        all.push(Stretch { file: file.clone(), start: 0, end: HEAD_BYTES, serial: head.first });
+        all.push(Stretch { file: file.clone(), start: 0, end: HEAD_BYTES, lsn: head.first });
         let seal = Seal::new(&head.owner, head.lane, head.generation);
         let mut start = HEAD_BYTES;
         while let Found::Good { link, stored, .. } = decode(&content.slice(start..), &seal) {
             let end = start + stored;
-            all.push(Stretch { file: file.clone(), start, end, serial: link.serial });
+            all.push(Stretch { file: file.clone(), start, end, lsn: link.lsn });
             start = end;
         }
     }
@@ -78,10 +78,10 @@ fn a_flipped_bit_at_or_below_the_witness_is_named() {
     let (mut disk, _) = idle_log();
     let witness = recover(&mut disk.clone(), &options(), &BTreeMap::new()).unwrap().report.witness;
     let stretches = stretches(&mut disk);
-    assert_eq!((witness, stretches.last().unwrap().serial), (Serial(24), Serial(25)));
+    assert_eq!((witness, stretches.last().unwrap().lsn), (Lsn(24), Lsn(25)));
     let mut prng = Prng::new(1);
     let mut flips = 0;
-    for stretch in stretches.iter().filter(|stretch| stretch.serial <= witness) {
+    for stretch in stretches.iter().filter(|stretch| stretch.lsn <= witness) {
         for at in stretch.start..stretch.end {
             // Every byte of a record's header, and some of what is long and alike.
             if at - stretch.start >= HEADER_BYTES && !prng.chance(1, 9) {
@@ -96,7 +96,7 @@ fn a_flipped_bit_at_or_below_the_witness_is_named() {
                 panic!("{stretch:?} at {at}: {error}")
             };
             let place = (&file, offset as usize, from);
-            assert_eq!(place, (&stretch.file, stretch.start, stretch.serial), "at {at}");
+            assert_eq!(place, (&stretch.file, stretch.start, stretch.lsn), "at {at}");
             assert!(to >= witness, "{stretch:?}: only up to {to}");
             for (file, _) in rotten.list().unwrap() {
                 assert_eq!(rotten.content(&file), before.content(&file), "{file} was changed");
@@ -110,14 +110,14 @@ fn a_flipped_bit_at_or_below_the_witness_is_named() {
 #[test]
 fn a_lost_sector_at_or_below_the_witness_is_named() {
     let (mut disk, _) = idle_log();
-    for stretch in stretches(&mut disk).iter().filter(|stretch| stretch.serial <= Serial(24)) {
+    for stretch in stretches(&mut disk).iter().filter(|stretch| stretch.lsn <= Lsn(24)) {
         let mut rotten = disk.clone();
         let mut content = rotten.content(&stretch.file).unwrap().to_vec();
         content[stretch.start..stretch.end].fill(0);
         rotten.put(&stretch.file, &content);
         let error = recover(&mut rotten, &options(), &BTreeMap::new()).unwrap_err();
         let RecoverError::Damage { file, from, .. } = error else { panic!("{error}") };
-        assert_eq!((file, from), (stretch.file.clone(), stretch.serial));
+        assert_eq!((file, from), (stretch.file.clone(), stretch.lsn));
     }
 }
 
@@ -129,7 +129,7 @@ fn above_the_witness_a_flip_is_a_torn_write() {
     let last = stretches(&mut disk).pop().unwrap();
     disk.rot(&last.file, last.start as u64 + 20, 4);
     let found = recover(&mut disk, &options(), &BTreeMap::new()).unwrap();
-    assert_eq!(found.wal.last_serial(), Serial(24));
+    assert_eq!(found.wal.last_lsn(), Lsn(24));
     assert_eq!(found.groups, model(&appended[..24]));
     assert!(found.report.cut_bytes > 0);
 }
@@ -149,7 +149,7 @@ fn rot_where_no_record_stands_is_no_damage() {
 fn a_missing_or_shortened_or_exchanged_segment_is_named() {
     let (mut disk, _) = idle_log();
     let stretches = stretches(&mut disk);
-    let first_of = |file: &str| stretches.iter().find(|s| s.file == file).unwrap().serial;
+    let first_of = |file: &str| stretches.iter().find(|s| s.file == file).unwrap().lsn;
     let (second, third) = (segment::file_name(0, 2), segment::file_name(0, 3));
     let files = disk.list().unwrap();
     let content = |file: &str| disk.content(file).unwrap().to_vec();
@@ -165,7 +165,7 @@ fn a_missing_or_shortened_or_exchanged_segment_is_named() {
     for mut rotten in [shortened, exchanged, missing] {
         let error = recover(&mut rotten, &options(), &BTreeMap::new()).unwrap_err();
         let RecoverError::Damage { from, to, .. } = &error else { panic!("{error}") };
-        assert_eq!((*from, *to >= Serial(24)), (first_of(&second), true), "{error}");
+        assert_eq!((*from, *to >= Lsn(24)), (first_of(&second), true), "{error}");
     }
 }
 

@@ -74,8 +74,8 @@ proptest! {
         {
             (*kind, *clock, ballot.round) = (entry_kind, numbers[5], numbers[6]);
         }
-        let serial = base::Serial(numbers[7].max(1));
-        let link = Link { serial, durable: serial.prev(), prev_hash: numbers[6] };
+        let lsn = base::Lsn(numbers[7].max(1));
+        let link = Link { lsn, durable: lsn.prev(), prev_hash: numbers[6] };
         let mut bytes = Vec::new();
         let hash = encode_header(&record, &link, &seal, &mut bytes);
         bytes.extend_from_slice(&body);
@@ -95,7 +95,7 @@ proptest! {
     ) {
         let seal = Seal::new(&kit::options().owner, 3, 1);
         let record = kit::slot(1, index, round, index.saturating_sub(behind.into()), &body);
-        let link = Link { serial: base::Serial(2), durable: base::Serial(1), prev_hash: 6 };
+        let link = Link { lsn: base::Lsn(2), durable: base::Lsn(1), prev_hash: 6 };
         let mut bytes = Vec::new();
         let hash = encode_header(&record, &link, &seal, &mut bytes);
         bytes.extend_from_slice(&record.body);

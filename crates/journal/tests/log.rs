@@ -3,7 +3,7 @@
 
 mod kit;
 
-use base::{Ballot, GroupId, Incarnation, Index, NodeId, Serial, Time};
+use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::memory::MemoryDisk;
@@ -23,22 +23,22 @@ fn what_was_appended_is_recovered() {
     let mut disk = MemoryDisk::new();
     let Recovered { mut wal, groups, report } = start(&mut disk);
     assert!(groups.is_empty() && report.fresh);
-    assert_eq!(wal.append(entry(1, 1, false, b"one")), Serial(1));
-    assert_eq!(wal.append(entry(1, 2, false, b"two")), Serial(2));
-    assert_eq!(wal.append(vote(1, 9)), Serial(3));
-    assert_eq!(wal.append(entry(2, 4, false, &[9; 3000])), Serial(4));
-    assert_eq!(wal.append(entry(1, 2, true, b"other two")), Serial(5));
-    assert_eq!(wal.durable(), Serial(0));
+    assert_eq!(wal.append(entry(1, 1, false, b"one")), Lsn(1));
+    assert_eq!(wal.append(entry(1, 2, false, b"two")), Lsn(2));
+    assert_eq!(wal.append(vote(1, 9)), Lsn(3));
+    assert_eq!(wal.append(entry(2, 4, false, &[9; 3000])), Lsn(4));
+    assert_eq!(wal.append(entry(1, 2, true, b"other two")), Lsn(5));
+    assert_eq!(wal.durable(), Lsn(0));
     assert_eq!(drain(&mut wal, &mut disk, Time(1)).len(), 1, "one write for all");
-    assert_eq!((wal.durable(), wal.pending_bytes()), (Serial(5), 0));
+    assert_eq!((wal.durable(), wal.pending_bytes()), (Lsn(5), 0));
 
     let Recovered { wal, groups, report } = start(&mut disk);
-    assert_eq!((wal.last_serial(), wal.durable(), report.records), (Serial(5), Serial(5), 5));
+    assert_eq!((wal.last_lsn(), wal.durable(), report.records), (Lsn(5), Lsn(5), 5));
     let one = &groups[&GroupId(1)];
     assert_eq!(one.vote, Some((Ballot::new(9, NodeId(3)), Bytes::from("vote 9"))));
     let bodies: Vec<_> = one.entries.values().map(|entry| &entry.body[..]).collect();
     assert_eq!(bodies, [&b"one"[..], b"other two"]);
-    assert_eq!(one.entries[&Index(2)].serial, Serial(5));
+    assert_eq!(one.entries[&Index(2)].lsn, Lsn(5));
     assert_eq!(groups[&GroupId(2)].entries[&Index(4)].body, vec![9; 3000]);
 }
 
@@ -168,7 +168,7 @@ fn a_record_larger_than_a_segment_is_whole() {
     assert_eq!(sizes, [120, 4096, large.len() + 112, 4096, 120]);
     let found = start(&mut disk);
     assert_eq!(found.groups[&GroupId(1)].entries[&Index(2)].body, large);
-    assert_eq!(found.wal.durable(), Serial(3));
+    assert_eq!(found.wal.durable(), Lsn(3));
 }
 
 /// On a disk whose syncs take long, all that waits is written with few of them.
@@ -206,10 +206,10 @@ fn half_a_large_record_is_a_torn_write() {
             disk.sync(DiskOp::Write { file, offset, parts }).expect("room");
             break;
         }
-        assert_eq!(wal.on_done(Time(1), disk.perform(op)), Ok(Serial(1)));
+        assert_eq!(wal.on_done(Time(1), disk.perform(op)), Ok(Lsn(1)));
     }
     let Recovered { mut wal, report, .. } = start(&mut disk);
-    assert_eq!(wal.last_serial(), Serial(1));
+    assert_eq!(wal.last_lsn(), Lsn(1));
     assert!((1..=512).contains(&report.cut_bytes), "only its header is cut: {report:?}");
     wal.append(entry(1, 2, false, b"other"));
     drain(&mut wal, &mut disk, Time(1));
@@ -236,10 +236,10 @@ fn one_operation_at_a_time_and_what_arrives_meanwhile_is_the_next() {
     wal.append(entry(2, 1, false, b"c"));
     assert_eq!(wal.next_op(Time(1)), None);
     assert_eq!(wal.pending_bytes(), 3 * 120);
-    assert_eq!(wal.on_done(Time(2), disk.perform(first)), Ok(Serial(1)));
+    assert_eq!(wal.on_done(Time(2), disk.perform(first)), Ok(Lsn(1)));
     let second = wal.next_op(Time(2)).unwrap();
     assert_eq!(bytes_of(&second), 240);
-    assert_eq!(wal.on_done(Time(3), disk.perform(second)), Ok(Serial(3)));
+    assert_eq!(wal.on_done(Time(3), disk.perform(second)), Ok(Lsn(3)));
     assert_eq!(wal.next_op(Time(3)), None);
 }
 
@@ -254,10 +254,10 @@ fn an_idle_log_writes_one_witness_and_no_second() {
     assert_eq!(wal.deadline(), Some(due));
     assert_eq!(wal.next_op(Time(due.0 - 1)), None);
     assert_eq!(drain(&mut wal, &mut disk, due).len(), 1);
-    assert_eq!((wal.last_serial(), wal.durable(), wal.deadline()), (Serial(2), Serial(2), None));
+    assert_eq!((wal.last_lsn(), wal.durable(), wal.deadline()), (Lsn(2), Lsn(2), None));
     assert_eq!(wal.next_op(Time(u64::MAX)), None);
     let found = start(&mut disk);
-    assert_eq!((found.report.witness, found.wal.deadline()), (Serial(1), None));
+    assert_eq!((found.report.witness, found.wal.deadline()), (Lsn(1), None));
 }
 
 /// What follows a write on a slow disk does not find it busy with a witness.
@@ -302,10 +302,10 @@ fn what_is_known_to_be_committed_is_written_with_what_else_is() {
     wal.append(entry(1, 2, false, b"b"));
     wal.committed(due, group, life, Index(2));
     wal.append(next);
-    let before = wal.last_serial();
+    let before = wal.last_lsn();
     drain(&mut wal, &mut disk, due);
     drain(&mut wal, &mut disk, due + base::limits::WITNESS_DELAY);
-    assert_eq!(wal.last_serial(), before.next(), "one witness, and no record for the group");
+    assert_eq!(wal.last_lsn(), before.next(), "one witness, and no record for the group");
     assert_eq!(start(&mut disk).groups[&group].chosen, Index(2));
 }
 
@@ -392,7 +392,7 @@ fn a_log_without_room_for_a_segment_goes_on_when_there_is_room() {
     assert_eq!((wal.failed(), wal.room()), (None, 12 << 10));
     wal.append(entry(1, 1, false, &[1; 9000]));
     let op = wal.next_op(Time(1)).unwrap();
-    assert_eq!(wal.on_done(Time(1), disk.perform(op)), Ok(Serial(1)));
+    assert_eq!(wal.on_done(Time(1), disk.perform(op)), Ok(Lsn(1)));
     assert_eq!(wal.room(), (12 << 10) - 9112);
     wal.append(entry(1, 2, false, &[2; 9000]));
     assert_eq!((wal.next_op(Time(1)), wal.waits_for_segment(), wal.room()), (None, true, 0));
@@ -400,7 +400,7 @@ fn a_log_without_room_for_a_segment_goes_on_when_there_is_room() {
     assert_eq!(start(&mut disk.clone()).groups[&GroupId(1)].entries.len(), 1, "a restart works");
     disk.limit(None);
     drain(&mut wal, &mut disk, Time(1));
-    assert_eq!((wal.durable(), wal.waits_for_segment()), (Serial(2), false));
+    assert_eq!((wal.durable(), wal.waits_for_segment()), (Lsn(2), false));
     assert_eq!(start(&mut disk).groups[&GroupId(1)].entries.len(), 2);
 }
 
@@ -431,7 +431,7 @@ fn after_a_failure_the_log_is_dead() {
     assert_eq!(wal.on_done(Time(1), DiskDone::Failed(error.clone())), Err(error.clone()));
     wal.append(entry(1, 2, false, b"b"));
     assert_eq!((wal.next_op(Time(u64::MAX)), wal.deadline()), (None, None));
-    assert_eq!((wal.failed(), wal.durable()), (Some(&error), Serial(0)));
+    assert_eq!((wal.failed(), wal.durable()), (Some(&error), Lsn(0)));
 }
 
 #[test]
@@ -462,5 +462,5 @@ fn lanes_do_not_see_each_other() {
     drain(&mut wal, &mut disk, Time(1));
     let other = recover(&mut disk, &Options { lane: 1, ..options() }, &BTreeMap::new()).unwrap();
     assert!(other.report.fresh && other.groups.is_empty());
-    assert_eq!(start(&mut disk).wal.last_serial(), Serial(1));
+    assert_eq!(start(&mut disk).wal.last_lsn(), Lsn(1));
 }

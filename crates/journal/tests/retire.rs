@@ -8,7 +8,7 @@
 
 mod kit;
 
-use base::{Ballot, GroupId, Incarnation, Index, NodeId, Serial, Time};
+use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
@@ -73,7 +73,7 @@ fn what_checkpoints_hold_goes_and_promises_stay() {
     assert!(one.released <= Index(9) && one.entries.contains_key(&Index(10)));
     assert_eq!(two.vote, Some((Ballot::new(7, NodeId(3)), Bytes::from("vote 7"))));
     assert_eq!((two.entries.len(), two.released), (0, Index(0)));
-    assert_eq!(found.wal.last_serial(), wal.last_serial(), "serials go on");
+    assert_eq!(found.wal.last_lsn(), wal.last_lsn(), "serials go on");
 }
 
 /// A checkpoint of another node was taken over. Until the log says so, the entry at its place shows
@@ -319,7 +319,7 @@ fn a_segment_that_is_missing_at_the_floor_or_without_one_is_named() {
         let error = recover(&mut rotten, &options(), &BTreeMap::new()).unwrap_err();
         let RecoverError::Damage { file, offset, from, .. } = &error else { panic!("{error}") };
         assert_eq!((file, *offset), (&segment::file_name(0, floor), 0));
-        assert!(*from > Serial(1));
+        assert!(*from > Lsn(1));
     }
     let mut bare = disk;
     bare.sync(DiskOp::remove(FLOOR)).unwrap();

@@ -137,7 +137,7 @@ fn check_next_lease(
         subrequests.resume(id, request, None);
         return Ok(());
     };
-    host.requests.admit(now, id, GroupId::DIRECTORY, size_of::<Request>())?;
+    host.requests.admit(now, id, GroupId::METADATA, size_of::<Request>())?;
     let lookup = LeaseAsk { id: lease, renew: false };
     let query = match lease {
         ALL_LEASES => Query::LeaseKeys(lookup, LeaseStatus::default()),
@@ -151,7 +151,7 @@ fn check_next_lease(
 /// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove
 /// that: they overtake entries on a narrow link, and wait in the socket of a paused process.
 pub(crate) fn knows_rights(host: &ReplicaHost, now: Time) -> bool {
-    let Some(replica) = host.groups.get(GroupId::DIRECTORY) else { return false };
+    let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
     let heard = || replica.log.leader().and_then(|leader| host.connectivity.heard(leader));
     let confirmed = replica.reads.pending.confirmed();
     let confirmed = mutant!(HeartbeatConfirmsRights, confirmed, confirmed.max(heard()));
@@ -166,8 +166,8 @@ pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
         !reads.any() && reads.confirmed().is_none_or(|at| now.since(at) >= CONFIRM_AFTER)
     };
     if host.users().is_some_and(|it| !it.users.is_empty())
-        && host.groups.get(GroupId::DIRECTORY).is_some_and(is_due)
-        && let Some(Replica { reads, log, .. }) = host.wake(now, GroupId::DIRECTORY)
+        && host.groups.get(GroupId::METADATA).is_some_and(is_due)
+        && let Some(Replica { reads, log, .. }) = host.wake(now, GroupId::METADATA)
     {
         reads.read(log, Who::Replica, StateQuery::Members);
     }

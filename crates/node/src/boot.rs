@@ -7,18 +7,18 @@ mod resolve;
 
 use crate::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
 use crate::control::ControlPlane;
-use crate::directory::Own;
 use crate::eligibility::Eligibility;
 use crate::event::Member;
 use crate::factory::{Factory, NewReplica};
 use crate::groups::Groups;
 use crate::host::ReplicaHost;
 use crate::lane::Lane;
-use crate::past::Past;
+use crate::metadata::Own;
 use crate::peers;
 pub use crate::peers::Peer;
 use crate::replica::Limits;
 use crate::restore::{Restored, restore};
+use crate::retained_vote::RetainedVote;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -154,7 +154,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let (segment_bytes, must_exist) = (options.segment_bytes, known.is_some());
     let log = Log { protocol, segment_bytes, must_exist, others };
     let found = log.open(disk, owner, &states)?;
-    let Found { mut recovered, owner, stables, pasts, healing } = found;
+    let Found { mut recovered, owner, stables, retained_votes, healing } = found;
     let non_voting = if known.is_none() && others {
         identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
         true
@@ -168,11 +168,11 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let report = report(&recovered, &states, healing.as_deref());
     let peers = peers::first(&bootstrap, me);
     for (group, state) in &states {
-        recovered.wal.release(*group, state.keep.released());
+        recovered.wal.release(*group, state.stored.released());
     }
     // These shards were deleted or moved away, or are about to begin.
     recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));
-    let ready = Ready { owner, non_voting, healing, wal: recovered.wal, stables, pasts };
+    let ready = Ready { owner, non_voting, healing, wal: recovered.wal, stables, retained_votes };
     let lane = assemble(ready, &mut states, bootstrap, options, now)?;
     let incarnation = owner.incarnation;
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report })
@@ -186,7 +186,7 @@ pub(crate) fn restore_all(
     let mut found = checkpoint::find(disk, owner).map_err(BootError::Checkpoint)?;
     let mut states = BTreeMap::new();
     // Every other group has one from its first moment on.
-    found.entry(GroupId::DIRECTORY).or_default();
+    found.entry(GroupId::METADATA).or_default();
     found.entry(GroupId::DEFAULT).or_default();
     for (group, found) in found {
         states.insert(group, restore(disk, owner, group, found).map_err(BootError::Disk)?);
@@ -258,7 +258,7 @@ struct Ready {
     healing: Option<String>,
     wal: Wal,
     stables: BTreeMap<GroupId, Stable>,
-    pasts: BTreeMap<GroupId, Past>,
+    retained_votes: BTreeMap<GroupId, RetainedVote>,
 }
 
 fn assemble(
@@ -268,7 +268,7 @@ fn assemble(
     options: &BootOptions,
     now: Time,
 ) -> Result<Lane, BootError> {
-    let Ready { owner, non_voting, healing, wal, mut stables, mut pasts } = ready;
+    let Ready { owner, non_voting, healing, wal, mut stables, mut retained_votes } = ready;
     let mut prng = base::prng::Prng::new(options.seed);
     let mut groups = BTreeMap::new();
     let factory = Factory {
@@ -295,9 +295,9 @@ fn assemble(
         let named = group > GroupId::DEFAULT || bootstrap.joined.is_some();
         let voters = if named { Voters::majority([]) } else { bootstrap.voters.clone() };
         let (stable, first) = (stables.remove(&group).unwrap_or_default(), Members::new(voters));
-        let (healing, past) = (healing.is_some(), pasts.remove(&group));
-        let past = past.unwrap_or_else(|| factory.no_past());
-        let new = NewReplica { group, state, stable, first, non_voting, healing, past };
+        let (healing, retained) = (healing.is_some(), retained_votes.remove(&group));
+        let retained = retained.unwrap_or_else(|| factory.no_retained_vote());
+        let new = NewReplica { group, state, stable, first, non_voting, healing, retained };
         let replica = factory.replica(new, &mut prng, now);
         groups.insert(group, replica.map_err(|error| BootError::Open { group, error })?);
     }
@@ -307,7 +307,10 @@ fn assemble(
     let own = Own { me: owner.node, name, owner, client_urls, bootstrap };
     let groups = Groups::new(groups);
     let host = ReplicaHost::new(own, groups, factory, wal, options.request_timeout, prng, now);
-    Ok(Lane::new(host, ControlPlane::new(options.replace_after, pasts, eligibility, healing)))
+    Ok(Lane::new(
+        host,
+        ControlPlane::new(options.replace_after, retained_votes, eligibility, healing),
+    ))
 }
 
 /// What stays in memory below a checkpoint: not more than half of the log that

@@ -12,15 +12,15 @@ mod planner;
 mod repair;
 pub(crate) mod shards;
 
-use crate::directory::Change;
 use crate::eligibility::Eligibility;
 use crate::event::{Action, Member, MemberChange, Note, Response};
 use crate::execute::{Execution, write_metadata};
-use crate::groups::Whom;
+use crate::groups::Selection;
 use crate::host::ReplicaHost;
-use crate::job::{Job, Kept};
+use crate::job::{Job, StoredCheckpoint};
 use crate::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace};
-use crate::past::Past;
+use crate::metadata::Change;
+use crate::retained_vote::RetainedVote;
 use crate::watch_table::WatchTable;
 use crate::writes::Owner;
 use alloc::collections::BTreeMap;
@@ -50,14 +50,14 @@ impl ControlPlane {
     /// `damage` describes what the log has lost, if anything.
     pub(crate) fn new(
         replace_after: Option<Duration>,
-        pasts: BTreeMap<GroupId, Past>,
+        retained_votes: BTreeMap<GroupId, RetainedVote>,
         eligibility: Eligibility,
         damage: Option<String>,
     ) -> Self {
         Self {
             planner: Planner::new(replace_after),
             membership: MembershipReconciler::default(),
-            shards: ShardReconciler::new(pasts),
+            shards: ShardReconciler::new(retained_votes),
             repair: Repair::new(eligibility, damage),
             leaving: None,
         }
@@ -101,7 +101,7 @@ impl ControlPlane {
             MemberChange::Promote(node) => Change::Promote(node),
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
             MemberChange::Remove(node) => {
-                host.requests.admit(now, id, GroupId::DIRECTORY, 0)?;
+                host.requests.admit(now, id, GroupId::METADATA, 0)?;
                 self.plan(host, now, out, |planner, view, steps| {
                     planner.remove_member(view, (id, node), steps);
                 });
@@ -134,7 +134,7 @@ impl ControlPlane {
                 Change::Place { group, nodes }
             }
             KeyspaceChange::Create(new) => {
-                host.requests.admit(now, id, GroupId::DIRECTORY, 0)?;
+                host.requests.admit(now, id, GroupId::METADATA, 0)?;
                 self.plan(host, now, out, |planner, view, steps| {
                     planner.create_keyspace(view, (id, new), steps);
                 });
@@ -169,7 +169,12 @@ impl ControlPlane {
     }
 
     /// The first checkpoint of a new shard is on disk.
-    pub(crate) fn on_shard_created(&mut self, host: &mut ReplicaHost, now: Time, kept: Kept) {
+    pub(crate) fn on_shard_created(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        kept: StoredCheckpoint,
+    ) {
         // A node that may have lost a disk does not know how it has voted.
         self.shards.start_replica(host, now, kept, !self.repair.may_vote());
         self.membership.on_new_replica();
@@ -183,9 +188,9 @@ impl ControlPlane {
         out: &mut Vec<Action>,
         duty: impl FnOnce(&mut Planner, &View<'_>, &mut Vec<Step>),
     ) {
-        let Some(directory) = host.directory() else { return };
+        let Some(metadata) = host.metadata() else { return };
         let view =
-            View { now, host, directory, shards: &self.shards, leaving: self.leaving.is_some() };
+            View { now, host, metadata, shards: &self.shards, leaving: self.leaving.is_some() };
         let mut steps = Vec::new();
         duty(&mut self.planner, &view, &mut steps);
         steps.into_iter().for_each(|step| run_step(host, now, step, out));
@@ -228,14 +233,14 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: Step, out: &mut Vec<Action>
     match step {
         Step::Change(id, change) if host.requests.has(id) => {
             let body = change.encode_checked(host.requests.checked(id));
-            host.with_replica(now, out, GroupId::DIRECTORY, |replica, turn| {
+            host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
                 replica.write(turn, Owner::Client(id), body);
             });
         }
         // The request has expired.
         Step::Change(..) => {}
         Step::Announce(changes) => {
-            host.with_replica(now, out, GroupId::DIRECTORY, |replica, turn| {
+            host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
                 if replica.log.leader().is_some() {
                     changes
                         .iter()
@@ -256,18 +261,18 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: Step, out: &mut Vec<Action>
 /// one that is far behind cannot take over, and the next attempt should ask another.
 fn move_leaders_off_full_disk(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let reachable = host.peers.ids().filter(|peer| host.connectivity.reaches(now, *peer));
-    host.room.on_tick(reachable.collect());
-    if !host.room.should_hand_over(now, host.election_timeout()) {
+    host.space.on_tick(reachable.collect());
+    if !host.space.should_hand_over(now, host.election_timeout()) {
         return;
     }
     let random = host.prng.next();
-    host.for_replicas(Whom::Awake, now, out, |replica, turn| {
+    host.for_replicas(Selection::Awake, now, out, |replica, turn| {
         let members = replica.log.members();
         let mut targets = members.voters();
-        targets.retain(|voter| turn.room.has_space(*voter));
+        targets.retain(|voter| turn.space.has_space(*voter));
         let target =
             random.checked_rem(targets.len() as u64).and_then(|at| targets.get(at as usize));
-        if let Some(target) = target.filter(|_| turn.room.is_enough(replica.log.me, members)) {
+        if let Some(target) = target.filter(|_| turn.space.is_enough(replica.log.me, members)) {
             replica.transfer_leadership(turn, Some(*target));
         }
     });

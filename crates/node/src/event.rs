@@ -67,7 +67,7 @@ pub enum Event {
     },
     /// Whether this connection to a peer can take more: not while much of what it was given
     /// is unsent. What is not handed to it waits in the log, where it costs nothing.
-    Room {
+    Capacity {
         /// The peer.
         peer: NodeId,
         /// Which connection.
@@ -184,7 +184,7 @@ pub enum Connections {
     /// They are dead: each new one takes the place of its old one, now or when it is greeted.
     Replace,
     /// They live: the new ones are closed.
-    Keep,
+    StoredCheckpoints,
 }
 
 /// Which connection to a peer a frame takes, so that bulk never delays an election, and a
@@ -278,12 +278,12 @@ pub enum Note {
     Left,
     /// The disk has no room for something that must be made: as long as that is
     /// so, writes that need room are refused here, and all else goes on.
-    NoRoom {
+    DiskFull {
         /// What found none.
         why: DiskError,
     },
     /// The disk has room again.
-    Room,
+    DiskHasSpace,
     /// An operation of the log has lasted for several election timeouts, and nothing becomes
     /// durable here until it ends.
     DiskStalled {

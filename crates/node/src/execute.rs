@@ -1,8 +1,8 @@
 //! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
 
-use crate::directory::Change;
 use crate::event::{Action, Level, Queues, RequestError, Response, ShardStatus, Status};
 use crate::host::ReplicaHost;
+use crate::metadata::Change;
 use crate::reads::Who;
 use crate::replica::Replica;
 use crate::request::StateQuery;
@@ -48,7 +48,7 @@ pub(crate) fn write(
         // Only the leader knows how much of its log is left.
         let left = if log.leads() { turn.wal.room() } else { u64::MAX };
         let left = left.saturating_sub(body.len() as u64);
-        if !turn.room.admits(log.me, log.members(), command.is_free(), left) {
+        if !turn.space.admits(log.me, log.members(), command.is_free(), left) {
             return Err(RequestError::NoSpace);
         }
         turn.requests.admit(now, id, group, body.len())?;
@@ -70,8 +70,8 @@ pub(crate) fn write_metadata(
     out: &mut Vec<Action>,
 ) -> Execution {
     let body = change.encode_checked(host.requests.checked_now());
-    host.requests.admit(now, id, GroupId::DIRECTORY, body.len())?;
-    host.with_replica(now, out, GroupId::DIRECTORY, |replica, turn| {
+    host.requests.admit(now, id, GroupId::METADATA, body.len())?;
+    host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.write(turn, Owner::Client(id), body);
     });
     Ok(None)
@@ -91,7 +91,7 @@ pub(crate) fn read(
         Level::Linearizable => Who::Client(id),
         // Metadata never waits: operators need the list of members most when there is no leader.
         Level::Serializable
-            if group == GroupId::DIRECTORY
+            if group == GroupId::METADATA
                 || replica.reads.can_serve_locally(replica.machine().applied()) =>
         {
             return read_locally(host, replica, &query).map(Some);
@@ -168,7 +168,7 @@ pub(crate) fn move_leader(
         return Err(RequestError::BadTransferee);
     }
     host.requests.admit(now, id, GroupId::DEFAULT, size_of::<NodeId>())?;
-    host.with_replica(now, out, GroupId::DIRECTORY, |replica, turn| {
+    host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.transfer_leadership(turn, Some(to));
     });
     host.with_replica(now, out, GroupId::DEFAULT, |replica, turn| {
@@ -185,7 +185,7 @@ pub(crate) fn status(host: &ReplicaHost, now: Time, damage: Option<&str>) -> Exe
     let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
     let status = replica.status();
     Ok(Some(Response::Status(Box::new(Status {
-        no_room: host.room.is_short(),
+        no_room: host.space.is_short(),
         full_disks: blocking_full_disks(host, replica),
         disk_wait: host.stall.wait(now),
         lagging: host.connectivity.lagging.len(),
@@ -216,7 +216,7 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             read_only: !alarms.is_empty() || !blocking_full_disks(host, replica).is_empty(),
             stalled: host.stall.of(host.own.me, members),
             behind: replica.lagging_voters(now),
-            full: host.room.full_of(host.own.me, members),
+            full: host.space.full_of(host.own.me, members),
         }
     };
     Response::Shards(host.groups.range(GroupId::DEFAULT..).map(status).collect())
@@ -225,5 +225,5 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
 /// The members whose full disks stop the writes of a group; empty if a quorum has space.
 fn blocking_full_disks(host: &ReplicaHost, replica: &Replica) -> Vec<NodeId> {
     let (me, members) = (host.own.me, replica.log.members());
-    if host.room.is_enough(me, members) { Vec::new() } else { host.room.full_of(me, members) }
+    if host.space.is_enough(me, members) { Vec::new() } else { host.space.full_of(me, members) }
 }

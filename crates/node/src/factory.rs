@@ -2,10 +2,10 @@
 //! and when a shard is new.
 
 use crate::outgoing::Sender;
-use crate::past::Past;
 use crate::replica::log::ReplicatedLog;
 use crate::replica::{Limits, Replica};
 use crate::restore::Restored;
+use crate::retained_vote::RetainedVote;
 use base::prng::Prng;
 use base::{Era, GroupId, Time};
 use consensus::contract::{Retention, Setup, Stable, Timing};
@@ -44,7 +44,7 @@ pub(crate) struct NewReplica {
     /// Whether part of the log was lost.
     pub(crate) healing: bool,
     /// What the log has of earlier replicas of the group on this node, this one among them.
-    pub(crate) past: Past,
+    pub(crate) retained: RetainedVote,
 }
 
 impl Factory {
@@ -56,8 +56,8 @@ impl Factory {
         now: Time,
     ) -> Result<Replica, OpenError> {
         let Self { owner, protocol, timing, retention, limits, .. } = *self;
-        let NewReplica { group, state, stable, first, non_voting, healing, past } = new;
-        let incarnation = past.incarnation;
+        let NewReplica { group, state, stable, first, non_voting, healing, retained } = new;
+        let incarnation = retained.incarnation;
         let protocol = state.protocol.unwrap_or(protocol);
         let members = state.members.clone().unwrap_or_else(|| first.clone());
         let (me, seed) = (owner.node, prng.next());
@@ -66,19 +66,19 @@ impl Factory {
         let behind: alloc::vec::Vec<usize> =
             stable.entries.iter().map(|entry| entry.body.len()).collect();
         let mut protocol = Protocol::open(protocol, setup.clone(), stable)?;
-        protocol.live_as(incarnation.0);
+        protocol.set_incarnation(incarnation.0);
         let sender = Sender { incarnation, ..self.sender(group) };
         let process = prng.next();
         let healing = healing.then(|| Healing::new(process, me, members));
-        let log = ReplicatedLog::new(protocol, &setup, sender, past, limits.pending_bytes, now);
+        let log = ReplicatedLog::new(protocol, &setup, sender, retained, limits.pending_bytes, now);
         let mut replica = Replica::new(log, state, &setup, first, process, limits, healing);
-        behind.into_iter().for_each(|bytes| replica.checkpoints.keep.on_entry(bytes));
+        behind.into_iter().for_each(|bytes| replica.checkpoints.stored.on_entry(bytes));
         Ok(replica)
     }
 
     /// Of a group that never was here.
-    pub(crate) const fn no_past(&self) -> Past {
-        Past { incarnation: self.owner.incarnation, promise: None }
+    pub(crate) const fn no_retained_vote(&self) -> RetainedVote {
+        RetainedVote { incarnation: self.owner.incarnation, promise: None }
     }
 
     /// Who speaks for a group, whether it is here or not.

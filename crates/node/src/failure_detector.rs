@@ -11,12 +11,12 @@
 //! In both cases the request is sent again under its old id, so a late response to the first copy still counts.
 
 use crate::event::{Action, Class, Note};
-use crate::groups::Whom;
+use crate::groups::Selection;
 use crate::heartbeat::{Disk, GroupHeartbeat};
 use crate::host::ReplicaHost;
+use crate::quiescence::Activity;
 use crate::redial::Redial;
 use crate::replica::Replica;
-use crate::rest::Activity;
 use crate::wire::PeerMessage;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -67,10 +67,10 @@ impl FailureDetector {
     ) {
         host.connectivity.on_heartbeat(now, from, hears);
         self.redial.on_heartbeat(now, from, hears);
-        host.room.on_heartbeat(from, disk.full);
+        host.space.on_heartbeat(from, disk.full);
         host.stall.on_heartbeat(from, disk.stalled);
         for (group, activity, heartbeat) in groups {
-            if !host.groups.rests_on(group, activity, &heartbeat) {
+            if !host.groups.stays_quiescent(group, activity, &heartbeat) {
                 host.with_replica(now, out, group, |replica, turn| {
                     replica.on_heartbeat(turn, from, hears, activity, heartbeat);
                 });
@@ -94,7 +94,9 @@ impl FailureDetector {
         }
         mutant!(LostAnswersNotTold, host.send(peer, PeerMessage::Lost { class }), ());
         host.wake_if(now, |replica| replica.log.participants().contains(&peer));
-        host.for_replicas(Whom::Awake, now, out, |it, turn| it.on_requests_lost(turn, peer, class));
+        host.for_replicas(Selection::Awake, now, out, |it, turn| {
+            it.on_requests_lost(turn, peer, class)
+        });
         if class == Class::Bulk {
             // The peer may have restarted. Its next heartbeat names its process.
             host.round_trips.forget(peer);
@@ -118,7 +120,7 @@ pub(crate) fn on_link(
         return false;
     }
     host.wake_if(now, |replica| !up && replica.log.participants().contains(&peer));
-    host.for_replicas(Whom::Awake, now, out, |replica, turn| replica.on_link(turn, peer, up));
+    host.for_replicas(Selection::Awake, now, out, |replica, turn| replica.on_link(turn, peer, up));
     if !up {
         host.round_trips.forget(peer);
         host.loads.forget(peer);
@@ -137,23 +139,23 @@ pub(crate) fn on_capacity(
 ) {
     host.connectivity.on_room(peer, class, free);
     if free && class == Class::Bulk {
-        host.for_replicas(Whom::Awake, now, out, |replica, _| replica.log.dirty = true);
+        host.for_replicas(Selection::Awake, now, out, |replica, _| replica.log.dirty = true);
     }
 }
 
 /// Ticks the replicas that are awake, and sends one heartbeat for all of them to each peer.
 pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-    let reminder = |Replica { log, leadership, rest, .. }: &Replica| {
-        (log.sender.group, Activity::Rests, leadership.heartbeat(rest.time(now), log))
+    let reminder = |Replica { log, leadership, quiescence, .. }: &Replica| {
+        (log.sender.group, Activity::Quiescent, leadership.heartbeat(quiescence.time(now), log))
     };
     let mut groups: Vec<GroupHeartbeat> = host.groups.take_asked().map(reminder).collect();
-    host.for_replicas(Whom::Awake, now, out, |replica, turn| {
+    host.for_replicas(Selection::Awake, now, out, |replica, turn| {
         let (activity, heartbeat) = replica.tick(turn);
         groups.push((replica.log.sender.group, activity, heartbeat));
     });
-    let Some(sender) = host.groups.get(GroupId::DIRECTORY).map(|it| it.log.sender) else { return };
+    let Some(sender) = host.groups.get(GroupId::METADATA).map(|it| it.log.sender) else { return };
     let urls = urls_to_advertise(host);
-    let disk = Disk { full: host.room.is_short(), stalled: host.stall.is_stalled() };
+    let disk = Disk { full: host.space.is_short(), stalled: host.stall.is_stalled() };
     for peer in host.peers.ids() {
         let mut send = |message| host.outgoing.send(sender, peer, message);
         let hears = host.connectivity.hears(now, peer);
@@ -169,7 +171,7 @@ pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<A
 fn urls_to_advertise(host: &ReplicaHost) -> Option<Vec<String>> {
     let (me, bootstrap) = (host.own.me, &host.own.bootstrap);
     let initial = bootstrap.members.iter().find(|it| it.id == me);
-    let urls = &host.directory()?.member(me).or(initial)?.peer_urls;
+    let urls = &host.metadata()?.member(me).or(initial)?.peer_urls;
     let moved = initial.is_none_or(|initial| initial.peer_urls != *urls);
     (bootstrap.joined.is_some() || moved).then(|| urls.clone())
 }

@@ -13,10 +13,10 @@ mod error;
 use crate::backup::Head;
 use crate::boot::new_identity;
 use crate::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
-use crate::directory::Directory;
 use crate::factory::FIRST_ERA;
 use crate::job::StateRestore;
 use crate::machine::Machine;
+use crate::metadata::Metadata;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -76,7 +76,7 @@ pub struct Founding {
     /// There were users where the states are from.
     had_users: bool,
     /// What it will say of keyspaces beside `default`.
-    directory: Directory,
+    metadata: Metadata,
     /// The groups whose states were there, whoever holds them.
     states: BTreeSet<GroupId>,
     /// Those that this member holds, the life of its replica, and the promise that this has given.
@@ -126,7 +126,7 @@ impl Founding {
             only: options.keyspace.clone(),
             users: options.users,
             had_users: false,
-            directory: Directory::default(),
+            metadata: Metadata::default(),
             states: BTreeSet::new(),
             groups: Vec::new(),
             open: None,
@@ -141,11 +141,11 @@ impl Founding {
         }
         let group = GroupId(head.keyspace.0);
         let (incarnation, members, protocol) = match group {
-            GroupId::DIRECTORY | GroupId::DEFAULT => {
+            GroupId::METADATA | GroupId::DEFAULT => {
                 (self.owner.incarnation, Bytes::new(), self.bootstrap.protocol)
             }
             _ => {
-                let keyspaces = self.directory.keyspaces();
+                let keyspaces = self.metadata.keyspaces();
                 let (keyspace, shard) = (keyspaces.of_shard(group), keyspaces.shard(group));
                 let (keyspace, shard) =
                     keyspace.zip(shard).ok_or(FoundError::Keyspace(head.keyspace))?;
@@ -162,7 +162,7 @@ impl Founding {
         let (index, clock, chunks) = (head.place.index, head.clock, Vec::new());
         let protocol = protocol as u8;
         let contents = Contents { group, index, ballot, clock, chunks, protocol, members };
-        let here = self.directory.keyspaces().shard(group);
+        let here = self.metadata.keyspaces().shard(group);
         if here.is_none_or(|shard| shard.nodes.contains(&self.owner.node)) {
             let restoring = StateRestore::new(group);
             self.open = Some(Open {
@@ -180,9 +180,9 @@ impl Founding {
     /// Whether a group is of the keyspace that is wanted, or all are.
     fn wants(&self, group: GroupId) -> bool {
         let name = match group {
-            GroupId::DIRECTORY => return true,
+            GroupId::METADATA => return true,
             GroupId::DEFAULT => Some("default"),
-            _ => self.directory.keyspaces().of_shard(group).map(|keyspace| &keyspace.name[..]),
+            _ => self.metadata.keyspaces().of_shard(group).map(|keyspace| &keyspace.name[..]),
         };
         self.only.is_none() || self.only.as_deref() == name
     }
@@ -195,7 +195,7 @@ impl Founding {
         };
         restoring.add(chunk)?;
         // The first one is written when the state is known.
-        if contents.group == GroupId::DIRECTORY || !core::mem::replace(has_head, true) {
+        if contents.group == GroupId::METADATA || !core::mem::replace(has_head, true) {
             return Ok(());
         }
         contents.chunks.push(write_chunk(disk, &self.owner, contents.group, chunk)?);
@@ -207,8 +207,8 @@ impl Founding {
         let Some(open) = self.open.take() else { return Ok(()) };
         let Open { revision, mut contents, incarnation, promise, restoring, .. } = open;
         let mut state = match restoring.finish(contents.index)? {
-            Machine::Directory(directory) => {
-                self.directory = directory.refounded(self.bootstrap.clone(), self.users);
+            Machine::Metadata(metadata) => {
+                self.metadata = metadata.refounded(self.bootstrap.clone(), self.users);
                 return Ok(());
             }
             Machine::Service(state) => state,
@@ -228,18 +228,18 @@ impl Founding {
 
     /// There is no further state: the directory is finished, its identity last.
     pub fn finish(mut self, disk: &mut dyn Disk) -> Result<Founded, FoundError> {
-        if let Some(missing) = self.directory.keep(&self.states) {
+        if let Some(missing) = self.metadata.keep(&self.states) {
             return Err(FoundError::Missing(missing));
         }
-        self.states.remove(&GroupId::DIRECTORY);
+        self.states.remove(&GroupId::METADATA);
         if self.states.is_empty() {
             return Err(FoundError::Nothing(self.only.unwrap_or_default()));
         }
-        let has_users = !self.directory.users().is_untouched();
-        if has_users || self.directory.keyspaces().all().next().is_some() {
+        let has_users = !self.metadata.users().is_untouched();
+        if has_users || self.metadata.keyspaces().all().next().is_some() {
             self.begin_directory(disk)?;
         }
-        let lost_users = self.had_users && !self.directory.users().enabled();
+        let lost_users = self.had_users && !self.metadata.users().enabled();
         let Self { owner, name, bootstrap, segment_bytes, groups, .. } = self;
         begin_log(disk, owner, segment_bytes, &groups)?;
         if bootstrap.members.len() > 1 {
@@ -251,10 +251,10 @@ impl Founding {
 
     /// The directory begins with what it says of keyspaces and users; without any it begins empty.
     fn begin_directory(&mut self, disk: &mut dyn Disk) -> Result<(), FoundError> {
-        let (group, protocol) = (GroupId::DIRECTORY, self.bootstrap.protocol);
+        let (group, protocol) = (GroupId::METADATA, self.bootstrap.protocol);
         let (ballot, promise) = Protocol::founding(protocol);
-        let chunk = write_chunk(disk, &self.owner, group, &self.directory.encode())?;
-        let (index, clock, chunks) = (self.directory.applied(), 0, Vec::from([chunk]));
+        let chunk = write_chunk(disk, &self.owner, group, &self.metadata.encode())?;
+        let (index, clock, chunks) = (self.metadata.applied(), 0, Vec::from([chunk]));
         let (protocol, members) = (protocol as u8, Bytes::new());
         let contents = Contents { group, index, ballot, clock, chunks, protocol, members };
         disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;

@@ -62,19 +62,19 @@ pub enum What {
 /// Everything that a frame says; nothing if it cannot be read.
 #[must_use]
 pub fn frame_summary(frame: &Bytes) -> Vec<MessageSummary> {
-    let posts = wire::decode_frame(frame.clone()).unwrap_or_default();
-    let seen = |post: wire::Post| MessageSummary {
-        group: post.group,
-        bytes: size(&post),
-        what: what(post.message),
+    let envelopes = wire::decode_frame(frame.clone()).unwrap_or_default();
+    let seen = |envelope: wire::GroupMessage| MessageSummary {
+        group: envelope.group,
+        bytes: size(&envelope),
+        what: what(envelope.message),
     };
-    posts.into_iter().map(seen).collect()
+    envelopes.into_iter().map(seen).collect()
 }
 
 /// A message has one encoding, so it is as long as it was.
-fn size(post: &wire::Post) -> usize {
+fn size(envelope: &wire::GroupMessage) -> usize {
     let mut bytes = Vec::new();
-    wire::put_post(&mut bytes, post);
+    wire::put_envelope(&mut bytes, envelope);
     bytes.len()
 }
 
@@ -106,12 +106,12 @@ fn what(message: PeerMessage) -> What {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{Post, begin_frame, put_post};
+    use crate::wire::{GroupMessage, begin_frame, put_envelope};
     use base::{ChunkId, Era, Incarnation};
 
     #[test]
     fn a_frame_is_seen_through_and_noise_is_nothing() {
-        let post = |message| Post {
+        let envelope = |message| GroupMessage {
             group: GroupId::DEFAULT,
             era: Era(1),
             incarnation: Incarnation(5),
@@ -119,7 +119,9 @@ mod tests {
         };
         let mut frame = begin_frame();
         let part = PeerMessage::Part { id: ChunkId([9; 32]), plain: Bytes::from_static(b"chunk") };
-        [post(part), post(PeerMessage::WhoAmI)].iter().for_each(|post| put_post(&mut frame, post));
+        [envelope(part), envelope(PeerMessage::WhoAmI)]
+            .iter()
+            .for_each(|envelope| put_envelope(&mut frame, envelope));
         let bytes = frame.len() - begin_frame().len();
         let seen = frame_summary(&frame.into());
         assert_eq!(seen.iter().map(|it| it.bytes).sum::<usize>(), bytes);

@@ -1,8 +1,8 @@
 //! The replicas of a lane. Those that rest cost nothing until somebody wants something of them, and
 //! in a turn those cost nothing to which nothing happens: a node may have hundreds.
 
+use crate::quiescence::Activity;
 use crate::replica::Replica;
-use crate::rest::Activity;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -31,7 +31,7 @@ pub(crate) struct Groups {
 
 /// To whom something is to happen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Whom {
+pub(crate) enum Selection {
     /// All who do not rest.
     Awake,
     /// Those for whom it is time, and those below.
@@ -61,20 +61,20 @@ impl Groups {
     /// One that goes on resting: for what gives it nothing to do.
     pub(crate) fn get_mut(&mut self, group: GroupId) -> Option<&mut Replica> {
         if self.awake.contains_key(&group) {
-            self.stir(group);
+            self.touch(group);
         }
         self.all.get_mut(&group)
     }
 
     /// Something happens to one that is awake.
-    fn stir(&mut self, group: GroupId) {
+    fn touch(&mut self, group: GroupId) {
         if let Err(place) = self.touched.binary_search(&group) {
             self.touched.insert(place, group);
         }
     }
 
     /// Something happens to all that are awake.
-    fn stir_all(&mut self) {
+    fn touch_all(&mut self) {
         if self.touched.len() < self.awake.len() {
             self.touched.clear();
             self.touched.extend(self.awake.keys());
@@ -83,7 +83,7 @@ impl Groups {
 
     /// The same of all.
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
-        self.stir_all();
+        self.touch_all();
         self.all.values_mut()
     }
 
@@ -113,19 +113,19 @@ impl Groups {
     }
 
     /// Does something with each of these.
-    pub(crate) fn each(&mut self, whom: Whom, mut work: impl FnMut(&mut Replica)) {
-        match whom {
-            Whom::Awake => self.stir_all(),
-            Whom::Due(now) => {
+    pub(crate) fn each(&mut self, selection: Selection, mut work: impl FnMut(&mut Replica)) {
+        match selection {
+            Selection::Awake => self.touch_all(),
+            Selection::Due(now) => {
                 let due = self.due.iter().take_while(|(due, _)| *due <= now);
                 let due: Vec<GroupId> = due.map(|(_, group)| *group).collect();
-                due.into_iter().for_each(|group| self.stir(group));
+                due.into_iter().for_each(|group| self.touch(group));
             }
-            Whom::Written => {
+            Selection::Written => {
                 let written = core::mem::take(&mut self.writing);
-                written.into_iter().for_each(|group| self.stir(group));
+                written.into_iter().for_each(|group| self.touch(group));
             }
-            Whom::Touched => {}
+            Selection::Touched => {}
         }
         let Self { all, touched, .. } = self;
         for group in touched.iter() {
@@ -139,7 +139,7 @@ impl Groups {
         touched.retain(|group| {
             let Some(replica) = all.get(group) else { return false };
             let alarm = awake.entry(*group).or_default();
-            let next = replica.deadline().map(|due| replica.rest.clock(due));
+            let next = replica.deadline().map(|due| replica.quiescence.clock(due));
             // Most that happens only puts off what is next: then it is looked at once too often,
             // and not sorted in again in every turn.
             let early = alarm.is_some_and(|alarm| now < alarm && next.is_none_or(|it| alarm <= it));
@@ -164,7 +164,7 @@ impl Groups {
         self.still(group);
         self.all.insert(group, replica);
         self.awake.insert(group, None);
-        self.stir(group);
+        self.touch(group);
     }
 
     pub(crate) fn remove(&mut self, group: GroupId) -> Option<Replica> {
@@ -185,8 +185,8 @@ impl Groups {
         }
         if self.resting.remove(&group).is_some() {
             base::sometimes!(Woken);
-            let Replica { log, rest, .. } = self.all.get_mut(&group)?;
-            rest.wake(now, log.leader().filter(|_| !log.leads()).and_then(heard));
+            let Replica { log, quiescence, .. } = self.all.get_mut(&group)?;
+            quiescence.wake(now, log.leader().filter(|_| !log.leads()).and_then(heard));
             self.awake.insert(group, None);
         }
         self.get_mut(group)
@@ -210,7 +210,7 @@ impl Groups {
     }
 
     /// These rest from now on, until then at the latest.
-    pub(crate) fn rest(&mut self, group: GroupId, until: Time) {
+    pub(crate) fn quiesce(&mut self, group: GroupId, until: Time) {
         base::sometimes!(Rested);
         self.still(group);
         self.resting.insert(group, until);
@@ -231,7 +231,7 @@ impl Groups {
     }
 
     /// Another node says this of a group. Whether that goes on resting all the same.
-    pub(crate) fn rests_on(
+    pub(crate) fn stays_quiescent(
         &mut self,
         group: GroupId,
         activity: Activity,
@@ -243,12 +243,12 @@ impl Groups {
         };
         let position = (log.protocol().status().ballot, log.protocol().last());
         let idle_here =
-            activity == Activity::Calm && (heartbeat.ballot, heartbeat.last) == position;
+            activity == Activity::Idle && (heartbeat.ballot, heartbeat.last) == position;
         if idle_here && log.leads() {
             // The follower has missed that the leader is quiescent.
             self.asked.insert(group);
         }
-        idle_here || activity == Activity::Rests
+        idle_here || activity == Activity::Quiescent
     }
 
     /// Those that rest and must say so again.

@@ -1,6 +1,6 @@
 //! What nodes tell each other at every tick, to the byte: one message for all groups.
 
-use crate::rest::Activity;
+use crate::quiescence::Activity;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::{Ballot, GroupId, Index, NodeId};
@@ -46,7 +46,7 @@ pub(crate) fn put_heartbeats(
         let follows = flag(heartbeat.silence.is_some(), FOLLOWS);
         frame.put_varint(group.0);
         let activity =
-            flag(*activity == Activity::Calm, CALM) | flag(*activity == Activity::Rests, RESTS);
+            flag(*activity == Activity::Idle, CALM) | flag(*activity == Activity::Quiescent, RESTS);
         let role = flag(heartbeat.leads, LEADS) | flag(heartbeat.candidate, CANDIDATE);
         frame.put_u8(role | flag(heartbeat.quorum, QUORUM) | follows | activity);
         put_ballot(frame, heartbeat.ballot);
@@ -73,8 +73,8 @@ pub(crate) fn take_heartbeats(
         let (leads, quorum) = (flags & LEADS != 0, flags & QUORUM != 0);
         let activity = match flags & (CALM | RESTS) {
             0 => Activity::Awake,
-            CALM => Activity::Calm,
-            _ => Activity::Rests,
+            CALM => Activity::Idle,
+            _ => Activity::Quiescent,
         };
         let candidate = flags & CANDIDATE != 0;
         groups.push((

@@ -1,17 +1,17 @@
 //! The replicas of a lane, and the disk, network and request table that they share.
 
 use crate::connectivity::Connectivity;
-use crate::directory::{Directory, Own};
+use crate::disk_space::DiskSpace;
 use crate::event::{Action, Halt, Note};
 use crate::factory::Factory;
-use crate::groups::{Groups, Whom};
+use crate::groups::{Groups, Selection};
 use crate::keyspace::Keyspace;
 use crate::loads::Loads;
+use crate::metadata::{Metadata, Own};
 use crate::outgoing::Outgoing;
 use crate::peers::{self, Peers};
 use crate::replica::Replica;
 use crate::requests::Requests;
-use crate::room::Room;
 use crate::round_trip::RoundTrips;
 use crate::stall::Stall;
 use crate::turn::Turn;
@@ -19,7 +19,7 @@ use crate::users::Users;
 use crate::wire::PeerMessage;
 use alloc::vec::Vec;
 use base::prng::Prng;
-use base::{GroupId, Index, KeyspaceId, NodeId, Serial, Time};
+use base::{GroupId, Index, KeyspaceId, Lsn, NodeId, Time};
 use consensus::coordinator::lately;
 use core::time::Duration;
 use journal::disk::DiskDone;
@@ -34,9 +34,9 @@ pub(crate) struct ReplicaHost {
     pub(crate) factory: Factory,
     pub(crate) wal: Wal,
     /// I76: only what the log has confirmed as durable. Every acknowledgement relies on it.
-    durable: Serial,
+    durable: Lsn,
     /// Which disks are full.
-    pub(crate) room: Room,
+    pub(crate) space: DiskSpace,
     /// Which disks have stalled.
     pub(crate) stall: Stall,
     /// Checkpoint chunks to read for other nodes.
@@ -71,7 +71,7 @@ impl ReplicaHost {
             factory,
             durable: wal.durable(),
             wal,
-            room: Room::default(),
+            space: DiskSpace::default(),
             stall: Stall::new(timing.election),
             loads: Loads::default(),
             connectivity: Connectivity::new(timing.heartbeat, lately(timing), now),
@@ -95,7 +95,7 @@ impl ReplicaHost {
             wal: &mut self.wal,
             outgoing: &mut self.outgoing,
             loads: &mut self.loads,
-            room: &mut self.room,
+            space: &mut self.space,
             stall: &self.stall,
             requests: &mut self.requests,
             halt: &mut self.halt,
@@ -114,21 +114,21 @@ impl ReplicaHost {
     ) -> Option<T> {
         let (groups, mut turn) = self.split(now, out);
         let replica = groups.wake(now, group, |node| turn.connectivity.heard(node))?;
-        turn.now = replica.rest.time(now);
+        turn.now = replica.quiescence.time(now);
         Some(work(replica, &mut turn))
     }
 
     /// Runs `work` on the selected replicas.
     pub(crate) fn for_replicas(
         &mut self,
-        whom: Whom,
+        selection: Selection,
         now: Time,
         out: &mut Vec<Action>,
         mut work: impl FnMut(&mut Replica, &mut Turn<'_>),
     ) {
         let (groups, mut turn) = self.split(now, out);
-        groups.each(whom, |replica| {
-            turn.now = replica.rest.time(now);
+        groups.each(selection, |replica| {
+            turn.now = replica.quiescence.time(now);
             work(replica, &mut turn);
         });
     }
@@ -141,7 +141,7 @@ impl ReplicaHost {
         work: impl FnMut(&mut Replica, &mut Turn<'_>),
     ) {
         self.wake_if(now, |_| true);
-        self.for_replicas(Whom::Awake, now, out, work);
+        self.for_replicas(Selection::Awake, now, out, work);
     }
 
     pub(crate) fn wake(&mut self, now: Time, group: GroupId) -> Option<&mut Replica> {
@@ -156,23 +156,23 @@ impl ReplicaHost {
     /// Quiesces the replicas that have decided to in this turn.
     pub(crate) fn quiesce_replicas(&mut self, now: Time, out: &mut Vec<Action>) {
         let mut quiescent = Vec::new();
-        self.for_replicas(Whom::Touched, now, out, |replica, turn| {
+        self.for_replicas(Selection::Touched, now, out, |replica, turn| {
             if let Some(until) = replica.maybe_quiesce(turn) {
                 quiescent.push((replica.log.sender.group, until));
             }
         });
-        quiescent.into_iter().for_each(|(group, until)| self.groups.rest(group, until));
+        quiescent.into_iter().for_each(|(group, until)| self.groups.quiesce(group, until));
     }
 
     /// Starts one disk operation for all records of the turn, unless one is running.
     pub(crate) fn flush_wal(&mut self, now: Time, out: &mut Vec<Action>) {
         if let Some(op) = self.wal.next_op(now) {
             out.push(Action::Disk(op));
-            let early = self.wal.last_serial();
+            let early = self.wal.last_lsn();
             base::mutant!(AckBeforeSync, (), self.on_durable(now, early, out));
         }
         // Records that wait for free space do not show a stalled disk.
-        let waits = self.wal.is_busy() || self.wal.waits_for_segment() && !self.room.is_short();
+        let waits = self.wal.is_busy() || self.wal.waits_for_segment() && !self.space.is_short();
         if let Some(lasted) = self.stall.end_turn(now, waits) {
             out.push(Action::Note(Note::DiskAnswers { lasted }));
         }
@@ -187,23 +187,23 @@ impl ReplicaHost {
         }
     }
 
-    fn on_durable(&mut self, now: Time, durable: Serial, out: &mut Vec<Action>) {
-        base::invariant!(I76, durable <= self.wal.last_serial());
+    fn on_durable(&mut self, now: Time, durable: Lsn, out: &mut Vec<Action>) {
+        base::invariant!(I76, durable <= self.wal.last_lsn());
         if durable > self.durable {
             self.durable = durable;
             self.outgoing.release(durable);
-            self.for_replicas(Whom::Written, now, out, Replica::on_durable);
+            self.for_replicas(Selection::Written, now, out, Replica::on_durable);
         }
     }
 
     /// Sends a message that concerns the node and not one group.
     pub(crate) fn send(&mut self, to: NodeId, message: PeerMessage) {
-        if let Some(replica) = self.groups.get(GroupId::DIRECTORY) {
+        if let Some(replica) = self.groups.get(GroupId::METADATA) {
             self.outgoing.send(replica.log.sender, to, message);
         }
     }
 
-    pub(crate) const fn durable(&self) -> Serial {
+    pub(crate) const fn durable(&self) -> Lsn {
         self.durable
     }
 
@@ -212,17 +212,17 @@ impl ReplicaHost {
     }
 
     /// The cluster's metadata, as far as this node has applied it.
-    pub(crate) fn directory(&self) -> Option<&Directory> {
-        self.groups.get(GroupId::DIRECTORY)?.machine().directory()
+    pub(crate) fn metadata(&self) -> Option<&Metadata> {
+        self.groups.get(GroupId::METADATA)?.machine().metadata()
     }
 
     pub(crate) fn users(&self) -> Option<&Users> {
-        self.directory().map(Directory::users)
+        self.metadata().map(Metadata::users)
     }
 
     /// A keyspace other than `default`, if this node knows of it.
     pub(crate) fn keyspace(&self, id: KeyspaceId) -> Option<&Keyspace> {
-        self.directory()?.keyspaces().get(id)
+        self.metadata()?.keyspaces().get(id)
     }
 
     /// The term of a group for responses; 1 if this node has no replica of it.
@@ -233,7 +233,7 @@ impl ReplicaHost {
     /// Whether the local replica of a group can serve requests without delay. A follower with a full or stalled
     /// disk cannot: it buffers one window of entries, and then the leader sends no more.
     pub(crate) fn can_serve(&self, group: GroupId) -> bool {
-        let disk_works = || !self.room.is_short() && !self.stall.is_stalled();
+        let disk_works = || !self.space.is_short() && !self.stall.is_stalled();
         self.groups.get(group).is_some_and(|it| it.log.leads() || it.is_caught_up() && disk_works())
     }
 

@@ -16,7 +16,7 @@ mod transfer;
 
 pub(crate) use checkpoint::Checkpoint;
 pub(crate) use install::Install;
-pub(crate) use outcome::{Kept, Outcome, Unfit, Wanted};
+pub(crate) use outcome::{Outcome, StoredCheckpoint, Unfit, Wanted};
 pub(crate) use plan::{Places, Planning};
 pub(crate) use state_restore::{StateRestore, StateRestoreError};
 pub(crate) use transfer::{ChunkSearch, Load, Save};

@@ -16,7 +16,7 @@ use crate::authorizer::{Authorizer, confirm_rights};
 use crate::control::ControlPlane;
 use crate::event::{Action, Class, Event, Halt, Note, RequestError, Response, WatchEvent};
 use crate::failure_detector::{FailureDetector, on_capacity, on_link};
-use crate::groups::Whom;
+use crate::groups::Selection;
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
 use crate::revocations::Revocations;
@@ -79,8 +79,9 @@ impl Lane {
             Lifecycle::Halted => return reject_after_halt(&event, out),
             Lifecycle::New => {
                 // Entries that the log knows to be committed are applied before any request is answered.
-                self.host
-                    .for_replicas(Whom::Awake, now, out, |it, turn| it.step(turn, Input::Flush));
+                self.host.for_replicas(Selection::Awake, now, out, |it, turn| {
+                    it.step(turn, Input::Flush)
+                });
                 self.lifecycle = Lifecycle::Starting;
             }
             Lifecycle::Starting | Lifecycle::Ready => {}
@@ -120,7 +121,7 @@ impl Lane {
                 }
             }
             Event::Greeted { peer } => self.detector.redial.on_greeted(now, peer),
-            Event::Room { peer, class, free } => on_capacity(host, now, peer, class, free, out),
+            Event::Capacity { peer, class, free } => on_capacity(host, now, peer, class, free, out),
             Event::Watch { key, open } => self.on_watch(now, key, open, out),
             Event::Progress { key, all } => {
                 watches.update(host, now, key, |it| it.progress(key, all))
@@ -150,11 +151,11 @@ impl Lane {
         if self.lifecycle == Lifecycle::Halted {
             return None;
         }
-        let ReplicaHost { connectivity, requests, wal, room, groups, .. } = &self.host;
+        let ReplicaHost { connectivity, requests, wal, space, groups, .. } = &self.host;
         [
             requests.deadline(),
             wal.deadline(),
-            room.deadline(),
+            space.deadline(),
             groups.deadline(),
             self.control.deadline(),
         ]
@@ -171,8 +172,8 @@ impl Lane {
             confirm_rights(&mut self.host, now);
         }
         // At a tick every replica checks its timers: some wait for a peer to fall silent, not for a deadline.
-        let whom = if is_tick { Whom::Awake } else { Whom::Due(now) };
-        self.host.for_replicas(whom, now, out, Replica::on_timeout);
+        let selection = if is_tick { Selection::Awake } else { Selection::Due(now) };
+        self.host.for_replicas(selection, now, out, Replica::on_timeout);
         let mut expired: BTreeMap<GroupId, BTreeSet<RequestId>> = BTreeMap::new();
         for (group, id) in self.host.requests.expired(now) {
             expired.entry(group).or_default().insert(id);
@@ -185,7 +186,7 @@ impl Lane {
 
     /// Batches the work of the turn's events: one disk operation, and one frame per connection.
     fn end_turn(&mut self, now: Time, out: &mut Vec<Action>) {
-        self.host.for_replicas(Whom::Touched, now, out, Replica::end_turn);
+        self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         self.control.repair.advance(&mut self.host, now, out);
         self.scheduler.start_jobs(&mut self.host, now, out);
         self.host.flush_wal(now, out);

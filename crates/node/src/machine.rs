@@ -1,6 +1,6 @@
 //! What a group's log means: the metadata of the cluster, or a service.
 
-use crate::directory::{Change, Directory, Own};
+use crate::metadata::{Change, Metadata, Own};
 use crate::request::StateQuery;
 use crate::response::{RequestError, Response};
 use crate::snapshot::Source;
@@ -14,7 +14,7 @@ use service::state::{ServiceKind, State, UnknownCommand};
 #[derive(Clone, Debug)]
 pub(crate) enum Machine {
     /// Group 0.
-    Directory(Directory),
+    Metadata(Metadata),
     /// Every other group.
     Service(State),
 }
@@ -23,7 +23,7 @@ impl Machine {
     /// The empty machine of a group; only shards of named keyspaces are of another service than etcd's.
     pub(crate) fn new(group: GroupId, kind: ServiceKind) -> Self {
         match group {
-            GroupId::DIRECTORY => Self::Directory(Directory::default()),
+            GroupId::METADATA => Self::Metadata(Metadata::default()),
             GroupId(shard) => Self::Service(State::new(kind, KeyspaceId(shard))),
         }
     }
@@ -31,7 +31,7 @@ impl Machine {
     /// How far the log is applied.
     pub(crate) const fn applied(&self) -> Index {
         match self {
-            Self::Directory(directory) => directory.applied(),
+            Self::Metadata(metadata) => metadata.applied(),
             Self::Service(state) => state.applied(),
         }
     }
@@ -40,16 +40,16 @@ impl Machine {
     pub(crate) fn apply(&mut self, entry: &Entry) -> Result<Option<Response>, UnknownCommand> {
         let command = entry.kind == EntryKind::Command;
         match self {
-            Self::Directory(directory) => {
+            Self::Metadata(metadata) => {
                 let change = command.then(|| Change::decode_checked(&entry.body)).transpose();
                 let change = change.map_err(|_| UnknownCommand)?;
                 let checked = change.as_ref().map_or(Envelope::OF_NODE, |(checked, _)| *checked);
-                let late = checked < directory.users().restricted();
+                let late = checked < metadata.users().restricted();
                 if mutant!(OldRightsApplied, late, false) {
-                    directory.apply(entry.index, None);
+                    metadata.apply(entry.index, None);
                     return Ok(Some(Response::Error(RequestError::RightsChanged)));
                 }
-                Ok(directory.apply(entry.index, change.map(|(_, change)| change)))
+                Ok(metadata.apply(entry.index, change.map(|(_, change)| change)))
             }
             Self::Service(state) if command => {
                 let answer = state.apply(entry.index, entry.clock, &entry.body)?;
@@ -66,7 +66,7 @@ impl Machine {
     /// [`Machine::apply`] will not understand it.
     pub(crate) fn frees(&self, body: &Bytes) -> Option<bool> {
         match self {
-            Self::Directory(_) => Change::decode(body).ok().map(|_| true),
+            Self::Metadata(_) => Change::decode(body).ok().map(|_| true),
             Self::Service(state) => state.is_free(body),
         }
     }
@@ -74,7 +74,7 @@ impl Machine {
     /// The client and sequence number of a command, if it is numbered.
     pub(crate) fn number(&self, body: &Bytes) -> Option<(u64, u64)> {
         match self {
-            Self::Directory(_) => None,
+            Self::Metadata(_) => None,
             Self::Service(state) => state.number(body),
         }
     }
@@ -86,17 +86,17 @@ impl Machine {
             (Self::Service(state), StateQuery::Service(query)) => {
                 state.query(query).map_or_else(wrong_machine, Response::Service)
             }
-            (Self::Directory(directory), StateQuery::Members) => {
-                Response::Members(directory.members())
+            (Self::Metadata(metadata), StateQuery::Members) => {
+                Response::Members(metadata.members())
             }
-            (Self::Directory(directory), StateQuery::Keyspaces) => {
-                Response::Keyspaces(directory.keyspaces().all().cloned().collect())
+            (Self::Metadata(metadata), StateQuery::Keyspaces) => {
+                Response::Keyspaces(metadata.keyspaces().all().cloned().collect())
             }
-            (Self::Directory(directory), StateQuery::Drained) => {
-                Response::Drained(directory.keyspaces().drained().collect())
+            (Self::Metadata(metadata), StateQuery::Drained) => {
+                Response::Drained(metadata.keyspaces().drained().collect())
             }
-            (Self::Directory(directory), StateQuery::Users(query)) => {
-                Response::Users(directory.users().query(query))
+            (Self::Metadata(metadata), StateQuery::Users(query)) => {
+                Response::Users(metadata.users().query(query))
             }
             _ => wrong_machine(),
         }
@@ -104,18 +104,18 @@ impl Machine {
 
     /// What the group's log lacks and this node should propose.
     pub(crate) fn housekeeping(&self, own: &Own, leads: bool) -> Option<Bytes> {
-        self.directory()?.lacks(own, leads).map(|it| it.encode())
+        self.metadata()?.lacks(own, leads).map(|it| it.encode())
     }
 
     /// Whether nothing is missing here that others must know of this node.
     pub(crate) fn knows(&self, own: &Own) -> bool {
-        self.directory().is_none_or(|it| it.has(own.me) && it.lacks(own, true).is_none())
+        self.metadata().is_none_or(|it| it.has(own.me) && it.lacks(own, true).is_none())
     }
 
     /// The state of a service, if it is one.
     pub(crate) const fn service(&self) -> Option<&State> {
         match self {
-            Self::Directory(_) => None,
+            Self::Metadata(_) => None,
             Self::Service(state) => Some(state),
         }
     }
@@ -123,15 +123,15 @@ impl Machine {
     /// The same, to be swept.
     pub(crate) const fn service_mut(&mut self) -> Option<&mut State> {
         match self {
-            Self::Directory(_) => None,
+            Self::Metadata(_) => None,
             Self::Service(state) => Some(state),
         }
     }
 
     /// The directory, if it is that.
-    pub(crate) const fn directory(&self) -> Option<&Directory> {
+    pub(crate) const fn metadata(&self) -> Option<&Metadata> {
         match self {
-            Self::Directory(directory) => Some(directory),
+            Self::Metadata(metadata) => Some(metadata),
             Self::Service(_) => None,
         }
     }
@@ -139,20 +139,20 @@ impl Machine {
     /// The state as it is now, for a slow reader; costs nearly nothing.
     pub(crate) fn freeze(&self) -> Source {
         match self {
-            Self::Directory(directory) => Source::Directory(Some(directory.encode())),
+            Self::Metadata(metadata) => Source::Metadata(Some(metadata.encode())),
             Self::Service(state) => Source::Service(state.freeze()),
         }
     }
 
     /// The incarnation of a node's disk, if this is the directory and has it.
     pub(crate) fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
-        self.directory()?.incarnation(node)
+        self.metadata()?.incarnation(node)
     }
 
     /// A hash of everything applied: equal on every replica that applied as much.
     pub(crate) fn state_hash(&self) -> u64 {
         match self {
-            Self::Directory(directory) => directory.state_hash(),
+            Self::Metadata(metadata) => metadata.state_hash(),
             Self::Service(state) => state.hash(),
         }
     }

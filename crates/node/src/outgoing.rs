@@ -2,11 +2,11 @@
 //! one frame per peer and connection.
 
 use crate::event::{Action, Class};
-use crate::wire::{self, PeerMessage, Post};
+use crate::wire::{self, GroupMessage, PeerMessage};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
-use base::{Era, GroupId, Incarnation, NodeId, Serial, sometimes};
+use base::{Era, GroupId, Incarnation, Lsn, NodeId, sometimes};
 use consensus::contract::Parcel;
 
 /// A frame is closed before the largest message could overflow it.
@@ -39,7 +39,7 @@ type Frame = (NodeId, Class, Vec<u8>);
 
 impl Outgoing {
     /// Takes a message; it leaves when its write is durable.
-    pub(crate) fn post(&mut self, sender: Sender, parcel: Parcel, durable: Serial) {
+    pub(crate) fn send_when_durable(&mut self, sender: Sender, parcel: Parcel, durable: Lsn) {
         match parcel.release(durable) {
             Ok((to, message)) => self.send(sender, to, PeerMessage::ProtocolMessage(message)),
             Err(parcel) => {
@@ -80,7 +80,7 @@ impl Outgoing {
         let place = self.frame(to, class);
         let Some((.., frame)) = self.frames.get_mut(place) else { return };
         let Sender { group, era, incarnation } = sender;
-        wire::put_post(frame, &Post { group, era, incarnation, message });
+        wire::put_envelope(frame, &GroupMessage { group, era, incarnation, message });
         if frame.len() >= FRAME_FULL {
             self.full.push(self.frames.remove(place));
         }
@@ -97,7 +97,7 @@ impl Outgoing {
     }
 
     /// Lets go what `durable` allows.
-    pub(crate) fn release(&mut self, durable: Serial) {
+    pub(crate) fn release(&mut self, durable: Lsn) {
         for _ in 0..self.waiting.len() {
             let Some((sender, parcel)) = self.waiting.pop_front() else { return };
             match parcel.release(durable) {

@@ -18,12 +18,12 @@ mod write_path;
 
 use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response, Status};
 use crate::fetch::Fetch;
-use crate::job::{Job, Kept, Unfit};
+use crate::job::{Job, StoredCheckpoint, Unfit};
 use crate::machine::Machine;
-use crate::past::Past;
+use crate::quiescence::Quiescence;
 use crate::reads::Who;
-use crate::rest::Rest;
 use crate::restore::Restored;
+use crate::retained_vote::RetainedVote;
 use crate::snapshot::Snapshot;
 use crate::turn::Turn;
 use crate::watches::Watches;
@@ -70,7 +70,7 @@ pub(crate) struct Replica {
     pub(crate) watches: Watches,
     pub(crate) checkpoints: Checkpointer,
     pub(crate) leadership: LeadershipPolicy,
-    pub(crate) rest: Rest,
+    pub(crate) quiescence: Quiescence,
     /// The members until the log or a checkpoint names others.
     initial_members: Members,
     /// The applied index of the metadata at which the members last matched it.
@@ -97,9 +97,9 @@ impl Replica {
             writes: WritePath::new(process, limits.sweep_per_turn),
             reads: ReadPath::new(process, log.lead_since, log.election_timeout),
             watches: Watches::default(),
-            checkpoints: Checkpointer::new(state.keep, limits.checkpoint_bytes),
+            checkpoints: Checkpointer::new(state.stored, limits.checkpoint_bytes),
             leadership: LeadershipPolicy::new(setup),
-            rest: Rest::default(),
+            quiescence: Quiescence::default(),
             initial_members,
             reconciled: Index::ZERO,
             non_voting: setup.non_voting,
@@ -123,7 +123,7 @@ impl Replica {
     /// Handles the output of the protocol, if it was stepped, and the writes that have an outcome.
     fn advance(&mut self, turn: &mut Turn<'_>) {
         if self.log.has_output() {
-            self.log.persist(turn, |bytes| self.checkpoints.keep.on_entry(bytes));
+            self.log.persist(turn, |bytes| self.checkpoints.stored.on_entry(bytes));
             if let Some(lead) = self.log.outbox.lead.take() {
                 self.on_leader_change(turn, lead);
             }
@@ -161,7 +161,7 @@ impl Replica {
     fn apply(&mut self, turn: &mut Turn<'_>, commit: Index) {
         let Self { log, state, writes, .. } = self;
         let group = log.sender.group;
-        turn.wal.committed(turn.clock, group, log.past.incarnation, commit);
+        turn.wal.committed(turn.clock, group, log.retained.incarnation, commit);
         while state.machine.applied() < commit {
             let index = state.machine.applied().next();
             let Some(entry) = log.protocol().entry(index) else {
@@ -310,7 +310,7 @@ impl Replica {
     }
 
     /// A checkpoint of this replica is on disk.
-    pub(crate) fn on_checkpoint(&mut self, turn: &mut Turn<'_>, kept: Kept) {
+    pub(crate) fn on_checkpoint(&mut self, turn: &mut Turn<'_>, kept: StoredCheckpoint) {
         base::sometimes!(CheckpointMade);
         let Contents { group, index, .. } = kept.contents;
         let (chunks, bytes) = (kept.contents.chunks.len(), kept.contents.bytes());
@@ -332,7 +332,7 @@ impl Replica {
     pub(crate) fn install(
         &mut self,
         turn: &mut Turn<'_>,
-        built: Result<(Kept, Box<Machine>), Unfit>,
+        built: Result<(StoredCheckpoint, Box<Machine>), Unfit>,
     ) {
         let Self { log, state, checkpoints, writes, .. } = self;
         let (kept, machine) = match built {
@@ -356,7 +356,7 @@ impl Replica {
         if let Some(service) = base::mutant!(WatchSkipsInstall, None, state.machine.service()) {
             self.watches.lose_places(State::revision(service));
         }
-        checkpoints.keep.on_installed(kept);
+        checkpoints.stored.on_installed(kept);
         writes.pending.on_skipped(index, &mut writes.outcomes);
         self.advance(turn);
         self.step(turn, Input::Restore { place, clock, members });
@@ -376,7 +376,7 @@ impl Replica {
 
     /// The voters that lack entries which this leader wrote a while ago.
     pub(crate) fn lagging_voters(&self, clock: Time) -> Vec<NodeId> {
-        let mut lagging = self.log.protocol().behind(self.rest.time(clock));
+        let mut lagging = self.log.protocol().behind(self.quiescence.time(clock));
         lagging.retain(|node| self.log.members().votes(*node));
         lagging
     }
@@ -421,7 +421,7 @@ impl Replica {
     }
 
     /// Retires the replica. Returns its vote, which must outlive it, and its state.
-    pub(crate) fn into_parts(self) -> (Past, Machine) {
-        (self.log.past, self.state.machine)
+    pub(crate) fn into_parts(self) -> (RetainedVote, Machine) {
+        (self.log.retained, self.state.machine)
     }
 }

@@ -183,7 +183,7 @@ impl Request {
         match (self.about(), &self.body) {
             (Some(keyspace), _) => GroupId(keyspace.0),
             (None, Body::Status | Body::Shards | Body::MoveLeader(_)) => GroupId::DEFAULT,
-            (None, _) => GroupId::DIRECTORY,
+            (None, _) => GroupId::METADATA,
         }
     }
 

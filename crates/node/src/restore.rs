@@ -1,10 +1,10 @@
 //! From the checkpoints on a disk to the states they hold: the newest that can
 //! be read; the older one if the newest is damaged.
 
-use crate::job::{Kept, StateRestore};
-use crate::keep::Keep;
+use crate::job::{StateRestore, StoredCheckpoint};
 use crate::keyspace::ServiceKind;
 use crate::machine::Machine;
+use crate::stored_checkpoints::StoredCheckpoints;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -30,7 +30,7 @@ pub(crate) struct Restored {
     /// Who took part there; `None` if there is no checkpoint, or it does not say.
     pub(crate) members: Option<Members>,
     /// The checkpoints.
-    pub(crate) keep: Keep,
+    pub(crate) stored: StoredCheckpoints,
     /// What could not be used, for people.
     pub(crate) damaged: Vec<String>,
 }
@@ -46,7 +46,7 @@ pub(crate) fn restore(
     let mut found = found.into_iter();
     while let Some(next) = found.next() {
         let kept = match next {
-            Found::Good { slot, contents } => Kept { contents, slot },
+            Found::Good { slot, contents } => StoredCheckpoint { contents, slot },
             Found::Damaged { file, why, .. } => {
                 base::sometimes!(CheckpointFellBack);
                 damaged.push(format!("{file}: {why}"));
@@ -56,7 +56,7 @@ pub(crate) fn restore(
         match read(disk, owner, &kept)? {
             Ok(machine) => {
                 let older = found.find_map(|it| match it {
-                    Found::Good { slot, contents } => Some(Kept { contents, slot }),
+                    Found::Good { slot, contents } => Some(StoredCheckpoint { contents, slot }),
                     Found::Damaged { .. } => None,
                 });
                 return Ok(restored(machine, kept, older, damaged));
@@ -71,31 +71,31 @@ pub(crate) fn restore(
         Machine::new(group, ServiceKind::Etcd),
         Place { ballot: Ballot::ZERO, index: Index::ZERO },
     );
-    let (clock, protocol, members, keep) = Default::default();
-    Ok(Restored { machine, place, clock, protocol, members, keep, damaged })
+    let (clock, protocol, members, stored) = Default::default();
+    Ok(Restored { machine, place, clock, protocol, members, stored, damaged })
 }
 
 /// The state of the checkpoint `kept`.
 pub(crate) fn restored(
     machine: Machine,
-    kept: Kept,
-    older: Option<Kept>,
+    kept: StoredCheckpoint,
+    older: Option<StoredCheckpoint>,
     damaged: Vec<String>,
 ) -> Restored {
     let Contents { index, ballot, clock, protocol, .. } = kept.contents;
     let protocol = ProtocolKind::from_u8(protocol);
     let members = Members::decode(&kept.contents.members).ok();
-    let keep = Keep::found(Some(kept), older);
-    Restored { machine, place: Place { ballot, index }, clock, protocol, members, keep, damaged }
+    let stored = StoredCheckpoints::found(Some(kept), older);
+    Restored { machine, place: Place { ballot, index }, clock, protocol, members, stored, damaged }
 }
 
 /// The state of one checkpoint, or what is wrong with it.
 fn read(
     disk: &mut dyn Disk,
     owner: &Owner,
-    kept: &Kept,
+    kept: &StoredCheckpoint,
 ) -> Result<Result<Machine, String>, DiskError> {
-    let Kept { contents, slot } = kept;
+    let StoredCheckpoint { contents, slot } = kept;
     let mut restoring = StateRestore::new(contents.group);
     for chunk in &contents.chunks {
         let file = match disk.perform(checkpoint::read_chunk(contents.group, *slot, chunk)) {

@@ -48,7 +48,7 @@ impl Revocations {
             return host.requests.answer(client, term, response);
         }
         // Only etcd's data model has clients, and so only it has fences.
-        let all = host.directory().into_iter().flat_map(|it| it.keyspaces().all());
+        let all = host.metadata().into_iter().flat_map(|it| it.keyspaces().all());
         let all = all.filter(|it| it.service == ServiceKind::Etcd).flat_map(|it| &it.shards);
         let groups = all.map(|shard| shard.group).chain([GroupId::DEFAULT]);
         // An attempt that has timed out may have set some. On slow disks no single one has the time for all.
@@ -89,7 +89,7 @@ impl Revocations {
         let applied =
             matches!(response, Response::Service(Answer::Kv(reply)) if reply.result.is_ok());
         // "No such keyspace" proves nothing: the other node may not know of the shard yet.
-        if applied || host.directory().is_some_and(|it| it.keyspaces().is_gone(group)) {
+        if applied || host.metadata().is_some_and(|it| it.keyspaces().is_gone(group)) {
             shards.remove(&group);
         } else {
             shards.insert(group, false);

@@ -96,7 +96,7 @@ impl Router {
                 let group = keyspace.group(shard).ok_or(RequestError::NoSuchKeyspace)?;
                 let request = request.of_shard(group);
                 if let Some(missing) = self.references.missing(&spread, (shard, group), &request) {
-                    host.requests.admit(now, id, GroupId::DIRECTORY, size_of::<Request>())?;
+                    host.requests.admit(now, id, GroupId::METADATA, size_of::<Request>())?;
                     references::resolve_next(host, subrequests, id, request, missing);
                 } else if host.can_serve(group) {
                     return Ok(Some(request));
@@ -126,7 +126,7 @@ impl Router {
             return Err(RequestError::SeveralShards);
         };
         let merge = Merge::new(id, query, groups.len()).ok_or(RequestError::SeveralShards)?;
-        host.requests.admit(now, id, GroupId::DIRECTORY, size_of::<Merge>())?;
+        host.requests.admit(now, id, GroupId::METADATA, size_of::<Merge>())?;
         self.last_merge += 1;
         self.merges.insert(self.last_merge, merge);
         for (at, group) in groups.into_iter().enumerate() {
@@ -165,7 +165,7 @@ fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> b
     }
     // The entries that a stalled disk has not taken are in memory.
     let is_current =
-        !host.room.is_short() && host.groups.get(group).is_some_and(Replica::is_caught_up);
+        !host.space.is_short() && host.groups.get(group).is_some_and(Replica::is_caught_up);
     let is_isolated = || {
         remote::candidates(host, group).iter().all(|node| !host.connectivity.reaches(now, *node))
     };
@@ -179,7 +179,7 @@ pub(crate) fn is_unknown(host: &ReplicaHost, keyspace: KeyspaceId) -> bool {
 
 /// A linearizable read that brings this node's list of keyspaces up to date.
 pub(crate) const fn list_keyspaces() -> Request {
-    Request::of_node(GroupId::DIRECTORY, Body::Read(StateQuery::Keyspaces))
+    Request::of_node(GroupId::METADATA, Body::Read(StateQuery::Keyspaces))
 }
 
 /// The shard that holds all keys of a watch. Watches are not forwarded, so it must be on this node.

@@ -30,15 +30,15 @@ impl JobScheduler {
         {
             out.push(Action::Job(Job::load(load)));
         }
-        if host.room.may_log(now)
+        if host.space.may_log(now)
             && let Some(ops) = host.wal.next_maintenance()
         {
             out.push(Action::Job(Job::maintenance(ops)));
         }
         self.checkpoint_wanted |= host.groups.touched().any(|it| it.checkpoints.is_due());
-        if (self.checkpoint_wanted || !self.round.is_empty() || host.room.is_short())
-            && !host.groups.awake().any(|it| it.checkpoints.keep.is_writing())
-            && host.room.may_checkpoint(now)
+        if (self.checkpoint_wanted || !self.round.is_empty() || host.space.is_short())
+            && !host.groups.awake().any(|it| it.checkpoints.stored.is_writing())
+            && host.space.may_checkpoint(now)
         {
             self.start_checkpoint(host, now, out);
         }
@@ -51,8 +51,8 @@ impl JobScheduler {
                 let is_outdated = |it: &Replica| it.checkpoints.is_outdated(it.machine().applied());
                 let outdated = host.groups.iter().filter(|(_, replica)| is_outdated(replica));
                 self.round.extend(outdated.map(|(group, _)| group));
-            } else if host.room.is_short() {
-                host.room.no_checkpoint_needed();
+            } else if host.space.is_short() {
+                host.space.no_checkpoint_needed();
                 report_free_space(host, out);
             }
         }
@@ -75,18 +75,18 @@ impl JobScheduler {
         outcome: Outcome,
         out: &mut Vec<Action>,
     ) {
-        let was_full = host.room.is_short();
+        let was_full = host.space.is_short();
         match outcome {
             Outcome::Maintenance => {
                 host.wal.on_maintenance(Ok(()));
-                host.room.on_log(host.wal.is_short());
+                host.space.on_log(host.wal.is_short());
             }
             Outcome::NoRoom { wanted, why } => {
                 self.on_disk_full(host, control, now, wanted, why, out)
             }
             Outcome::Checkpoint(kept) => {
                 let group = kept.contents.group;
-                host.room.on_checkpoint(group);
+                host.space.on_checkpoint(group);
                 if control.shards.is_creating(group) {
                     control.on_shard_created(host, now, kept);
                 } else {
@@ -94,7 +94,7 @@ impl JobScheduler {
                 }
             }
             Outcome::Cancelled(group) => {
-                host.with_replica(now, out, group, |it, _| it.checkpoints.keep.abandon());
+                host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
             }
             Outcome::Loaded { group, to, id, plain } => {
                 host.loads.on_read();
@@ -114,7 +114,7 @@ impl JobScheduler {
             }
             Outcome::Installed { group, result } => {
                 if result.is_ok() {
-                    host.room.on_checkpoint(group);
+                    host.space.on_checkpoint(group);
                 }
                 host.with_replica(now, out, group, |replica, turn| replica.install(turn, result));
             }
@@ -142,33 +142,33 @@ impl JobScheduler {
         why: DiskError,
         out: &mut Vec<Action>,
     ) {
-        let (was_full, timeout) = (host.room.is_short(), host.election_timeout());
+        let (was_full, timeout) = (host.space.is_short(), host.election_timeout());
         match wanted {
             Wanted::Maintenance => {
                 host.wal.on_maintenance(Err(why.clone()));
-                host.room.no_log(now, timeout);
+                host.space.no_log(now, timeout);
             }
             Wanted::Checkpoint(group) => {
                 base::sometimes!(CheckpointWithoutRoom);
                 self.round.clear();
-                host.room.no_checkpoint(group, now, timeout);
+                host.space.no_checkpoint(group, now, timeout);
                 control.shards.cancel_creation(group);
-                host.with_replica(now, out, group, |it, _| it.checkpoints.keep.abandon());
+                host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
             }
             Wanted::Save(group) | Wanted::Install(group) => {
                 let installing = matches!(wanted, Wanted::Install(_));
                 host.with_replica(now, out, group, |replica, turn| {
-                    turn.room.no_fetch(now, timeout);
+                    turn.space.no_fetch(now, timeout);
                     replica.checkpoints.on_disk_full(replica.machine().applied(), installing);
                 });
-                return out.push(Action::Note(Note::NoRoom { why }));
+                return out.push(Action::Note(Note::DiskFull { why }));
             }
         }
         if !was_full {
-            out.push(Action::Note(Note::NoRoom { why }));
+            out.push(Action::Note(Note::DiskFull { why }));
             // The rest of the log is reserved for commands that free space. The other nodes must know at once.
             send_heartbeats(host, now, out);
-            host.room.should_hand_over(now, timeout);
+            host.space.should_hand_over(now, timeout);
             host.for_all_replicas(now, out, |it, turn| it.transfer_leadership(turn, None));
         }
     }
@@ -176,8 +176,8 @@ impl JobScheduler {
 
 /// Reports that a disk which was full has space again, if it has.
 fn report_free_space(host: &ReplicaHost, out: &mut Vec<Action>) {
-    if !host.room.is_short() {
+    if !host.space.is_short() {
         base::sometimes!(RoomAgain);
-        out.push(Action::Note(Note::Room));
+        out.push(Action::Note(Note::DiskHasSpace));
     }
 }

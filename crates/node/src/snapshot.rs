@@ -71,7 +71,7 @@ impl Eq for Snapshot {}
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
     /// The directory: one chunk, until it was taken.
-    Directory(Option<Bytes>),
+    Metadata(Option<Bytes>),
     /// A service.
     Service(Frozen),
 }
@@ -79,7 +79,7 @@ pub(crate) enum Source {
 impl Source {
     fn service(&self) -> Option<&Frozen> {
         match self {
-            Self::Directory(_) => None,
+            Self::Metadata(_) => None,
             Self::Service(frozen) => Some(frozen),
         }
     }
@@ -87,7 +87,7 @@ impl Source {
     /// The next chunk, in canonical order.
     pub(crate) fn next_chunk(&mut self) -> Option<Bytes> {
         match self {
-            Self::Directory(chunk) => chunk.take(),
+            Self::Metadata(chunk) => chunk.take(),
             Self::Service(frozen) => frozen.next_chunk(),
         }
     }

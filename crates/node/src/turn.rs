@@ -1,15 +1,15 @@
 //! The parts of a lane that a replica borrows while it handles an event.
 
 use crate::connectivity::Connectivity;
-use crate::directory::Own;
+use crate::disk_space::DiskSpace;
 use crate::event::{Action, Halt};
 use crate::loads::Loads;
+use crate::metadata::Own;
 use crate::outgoing::Outgoing;
 use crate::requests::Requests;
-use crate::room::Room;
 use crate::stall::Stall;
 use alloc::vec::Vec;
-use base::{Index, Serial, Time};
+use base::{Index, Lsn, Time};
 use journal::wal::Wal;
 
 /// The time, and everything that the replicas of a lane share. See [`crate::host::ReplicaHost`] for the fields.
@@ -19,14 +19,14 @@ pub(crate) struct Turn<'a> {
     pub(crate) now: Time,
     /// The node's time.
     pub(crate) clock: Time,
-    pub(crate) durable: Serial,
+    pub(crate) durable: Lsn,
     pub(crate) own: &'a Own,
     pub(crate) connectivity: &'a Connectivity,
     pub(crate) reconciled: Index,
     pub(crate) wal: &'a mut Wal,
     pub(crate) outgoing: &'a mut Outgoing,
     pub(crate) loads: &'a mut Loads,
-    pub(crate) room: &'a mut Room,
+    pub(crate) space: &'a mut DiskSpace,
     pub(crate) stall: &'a Stall,
     pub(crate) requests: &'a mut Requests,
     pub(crate) halt: &'a mut Option<Halt>,

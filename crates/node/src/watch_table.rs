@@ -2,7 +2,7 @@
 
 use crate::authorizer::{Authorizer, knows_rights};
 use crate::event::{Action, RequestError, WatchEvent, WatchOpen};
-use crate::groups::Whom;
+use crate::groups::Selection;
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
 use crate::router::shard_of_watch;
@@ -139,12 +139,17 @@ impl WatchTable {
             let term = self.close(host, now, key).map_or(1, |group| host.term(group));
             out.push(Action::Watch { key, term, event: WatchEvent::Error(why) });
         }
-        host.for_replicas(Whom::Touched, now, out, |Replica { watches, state, log, .. }, turn| {
-            let Some(service) = state.service() else { return };
-            for closed in watches.fill(turn.now, service, log.term(), turn.out) {
-                self.all.remove(&closed);
-            }
-        });
+        host.for_replicas(
+            Selection::Touched,
+            now,
+            out,
+            |Replica { watches, state, log, .. }, turn| {
+                let Some(service) = state.service() else { return };
+                for closed in watches.fill(turn.now, service, log.term(), turn.out) {
+                    self.all.remove(&closed);
+                }
+            },
+        );
     }
 
     /// Authorizes the next watches again if the users have changed. Returns those that must end.

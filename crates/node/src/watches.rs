@@ -27,12 +27,12 @@ const REVISIONS_PER_WORK: u64 = 16;
 #[derive(Debug)]
 struct Watch {
     credit: u32,
-    stand: Stand,
+    stand: IdlePosition,
 }
 
 /// I110: where a watch stands: in the one cohort that has it, or without room.
 #[derive(Debug)]
-enum Stand {
+enum IdlePosition {
     /// With others.
     In(CohortId),
     /// Without room.
@@ -64,7 +64,7 @@ impl Watches {
             sometimes!(WatchCaughtUp);
         }
         let (filter, next) = (self.cohorts.shared(filter), from.unwrap_or(current.next()));
-        let stand = Stand::Apart(filter, next);
+        let stand = IdlePosition::Apart(filter, next);
         self.stalled += 1;
         self.open.insert(key, Watch { credit: 0, stand });
         self.credit(key, credit);
@@ -75,12 +75,12 @@ impl Watches {
     pub(crate) fn credit(&mut self, key: WatchKey, batches: u32) {
         let Some(watch) = self.open.get_mut(&key) else { return };
         watch.credit = watch.credit.saturating_add(batches);
-        if let Stand::Apart(filter, next) = &watch.stand
+        if let IdlePosition::Apart(filter, next) = &watch.stand
             && watch.credit > 0
         {
             let next = base::mutant!(SlowWatchSkips, *next, self.seen.next().max(*next));
             let place = (Arc::clone(filter), next);
-            watch.stand = Stand::In(self.cohorts.join(place, key, self.seen));
+            watch.stand = IdlePosition::In(self.cohorts.join(place, key, self.seen));
             self.stalled -= 1;
         }
     }
@@ -88,8 +88,8 @@ impl Watches {
     /// Closes a watch.
     pub(crate) fn close(&mut self, key: WatchKey) {
         match self.open.remove(&key).map(|watch| watch.stand) {
-            Some(Stand::In(cohort)) => self.cohorts.leave(cohort, key),
-            Some(Stand::Apart(..)) => self.stalled -= 1,
+            Some(IdlePosition::In(cohort)) => self.cohorts.leave(cohort, key),
+            Some(IdlePosition::Apart(..)) => self.stalled -= 1,
             None => {}
         }
     }
@@ -110,13 +110,13 @@ impl Watches {
         for key in keys {
             let Some(Watch { credit, stand }) = self.open.get(&key) else { continue };
             let place = match stand {
-                Stand::In(cohort) => self.cohorts.place(*cohort),
-                Stand::Apart(filter, next) => Some((Arc::clone(filter), *next)),
+                IdlePosition::In(cohort) => self.cohorts.place(*cohort),
+                IdlePosition::Apart(filter, next) => Some((Arc::clone(filter), *next)),
             };
             let (credit, Some((filter, next))) = (*credit, place) else { continue };
             self.close(key);
             self.stalled += 1;
-            let stand = Stand::Apart(filter, next.max(current.next()));
+            let stand = IdlePosition::Apart(filter, next.max(current.next()));
             self.open.insert(key, Watch { credit: 0, stand });
             self.credit(key, credit);
         }
@@ -179,7 +179,7 @@ impl Watches {
                 *work = work.saturating_sub(price(next, from));
                 if changes.is_empty() {
                     if let Some((moved, to)) = self.cohorts.advance(cohort, next, self.seen) {
-                        moved.iter().for_each(|key| self.stands(*key, Stand::In(to)));
+                        moved.iter().for_each(|key| self.stands(*key, IdlePosition::In(to)));
                     }
                 } else {
                     let full = next <= state.revision();
@@ -210,9 +210,9 @@ impl Watches {
             watch.credit -= 1;
             let place = (Arc::clone(filter), *next);
             if watch.credit > 0 {
-                watch.stand = Stand::In(self.cohorts.join(place, key, revision));
+                watch.stand = IdlePosition::In(self.cohorts.join(place, key, revision));
             } else {
-                watch.stand = Stand::Apart(place.0, place.1);
+                watch.stand = IdlePosition::Apart(place.0, place.1);
                 self.stalled += 1;
                 self.stalls += 1;
             }
@@ -220,7 +220,7 @@ impl Watches {
         self.cohorts.put_back(cohort, revision);
     }
 
-    fn stands(&mut self, key: WatchKey, stand: Stand) {
+    fn stands(&mut self, key: WatchKey, stand: IdlePosition) {
         if let Some(watch) = self.open.get_mut(&key) {
             watch.stand = stand;
         }
@@ -259,8 +259,8 @@ impl Watches {
     /// How far a watch is, if it is open.
     fn next(&self, key: WatchKey) -> Option<Revision> {
         match &self.open.get(&key)?.stand {
-            Stand::In(cohort) => self.cohorts.next(*cohort),
-            Stand::Apart(_, next) => Some(*next),
+            IdlePosition::In(cohort) => self.cohorts.next(*cohort),
+            IdlePosition::Apart(_, next) => Some(*next),
         }
     }
 }

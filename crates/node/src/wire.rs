@@ -3,11 +3,11 @@
 
 mod message;
 
-use crate::directory::{put_strings, take_strings};
 use crate::event::Class;
 use crate::fetch::Offer;
 use crate::heartbeat::{put_heartbeats, take_heartbeats};
 use crate::hello::VERSION;
+use crate::metadata::{put_strings, take_strings};
 use crate::round_trip::Stamp;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use consensus::heal::SoFar;
 use consensus::message::ProtocolMessage;
 use core::time::Duration;
-pub(crate) use message::{CallId, NotProposed, PeerMessage, Post};
+pub(crate) use message::{CallId, GroupMessage, NotProposed, PeerMessage};
 use service::request::{Answer, Query};
 
 const KIND_MESSAGE: u8 = 1;
@@ -57,13 +57,13 @@ pub(crate) fn begin_frame() -> Vec<u8> {
 }
 
 /// Appends a message to a frame.
-pub(crate) fn put_post(frame: &mut Vec<u8>, post: &Post) {
+pub(crate) fn put_envelope(frame: &mut Vec<u8>, envelope: &GroupMessage) {
     let (kind, length_at) = (frame.len(), frame.len() + 1);
     frame.extend_from_slice(&[0; 5]); // kind and length, known at the end
-    frame.put_varint(post.group.0);
-    frame.put_varint(post.era.0);
-    frame.put_u64(post.incarnation.0);
-    let number = put_message(frame, &post.message);
+    frame.put_varint(envelope.group.0);
+    frame.put_varint(envelope.era.0);
+    frame.put_u64(envelope.incarnation.0);
+    let number = put_message(frame, &envelope.message);
     let length = u32::try_from(frame.len() - length_at - 4).unwrap_or(u32::MAX);
     let [a, b, c, d] = length.to_le_bytes();
     if let Some(head) = frame.get_mut(kind..length_at + 4) {
@@ -257,7 +257,7 @@ fn take_id(body: &mut Reader) -> Result<ChunkId, CodecError> {
 
 /// Takes a frame apart. Messages of a kind that this version does not know are
 /// left out: an older node may be sent them during an upgrade.
-pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<Post>, CodecError> {
+pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<GroupMessage>, CodecError> {
     if frame.len() > FRAME_BYTES_MAX {
         return Err(CodecError::Invalid { what: "frame length", got: frame.len() as u64 });
     }
@@ -266,7 +266,7 @@ pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<Post>, CodecError> {
     if version != VERSION {
         return Err(CodecError::Invalid { what: "frame version", got: u64::from(version) });
     }
-    let mut posts = Vec::new();
+    let mut envelopes = Vec::new();
     while reader.left() > 0 {
         let kind = reader.u8()?;
         let length = reader.u32()? as usize;
@@ -274,10 +274,10 @@ pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<Post>, CodecError> {
         let (group, era) = (GroupId(body.varint()?), Era(body.varint()?));
         let incarnation = Incarnation(body.u64()?);
         if let Some(message) = take_message(kind, &mut body)? {
-            posts.push(Post { group, era, incarnation, message });
+            envelopes.push(GroupMessage { group, era, incarnation, message });
         }
     }
-    Ok(posts)
+    Ok(envelopes)
 }
 
 fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, CodecError> {
@@ -352,14 +352,14 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
 mod tests {
     use super::*;
     use crate::heartbeat::Disk;
-    use crate::rest::Activity;
+    use crate::quiescence::Activity;
     use consensus::coordinator::Heartbeat;
     use consensus::entry::Place;
     use kv::command::LeaseStatus;
     use service::request::LeaseAsk;
 
-    fn frame() -> (Vec<u8>, Vec<Post>) {
-        let post = |message| Post {
+    fn frame() -> (Vec<u8>, Vec<GroupMessage>) {
+        let envelope = |message| GroupMessage {
             group: GroupId(300),
             era: Era(1),
             incarnation: Incarnation(5),
@@ -374,69 +374,69 @@ mod tests {
         let heartbeat =
             Heartbeat { ballot, leads: true, candidate: true, quorum: false, silence: None, last };
         let follows = Heartbeat { leads: false, quorum: true, silence, ..heartbeat };
-        let moods = [Activity::Awake, Activity::Calm, Activity::Rests];
+        let moods = [Activity::Awake, Activity::Idle, Activity::Quiescent];
         let heartbeats = moods.map(|activity| (GroupId(300), activity, follows));
         let heartbeats =
             [&[(GroupId(0), Activity::Awake, heartbeat)], heartbeats.as_slice()].concat();
         let full = Disk { full: true, ..Disk::default() };
         let stalled = Disk { stalled: true, ..Disk::default() };
-        let posts = vec![
-            post(PeerMessage::Forward { call_id, ballot, body }),
-            post(PeerMessage::Forwarded { call_id, place }),
-            post(PeerMessage::Forwarded { call_id, place: None }),
-            post(PeerMessage::NotProposed { call_id, why: NotProposed::NotLeader }),
-            post(PeerMessage::NotProposed { call_id, why: NotProposed::Busy }),
-            post(PeerMessage::NotProposed { call_id, why: NotProposed::NoSpace }),
-            post(PeerMessage::NotProposed { call_id, why: NotProposed::NotUnderstood }),
-            post(PeerMessage::NotProposed { call_id, why: NotProposed::AtRisk }),
-            post(PeerMessage::NotProposed { call_id, why: NotProposed::LearnerBehind }),
-            post(PeerMessage::NotProposed { call_id, why: NotProposed::Fixed }),
-            post(PeerMessage::Here { node: NodeId(4), urls: vec!["http://d:2380".into()] }),
-            post(PeerMessage::VerifyRemoval { nonce: 7 }),
-            post(PeerMessage::RemovalNotice { nonce: 7 }),
-            post(PeerMessage::Lost { class: Class::Checkpoints }),
-            post(PeerMessage::RemoteRequest {
+        let envelopes = vec![
+            envelope(PeerMessage::Forward { call_id, ballot, body }),
+            envelope(PeerMessage::Forwarded { call_id, place }),
+            envelope(PeerMessage::Forwarded { call_id, place: None }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NotLeader }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::Busy }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NoSpace }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NotUnderstood }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::AtRisk }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::LearnerBehind }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::Fixed }),
+            envelope(PeerMessage::Here { node: NodeId(4), urls: vec!["http://d:2380".into()] }),
+            envelope(PeerMessage::VerifyRemoval { nonce: 7 }),
+            envelope(PeerMessage::RemovalNotice { nonce: 7 }),
+            envelope(PeerMessage::Lost { class: Class::Checkpoints }),
+            envelope(PeerMessage::RemoteRequest {
                 call_id,
                 process: 8,
                 body: Bytes::from_static(b"asked"),
             }),
-            post(PeerMessage::RemoteAnswer { call_id, body: Bytes::from_static(b"told") }),
-            post(PeerMessage::LeaderQuery {
+            envelope(PeerMessage::RemoteAnswer { call_id, body: Bytes::from_static(b"told") }),
+            envelope(PeerMessage::LeaderQuery {
                 call_id,
                 checked: 3,
                 query: Box::new(Query::Lease(LeaseAsk { id: -7, renew: true })),
             }),
-            post(PeerMessage::LeaderAnswer {
+            envelope(PeerMessage::LeaderAnswer {
                 call_id,
                 answer: Some(Box::new(Answer::Lease {
                     status: LeaseStatus { ttl_s: 9, remaining_ms: 8001 },
                     keys: vec![],
                 })),
             }),
-            post(PeerMessage::LeaderAnswer { call_id, answer: None }),
-            post(PeerMessage::Offer(Offer { id, index: Index(8), bytes: 7 })),
-            post(PeerMessage::Want { id }),
-            post(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
-            post(PeerMessage::Gone { id }),
-            post(PeerMessage::WhoAmI),
-            post(PeerMessage::YouAre { asked: Incarnation(1), known: Some(Incarnation(2)) }),
-            post(PeerMessage::YouAre { asked: Incarnation(1), known: None }),
-            post(PeerMessage::Heartbeat { hears: true, disk: Disk::default(), groups: vec![] }),
-            post(PeerMessage::Heartbeat { hears: true, disk: full, groups: vec![] }),
-            post(PeerMessage::Heartbeat { hears: true, disk: stalled, groups: vec![] }),
-            post(PeerMessage::Heartbeat {
+            envelope(PeerMessage::LeaderAnswer { call_id, answer: None }),
+            envelope(PeerMessage::Offer(Offer { id, index: Index(8), bytes: 7 })),
+            envelope(PeerMessage::Want { id }),
+            envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
+            envelope(PeerMessage::Gone { id }),
+            envelope(PeerMessage::WhoAmI),
+            envelope(PeerMessage::YouAre { asked: Incarnation(1), known: Some(Incarnation(2)) }),
+            envelope(PeerMessage::YouAre { asked: Incarnation(1), known: None }),
+            envelope(PeerMessage::Heartbeat { hears: true, disk: Disk::default(), groups: vec![] }),
+            envelope(PeerMessage::Heartbeat { hears: true, disk: full, groups: vec![] }),
+            envelope(PeerMessage::Heartbeat { hears: true, disk: stalled, groups: vec![] }),
+            envelope(PeerMessage::Heartbeat {
                 hears: false,
                 disk: Disk::default(),
                 groups: heartbeats,
             }),
-            post(PeerMessage::Stamp(Stamp { process: 8, sent: Time(7000), echo: None })),
-            post(PeerMessage::Stamp(Stamp {
+            envelope(PeerMessage::Stamp(Stamp { process: 8, sent: Time(7000), echo: None })),
+            envelope(PeerMessage::Stamp(Stamp {
                 process: 8,
                 sent: Time(7000),
                 echo: Some((Time(5000), Duration::from_micros(9))),
             })),
-            post(PeerMessage::HowFar { ctx: 7 }),
-            post(PeerMessage::SoFar(SoFar {
+            envelope(PeerMessage::HowFar { ctx: 7 }),
+            envelope(PeerMessage::SoFar(SoFar {
                 ctx: 7,
                 term: 3,
                 non_voting: true,
@@ -445,22 +445,22 @@ mod tests {
             })),
         ];
         let mut frame = begin_frame();
-        posts.iter().for_each(|post| put_post(&mut frame, post));
-        (frame, posts)
+        envelopes.iter().for_each(|envelope| put_envelope(&mut frame, envelope));
+        (frame, envelopes)
     }
 
     #[test]
     fn a_frame_is_read_back() {
-        let (bytes, posts) = frame();
-        assert_eq!(decode_frame(bytes.into()), Ok(posts));
+        let (bytes, envelopes) = frame();
+        assert_eq!(decode_frame(bytes.into()), Ok(envelopes));
     }
 
     #[test]
     fn a_damaged_frame_never_panics() {
-        let (whole, posts) = frame();
+        let (whole, envelopes) = frame();
         for cut in 0..whole.len() {
             if let Ok(read) = decode_frame(Bytes::copy_from_slice(&whole[..cut])) {
-                assert!(posts.starts_with(&read), "cut at {cut}");
+                assert!(envelopes.starts_with(&read), "cut at {cut}");
             }
         }
         for at in 0..whole.len() {

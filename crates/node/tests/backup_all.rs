@@ -59,7 +59,7 @@ fn sharded() -> (Cluster, i64) {
 
 /// The backups of the directory, of `default` and of all shards, each from a node that has it.
 fn backups(cluster: &mut Cluster) -> Vec<Vec<Found>> {
-    let directory = backup(cluster, GroupId::DIRECTORY);
+    let directory = backup(cluster, GroupId::METADATA);
     let Found::Chunk(chunk) = &directory[1] else { panic!("{directory:?}") };
     let groups: Vec<GroupId> = shards(chunk).unwrap().0.iter().map(|shard| shard.group).collect();
     assert_eq!(groups.len(), 4);

@@ -36,7 +36,7 @@ fn states(cluster: &Cluster) -> Vec<Option<(Index, u64)>> {
     let state = |group| {
         cluster.nodes.iter().flatten().map(move |it| it.lane.state_hash(group)).collect::<Vec<_>>()
     };
-    [GroupId::DIRECTORY, GroupId::DEFAULT].into_iter().flat_map(state).collect()
+    [GroupId::METADATA, GroupId::DEFAULT].into_iter().flat_map(state).collect()
 }
 
 fn in_step(cluster: &Cluster) -> bool {

@@ -116,7 +116,7 @@ fn a_follower_without_room_waits_and_catches_up() {
     cluster.disks[full].limit(None);
     wait(&mut cluster, Duration::from_secs(20));
     assert!(!cluster.has_no_room(full));
-    let groups = [base::GroupId::DIRECTORY, base::GroupId::DEFAULT];
+    let groups = [base::GroupId::METADATA, base::GroupId::DEFAULT];
     cluster.run(|cluster| {
         let lane = |at: usize| &cluster.nodes[at].as_ref().unwrap().lane;
         groups.iter().all(|group| lane(full).state_hash(*group) == lane(leader).state_hash(*group))

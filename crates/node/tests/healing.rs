@@ -18,7 +18,7 @@ use node::boot::boot;
 use node::event::{Body, Response};
 
 fn in_step(cluster: &Cluster) -> bool {
-    let mut groups = [GroupId::DIRECTORY, GroupId::DEFAULT].into_iter();
+    let mut groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter();
     cluster.led()
         && groups.all(|group| {
             let mut states =

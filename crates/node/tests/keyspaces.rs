@@ -101,7 +101,7 @@ fn sharded() -> (Cluster, Vec<String>) {
     let fourth = cluster.join(node, members);
     cluster.run(|cluster| {
         let lane = &cluster.nodes[fourth].as_ref().unwrap().lane;
-        lane.members(base::GroupId::DIRECTORY).is_some_and(|it| it.votes(node) && !it.is_joint())
+        lane.members(base::GroupId::METADATA).is_some_and(|it| it.votes(node) && !it.is_joint())
     });
     let keyspaces = create(&mut cluster, 1, wanted(12, None));
     let shards = &keyspaces[0].shards;
@@ -603,7 +603,7 @@ fn what_a_lost_majority_leaves_goes_on_alone_and_grows_again() {
         alone.join(node, members);
         alone.run(|cluster| {
             let lane = &cluster.nodes[0].as_ref().unwrap().lane;
-            lane.members(base::GroupId::DIRECTORY).is_some_and(|it| it.votes(node))
+            lane.members(base::GroupId::METADATA).is_some_and(|it| it.votes(node))
         });
     }
     until_spread(&mut alone, 0, 3);

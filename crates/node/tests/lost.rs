@@ -176,7 +176,7 @@ fn a_write_that_another_node_was_asked_for_is_not_done_again_after_its_restart()
 fn what_a_connection_has_no_room_for_waits_in_the_log() {
     let (mut cluster, leader, at) = far(MS, 12_500_000);
     let peer = cluster.nodes[at].as_ref().unwrap().me;
-    let room = |free| Event::Room { peer, class: Class::Bulk, free };
+    let room = |free| Event::Capacity { peer, class: Class::Bulk, free };
     cluster.step(leader, room(false));
     let before = bulk(&cluster, leader, at);
     for _ in 0..10 {

@@ -50,7 +50,7 @@ fn until_voters(cluster: &mut Cluster, all: &[usize]) {
             let members = cluster.nodes[*at].as_ref().unwrap().lane.members(group).unwrap();
             !members.is_joint() && members.voters() == ids
         };
-        all.iter().all(|at| agrees(at, GroupId::DIRECTORY) && agrees(at, GroupId::DEFAULT))
+        all.iter().all(|at| agrees(at, GroupId::METADATA) && agrees(at, GroupId::DEFAULT))
     });
 }
 
@@ -155,7 +155,7 @@ fn a_dead_node_is_replaced() {
     // One that leads nothing: what goes to a leader that dies may or may not be done.
     let leads = |at: &usize| {
         let lane = &cluster.nodes[*at].as_ref().unwrap().lane;
-        lane.leads(GroupId::DIRECTORY) || lane.leads(GroupId::DEFAULT)
+        lane.leads(GroupId::METADATA) || lane.leads(GroupId::DEFAULT)
     };
     let dead = (0..3).find(|at| !leads(at)).unwrap();
     let [one, two] = [(dead + 1) % 3, (dead + 2) % 3];

@@ -31,7 +31,7 @@ fn sharded(nodes: usize) -> (Cluster, Vec<GroupId>) {
         cluster.join(node, members);
         cluster.run(|cluster| {
             let lane = &cluster.nodes[0].as_ref().unwrap().lane;
-            lane.members(GroupId::DIRECTORY).is_some_and(|it| it.votes(node) && !it.is_joint())
+            lane.members(GroupId::METADATA).is_some_and(|it| it.votes(node) && !it.is_joint())
         });
     }
     let new = NewKeyspace {
@@ -108,7 +108,7 @@ fn who_asks_somebody_else_goes_on_where_the_removal_stood() {
     let (mut cluster, groups) = sharded(4);
     let node = id(&cluster, 3);
     let leads = |cluster: &Cluster, at: usize| {
-        cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(GroupId::DIRECTORY))
+        cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(GroupId::METADATA))
     };
     let leader = (0..4).find(|at| leads(&cluster, *at)).unwrap();
     cluster.ask(leader, removal(node));
@@ -183,7 +183,7 @@ fn a_dead_member_stays_while_a_shard_has_no_majority_without_it() {
 /// What a leader of these groups would say to a node that was removed, in a frame of its own.
 fn farewells(nonce: Option<u64>) -> Bytes {
     let mut frame = vec![1, 0];
-    for group in [GroupId::DIRECTORY, GroupId::DEFAULT] {
+    for group in [GroupId::METADATA, GroupId::DEFAULT] {
         let mut body = vec![u8::try_from(group.0).unwrap(), 1];
         body.extend([0; 8]);
         body.extend(nonce.into_iter().flat_map(u64::to_le_bytes));

@@ -27,7 +27,7 @@ fn four() -> Cluster {
     let fourth = cluster.join(node, members);
     cluster.run(|cluster| {
         let lane = &cluster.nodes[fourth].as_ref().unwrap().lane;
-        lane.members(GroupId::DIRECTORY).is_some_and(|it| it.votes(node) && !it.is_joint())
+        lane.members(GroupId::METADATA).is_some_and(|it| it.votes(node) && !it.is_joint())
     });
     cluster
 }

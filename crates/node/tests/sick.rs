@@ -32,7 +32,7 @@ fn states(cluster: &Cluster) -> Vec<Vec<(Index, u64)>> {
         let nodes = cluster.nodes.iter().flatten();
         nodes.map(move |it| it.lane.state_hash(group).unwrap()).collect::<Vec<_>>()
     };
-    [GroupId::DIRECTORY, GroupId::DEFAULT].map(state).into()
+    [GroupId::METADATA, GroupId::DEFAULT].map(state).into()
 }
 
 fn in_step(cluster: &Cluster) -> bool {

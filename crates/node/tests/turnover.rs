@@ -201,7 +201,7 @@ impl Run {
         let staying = members.iter().filter(|member| stays(member.id)).count();
         let shards = nodes().flat_map(|node| (2..8).map(GroupId).filter(|it| node.lane.leads(*it)));
         let groups: BTreeSet<GroupId> =
-            shards.chain([GroupId::DIRECTORY, GroupId::DEFAULT]).collect();
+            shards.chain([GroupId::METADATA, GroupId::DEFAULT]).collect();
         // A shard without a leader may be about to get one.
         let held =
             (2..8).map(GroupId).filter(|it| nodes().any(|node| node.lane.applied(*it).is_some()));
@@ -239,7 +239,7 @@ impl Run {
                     !now.is_joint() && now.voters() == members
                 })
             };
-            let groups = [GroupId::DIRECTORY, GroupId::DEFAULT];
+            let groups = [GroupId::METADATA, GroupId::DEFAULT];
             all.len() == members.len() && groups.into_iter().all(|it| same(it) && votes(it))
         });
         let is_member = |node: &Option<Booted>| node.as_ref().is_some_and(|it| it.me == members[0]);

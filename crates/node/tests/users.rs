@@ -219,7 +219,7 @@ fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds(
     let ann = user("ann");
     live(&mut cluster, Duration::from_secs(1));
     let leads = |at: usize, group| cluster.nodes[at].as_ref().unwrap().lane.leads(group);
-    let follows = |at: &usize| !leads(*at, GroupId::DIRECTORY) && !leads(*at, GroupId::DEFAULT);
+    let follows = |at: &usize| !leads(*at, GroupId::METADATA) && !leads(*at, GroupId::DEFAULT);
     let behind = (0..3).find(follows).unwrap();
     watch(&mut cluster, behind, 1, &ann);
     let read = of(&ann, get("a1", Level::Serializable));
@@ -307,7 +307,7 @@ fn a_lease_that_got_a_key_after_the_rights_were_checked_stays() {
 fn a_backup_has_the_users_and_not_what_makes_tokens() {
     let mut cluster = secured();
     let everything = Body::Read(StateQuery::Snapshot { partial: false });
-    let metadata = KeyspaceId(GroupId::DIRECTORY.0);
+    let metadata = KeyspaceId(GroupId::METADATA.0);
     let saved = cluster.answer(0, of(&user("root"), about(metadata, everything)));
     let Response::Snapshot(mut snapshot) = saved else { panic!("{saved:?}") };
     let chunk = snapshot.next_chunk().unwrap();

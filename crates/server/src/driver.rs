@@ -178,10 +178,10 @@ impl Driver {
                 info!(%group, %index, bytes, "took over a checkpoint");
             }
             Note::Unreadable { group, why } => warn!(%group, why, "cannot take over a checkpoint"),
-            Note::NoRoom { why } => {
+            Note::DiskFull { why } => {
                 warn!(%why, "no room on the disk: takes no writes until there is room again");
             }
-            Note::Room => info!("there is room on the disk again"),
+            Note::DiskHasSpace => info!("there is room on the disk again"),
             Note::DiskStalled { silent_for } => {
                 warn!(
                     ?silent_for,

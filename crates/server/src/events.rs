@@ -76,8 +76,8 @@ fn words(note: &Note) -> Option<(&'static str, String)> {
         Note::Unreadable { group, why } => {
             ("unreadable", format!("cannot take over a checkpoint of {group}: {why}"))
         }
-        Note::NoRoom { why } => ("no-room", format!("no room on the disk: {why}")),
-        Note::Room => ("room", "there is room on the disk again".into()),
+        Note::DiskFull { why } => ("no-room", format!("no room on the disk: {why}")),
+        Note::DiskHasSpace => ("room", "there is room on the disk again".into()),
         Note::DiskStalled { silent_for } => (
             "disk-stalled",
             format!("the disk has not answered for {:.1} s", silent_for.as_secs_f64()),

@@ -382,7 +382,7 @@ impl Churn {
         self.abandoned.extend(names.filter(|name| name.starts_with(PREFIX)).cloned());
         if self.abandoned.is_empty() && self.waiting.is_empty() {
             let shards = all.iter().flat_map(|keyspace| &keyspace.shards).map(|shard| shard.group);
-            self.living = shards.chain([GroupId::DIRECTORY, GroupId::DEFAULT]).collect();
+            self.living = shards.chain([GroupId::METADATA, GroupId::DEFAULT]).collect();
             self.demand = Some(Demand::Forget);
         }
     }

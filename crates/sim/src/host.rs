@@ -217,10 +217,10 @@ impl Host {
     /// looked at only where its log was applied further.
     pub(crate) fn new_states(&mut self, mut show: impl FnMut(GroupId, (Index, u64))) {
         let Some(lane) = &self.lane else { return };
-        for group in [GroupId::DIRECTORY, GroupId::DEFAULT].into_iter().chain(lane.shards_here()) {
+        for group in [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here()) {
             let shown = self.shown.get(&group).copied();
             let applied = lane.applied(group);
-            if group == GroupId::DIRECTORY && shown.map(|(index, _)| index) == applied {
+            if group == GroupId::METADATA && shown.map(|(index, _)| index) == applied {
                 continue;
             }
             let state = lane.state_hash(group);

@@ -145,7 +145,7 @@ impl Checkpoints {
     }
 
     fn checkpoints_on_start(&mut self, report: &str) -> Option<Violation> {
-        let all = [GroupId::DIRECTORY, GroupId::DEFAULT];
+        let all = [GroupId::METADATA, GroupId::DEFAULT];
         all.into_iter().find_map(|group| {
             let known = self.groups.entry(group).or_default();
             known.index = place(report, group).unwrap_or_default();
@@ -209,7 +209,7 @@ mod tests {
     use base::Time;
     use journal::disk::DiskOp;
 
-    const G0: GroupId = GroupId::DIRECTORY;
+    const G0: GroupId = GroupId::METADATA;
 
     fn known(damaged: Damaged) -> Checkpoints {
         let damaged = BTreeMap::from([("state-0-b".to_owned(), damaged)]);

@@ -5,7 +5,7 @@ use super::Log;
 use crate::contract::{Outbox, Retention, Write};
 use crate::entry::Place;
 use crate::members::Members;
-use base::{Index, Serial, invariant, mutant};
+use base::{Index, Lsn, invariant, mutant};
 
 impl Log {
     /// The place right before the first entry in memory.
@@ -78,13 +78,7 @@ impl Log {
 
     /// A checkpoint on this disk takes the place of the log up to `place`,
     /// which the protocol takes. Says which write does it.
-    pub fn restore(
-        &mut self,
-        place: Place,
-        clock: u64,
-        members: Members,
-        out: &mut Outbox,
-    ) -> Serial {
+    pub fn restore(&mut self, place: Place, clock: u64, members: Members, out: &mut Outbox) -> Lsn {
         let keep = mutant!(RestoreKeepsLog, self.holds(place), true);
         if keep {
             self.uncommitted_bytes -= self.bytes(self.commit, place.index);
@@ -98,13 +92,7 @@ impl Log {
 
     /// A checkpoint that leads further than everything that is chosen here takes the
     /// place of it all. What stands behind its place is no business of this log.
-    pub fn skip_to(
-        &mut self,
-        place: Place,
-        clock: u64,
-        members: Members,
-        out: &mut Outbox,
-    ) -> Serial {
+    pub fn skip_to(&mut self, place: Place, clock: u64, members: Members, out: &mut Outbox) -> Lsn {
         invariant!(I136, place.index > self.commit, "{place:?}, chosen up to {}", self.commit);
         self.begin_anew(place, clock, members);
         (self.commit, self.untold) = (place.index, None);
@@ -119,10 +107,10 @@ impl Log {
         }
     }
 
-    fn write_restore(&mut self, keep: bool, out: &mut Outbox) -> Serial {
-        let serial = out.write(Write::Restore { place: self.base, keep });
-        self.writes.push_back((serial, self.last().index));
-        serial
+    fn write_restore(&mut self, keep: bool, out: &mut Outbox) -> Lsn {
+        let lsn = out.write(Write::Restore { place: self.base, keep });
+        self.writes.push_back((lsn, self.last().index));
+        lsn
     }
 
     fn holds(&self, place: Place) -> bool {

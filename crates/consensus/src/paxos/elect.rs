@@ -11,7 +11,7 @@ use crate::leader::Knowledge;
 use crate::quorum::{Quorum, Tally, Verdict};
 use crate::replica::Replica;
 use crate::waiting::Asked;
-use base::{Ballot, Index, NodeId, Serial, Time, sometimes};
+use base::{Ballot, Index, Lsn, NodeId, Time, sometimes};
 use core::time::Duration;
 
 impl Paxos {
@@ -179,7 +179,7 @@ impl Paxos {
         self.role = Role::Canvasser(Canvasser { ballot, tally, deadline });
         let commit = self.core.log.commit();
         for peer in self.core.peers() {
-            self.core.send_in(ballot, peer, Content::Canvass { commit }, Serial::ZERO, out);
+            self.core.send_in(ballot, peer, Content::Canvass { commit }, Lsn::ZERO, out);
         }
         self.conclude_canvass(now, out);
     }
@@ -210,7 +210,7 @@ impl Paxos {
         let granted = !alive && !busy && !lacks && ballot > self.core.promised;
         let granted = granted && !(better && self.core.patience.refuse_lagging());
         let about = if granted { ballot } else { self.core.promised };
-        self.core.send_in(about, from, Content::CanvassAnswer { granted }, Serial::ZERO, out);
+        self.core.send_in(about, from, Content::CanvassAnswer { granted }, Lsn::ZERO, out);
         if granted {
             self.give_way(now, from, out);
         }

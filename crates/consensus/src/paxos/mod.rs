@@ -31,7 +31,7 @@ use crate::entry::{Entry, Place};
 use crate::members::{Roster, Viewer};
 use crate::message::{Heard, ProtocolMessage};
 use crate::replica::Replica;
-use base::{Ballot, Index, NodeId, Serial, Time, mutant};
+use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
 use message::{Content, Message};
 use state::{Core, Part, Role};
 
@@ -64,7 +64,7 @@ impl Paxos {
             Input::ProtocolMessage { .. } => out.drop_message("of another protocol"),
             Input::Propose { id, kind, body } => self.propose(now, id, kind, body, out),
             Input::Read { id } => self.read(id, out),
-            Input::Durable(serial) => self.on_durable(now, serial, out),
+            Input::Durable(lsn) => self.on_durable(now, lsn, out),
             Input::Link { peer, up } => self.on_link(now, peer, up, out),
             Input::Lost { peer, bulk } => self.on_lost(peer, bulk, out),
             Input::Campaign => self.on_campaign(now, out),
@@ -129,7 +129,7 @@ impl Paxos {
     }
 
     /// Since when it takes part: what its node was before is somebody else.
-    pub fn live_as(&mut self, life: u64) {
+    pub fn set_incarnation(&mut self, life: u64) {
         let viewer = Viewer { node: self.core.me, life };
         self.core.window.view_as(viewer);
         self.core.log.view_as(viewer);
@@ -223,7 +223,7 @@ impl Paxos {
                 }
                 // A leader that hands over is needed until the promise is on disk.
                 if !self.core.is_promising() {
-                    self.core.send(from, Content::Nack, Serial::ZERO, out);
+                    self.core.send(from, Content::Nack, Lsn::ZERO, out);
                 }
             }
             Content::Prepare { .. }

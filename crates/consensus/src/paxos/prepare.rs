@@ -18,7 +18,7 @@ use crate::replica::Replica;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX, WINDOW_SLOTS_MAX};
-use base::{Ballot, Index, NodeId, Serial, Time, invariant, mutant, sometimes};
+use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
 impl Paxos {
@@ -70,7 +70,7 @@ impl Paxos {
             return out.drop_message("what is asked for is only in a checkpoint");
         }
         let content = core.promised_part(first);
-        let after = mutant!(PromiseBeforeSync, core.promise.max(core.written), Serial::ZERO);
+        let after = mutant!(PromiseBeforeSync, core.promise.max(core.written), Lsn::ZERO);
         core.send(from, content, after, out);
     }
 
@@ -208,7 +208,7 @@ impl Proposer {
     /// Asks those for the next part of their promise of whom this holds and who have not said
     /// all, once the own one is on disk.
     pub(super) fn ask(&self, core: &Core, whom: impl Fn(NodeId) -> bool, out: &mut Outbox) {
-        let after = mutant!(PrepareBeforeSync, core.promise, Serial::ZERO);
+        let after = mutant!(PrepareBeforeSync, core.promise, Lsn::ZERO);
         for (peer, said) in self.promises.iter().filter(|(id, said)| whom(**id) && !said.done) {
             let content = Content::Prepare { from: said.next, forced: self.forced };
             core.send(*peer, content, after, out);

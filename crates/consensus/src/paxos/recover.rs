@@ -13,7 +13,7 @@ use crate::waiting::Asked;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;
-use base::{Ballot, Index, NodeId, Serial};
+use base::{Ballot, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 impl Paxos {
@@ -33,7 +33,7 @@ impl Paxos {
         let Stable { base, base_clock, stale, entries, accepted, chosen, durable, .. } = stable;
         let mut window = Window::behind(base.index);
         for (entry, accepted) in entries.into_iter().zip(accepted) {
-            window.put(Slot { entry, accepted, serial: Serial::ZERO });
+            window.put(Slot { entry, accepted, lsn: Lsn::ZERO });
         }
         // Nodes that were given one seed must not wait for the same times.
         let prng = Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
@@ -45,7 +45,7 @@ impl Paxos {
             timing,
             prng,
             promised: promised.unwrap_or_default(),
-            promise: Serial::ZERO,
+            promise: Lsn::ZERO,
             kept: promised.is_some() && !owed,
             stale: stale.is_some(),
             owed,
@@ -53,7 +53,7 @@ impl Paxos {
             led: false,
             patience: Patience::default(),
             durable,
-            written: Serial::ZERO,
+            written: Lsn::ZERO,
             log: Log::recovered((base, base_clock), members, None, Vec::new()),
             window,
             held: base.index,

@@ -16,7 +16,7 @@ use crate::replica::Replica;
 use crate::waiting::Asked;
 use alloc::vec::Vec;
 use base::limits::{MESSAGE_ENTRIES_MAX, WINDOW_SLOTS_MAX};
-use base::{Index, NodeId, Serial, Time, invariant, mutant, sometimes};
+use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
 impl Replica for Paxos {
@@ -74,11 +74,11 @@ impl Replica for Paxos {
 }
 
 impl Paxos {
-    pub(super) fn on_durable(&mut self, now: Time, serial: Serial, out: &mut Outbox) {
+    pub(super) fn on_durable(&mut self, now: Time, lsn: Lsn, out: &mut Outbox) {
         let core = &mut self.core;
         let before = core.durable;
-        core.durable = before.max(serial);
-        core.log.on_durable(serial);
+        core.durable = before.max(lsn);
+        core.log.on_durable(lsn);
         core.kept |= core.promised.round > 0 && core.promise <= core.durable;
         match &mut self.role {
             Role::Leader(leader) => leader.maybe_commit(&mut self.core, out),
@@ -138,7 +138,7 @@ impl Paxos {
         } else {
             Vec::new()
         };
-        let after = mutant!(AcceptedBeforeSync, core.written.max(core.promise), Serial::ZERO);
+        let after = mutant!(AcceptedBeforeSync, core.written.max(core.promise), Lsn::ZERO);
         core.send(from, Content::Accepted { prev, matched, beyond }, after, out);
     }
 

@@ -23,7 +23,7 @@ use base::codec::Writer;
 use base::limits::UNCOMMITTED_BYTES_MAX;
 use base::limits::WINDOW_SLOTS_MAX;
 use base::prng::Prng;
-use base::{Ballot, Index, NodeId, Serial, Time, invariant, mutant, sometimes};
+use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use core::time::Duration;
 
 /// The version of the promise record that this code writes, and the only one it reads.
@@ -42,7 +42,7 @@ pub(crate) struct Core {
     /// The acceptor's promise: nothing lower is served. Never goes back.
     pub(super) promised: Ballot,
     /// The write that holds it, and whether any such write is durable.
-    pub(super) promise: Serial,
+    pub(super) promise: Lsn,
     pub(super) kept: bool,
     /// The highest round that anybody named: the next ballot is above it. Hearsay,
     /// hence no promise.
@@ -51,9 +51,9 @@ pub(crate) struct Core {
     pub(super) led: bool,
     pub(super) patience: Patience,
     /// Writes up to here are durable.
-    pub(super) durable: Serial,
+    pub(super) durable: Lsn,
     /// The newest write of an entry or a checkpoint.
-    pub(super) written: Serial,
+    pub(super) written: Lsn,
     /// The learner's log: all of it is chosen.
     pub(super) log: Log,
     /// What the acceptor has accepted above that.
@@ -193,8 +193,8 @@ impl Knowledge for Core {
 
     fn send_common(&self, to: NodeId, content: Common, out: &mut Outbox) {
         let (content, after) = match content {
-            Common::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Serial::ZERO),
-            Common::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Serial::ZERO),
+            Common::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
+            Common::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
             Common::HandOver => (Content::TakeOver, self.promise),
         };
         self.send(to, content, after, out);
@@ -233,7 +233,7 @@ impl Knowledge for Core {
 
 impl Core {
     /// Sends what must not overtake the write `after`, about the promised ballot.
-    pub(super) fn send(&self, to: NodeId, content: Content, after: Serial, out: &mut Outbox) {
+    pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
         self.send_in(self.promised, to, content, after, out);
     }
 
@@ -243,10 +243,10 @@ impl Core {
         ballot: Ballot,
         to: NodeId,
         content: Content,
-        after: Serial,
+        after: Lsn,
         out: &mut Outbox,
     ) {
-        invariant!(I25, after <= out.serial, "{after} is not written, {} is", out.serial);
+        invariant!(I25, after <= out.lsn, "{after} is not written, {} is", out.lsn);
         let non_voting = self.non_voting && content.counts();
         out.send(to, ProtocolMessage::Paxos(Message { ballot, non_voting, content }), after);
     }
@@ -323,7 +323,7 @@ impl Core {
             self.window.accept_again(index, accepted, self.written);
         } else {
             self.written = out.write(Write::Slot { entry: entry.clone(), accepted, chosen });
-            self.window.put(Slot { entry, accepted, serial: self.written });
+            self.window.put(Slot { entry, accepted, lsn: self.written });
         }
         if index == self.held.next() {
             self.held = index;
@@ -344,11 +344,11 @@ impl Core {
     /// Everything up to `index` is chosen, with the entries that stand here.
     pub(super) fn learn(&mut self, index: Index, out: &mut Outbox) {
         while self.log.last().index < index {
-            let Some(Slot { entry, serial, .. }) = self.window.pop() else {
+            let Some(Slot { entry, lsn, .. }) = self.window.pop() else {
                 invariant!(I132, false, "{index} is chosen, {} is here", self.log.last().index);
                 return;
             };
-            self.log.learn(entry, Some(serial).filter(|serial| *serial > self.durable));
+            self.log.learn(entry, Some(lsn).filter(|lsn| *lsn > self.durable));
         }
         self.log.commit_to(index, out);
         let commit = self.log.commit();
@@ -374,7 +374,7 @@ impl Core {
         if self.log.durable() < self.log.commit() {
             return self.log.durable();
         }
-        let durable = |slot: &Slot| slot.serial <= self.durable;
+        let durable = |slot: &Slot| slot.lsn <= self.durable;
         let mut sound = self.sound;
         while sound < self.held && self.window.get(sound.next()).is_some_and(durable) {
             sound = sound.next();

@@ -5,13 +5,13 @@ use super::Paxos;
 use super::state::{Core, Role};
 use crate::patience::Patience;
 use base::prng::Prng;
-use base::{Serial, Time};
+use base::{Lsn, Time};
 
 impl Paxos {
     /// The same replica, as if all that it remembers had just happened at `now`, its
     /// waiting were over, its chance began anew from `seed`, and writes were counted
     /// from the newest that is durable, which is returned.
-    pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Serial {
+    pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
         (self.core.prng, self.core.patience) = (Prng::new(seed), Patience::default());
         match &mut self.role {
             Role::Follower(follower) => {
@@ -31,10 +31,10 @@ impl Paxos {
 }
 
 impl Core {
-    fn count_anew(&mut self) -> Serial {
+    fn count_anew(&mut self) -> Lsn {
         let zero = self.durable;
-        let count = |serial: Serial| Serial(serial.0.saturating_sub(zero.0));
-        self.durable = Serial::ZERO;
+        let count = |lsn: Lsn| Lsn(lsn.0.saturating_sub(zero.0));
+        self.durable = Lsn::ZERO;
         self.promise = count(self.promise);
         self.written = count(self.written);
         self.window.count_from(zero);

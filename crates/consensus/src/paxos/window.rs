@@ -11,7 +11,7 @@ use crate::members::{Members, Viewer};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use base::limits::STRETCHES_MAX;
-use base::{Ballot, Index, Serial};
+use base::{Ballot, Index, Lsn};
 
 /// One place that was accepted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -20,7 +20,7 @@ pub(super) struct Slot {
     /// Under which ballot; never below the one under which the entry was proposed first.
     pub(super) accepted: Ballot,
     /// The write that holds it.
-    pub(super) serial: Serial,
+    pub(super) lsn: Lsn,
 }
 
 /// The places of one acceptor.
@@ -83,10 +83,10 @@ impl Window {
     }
 
     /// What stands at `index` is accepted under another ballot, by this write.
-    pub(super) fn accept_again(&mut self, index: Index, accepted: Ballot, serial: Serial) {
+    pub(super) fn accept_again(&mut self, index: Index, accepted: Ballot, lsn: Lsn) {
         let slot = self.offset(index).and_then(|offset| self.slots.get_mut(offset)?.as_mut());
         if let Some(slot) = slot {
-            (slot.accepted, slot.serial) = (accepted, serial);
+            (slot.accepted, slot.lsn) = (accepted, lsn);
         }
     }
 
@@ -150,9 +150,9 @@ impl Window {
     }
 
     /// Counts the writes from `zero` on, which is durable.
-    pub(super) fn count_from(&mut self, zero: Serial) {
+    pub(super) fn count_from(&mut self, zero: Lsn) {
         for slot in self.slots.iter_mut().flatten() {
-            slot.serial = Serial(slot.serial.0.saturating_sub(zero.0));
+            slot.lsn = Lsn(slot.lsn.0.saturating_sub(zero.0));
         }
     }
 
@@ -174,7 +174,7 @@ mod tests {
     fn slot(index: u64, round: u64) -> Slot {
         let (kind, body) = (EntryKind::Command, Bytes::from_static(b"ten bytes."));
         let entry = Entry { index: Index(index), ballot: ballot(1), kind, clock: 0, body };
-        Slot { entry, accepted: ballot(round), serial: Serial::ZERO }
+        Slot { entry, accepted: ballot(round), lsn: Lsn::ZERO }
     }
 
     fn window(slots: &[(u64, u64)]) -> Window {

@@ -13,7 +13,7 @@ use crate::quorum::{Quorum, Tally, Verdict};
 use crate::replica::Replica;
 use crate::waiting::Asked;
 use base::Ballot;
-use base::{NodeId, Serial, Time, invariant, mutant, sometimes};
+use base::{Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 use core::time::Duration;
 
@@ -240,7 +240,7 @@ impl Raft {
         let last = self.core.log.last();
         for peer in self.core.peers() {
             let term = self.core.term + 1;
-            self.core.send_in(term, peer, Content::PreVote { last }, Serial::ZERO, out);
+            self.core.send_in(term, peer, Content::PreVote { last }, Lsn::ZERO, out);
         }
         self.conclude(now, out);
     }
@@ -269,7 +269,7 @@ impl Raft {
         let longer = last > mine;
         let last = if alive || busy { Place::default() } else { mine };
         let content = Content::PreVoteAnswer { granted, last };
-        self.core.send_in(term, from, content, Serial::ZERO, out);
+        self.core.send_in(term, from, content, Lsn::ZERO, out);
         if granted {
             self.give_way(now, from, longer, out);
         }
@@ -403,7 +403,7 @@ impl Raft {
             self.core.hear_of(term);
             self.follow(now, None, out);
         }
-        let after = if granted { self.core.after_promise() } else { Serial::ZERO };
+        let after = if granted { self.core.after_promise() } else { Lsn::ZERO };
         self.core.send(from, Content::VoteAnswer { granted, last: mine }, after, out);
     }
 
@@ -486,7 +486,7 @@ impl Raft {
             Content::ReadAsk { .. } | Content::TimeoutNow => Content::TermOver,
             _ => return out.drop_message("an answer from a term that is over"),
         };
-        self.core.send(from, content, Serial::ZERO, out);
+        self.core.send(from, content, Lsn::ZERO, out);
     }
 }
 

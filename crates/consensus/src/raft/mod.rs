@@ -59,7 +59,7 @@ impl Raft {
             Input::ProtocolMessage { .. } => out.drop_message("of another protocol"),
             Input::Propose { id, kind, body } => self.propose(now, id, kind, body, out),
             Input::Read { id } => self.read(id, out),
-            Input::Durable(serial) => self.on_durable(now, serial, out),
+            Input::Durable(lsn) => self.on_durable(now, lsn, out),
             Input::Link { peer, up } => self.on_link(now, peer, up, out),
             Input::Lost { peer, bulk } => self.on_lost(peer, bulk, out),
             Input::Campaign => self.on_campaign(now, out),
@@ -123,7 +123,7 @@ impl Raft {
     }
 
     /// Since when it takes part: what its node was before is somebody else.
-    pub fn live_as(&mut self, life: u64) {
+    pub fn set_incarnation(&mut self, life: u64) {
         let viewer = Viewer { node: self.core.me, life };
         self.core.log.view_as(viewer);
     }

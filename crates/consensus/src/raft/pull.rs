@@ -21,7 +21,7 @@ use crate::contract::Outbox;
 use crate::entry::{Entry, Place};
 use alloc::vec::Vec;
 use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
-use base::{Index, NodeId, Serial, Time, invariant, mutant, sometimes};
+use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
 impl Raft {
     /// `PreCandidate` -> Puller, if somebody refused who has more. Says whether it did.
@@ -49,7 +49,7 @@ impl Raft {
         out: &mut Outbox,
     ) {
         if term < self.core.term {
-            return self.core.send(from, Content::TermOver, Serial::ZERO, out);
+            return self.core.send(from, Content::TermOver, Lsn::ZERO, out);
         }
         if self.sticks(now) {
             return out.drop_message("a leader is alive");
@@ -63,7 +63,7 @@ impl Raft {
         let (entries, _) =
             log.batch(prev.index.next(), MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX);
         let content = Content::Pulled { prev, last: log.last(), entries };
-        self.core.send_in(term, from, content, Serial::ZERO, out);
+        self.core.send_in(term, from, content, Lsn::ZERO, out);
     }
 
     /// What agrees is kept. What differs is cut if it ends in a lower term than

@@ -12,7 +12,7 @@ use crate::trim::Trim;
 use crate::waiting::Asked;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;
-use base::{Ballot, NodeId, Serial};
+use base::{Ballot, Lsn, NodeId};
 use bytes::Bytes;
 
 impl Raft {
@@ -43,7 +43,7 @@ impl Raft {
             prng,
             term,
             vote,
-            promised: Serial::ZERO,
+            promised: Lsn::ZERO,
             owed,
             durable_term: term,
             led: None,

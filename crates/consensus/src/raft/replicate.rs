@@ -17,7 +17,7 @@ use crate::replica::Replica;
 use crate::waiting::Asked;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
-use base::{Ballot, Index, NodeId, Serial, Time, invariant, mutant, sometimes};
+use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
 impl Replica for Raft {
@@ -75,10 +75,10 @@ impl Replica for Raft {
 }
 
 impl Raft {
-    pub(super) fn on_durable(&mut self, now: Time, serial: Serial, out: &mut Outbox) {
+    pub(super) fn on_durable(&mut self, now: Time, lsn: Lsn, out: &mut Outbox) {
         let before = self.core.durable;
-        self.core.durable = before.max(serial);
-        self.core.log.on_durable(serial);
+        self.core.durable = before.max(lsn);
+        self.core.log.on_durable(lsn);
         let promised = self.core.promised <= self.core.durable;
         if promised && !self.core.owed {
             self.core.durable_term = self.core.term;
@@ -137,7 +137,7 @@ impl Raft {
         if core.log.place(prev.index) != Some(prev) {
             let near = core.log.at_or_below(prev).unwrap_or(core.log.base());
             let content = Content::Reject { tried: prev.index, near };
-            return core.send(from, content, Serial::ZERO, out);
+            return core.send(from, content, Lsn::ZERO, out);
         }
         if let Err(why) = check_entries(&core.log, follower.held, core.term, prev, &entries) {
             return out.drop_message(why);
@@ -158,7 +158,7 @@ impl Raft {
         core.log.commit_to(commit.min(agreed), out);
         follower.commit_what_came(&mut core.log, out);
         let written = core.log.written(matched).max(core.promised);
-        let after = mutant!(AppendAckBeforeSync, written, Serial::ZERO);
+        let after = mutant!(AppendAckBeforeSync, written, Lsn::ZERO);
         core.send(from, Content::AppendAnswer { matched }, after, out);
     }
 

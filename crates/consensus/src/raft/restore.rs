@@ -34,7 +34,7 @@ impl Raft {
         }
         let core = &mut self.core;
         let before = core.log.last();
-        let serial = core.log.restore(place, clock, members, out);
+        let lsn = core.log.restore(place, clock, members, out);
         // Votes were given to logs that miss nothing of this one (Raft, 5.4.1).
         let last = core.log.last();
         invariant!(I29, last >= before, "{last:?} after {before:?}");
@@ -45,7 +45,7 @@ impl Raft {
         follower.held = follower.held.max(place.index);
         if let Some(leader) = follower.leader {
             let matched = place.index;
-            core.send(leader, Content::AppendAnswer { matched }, serial.max(core.promised), out);
+            core.send(leader, Content::AppendAnswer { matched }, lsn.max(core.promised), out);
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::waiting::next_ctx;
 use alloc::vec::Vec;
 use base::codec::Writer;
 use base::prng::Prng;
-use base::{Ballot, Index, NodeId, Serial, Time, invariant, mutant};
+use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant};
 use core::time::Duration;
 
 /// The version of the vote record that this code writes, and the only one it reads.
@@ -37,7 +37,7 @@ pub(crate) struct Core {
     /// Whom this node voted for in `term`; once set it stays.
     pub(super) vote: Option<NodeId>,
     /// The write that holds `term` and `vote`.
-    pub(super) promised: Serial,
+    pub(super) promised: Lsn,
     /// The term was only heard of, or is that of a non-voting replica's checkpoint: no record says
     /// so yet. One does before this replica does anything in it.
     pub(super) owed: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Core {
     pub(super) led: Option<NodeId>,
     pub(super) patience: Patience,
     /// Writes up to here are durable.
-    pub(super) durable: Serial,
+    pub(super) durable: Lsn,
     pub(super) log: Log,
     pub(super) trim: Trim,
     /// The newest context of a read that went to a leader.
@@ -138,8 +138,8 @@ impl Knowledge for Core {
 
     fn send_common(&self, to: NodeId, content: Common, out: &mut Outbox) {
         let (content, after) = match content {
-            Common::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Serial::ZERO),
-            Common::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Serial::ZERO),
+            Common::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
+            Common::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
             Common::HandOver => (Content::TimeoutNow, self.promised),
         };
         self.send(to, content, after, out);
@@ -148,7 +148,7 @@ impl Knowledge for Core {
 
 impl Core {
     /// Sends what must not overtake the write `after`.
-    pub(super) fn send(&self, to: NodeId, content: Content, after: Serial, out: &mut Outbox) {
+    pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
         self.send_in(self.term, to, content, after, out);
     }
 
@@ -158,10 +158,10 @@ impl Core {
         term: u64,
         to: NodeId,
         content: Content,
-        after: Serial,
+        after: Lsn,
         out: &mut Outbox,
     ) {
-        invariant!(I25, after <= out.serial, "{after} is not written, {} is", out.serial);
+        invariant!(I25, after <= out.lsn, "{after} is not written, {} is", out.lsn);
         let non_voting = self.non_voting && content.counts();
         out.send(to, ProtocolMessage::Raft(Message { term, non_voting, content }), after);
     }
@@ -206,8 +206,8 @@ impl Core {
     }
 
     /// The write that a granted vote or a request for one must not overtake.
-    pub(super) fn after_promise(&self) -> Serial {
-        mutant!(VoteBeforeSync, self.promised, Serial::ZERO)
+    pub(super) fn after_promise(&self) -> Lsn {
+        mutant!(VoteBeforeSync, self.promised, Lsn::ZERO)
     }
 
     /// How long an election may take before the next one.

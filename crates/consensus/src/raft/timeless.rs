@@ -6,14 +6,14 @@ use super::state::{Core, Role};
 use crate::patience::Patience;
 use crate::quorum::Tally;
 use base::prng::Prng;
-use base::{Serial, Time};
+use base::{Lsn, Time};
 
 impl Raft {
     /// The same replica, as if all that it remembers had just happened at `now`,
     /// its waiting were over, its chance began anew from `seed`, and writes were
     /// counted from the newest that is durable, which is returned. Who waits or
     /// answered more than once or first is no difference either.
-    pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Serial {
+    pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
         (self.core.prng, self.core.patience) = (Prng::new(seed), Patience::default());
         match &mut self.role {
             Role::Follower(follower) => {
@@ -38,10 +38,10 @@ impl Raft {
 }
 
 impl Core {
-    fn count_anew(&mut self) -> Serial {
+    fn count_anew(&mut self) -> Lsn {
         let zero = self.durable;
-        self.durable = Serial::ZERO;
-        self.promised = Serial(self.promised.0.saturating_sub(zero.0));
+        self.durable = Lsn::ZERO;
+        self.promised = Lsn(self.promised.0.saturating_sub(zero.0));
         self.log.count_from(zero);
         zero
     }

@@ -21,7 +21,7 @@ use crate::quorum::{Quorum, Tally, Verdict};
 use crate::replica::Replica;
 use crate::waiting::Asked;
 use alloc::collections::BTreeMap;
-use base::{Ballot, NodeId, Serial, Time, mutant, sometimes};
+use base::{Ballot, Lsn, NodeId, Time, mutant, sometimes};
 use core::cmp::Reverse;
 use core::time::Duration;
 
@@ -211,7 +211,7 @@ impl Zab {
         self.role = Role::Candidate(Candidate { phase, deadline });
         let history = self.core.history();
         for peer in self.core.peers() {
-            self.core.send(peer, Content::Claim { history }, Serial::ZERO, out);
+            self.core.send(peer, Content::Claim { history }, Lsn::ZERO, out);
         }
         self.conclude(now, out);
     }
@@ -234,7 +234,7 @@ impl Zab {
             out.drop_message("its log is too old");
             return self.on_turn(now, out);
         }
-        self.core.send(from, Content::CEpoch, Serial::ZERO, out);
+        self.core.send(from, Content::CEpoch, Lsn::ZERO, out);
         // Two who ask at the same moment would split the promises: whoever has more
         // goes first, then the lower number; and before everybody who does not ask yet.
         let until = now + self.core.retry();
@@ -360,7 +360,7 @@ impl Zab {
         let twice = ballot.round == promised.round && ballot != promised;
         let twice = mutant!(ZabEqualEpochTwice, false, twice && !self.core.in_sync());
         if ballot.round <= promised.round && !twice {
-            return self.core.send(from, Content::EpochOver, Serial::ZERO, out);
+            return self.core.send(from, Content::EpochOver, Lsn::ZERO, out);
         }
         self.core.promise(ballot, twice, out);
         self.core.patience.on_written(now);
@@ -501,7 +501,7 @@ impl Core {
     }
 
     /// What says which log was there when the epoch was promised must not overtake either.
-    pub(super) fn after_history(&self) -> Serial {
+    pub(super) fn after_history(&self) -> Lsn {
         self.after_promise().max(self.log.written(self.log.last().index))
     }
 }

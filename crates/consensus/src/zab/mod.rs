@@ -28,7 +28,7 @@ use crate::entry::{Entry, Place};
 use crate::members::{Roster, Viewer};
 use crate::message::{Heard, ProtocolMessage};
 use crate::replica::Replica;
-use base::{Ballot, Index, NodeId, Serial, Time};
+use base::{Ballot, Index, Lsn, NodeId, Time};
 use message::{Content, Message};
 use state::{Core, Follower, Role};
 
@@ -63,7 +63,7 @@ impl Zab {
             Input::ProtocolMessage { .. } => out.drop_message("of another protocol"),
             Input::Propose { id, kind, body } => self.propose(now, id, kind, body, out),
             Input::Read { id } => self.read(id, out),
-            Input::Durable(serial) => self.on_durable(now, serial, out),
+            Input::Durable(lsn) => self.on_durable(now, lsn, out),
             Input::Link { peer, up } => self.on_link(now, peer, up, out),
             Input::Lost { peer, bulk } => self.on_lost(now, peer, bulk, out),
             Input::Campaign => self.on_campaign(now, out),
@@ -131,7 +131,7 @@ impl Zab {
     }
 
     /// Since when it takes part: what its node was before is somebody else.
-    pub fn live_as(&mut self, life: u64) {
+    pub fn set_incarnation(&mut self, life: u64) {
         let viewer = Viewer { node: self.core.me, life };
         self.core.log.view_as(viewer);
     }
@@ -303,14 +303,14 @@ impl Zab {
             return out.drop_message("of an epoch that was not promised");
         }
         match content {
-            Content::ReadAsk { .. } => self.core.send(from, Content::EpochOver, Serial::ZERO, out),
+            Content::ReadAsk { .. } => self.core.send(from, Content::EpochOver, Lsn::ZERO, out),
             content if content.counts() => out.drop_message("an answer from an epoch that is over"),
             Content::Pulled { .. } | Content::ReadAnswer { .. } => {
                 out.drop_message("an answer from an epoch that is over");
             }
             // Until the promise is on disk, a leader that hands over is needed.
             _ if self.core.is_promising() => out.drop_message("of an epoch that will be over"),
-            _ => self.core.send(from, Content::EpochOver, Serial::ZERO, out),
+            _ => self.core.send(from, Content::EpochOver, Lsn::ZERO, out),
         }
     }
 

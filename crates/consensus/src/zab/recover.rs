@@ -12,7 +12,7 @@ use crate::trim::Trim;
 use crate::waiting::Asked;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;
-use base::{Ballot, Index, NodeId, Serial};
+use base::{Ballot, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 impl Zab {
@@ -43,8 +43,8 @@ impl Zab {
             prng,
             promised,
             accepted,
-            promised_by: Serial::ZERO,
-            accepted_by: Serial::ZERO,
+            promised_by: Lsn::ZERO,
+            accepted_by: Lsn::ZERO,
             owed,
             durable_epoch: promised.round,
             seen: 0,

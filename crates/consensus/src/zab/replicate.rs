@@ -20,7 +20,7 @@ use crate::replica::Replica;
 use crate::waiting::Asked;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
-use base::{Index, NodeId, Serial, Time, invariant, mutant, sometimes};
+use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
 impl Replica for Zab {
@@ -81,11 +81,11 @@ impl Replica for Zab {
 }
 
 impl Zab {
-    pub(super) fn on_durable(&mut self, now: Time, serial: Serial, out: &mut Outbox) {
+    pub(super) fn on_durable(&mut self, now: Time, lsn: Lsn, out: &mut Outbox) {
         let core = &mut self.core;
         let before = core.durable;
-        core.durable = before.max(serial);
-        core.log.on_durable(serial);
+        core.durable = before.max(lsn);
+        core.log.on_durable(lsn);
         if core.promised_by <= core.durable {
             core.durable_epoch = core.promised.round;
         }
@@ -137,7 +137,7 @@ impl Zab {
         self.on_commit(commit, out);
         let core = &self.core;
         let after = core.log.written(matched).max(core.after_accept());
-        let after = mutant!(ZabAckBeforeSync, after, Serial::ZERO);
+        let after = mutant!(ZabAckBeforeSync, after, Lsn::ZERO);
         core.send(from, Content::Ack { matched }, after, out);
     }
 
@@ -177,7 +177,7 @@ impl Zab {
         let synced = mutant!(ZabPongUnsynced, core.in_sync(), true);
         let after = if synced { core.after_accept() } else { core.after_history() };
         if mutant!(SilentWhileWriting, after > core.durable, false) {
-            return core.send(from, Content::Ack { matched: Index::ZERO }, Serial::ZERO, out);
+            return core.send(from, Content::Ack { matched: Index::ZERO }, Lsn::ZERO, out);
         }
         if !synced {
             return core.ack_epoch(from, out);

@@ -34,13 +34,13 @@ impl Zab {
             sometimes!(RestoreVoidedLog);
         }
         let core = &mut self.core;
-        let serial = core.log.restore(place, clock, members, out);
+        let lsn = core.log.restore(place, clock, members, out);
         core.trim.on_restored(place.index);
         match &self.role {
             Role::Follower(follower) => {
                 let Some(leader) = follower.leader else { return };
                 if core.in_sync() {
-                    let after = serial.max(core.after_accept());
+                    let after = lsn.max(core.after_accept());
                     core.send(leader, Content::Ack { matched: place.index }, after, out);
                 } else {
                     core.ack_epoch(leader, out);

@@ -18,7 +18,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
 use base::prng::Prng;
-use base::{Ballot, Index, NodeId, Serial, Time, invariant, mutant};
+use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant};
 use core::time::Duration;
 
 /// The version of the vote record that this code writes, and the only one it reads.
@@ -42,9 +42,9 @@ pub(crate) struct Core {
     /// If they are one, the log is a prefix of the log of that epoch's leader.
     pub(super) accepted: Ballot,
     /// The write that holds `promised`.
-    pub(super) promised_by: Serial,
+    pub(super) promised_by: Lsn,
     /// The write that holds `accepted`. All that was accepted with it was written before.
-    pub(super) accepted_by: Serial,
+    pub(super) accepted_by: Lsn,
     /// A non-voting replica's promise is the epoch of its checkpoint, and no record says so yet.
     pub(super) owed: bool,
     /// The newest epoch whose promise is durable. `durable_epoch` <= promised.
@@ -54,7 +54,7 @@ pub(crate) struct Core {
     pub(super) seen: u64,
     pub(super) patience: Patience,
     /// Writes up to here are durable.
-    pub(super) durable: Serial,
+    pub(super) durable: Lsn,
     pub(super) log: Log,
     pub(super) trim: Trim,
     /// The leader that is followed in sync has said that all up to here is committed. Zero once
@@ -195,8 +195,8 @@ impl Knowledge for Core {
 
     fn send_common(&self, to: NodeId, content: Common, out: &mut Outbox) {
         let (content, after) = match content {
-            Common::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Serial::ZERO),
-            Common::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Serial::ZERO),
+            Common::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
+            Common::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
             Common::HandOver => (Content::HandOver, self.promised_by),
         };
         self.send(to, content, after, out);
@@ -206,8 +206,8 @@ impl Knowledge for Core {
 impl Core {
     /// Says something about the epoch that this replica has promised to, not before
     /// the write `after` is durable.
-    pub(super) fn send(&self, to: NodeId, content: Content, after: Serial, out: &mut Outbox) {
-        invariant!(I25, after <= out.serial, "{after} is not written, {} is", out.serial);
+    pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
+        invariant!(I25, after <= out.lsn, "{after} is not written, {} is", out.lsn);
         let non_voting = self.non_voting && content.counts();
         out.send(
             to,
@@ -264,19 +264,19 @@ impl Core {
         }
     }
 
-    fn write_vote(&self, out: &mut Outbox) -> Serial {
+    fn write_vote(&self, out: &mut Outbox) -> Lsn {
         let promised = mutant!(ZabPromiseNotWritten, self.promised, self.accepted);
         let body = vote_body(promised, self.accepted).into();
         out.write(Write::Vote { ballot: self.promised, body })
     }
 
     /// What says that this replica has promised must not overtake that.
-    pub(super) fn after_promise(&self) -> Serial {
-        mutant!(ZabAckEpochBeforeSync, self.promised_by, Serial::ZERO)
+    pub(super) fn after_promise(&self) -> Lsn {
+        mutant!(ZabAckEpochBeforeSync, self.promised_by, Lsn::ZERO)
     }
 
     /// What says that the log was accepted must not overtake that, nor the log.
-    pub(super) fn after_accept(&self) -> Serial {
+    pub(super) fn after_accept(&self) -> Lsn {
         self.accepted_by.max(self.promised_by)
     }
 

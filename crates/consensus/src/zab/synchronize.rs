@@ -22,7 +22,7 @@ use crate::message::Heard;
 use crate::pause::Pause;
 use crate::quorum::Quorum;
 use alloc::vec::Vec;
-use base::{Index, NodeId, Serial, Time, invariant, mutant, sometimes};
+use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
 impl Zab {
     /// Entries of the leader's history. They are confirmed for the flow of messages;
@@ -74,7 +74,7 @@ impl Zab {
         }
         let matched = core.log.last().index;
         let after = core.after_accept().max(core.log.written(matched));
-        let after = mutant!(ZabAckNewLeaderEarly, after, Serial::ZERO);
+        let after = mutant!(ZabAckNewLeaderEarly, after, Lsn::ZERO);
         core.send(from, Content::AckNewLeader { matched }, after, out);
     }
 
@@ -109,7 +109,7 @@ impl Core {
     /// The last place where the logs can still agree is named.
     pub(super) fn reject(&self, from: NodeId, prev: Place, out: &mut Outbox) {
         let near = self.log.at_or_below(prev).unwrap_or(self.log.base());
-        self.send(from, Content::Reject { tried: prev.index, near }, Serial::ZERO, out);
+        self.send(from, Content::Reject { tried: prev.index, near }, Lsn::ZERO, out);
     }
 }
 

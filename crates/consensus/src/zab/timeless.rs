@@ -5,14 +5,14 @@ use super::Zab;
 use super::state::{Core, Phase, Role};
 use crate::patience::Patience;
 use base::prng::Prng;
-use base::{Serial, Time};
+use base::{Lsn, Time};
 
 impl Zab {
     /// The same replica, as if all that it remembers had just happened at `now`, its
     /// waiting were over, its chance began anew from `seed`, and writes were counted
     /// from the newest that is durable, which is returned. Who waits or answered more
     /// than once or first is no difference either.
-    pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Serial {
+    pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
         (self.core.prng, self.core.patience) = (Prng::new(seed), Patience::default());
         match &mut self.role {
             Role::Follower(follower) => {
@@ -38,10 +38,10 @@ impl Zab {
 }
 
 impl Core {
-    fn count_anew(&mut self) -> Serial {
+    fn count_anew(&mut self) -> Lsn {
         let zero = self.durable;
-        let anew = |serial: Serial| Serial(serial.0.saturating_sub(zero.0));
-        self.durable = Serial::ZERO;
+        let anew = |lsn: Lsn| Lsn(lsn.0.saturating_sub(zero.0));
+        self.durable = Lsn::ZERO;
         (self.promised_by, self.accepted_by) = (anew(self.promised_by), anew(self.accepted_by));
         self.log.count_from(zero);
         zero

@@ -9,7 +9,7 @@ use consensus::{paxos, raft};
 
 pub fn output(from: base::NodeId, output: &Output) -> String {
     match output {
-        Output::Write(serial, write) => format!("  {from} writes {serial}: {}", self::write(write)),
+        Output::Write(lsn, write) => format!("  {from} writes {lsn}: {}", self::write(write)),
         Output::ProtocolMessage { to, message, after, gated: true } => {
             format!("  {from} -> {to} {}, after {after}", self::message(message))
         }

@@ -2,7 +2,7 @@
 //! a width, one for entries and one for all else between each two; and disks that take their time.
 
 use super::{Flight, TIMING, World};
-use base::{NodeId, Serial, Time};
+use base::{Lsn, NodeId, Time};
 use consensus::contract::Input;
 use consensus::message::ProtocolMessage;
 use consensus::protocol::ProtocolKind;
@@ -47,7 +47,7 @@ pub struct Far {
     pub sync: Duration,
     lines: BTreeMap<Name, Line>,
     /// Which syncs are under way: until when, and of which writes.
-    syncs: BTreeMap<NodeId, (Time, Serial)>,
+    syncs: BTreeMap<NodeId, (Time, Lsn)>,
     tick: Time,
 }
 
@@ -169,19 +169,19 @@ impl Far {
             }
         }
         for node in self.world.nodes.values() {
-            if node.durable < node.serial && !self.syncs.contains_key(&node.id) {
-                self.syncs.insert(node.id, (now + self.sync, node.serial));
+            if node.durable < node.lsn && !self.syncs.contains_key(&node.id) {
+                self.syncs.insert(node.id, (now + self.sync, node.lsn));
             }
         }
     }
 
     fn end_syncs(&mut self) {
         let now = self.world.now;
-        let done: Vec<(NodeId, Serial)> =
+        let done: Vec<(NodeId, Lsn)> =
             self.syncs.iter().filter(|(_, it)| it.0 <= now).map(|(id, it)| (*id, it.1)).collect();
-        for (id, serial) in done {
+        for (id, lsn) in done {
             self.syncs.remove(&id);
-            self.world.durable(id.0, serial);
+            self.world.durable(id.0, lsn);
             self.carry();
         }
     }

@@ -13,7 +13,7 @@ pub mod timed;
 mod zab;
 
 use base::mutant::Mutant;
-use base::{Index, NodeId, RequestId, Serial, Time};
+use base::{Index, Lsn, NodeId, RequestId, Time};
 use consensus::contract::{Answer, Input, Outbox, Parcel, Retention, Setup, Stable, Timing, Write};
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::members::{Change, Members};
@@ -51,9 +51,9 @@ pub struct Node {
     pub gaps: bool,
     pub setup: Setup,
     /// Everything written and not lost, in order of serials.
-    pub disk: Vec<(Serial, Write)>,
-    pub serial: Serial,
-    pub durable: Serial,
+    pub disk: Vec<(Lsn, Write)>,
+    pub lsn: Lsn,
+    pub durable: Lsn,
     /// Messages that wait for the disk.
     pub gated: Vec<Parcel>,
     pub commit: Index,
@@ -148,7 +148,7 @@ impl World {
     pub fn end_turn(&mut self, id: u64, seen: &mut Vec<Output>) {
         self.step(id, Input::Flush, seen);
         while !self.node(id).slow_disk && self.node(id).waits() {
-            let all = self.node(id).serial;
+            let all = self.node(id).lsn;
             self.step(id, Input::Durable(all), seen);
             self.step(id, Input::Flush, seen);
         }
@@ -162,16 +162,16 @@ impl World {
         let now = self.now;
         let node = self.nodes.get_mut(&NodeId(id)).expect("the node exists");
         let Some(replica) = &mut node.replica else { return };
-        if let Input::Durable(serial) = &input {
-            node.durable = node.durable.max(*serial);
+        if let Input::Durable(lsn) = &input {
+            node.durable = node.durable.max(*lsn);
         }
-        let (serial, full) = (node.serial, node.full.clone());
-        let mut out = Outbox { serial, full, ..Outbox::default() };
+        let (lsn, full) = (node.lsn, node.full.clone());
+        let mut out = Outbox { lsn, full, ..Outbox::default() };
         replica.step(now, input, &mut out);
         node.take(out, seen, &mut self.net);
     }
 
-    pub fn durable(&mut self, id: u64, upto: Serial) -> Vec<Output> {
+    pub fn durable(&mut self, id: u64, upto: Lsn) -> Vec<Output> {
         let mut seen = Vec::new();
         self.step(id, Input::Durable(upto), &mut seen);
         self.step(id, Input::Flush, &mut seen);
@@ -287,12 +287,12 @@ impl World {
     /// to be on the disk.
     pub fn crash(&mut self, id: u64, keep: usize) {
         let node = self.node(id);
-        let synced = node.disk.partition_point(|(serial, _)| *serial <= node.durable);
+        let synced = node.disk.partition_point(|(lsn, _)| *lsn <= node.durable);
         node.disk.truncate(synced + keep);
         node.replica = None;
         node.gated.clear();
-        node.serial = node.disk.last().map_or(Serial::ZERO, |(serial, _)| *serial);
-        node.durable = node.serial;
+        node.lsn = node.disk.last().map_or(Lsn::ZERO, |(lsn, _)| *lsn);
+        node.durable = node.lsn;
         node.commit = Index::ZERO;
     }
 
@@ -304,7 +304,7 @@ impl World {
         let writes = std::mem::take(&mut node.disk).into_iter().map(|(_, write)| write);
         // What a non-voting replica wrote never counted.
         node.lost.extend(writes.filter(|_| !node.setup.non_voting));
-        (node.serial, node.durable) = (Serial::ZERO, Serial::ZERO);
+        (node.lsn, node.durable) = (Lsn::ZERO, Lsn::ZERO);
         (node.checkpoint, node.behind) = (Checkpoint::default(), Vec::new());
     }
 
@@ -344,11 +344,11 @@ impl World {
 /// What a step wanted, in the order in which people read it.
 #[derive(Clone, Debug)]
 pub enum Output {
-    Write(Serial, Write),
+    Write(Lsn, Write),
     ProtocolMessage {
         to: NodeId,
         message: ProtocolMessage,
-        after: Serial,
+        after: Lsn,
         gated: bool,
     },
     /// A message that waited for the disk and leaves now.
@@ -371,8 +371,8 @@ impl Node {
             gaps: kind.has_gaps(),
             setup,
             disk: Vec::new(),
-            serial: Serial::ZERO,
-            durable: Serial::ZERO,
+            lsn: Lsn::ZERO,
+            durable: Lsn::ZERO,
             gated: Vec::new(),
             commit: Index::ZERO,
             answers: Vec::new(),
@@ -393,12 +393,12 @@ impl Node {
                 Err(parcel) => self.gated.push(parcel),
             }
         }
-        let first = out.serial.0 - out.writes.len() as u64;
-        for (serial, write) in (first + 1..).zip(out.writes) {
-            seen.push(Output::Write(Serial(serial), write.clone()));
-            self.disk.push((Serial(serial), write));
+        let first = out.lsn.0 - out.writes.len() as u64;
+        for (lsn, write) in (first + 1..).zip(out.writes) {
+            seen.push(Output::Write(Lsn(lsn), write.clone()));
+            self.disk.push((Lsn(lsn), write));
         }
-        self.serial = out.serial;
+        self.lsn = out.lsn;
         if let Some(why) = out.dropped {
             seen.push(Output::Dropped(why));
         }
@@ -421,7 +421,7 @@ impl Node {
 
     fn post(&mut self, parcel: Parcel, seen: &mut Vec<Output>, net: &mut Vec<Flight>) {
         let after = parcel.after();
-        let all = parcel.clone().release(Serial(u64::MAX));
+        let all = parcel.clone().release(Lsn(u64::MAX));
         let (to, message) = all.expect("everything is durable in the end");
         let gated = after > self.durable;
         seen.push(Output::ProtocolMessage { to, message: message.clone(), after, gated });
@@ -434,12 +434,12 @@ impl Node {
 
     /// Whether writes wait for the disk.
     pub fn waits(&self) -> bool {
-        self.durable < self.serial
+        self.durable < self.lsn
     }
 
     /// What a recovery makes of the disk.
     pub fn stable(&self) -> Stable {
-        let mut stable = Stable { durable: self.serial, ..Stable::default() };
+        let mut stable = Stable { durable: self.lsn, ..Stable::default() };
         let mut slots = BTreeMap::new();
         for (_, write) in &self.disk {
             match write {

@@ -2,7 +2,7 @@
 //! time for it, and messages are on their way for a while and come in order.
 
 use super::{Flight, Node, World};
-use base::{NodeId, Serial, Time};
+use base::{Lsn, NodeId, Time};
 use consensus::contract::{Answer, Input};
 use consensus::entry::EntryKind;
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +17,7 @@ pub struct Timed {
     /// How long a message is on its way.
     pub delay: Duration,
     /// The sync that runs on a disk: when it ends, and what is durable then.
-    syncing: BTreeMap<u64, (Time, Serial)>,
+    syncing: BTreeMap<u64, (Time, Lsn)>,
     messages: VecDeque<(Time, Flight)>,
     tick: Time,
 }
@@ -45,7 +45,7 @@ impl Timed {
         for (id, node) in &self.world.nodes {
             if node.waits() && !self.syncing.contains_key(&id.0) {
                 let takes = self.syncs.get(&id.0).copied().unwrap_or_default();
-                self.syncing.insert(id.0, (now + takes, node.serial));
+                self.syncing.insert(id.0, (now + takes, node.lsn));
             }
         }
     }

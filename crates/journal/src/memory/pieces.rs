@@ -8,7 +8,7 @@ use crate::segment::{self, FoundHead, HEAD_BYTES};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{GroupId, Serial};
+use base::{GroupId, Lsn};
 use bytes::Bytes;
 
 /// A head or a record.
@@ -21,9 +21,9 @@ pub struct Piece {
     /// Where it ends.
     pub end: usize,
     /// Its serial; a head's is that of the first record behind it.
-    pub serial: Serial,
+    pub lsn: Lsn,
     /// Everything up to here was durable when it was written.
-    pub durable: Serial,
+    pub durable: Lsn,
 }
 
 /// Where a lane's log begins, if that can be read.
@@ -60,14 +60,13 @@ fn pieces_of(file: &str, number: u64, content: &Content) -> Vec<Piece> {
         return Vec::new();
     }
     let seal = Seal::new(&head.owner, head.lane, head.generation);
-    let piece =
-        |begin, end, serial, durable| Piece { file: file.into(), begin, end, serial, durable };
+    let piece = |begin, end, lsn, durable| Piece { file: file.into(), begin, end, lsn, durable };
     let mut pieces = Vec::new();
     let mut begin = HEAD_BYTES;
     while begin < content.len()
         && let Found::Good { link, stored, .. } = decode(&content.slice(begin..), &seal)
     {
-        pieces.push(piece(begin, begin + stored, link.serial, link.durable));
+        pieces.push(piece(begin, begin + stored, link.lsn, link.durable));
         begin += stored;
     }
     if !pieces.is_empty() {

@@ -5,7 +5,7 @@ use super::said::{Link, Record, RecordKind, Seal};
 use alloc::vec::Vec;
 use base::checksum::{crc32c, crc32c_append, hash64};
 use base::codec::{CodecError, Reader, Writer};
-use base::{Ballot, Era, GroupId, Incarnation, Index, NodeId, Serial};
+use base::{Ballot, Era, GroupId, Incarnation, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 /// The record format that this build writes, and the only one it reads.
@@ -87,7 +87,7 @@ pub enum Found {
 
 /// Writes the header of `record` to `out` and says its hash.
 pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8>) -> u64 {
-    base::invariant!(I31, link.durable < link.serial);
+    base::invariant!(I31, link.durable < link.lsn);
     let mut distance = 0;
     let (kind, entry_kind, index, ballot, clock, flags) = match record.kind {
         RecordKind::Entry { index, ballot, entry_kind, clock, distance: below, cut } => {
@@ -120,7 +120,7 @@ pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8
     out.put_u8(kind);
     out.put_u8(entry_kind);
     out.put_u64(seal.generation);
-    out.put_u64(link.serial.0);
+    out.put_u64(link.lsn.0);
     out.put_u64(link.durable.0);
     out.put_u64(record.group.0);
     out.put_u64(record.incarnation.0);
@@ -199,15 +199,15 @@ fn parse(header: Bytes) -> Result<Fields, CodecError> {
     let kind = reader.u8()?;
     let entry_kind = reader.u8()?;
     reader.u64()?;
-    let serial = Serial(reader.u64()?);
-    let durable = Serial(reader.u64()?);
+    let lsn = Lsn(reader.u64()?);
+    let durable = Lsn(reader.u64()?);
     let group = GroupId(reader.u64()?);
     let incarnation = Incarnation(reader.u64()?);
     let era = Era(reader.u64()?);
     let index = Index(reader.u64()?);
     let ballot = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
     let clock = reader.u64()?;
-    let link = Link { serial, durable, prev_hash: reader.u64()? };
+    let link = Link { lsn, durable, prev_hash: reader.u64()? };
     let body_bytes = reader.u32()? as usize;
     let body_crc = reader.u32()?;
     let flags = reader.u16()?;
@@ -285,7 +285,7 @@ mod tests {
     fn stored(body: &[u8]) -> Vec<u8> {
         let kind = RecordKind::Vote { ballot: Ballot::new(6, NodeId(2)) };
         let record = Record { kind, body: Bytes::copy_from_slice(body), ..Record::witness() };
-        let link = Link { serial: Serial(9), durable: Serial(8), prev_hash: 7 };
+        let link = Link { lsn: Lsn(9), durable: Lsn(8), prev_hash: 7 };
         let mut bytes = Vec::new();
         encode_header(&record, &link, &seal(), &mut bytes);
         bytes.extend_from_slice(body);
@@ -323,7 +323,7 @@ mod tests {
             let Found::BadBody { link, .. } = decode(&whole.slice(..cut), &seal()) else {
                 panic!("cut at {cut}")
             };
-            assert_eq!(link.serial, Serial(9));
+            assert_eq!(link.lsn, Lsn(9));
         }
         assert_eq!(decode(&whole.slice(..HEADER_BYTES - 1), &seal()), Found::BadHeader);
     }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::codec::Writer;
-use base::{Ballot, ClusterId, Era, GroupId, Incarnation, Index, NodeId, Serial};
+use base::{Ballot, ClusterId, Era, GroupId, Incarnation, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 /// What a record is for.
@@ -141,11 +141,11 @@ impl Record {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Link {
     /// Its place: one more than the record before.
-    pub serial: Serial,
+    pub lsn: Lsn,
     /// Everything up to here was known durable when this was written.
     ///
-    /// I31: `durable < serial`.
-    pub durable: Serial,
+    /// I31: `durable < lsn`.
+    pub durable: Lsn,
     /// [`hash64`] of the header of the record before, which holds the checksum
     /// of its body: the chain covers every byte. 0 before the first record.
     pub prev_hash: u64,

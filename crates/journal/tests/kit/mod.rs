@@ -3,7 +3,7 @@
 #![allow(dead_code, reason = "each test file uses a part of it")]
 
 use base::mutant::Mutant;
-use base::{Ballot, ClusterId, Era, GroupId, Incarnation, Index, NodeId, Serial, Time};
+use base::{Ballot, ClusterId, Era, GroupId, Incarnation, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 use journal::disk::{Disk, DiskOp};
 use journal::history::{GroupRecovered, RecoveredEntry};
@@ -118,8 +118,8 @@ pub(crate) fn model(records: &[Record]) -> BTreeMap<GroupId, GroupRecovered> {
 }
 
 fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
-    let mine: Vec<(Serial, &Record)> = (1..)
-        .map(Serial)
+    let mine: Vec<(Lsn, &Record)> = (1..)
+        .map(Lsn)
         .zip(records)
         .filter(|(_, record)| record.group == group && record.kind != RecordKind::Witness)
         .collect();
@@ -140,7 +140,7 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
     let mut chosen = 0;
     // Newest first: what is said last of a place counts.
     let mut again = Vec::new();
-    for (serial, record) in mine.iter().rev() {
+    for (lsn, record) in mine.iter().rev() {
         if let RecordKind::Again { first, last, accepted, distance } = record.kind {
             chosen = chosen.max(if distance == 0 { 0 } else { last.0 - u64::from(distance) });
             again.push((first..=last, accepted));
@@ -157,11 +157,10 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
             bound = bound.min(index);
         }
         if let RecordKind::Entry { index, ballot, entry_kind, clock, cut, .. } = record.kind {
-            let (era, body, serial) = (record.era, record.body.clone(), *serial);
+            let (era, body, lsn) = (record.era, record.body.clone(), *lsn);
             let accepted = under(index, ballot);
             if floor < Some(index) && index < bound {
-                let entry =
-                    RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, serial };
+                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
                 entries.entry(index).or_insert(entry);
             }
             bound = if cut { bound.min(index) } else { bound };
@@ -170,13 +169,12 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
             record.kind
         {
             chosen = chosen.max(if distance == 0 { 0 } else { index.0 - u64::from(distance) });
-            let (era, serial) = (record.era, *serial);
+            let (era, lsn) = (record.era, *lsn);
             let body = record.body.slice(if inherited { ORIGIN_BYTES } else { 0 }..);
             let ballot = if inherited { Ballot::new(4, NodeId(3)) } else { accepted };
             let accepted = under(index, accepted);
             if floor < Some(index) && index < bound {
-                let entry =
-                    RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, serial };
+                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
                 entries.entry(index).or_insert(entry);
             }
         }

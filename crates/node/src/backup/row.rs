@@ -3,7 +3,7 @@
 
 use super::error::BackupError;
 use super::head::HEAD_BYTES;
-use crate::directory::Directory;
+use crate::metadata::Metadata;
 use crate::response::Member;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -30,14 +30,14 @@ pub struct ShardOf {
 /// The shards of all keyspaces beside `default`, as the one chunk of the directory's backup
 /// says, and whether there are users.
 pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
-    let directory =
-        Directory::decode(chunk).map_err(|_| BackupError::Damaged { what: "directory" })?;
-    let members = directory.members();
+    let metadata =
+        Metadata::decode(chunk).map_err(|_| BackupError::Damaged { what: "directory" })?;
+    let members = metadata.members();
     let reached = |node| {
         let member = members.iter().find(|member: &&Member| member.id == node);
         member.and_then(|member| member.client_urls.first().cloned())
     };
-    let all = directory.keyspaces().all().flat_map(|keyspace| {
+    let all = metadata.keyspaces().all().flat_map(|keyspace| {
         keyspace.shards.iter().enumerate().map(|(number, shard)| {
             // Until it has moved, those have it who had it before.
             let holders = shard.holders.iter().map(|holder| holder.node);
@@ -51,7 +51,7 @@ pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
             ShardOf { keyspace: keyspace.name.clone(), number, group: shard.group, holders }
         })
     });
-    Ok((all.collect(), !directory.users().is_untouched()))
+    Ok((all.collect(), !metadata.users().is_untouched()))
 }
 
 /// What stands behind the last of so many backups: as long as the head of another one.

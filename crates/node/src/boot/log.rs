@@ -2,13 +2,13 @@
 //! something is set aside where there are others to be healed from.
 
 use super::error::BootError;
-use crate::past::Past;
 use crate::restore::Restored;
+use crate::retained_vote::RetainedVote;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use base::{GroupId, Incarnation, Index, Serial};
+use base::{GroupId, Incarnation, Index, Lsn};
 use consensus::contract::Stable;
 use consensus::entry::{Entry, EntryKind};
 use consensus::kind::ProtocolKind;
@@ -39,7 +39,7 @@ pub(crate) struct Found {
     pub(crate) owner: Owner,
     pub(crate) stables: BTreeMap<GroupId, Stable>,
     /// What the log has of each group that was ever here.
-    pub(crate) pasts: BTreeMap<GroupId, Past>,
+    pub(crate) retained_votes: BTreeMap<GroupId, RetainedVote>,
     /// What was wrong with one before it, which is set aside until the node is whole.
     pub(crate) healing: Option<String>,
 }
@@ -75,11 +75,12 @@ impl Log {
         let held = states.iter().map(|(group, it)| (*group, it.place.index)).collect();
         let (mut recovered, owner) = self.recover(disk, owner, &held)?;
         let healing = lost::marked(disk).map_err(BootError::Disk)?;
-        let past = |found: &GroupRecovered| {
+        let retained = |found: &GroupRecovered| {
             let (incarnation, promise) = (found.incarnation, found.vote.clone());
-            Past { incarnation, promise }
+            RetainedVote { incarnation, promise }
         };
-        let pasts = recovered.groups.iter().map(|(group, found)| (*group, past(found))).collect();
+        let retained_votes =
+            recovered.groups.iter().map(|(group, found)| (*group, retained(found))).collect();
         let mut stables = BTreeMap::new();
         for (group, state) in states {
             let found = recovered.groups.remove(group);
@@ -88,7 +89,7 @@ impl Log {
             let stable = stable(from, found, state, durable, healing.is_some())?;
             stables.insert(*group, stable);
         }
-        Ok(Found { recovered, owner, stables, pasts, healing })
+        Ok(Found { recovered, owner, stables, retained_votes, healing })
     }
 
     /// Recovers the log. A directory with a log and without an identity was left
@@ -138,7 +139,7 @@ fn stable(
     (kind, group): (ProtocolKind, GroupId),
     found: Option<GroupRecovered>,
     state: &Restored,
-    durable: Serial,
+    durable: Lsn,
     healing: bool,
 ) -> Result<Stable, BootError> {
     let (base, base_clock) = (state.place, state.clock);

@@ -19,7 +19,7 @@ pub(super) fn bootstrap(
 ) -> Result<Bootstrap, BootError> {
     let protocol = protocol(known, options.protocol)?;
     if let Some(known) = known {
-        let is = of_directory(known, protocol)?;
+        let is = of_metadata(known, protocol)?;
         return same_quorums(&is, options.quorums.as_ref()).map(|()| is);
     }
     if let Some(joining) = &options.joining {
@@ -69,7 +69,7 @@ fn of_cluster(joining: &Joining, options: &BootOptions) -> Bootstrap {
 }
 
 /// What the directory has of how its node began.
-fn of_directory(known: &Identity, protocol: ProtocolKind) -> Result<Bootstrap, BootError> {
+fn of_metadata(known: &Identity, protocol: ProtocolKind) -> Result<Bootstrap, BootError> {
     let identity::Bootstrap { token, members, quorums, joined, .. } = &known.bootstrap;
     let member = |it: &identity::Member| Member {
         id: it.node,

@@ -1,9 +1,9 @@
 //! Makes the members of each group and the peers of this node match the metadata, and stops a removed node.
 
-use crate::directory::{Change, Role, Wanted};
 use crate::event::{Action, Halt, Member, Note};
-use crate::groups::Whom;
+use crate::groups::Selection;
 use crate::host::ReplicaHost;
+use crate::metadata::{Change, Role, Wanted};
 use crate::outgoing::Sender;
 use crate::peers::{Peer, PeerRef};
 use crate::replica::Replica;
@@ -35,12 +35,12 @@ impl MembershipReconciler {
     /// Updates the peers, and takes one step in each group whose members differ from the metadata.
     pub(super) fn reconcile(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         self.update_peers(host, out);
-        let Some(directory) = host.directory() else { return };
-        let applied = directory.applied();
+        let Some(metadata) = host.metadata() else { return };
+        let applied = metadata.applied();
         let changed = self.reconciled < applied;
         let behind = host.groups.iter().filter(|(_, it)| changed && it.reconciled < applied);
-        let behind: Vec<_> = behind.map(|(group, _)| (group, directory.wanted(group))).collect();
-        host.for_replicas(Whom::Awake, now, out, publish_members);
+        let behind: Vec<_> = behind.map(|(group, _)| (group, metadata.wanted(group))).collect();
+        host.for_replicas(Selection::Awake, now, out, publish_members);
         let mut all_match = true;
         for (group, wanted) in behind {
             if let Some(replica) =
@@ -58,7 +58,7 @@ impl MembershipReconciler {
             self.reconciled = applied;
         }
         // A shard that is stuck must not block changes of the cluster.
-        let on_all_nodes = [GroupId::DIRECTORY, GroupId::DEFAULT].into_iter();
+        let on_all_nodes = [GroupId::METADATA, GroupId::DEFAULT].into_iter();
         if on_all_nodes
             .filter_map(|group| host.groups.get(group))
             .all(|it| it.reconciled >= applied)
@@ -73,30 +73,29 @@ impl MembershipReconciler {
 
     /// The peers are the members, and former members as long as a group may need them or they are heard.
     fn update_peers(&self, host: &mut ReplicaHost, out: &mut Vec<Action>) {
-        let Some((directory, replica)) = host.directory().zip(host.groups.get(GroupId::DIRECTORY))
+        let Some((metadata, replica)) = host.metadata().zip(host.groups.get(GroupId::METADATA))
         else {
             return;
         };
         // After a restart the node may need a new member to learn that its addition is committed.
-        let joining =
-            pending_changes(&replica.log, directory.applied()).filter_map(|it| match it {
-                Change::Join(member) => Some(member),
-                _ => None,
-            });
+        let joining = pending_changes(&replica.log, metadata.applied()).filter_map(|it| match it {
+            Change::Join(member) => Some(member),
+            _ => None,
+        });
         let joining: Vec<Member> = joining.collect();
         let mut known: BTreeMap<NodeId, PeerRef<'_>> = BTreeMap::new();
-        if !directory.has(host.own.me) {
+        if !metadata.has(host.own.me) {
             // This node is about to join, or has not applied the metadata yet.
             known.extend(host.own.bootstrap.members.iter().map(|it| (it.id, it.into())));
         }
-        known.extend(directory.all().map(|it| (it.id, it.into())));
+        known.extend(metadata.all().map(|it| (it.id, it.into())));
         for member in &joining {
             known.entry(member.id).or_insert(member.into());
         }
-        if directory.has_lost_members() {
+        if metadata.has_lost_members() {
             let participants = host.groups.awake().flat_map(|it| it.log.participants());
             for id in participants.chain(self.former_members.keys().copied()) {
-                if let Some(urls) = directory.gone(id) {
+                if let Some(urls) = metadata.gone(id) {
                     known.entry(id).or_insert(PeerRef { id, name: "", urls });
                 }
             }
@@ -110,7 +109,7 @@ impl MembershipReconciler {
 
     /// Remembers the sender of a frame if it was removed, so that the next tick notifies it.
     pub(crate) fn on_frame(&mut self, host: &ReplicaHost, from: NodeId) {
-        if host.directory().is_some_and(|it| it.gone(from).is_some()) {
+        if host.metadata().is_some_and(|it| it.gone(from).is_some()) {
             self.former_members.entry(from).or_default();
         }
     }
@@ -126,8 +125,8 @@ impl MembershipReconciler {
     ) {
         let Some(asked) = self.former_members.get_mut(&from) else { return };
         *asked = nonce;
-        if host.directory().is_some_and(|it| it.keyspaces().is_gone(group))
-            && let Some(replica) = host.groups.get(GroupId::DIRECTORY)
+        if host.metadata().is_some_and(|it| it.keyspaces().is_gone(group))
+            && let Some(replica) = host.groups.get(GroupId::METADATA)
         {
             let sender = Sender { group, ..replica.log.sender };
             host.outgoing.send(sender, from, PeerMessage::RemovalNotice { nonce });
@@ -159,7 +158,7 @@ impl MembershipReconciler {
         nonce: u64,
         out: &mut Vec<Action>,
     ) {
-        let known = host.directory().is_some_and(|it| it.gone(host.own.me).is_some());
+        let known = host.metadata().is_some_and(|it| it.gone(host.own.me).is_some());
         if !known && self.nonce != Some(nonce) {
             self.removal_claimed = true;
             return;
@@ -167,7 +166,7 @@ impl MembershipReconciler {
         self.removed_from.insert(group);
         if host.groups.iter().all(|(group, _)| self.removed_from.contains(&group)) {
             host.halt = Some(Halt::Removed);
-        } else if self.removed_from.contains(&GroupId::DIRECTORY) {
+        } else if self.removed_from.contains(&GroupId::METADATA) {
             let heard = host.peers.ids().filter(|peer| host.connectivity.hears(now, *peer));
             let heard: Vec<NodeId> = heard.collect();
             host.for_all_replicas(now, out, |replica, turn| {
@@ -190,13 +189,13 @@ impl MembershipReconciler {
             return;
         }
         let nonce = *self.nonce.get_or_insert_with(|| host.prng.next().max(1));
-        let Some(replica) = host.groups.get(GroupId::DIRECTORY) else { return };
-        let Some(directory) = replica.machine().directory() else { return };
+        let Some(replica) = host.groups.get(GroupId::METADATA) else { return };
+        let Some(metadata) = replica.machine().metadata() else { return };
         // A node that has just started may know only the configuration in its log, or its initial cluster.
         let (participants, initial) = (replica.log.participants(), &host.own.bootstrap.members);
         let is_initial =
-            |node| !directory.has(host.own.me) && initial.iter().any(|it| it.id == node);
-        let knows = |node| directory.has(node) || participants.contains(&node) || is_initial(node);
+            |node| !metadata.has(host.own.me) && initial.iter().any(|it| it.id == node);
+        let knows = |node| metadata.has(node) || participants.contains(&node) || is_initial(node);
         for node in host.peers.ids().filter(|node| knows(*node)) {
             for (_, replica) in host.groups.iter().filter(|it| !self.removed_from.contains(&it.0)) {
                 host.outgoing.send(replica.log.sender, node, PeerMessage::VerifyRemoval { nonce });

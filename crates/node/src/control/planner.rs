@@ -8,10 +8,10 @@ mod placement;
 mod removal;
 
 use super::shards::ShardReconciler;
-use crate::directory::{Change, Directory};
 use crate::event::{Note, Response};
 use crate::host::ReplicaHost;
 use crate::job::Planning;
+use crate::metadata::{Change, Metadata};
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
@@ -21,7 +21,7 @@ pub(crate) struct View<'a> {
     pub(crate) now: Time,
     pub(crate) host: &'a ReplicaHost,
     /// The metadata of the cluster, as far as this node has applied it.
-    pub(crate) directory: &'a Directory,
+    pub(crate) metadata: &'a Metadata,
     pub(crate) shards: &'a ShardReconciler,
     /// The node is about to stop.
     pub(crate) leaving: bool,
@@ -75,7 +75,7 @@ impl Planner {
 impl View<'_> {
     /// Since when this node leads the metadata group, if it does.
     fn leads_since(&self) -> Option<Time> {
-        self.host.groups.get(GroupId::DIRECTORY).and_then(|it| it.log.leads_since())
+        self.host.groups.get(GroupId::METADATA).and_then(|it| it.log.leads_since())
     }
 
     /// How long a node has been silent, as far as this one can know: it has led the metadata group

@@ -1,17 +1,17 @@
 //! Gives a node its vote back after it has started with a new disk ([`crate::eligibility`]) or a damaged log
 //! ([`consensus::heal`]).
 
-use crate::directory::Change;
 use crate::eligibility::Eligibility;
 use crate::event::{Action, Note};
 use crate::host::ReplicaHost;
 use crate::job::Job;
+use crate::metadata::Change;
 use crate::replica::Replica;
 use crate::replica::pending_changes::pending_changes;
 use crate::wire::PeerMessage;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{GroupId, Incarnation, NodeId, Serial, Time};
+use base::{GroupId, Incarnation, Lsn, NodeId, Time};
 use consensus::contract::Input;
 
 /// What keeps this node from voting.
@@ -27,7 +27,7 @@ enum RepairStage {
     /// Some replica still lacks entries.
     CatchingUp,
     /// Each replica writes the vote that it could otherwise contradict. This is the last of those writes.
-    PersistingVotes(Serial),
+    PersistingVotes(Lsn),
     /// The file that marks the log as damaged is being removed.
     RemovingMarker,
 }
@@ -57,7 +57,7 @@ impl Repair {
 
     /// Answers that question of a peer, unless this node may have lost the answer.
     pub(crate) fn on_who_am_i(&self, host: &mut ReplicaHost, from: NodeId, asked: Incarnation) {
-        let replica = host.groups.get(GroupId::DIRECTORY);
+        let replica = host.groups.get(GroupId::METADATA);
         let Some(replica) = replica.filter(|_| self.damage.is_none()) else { return };
         let known = replica.machine().incarnation(from).or_else(|| {
             pending_changes(&replica.log, replica.machine().applied()).find_map(|it| match it {
@@ -84,7 +84,7 @@ impl Repair {
     }
 
     fn conclude_eligibility(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
-        let replica = host.groups.get(GroupId::DIRECTORY);
+        let replica = host.groups.get(GroupId::METADATA);
         if replica.is_some_and(|it| self.eligibility.proves(it.log.members())) {
             out.push(Action::Job(Job::regain_vote()));
         }
@@ -114,10 +114,10 @@ impl Repair {
             }
             if complete {
                 host.for_all_replicas(now, out, |it, turn| it.step(turn, Input::PersistVote));
-                *stage = RepairStage::PersistingVotes(host.wal.last_serial());
+                *stage = RepairStage::PersistingVotes(host.wal.last_lsn());
             }
         }
-        if matches!(*stage, RepairStage::PersistingVotes(serial) if serial <= host.durable()) {
+        if matches!(*stage, RepairStage::PersistingVotes(lsn) if lsn <= host.durable()) {
             *stage = RepairStage::RemovingMarker;
             out.push(Action::Job(Job::healed()));
         }

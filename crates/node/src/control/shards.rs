@@ -1,19 +1,19 @@
 //! Creates and removes local replicas until this node holds the shards that the metadata assigns to it.
 
-use crate::directory::Directory;
 use crate::event::{Action, RequestError, Response};
 use crate::factory::{FIRST_ERA, NewReplica};
 use crate::host::ReplicaHost;
-use crate::job::{self, Job, Kept};
+use crate::job::{self, Job, StoredCheckpoint};
 use crate::keyspace::{ServiceKind, Shard};
 use crate::machine::Machine;
-use crate::past::Past;
+use crate::metadata::Metadata;
 use crate::replica::Replica;
 use crate::restore::restored;
+use crate::retained_vote::RetainedVote;
 use crate::watch_table::WatchTable;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::{Ballot, GroupId, Incarnation, Index, NodeId, Serial, Time};
+use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 use consensus::contract::Stable;
 use consensus::kind::ProtocolKind;
@@ -35,7 +35,7 @@ pub(crate) struct ShardReconciler {
     /// Removed replicas whose checkpoints are being deleted.
     clearing: BTreeSet<GroupId>,
     /// The votes of removed replicas. They bind the node if it holds the shard again.
-    pasts: BTreeMap<GroupId, Past>,
+    retained_votes: BTreeMap<GroupId, RetainedVote>,
 }
 
 /// A replica that is being created: first a log record, then an empty checkpoint.
@@ -45,18 +45,18 @@ struct Creation {
     founders: Vec<NodeId>,
     service: ServiceKind,
     protocol: ProtocolKind,
-    past: Past,
+    retained: RetainedVote,
     /// The record that must be durable before the checkpoint; `None` once the checkpoint has begun.
-    waits_for: Option<Serial>,
+    waits_for: Option<Lsn>,
 }
 
 impl ShardReconciler {
-    pub(super) const fn new(pasts: BTreeMap<GroupId, Past>) -> Self {
+    pub(super) const fn new(retained_votes: BTreeMap<GroupId, RetainedVote>) -> Self {
         Self {
             reconciled: Index::ZERO,
             creating: BTreeMap::new(),
             clearing: BTreeSet::new(),
-            pasts,
+            retained_votes,
         }
     }
 
@@ -66,12 +66,12 @@ impl ShardReconciler {
         watches: &mut WatchTable,
         out: &mut Vec<Action>,
     ) {
-        let applied = host.directory().map_or(Index::ZERO, Directory::applied);
+        let applied = host.metadata().map_or(Index::ZERO, Metadata::applied);
         if self.reconciled < applied {
             // After a start the metadata may still assign a shard that this node has given up since. A replica
             // created for it would get the incarnation of the removed one.
             let is_current =
-                host.groups.get(GroupId::DIRECTORY).is_some_and(|it| it.reads.has_recovered());
+                host.groups.get(GroupId::METADATA).is_some_and(|it| it.reads.has_recovered());
             let is_current = base::mutant!(FoundsByOldWord, is_current, true);
             let obsolete = obsolete_replicas(host);
             self.forget_deleted(host);
@@ -103,8 +103,8 @@ impl ShardReconciler {
 
     /// Drops the votes and log records of deleted shards, once their checkpoints, which need the records, are gone.
     fn forget_deleted(&mut self, host: &mut ReplicaHost) {
-        self.pasts.retain(|group, _| {
-            let deleted = host.directory().is_some_and(|it| it.keyspaces().is_gone(*group));
+        self.retained_votes.retain(|group, _| {
+            let deleted = host.metadata().is_some_and(|it| it.keyspaces().is_gone(*group));
             let forget = deleted && !self.clearing.contains(group);
             if forget {
                 host.wal.delete(*group);
@@ -116,7 +116,7 @@ impl ShardReconciler {
     /// Begins to create the assigned replicas that are missing. That includes a shard which is already moving
     /// away: only its first members can start it.
     fn create_missing(&mut self, host: &mut ReplicaHost) {
-        let Some(keyspaces) = host.directory().map(Directory::keyspaces) else { return };
+        let Some(keyspaces) = host.metadata().map(Metadata::keyspaces) else { return };
         let exists = |group| {
             host.groups.has(group) || self.is_creating(group) || self.clearing.contains(&group)
         };
@@ -130,7 +130,7 @@ impl ShardReconciler {
         let missing: Vec<_> = keyspaces.shards().filter_map(missing).take(count).collect();
         for (group, service, protocol, founders, incarnation) in missing {
             // The first record of a new incarnation voids those of earlier ones, so it must repeat their vote.
-            let old = self.pasts.remove(&group).and_then(|past| past.promise);
+            let old = self.retained_votes.remove(&group).and_then(|retained| retained.promise);
             let promise = base::mutant!(OldPromiseForgotten, old, None).map(|(ballot, body)| {
                 // A vote that this version cannot decode is kept as it is.
                 (ballot, Protocol::without_log(protocol, &body).unwrap_or(body))
@@ -142,22 +142,24 @@ impl ShardReconciler {
                 None => (empty, Bytes::new()),
             };
             let record = Record { group, incarnation, era: FIRST_ERA, kind, body };
-            let (past, waits_for) = (Past { incarnation, promise }, Some(host.wal.append(record)));
-            self.creating.insert(group, Creation { founders, service, protocol, past, waits_for });
+            let (retained, waits_for) =
+                (RetainedVote { incarnation, promise }, Some(host.wal.append(record)));
+            self.creating
+                .insert(group, Creation { founders, service, protocol, retained, waits_for });
         }
     }
 
     /// A new replica begins with an empty checkpoint, so that its members are known after a crash.
     fn write_first_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
         for (&group, creation) in &mut self.creating {
-            if creation.waits_for.take_if(|serial| *serial <= host.durable()).is_none() {
+            if creation.waits_for.take_if(|lsn| *lsn <= host.durable()).is_none() {
                 continue;
             }
             let members = match creation.founders.as_slice() {
                 [] => Bytes::new(),
                 founders => {
                     let voters = Voters::majority(founders.iter().copied());
-                    Members::new(voters).since(creation.past.incarnation.0).encode()
+                    Members::new(voters).since(creation.retained.incarnation.0).encode()
                 }
             };
             let protocol = creation.protocol as u8;
@@ -171,8 +173,8 @@ impl ShardReconciler {
 
     /// The disk has no space for the first checkpoint. The replica is created again later, with the same vote.
     pub(crate) fn cancel_creation(&mut self, group: GroupId) {
-        if let Some(Creation { past, .. }) = self.creating.remove(&group) {
-            self.pasts.insert(group, past);
+        if let Some(Creation { retained, .. }) = self.creating.remove(&group) {
+            self.retained_votes.insert(group, retained);
         }
     }
 
@@ -181,16 +183,16 @@ impl ShardReconciler {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        kept: Kept,
+        kept: StoredCheckpoint,
         non_voting: bool,
     ) {
         let group = kept.contents.group;
-        let Some(Creation { past, service, .. }) = self.creating.remove(&group) else { return };
+        let Some(Creation { retained, service, .. }) = self.creating.remove(&group) else { return };
         let first = Members::new(Voters::majority([]));
         let state = restored(Machine::new(group, service), kept, None, Vec::new());
-        let vote = past.promise.as_ref().map(|(_, body)| body.clone());
+        let vote = retained.promise.as_ref().map(|(_, body)| body.clone());
         let stable = Stable { vote, durable: host.durable(), ..Stable::default() };
-        let new = NewReplica { group, state, stable, first, non_voting, healing: false, past };
+        let new = NewReplica { group, state, stable, first, non_voting, healing: false, retained };
         match host.factory.replica(new, &mut host.prng, now) {
             Ok(replica) => host.groups.insert(group, replica),
             Err(why) => base::invariant!(I148, false, "{group} is new and cannot begin: {why}"),
@@ -215,8 +217,8 @@ impl ShardReconciler {
             host.requests.answer(id, term, Response::Error(why));
         }
         watches.fail(|it| it == group, term, why, out);
-        let (past, machine) = replica.into_parts();
-        self.pasts.insert(group, past);
+        let (retained, machine) = replica.into_parts();
+        self.retained_votes.insert(group, retained);
         self.clearing.insert(group);
         out.push(Action::Job(Job::take_apart(machine)));
         true
@@ -234,15 +236,15 @@ impl ShardReconciler {
 
 /// The next local replicas of shards that have moved away or were deleted.
 fn obsolete_replicas(host: &ReplicaHost) -> Vec<GroupId> {
-    let Some(directory) = host.directory() else { return Vec::new() };
-    let (me, keyspaces) = (host.own.me, directory.keyspaces());
+    let Some(metadata) = host.metadata() else { return Vec::new() };
+    let (me, keyspaces) = (host.own.me, metadata.keyspaces());
     let has_moved = |(group, replica): &(GroupId, &Replica)| {
         // A node that leaves the cluster is needed until every group has notified it.
-        let Some(shard) = keyspaces.shard(*group).filter(|_| directory.has(me)) else {
+        let Some(shard) = keyspaces.shard(*group).filter(|_| metadata.has(me)) else {
             return false;
         };
         let created = Index(replica.log.sender.incarnation.0);
-        let moved = shard.since(me) != Some(created) && created <= directory.applied();
+        let moved = shard.since(me) != Some(created) && created <= metadata.applied();
         base::mutant!(ReplicaGoesEarly, moved, !shard.nodes.contains(&me))
     };
     let moved = host.groups.range(GroupId::DEFAULT.next()..).filter(has_moved).take(AT_ONCE);
@@ -254,7 +256,7 @@ fn obsolete_replicas(host: &ReplicaHost) -> Vec<GroupId> {
 fn restore_incarnations(host: &mut ReplicaHost) {
     let shards = host.groups.range(GroupId::DEFAULT.next()..);
     let lost = shards.filter(|(_, it)| it.log.sender.incarnation == host.own.owner.incarnation);
-    let assigned = |group| host.directory()?.keyspaces().shard(group)?.since(host.own.me);
+    let assigned = |group| host.metadata()?.keyspaces().shard(group)?.since(host.own.me);
     let lost: Vec<_> = lost.filter_map(|(group, _)| Some((group, assigned(group)?))).collect();
     for (group, since) in lost {
         if let Some(replica) = host.groups.get_mut(group) {
@@ -270,10 +272,10 @@ pub(crate) fn is_stale_sender(
     from: NodeId,
     incarnation: Incarnation,
 ) -> bool {
-    let Some(directory) = host.directory() else { return false };
-    let shard = directory.keyspaces().shard(group);
+    let Some(metadata) = host.metadata() else { return false };
+    let shard = metadata.keyspaces().shard(group);
     let assigned = shard.and_then(|shard| shard.since(from)).map_or(0, |since| since.0);
     // Either the local metadata or the group's log may be behind.
     let named = host.groups.get(group).map_or(0, |replica| replica.log.members().life(from));
-    incarnation.0 < assigned.max(named) || directory.incarnation(from) == Some(incarnation)
+    incarnation.0 < assigned.max(named) || metadata.incarnation(from) == Some(incarnation)
 }

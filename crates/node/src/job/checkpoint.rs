@@ -1,7 +1,7 @@
 //! From a state at rest to a checkpoint on disk: its chunks, then the manifest
 //! that makes it current at once, then what no kept checkpoint needs any more goes.
 
-use super::outcome::{Kept, Outcome, Wanted};
+use super::outcome::{Outcome, StoredCheckpoint, Wanted};
 use crate::snapshot::Source;
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -136,7 +136,7 @@ impl Checkpoint {
         }
         match self.stage {
             Stage::Chunks => Outcome::Cancelled(self.contents.group),
-            _ => Outcome::Checkpoint(Kept { contents: self.contents, slot: self.slot }),
+            _ => Outcome::Checkpoint(StoredCheckpoint { contents: self.contents, slot: self.slot }),
         }
     }
 }

@@ -2,7 +2,7 @@
 //! each chunk is read back and checked, so what becomes the state is what the
 //! disk holds.
 
-use super::outcome::{Kept, Outcome, Unfit};
+use super::outcome::{Outcome, StoredCheckpoint, Unfit};
 use super::state_restore::{StateRestore, StateRestoreError};
 use crate::machine::Machine;
 use alloc::boxed::Box;
@@ -98,7 +98,7 @@ impl Install {
         let group = self.contents.group;
         let result = match self.state {
             State::Built(machine) => {
-                Ok((Kept { contents: self.contents, slot: self.slot }, machine))
+                Ok((StoredCheckpoint { contents: self.contents, slot: self.slot }, machine))
             }
             State::Unreadable(why) => Err(Unfit::Unreadable(why)),
             State::Building(_) | State::Failed => Err(Unfit::Damaged(self.damaged)),

@@ -19,7 +19,7 @@ pub(crate) enum Outcome {
     /// The log's files are as it wanted.
     Maintenance,
     /// A checkpoint is on disk and current.
-    Checkpoint(Kept),
+    Checkpoint(StoredCheckpoint),
     /// A checkpoint of this group was not needed any more.
     Cancelled(GroupId),
     /// A chunk for `to`; nothing if it cannot be read any more.
@@ -30,7 +30,7 @@ pub(crate) enum Outcome {
     Saved { group: GroupId, chunk: Chunk, good: bool },
     /// A state was built, and its checkpoint is current; or these chunks must be
     /// fetched again; or nothing can be made of them.
-    Installed { group: GroupId, result: Result<(Kept, Box<Machine>), Unfit> },
+    Installed { group: GroupId, result: Result<(StoredCheckpoint, Box<Machine>), Unfit> },
     /// There was no room on the disk: nothing that counts has changed.
     NoRoom { wanted: Wanted, why: DiskError },
     /// This node is non-voting no more.
@@ -62,7 +62,7 @@ pub(crate) enum Wanted {
 
 /// A checkpoint on this node's disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Kept {
+pub(crate) struct StoredCheckpoint {
     /// What it holds.
     pub(crate) contents: Contents,
     /// Where it is.

@@ -1,7 +1,7 @@
 //! A group's state, restored from chunks.
 
-use crate::directory::Directory;
 use crate::machine::Machine;
+use crate::metadata::Metadata;
 use base::codec::CodecError;
 use base::{GroupId, Index, KeyspaceId};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use service::state::{Restore, RestoreError};
 #[derive(Debug)]
 pub(crate) enum StateRestore {
     /// The directory.
-    Directory(Option<Directory>),
+    Metadata(Option<Metadata>),
     /// A shard.
     Service(KeyspaceId, Restore),
 }
@@ -21,7 +21,7 @@ pub(crate) enum StateRestore {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum StateRestoreError {
     /// Of the directory.
-    Directory(CodecError),
+    Metadata(CodecError),
     /// Of a service.
     Service(RestoreError),
     /// The state is that of another place of the log.
@@ -36,7 +36,7 @@ pub(crate) enum StateRestoreError {
 impl fmt::Display for StateRestoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Directory(error) => write!(f, "the directory cannot be read: {error}"),
+            Self::Metadata(error) => write!(f, "the directory cannot be read: {error}"),
             Self::Service(error) => error.fmt(f),
             Self::Place { expected, got } => write!(f, "the state is of {got}, not of {expected}"),
         }
@@ -47,7 +47,7 @@ impl StateRestore {
     /// Nothing yet, of this group.
     pub(crate) fn new(group: GroupId) -> Self {
         match group {
-            GroupId::DIRECTORY => Self::Directory(None),
+            GroupId::METADATA => Self::Metadata(None),
             GroupId(shard) => {
                 let keyspace = KeyspaceId(shard);
                 Self::Service(keyspace, Restore::new(keyspace))
@@ -58,8 +58,8 @@ impl StateRestore {
     /// The next chunk, in canonical order.
     pub(crate) fn add(&mut self, chunk: &Bytes) -> Result<(), StateRestoreError> {
         match self {
-            Self::Directory(directory) => {
-                *directory = Some(Directory::decode(chunk).map_err(StateRestoreError::Directory)?);
+            Self::Metadata(metadata) => {
+                *metadata = Some(Metadata::decode(chunk).map_err(StateRestoreError::Metadata)?);
                 Ok(())
             }
             Self::Service(keyspace, restore) => {
@@ -71,7 +71,7 @@ impl StateRestore {
     /// The state, which must have applied everything up to `expected` and no more.
     pub(crate) fn finish(self, expected: Index) -> Result<Machine, StateRestoreError> {
         let machine = match self {
-            Self::Directory(directory) => Machine::Directory(directory.unwrap_or_default()),
+            Self::Metadata(metadata) => Machine::Metadata(metadata.unwrap_or_default()),
             Self::Service(_, restore) => {
                 Machine::Service(restore.finish().map_err(StateRestoreError::Service)?)
             }

@@ -3,8 +3,8 @@
 use super::Lane;
 use crate::control::shards::is_stale_sender;
 use crate::event::{Action, Class, Note};
-use crate::groups::Whom;
-use crate::wire::{self, PeerMessage, Post};
+use crate::groups::Selection;
+use crate::wire::{self, GroupMessage, PeerMessage};
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
 use bytes::Bytes;
@@ -18,19 +18,19 @@ impl Lane {
         out: &mut Vec<Action>,
     ) {
         let dropped = |why| Action::Note(Note::Dropped { from, why });
-        let Ok(mut posts) = wire::decode_frame(frame) else {
+        let Ok(mut envelopes) = wire::decode_frame(frame) else {
             return out.push(dropped("frame cannot be read"));
         };
         self.control.membership.on_frame(&self.host, from);
         if !self.host.peers.has(from) {
             out.push(dropped("not a member"));
             // The sender may have joined while this node was away, or may have been removed.
-            posts.retain(|it| {
+            envelopes.retain(|it| {
                 matches!(it.message, PeerMessage::Here { .. } | PeerMessage::VerifyRemoval { .. })
             });
         }
-        for post in posts {
-            if let Err(why) = self.on_message(now, from, post, out) {
+        for envelope in envelopes {
+            if let Err(why) = self.on_message(now, from, envelope, out) {
                 out.push(dropped(why));
             }
         }
@@ -41,11 +41,11 @@ impl Lane {
         &mut self,
         now: Time,
         from: NodeId,
-        post: Post,
+        envelope: GroupMessage,
         out: &mut Vec<Action>,
     ) -> Result<(), &'static str> {
         let Self { host, router, control, detector, subrequests, .. } = self;
-        let Post { group, incarnation, message, .. } = post;
+        let GroupMessage { group, incarnation, message, .. } = envelope;
         match message {
             PeerMessage::Heartbeat { hears, disk, groups } => {
                 detector.on_heartbeat(host, now, from, (hears, disk), groups, out);
@@ -57,7 +57,7 @@ impl Lane {
                 }
             }
             PeerMessage::Lost { class } => {
-                host.for_replicas(Whom::Awake, now, out, |it, turn| {
+                host.for_replicas(Selection::Awake, now, out, |it, turn| {
                     it.on_responses_lost(turn, from, class)
                 });
                 if class != Class::Checkpoints {

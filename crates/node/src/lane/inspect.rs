@@ -37,7 +37,7 @@ impl Lane {
     /// on every node that has a checkpoint of this place.
     #[must_use]
     pub fn checkpoint_hash(&self, group: GroupId) -> Option<(Index, u64)> {
-        let contents = &self.host.groups.get(group)?.checkpoints.keep.newest()?.contents;
+        let contents = &self.host.groups.get(group)?.checkpoints.stored.newest()?.contents;
         Some((contents.index, hash64(&contents.encode())))
     }
 
@@ -92,7 +92,7 @@ impl Lane {
     /// The life of a node's disk that the directory has, as far as it was applied here.
     #[must_use]
     pub fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
-        self.host.groups.get(GroupId::DIRECTORY)?.machine().incarnation(node)
+        self.host.groups.get(GroupId::METADATA)?.machine().incarnation(node)
     }
 
     /// What stands at an index of a group's log, if it was applied here and is

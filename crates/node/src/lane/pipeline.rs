@@ -2,9 +2,9 @@
 //! node or the lane itself has made it.
 
 use super::Lane;
-use crate::directory::Change;
 use crate::event::{Action, RequestError, Response, WatchEvent, WatchOpen};
 use crate::execute::{self, Execution};
+use crate::metadata::Change;
 use crate::remote_request::RemoteAnswer;
 use crate::request::{Body, Request, StateQuery};
 use crate::requests::Answered;

@@ -5,8 +5,8 @@ use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::event::{Action, Note};
 use crate::fetch::{Fetch, Got, Next, Offer};
-use crate::job::{self, Job, Kept, Unfit};
-use crate::keep::Keep;
+use crate::job::{self, Job, StoredCheckpoint, Unfit};
+use crate::stored_checkpoints::StoredCheckpoints;
 use crate::turn::Turn;
 use crate::wire::PeerMessage;
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ use journal::checkpoint::{Chunk, Contents};
 /// The checkpoints of one group on this node.
 #[derive(Debug)]
 pub(crate) struct Checkpointer {
-    pub(crate) keep: Keep,
+    pub(crate) stored: StoredCheckpoints,
     /// A follower needs entries that neither the log in memory nor the newest checkpoint holds.
     pub(super) needed_by_follower: bool,
     /// The checkpoint that is being fetched from another node.
@@ -30,25 +30,25 @@ pub(crate) struct Checkpointer {
 }
 
 impl Checkpointer {
-    pub(super) const fn new(keep: Keep, interval_bytes: u64) -> Self {
-        Self { keep, needed_by_follower: false, fetch: None, interval_bytes }
+    pub(super) const fn new(stored: StoredCheckpoints, interval_bytes: u64) -> Self {
+        Self { stored, needed_by_follower: false, fetch: None, interval_bytes }
     }
 
     /// Whether a checkpoint should be written. The log must have grown by at least half the size of the newest
     /// one: a restart reads all of that anyway, and writing it again is expensive.
     pub(crate) fn is_due(&self) -> bool {
-        let newest = self.keep.newest().map_or(0, |kept| kept.contents.bytes());
-        self.needed_by_follower || self.keep.since() > self.interval_bytes.max(newest / 2)
+        let newest = self.stored.newest().map_or(0, |kept| kept.contents.bytes());
+        self.needed_by_follower || self.stored.since() > self.interval_bytes.max(newest / 2)
     }
 
     /// Whether another checkpoint would change anything.
     pub(crate) fn is_outdated(&self, applied: Index) -> bool {
-        self.needed_by_follower || !self.keep.is_settled(applied)
+        self.needed_by_follower || !self.stored.is_settled(applied)
     }
 
     /// Whether no checkpoint is being written or fetched.
     pub(crate) const fn is_idle(&self) -> bool {
-        !self.keep.is_writing() && self.fetch.is_none()
+        !self.stored.is_writing() && self.fetch.is_none()
     }
 
     pub(super) fn deadline(&self, election_timeout: Duration) -> Option<Time> {
@@ -74,7 +74,7 @@ impl Checkpointer {
             return false;
         }
         self.needed_by_follower = false;
-        if !self.is_idle() || index == Index::ZERO || self.keep.is_settled(index) {
+        if !self.is_idle() || index == Index::ZERO || self.stored.is_settled(index) {
             return false;
         }
         base::invariant!(I80, state.place.index == index, "{} and {index}", state.place.index);
@@ -89,17 +89,17 @@ impl Checkpointer {
             // With flexible quorums the members cannot change.
             members: if members.is_majority() { members.encode() } else { Bytes::new() },
         };
-        let target = (self.keep.next_slot(), self.keep.next_in_place_of());
+        let target = (self.stored.next_slot(), self.stored.next_in_place_of());
         let job = job::Checkpoint::new(turn.own.owner, target, contents, state.machine.freeze());
-        turn.out.push(Action::Job(Job::checkpoint(job.unless(self.keep.begin()))));
+        turn.out.push(Action::Job(Job::checkpoint(job.unless(self.stored.begin()))));
         true
     }
 
     /// A checkpoint is on disk, so the log up to the older one can be released.
-    pub(super) fn on_written(&mut self, turn: &mut Turn<'_>, kept: Kept) {
+    pub(super) fn on_written(&mut self, turn: &mut Turn<'_>, kept: StoredCheckpoint) {
         let group = kept.contents.group;
-        self.keep.on_written(kept);
-        turn.wal.release(group, self.keep.released());
+        self.stored.on_written(kept);
+        turn.wal.release(group, self.stored.released());
     }
 
     /// Offers the newest checkpoint to followers that need trimmed entries, if the log continues from it.
@@ -110,10 +110,11 @@ impl Checkpointer {
         behind: Vec<(NodeId, Index)>,
     ) {
         let first = log.protocol().status().first;
-        let reaches_log = |kept: &&Kept| {
+        let reaches_log = |kept: &&StoredCheckpoint| {
             base::mutant!(TrimBeyondCheckpoint, kept.contents.index.next() >= first, true)
         };
-        let Some(Kept { contents, .. }) = self.keep.newest().filter(reaches_log) else {
+        let Some(StoredCheckpoint { contents, .. }) = self.stored.newest().filter(reaches_log)
+        else {
             self.needed_by_follower = true;
             return;
         };
@@ -131,13 +132,13 @@ impl Checkpointer {
         from: NodeId,
         id: ChunkId,
     ) {
-        let chunk = self.keep.find(id).map(|(slot, chunk)| (slot, chunk, None));
+        let chunk = self.stored.find(id).map(|(slot, chunk)| (slot, chunk, None));
         // The list is in memory, but it queues behind the chunks that were requested earlier. If it overtook
         // them, the other node would take them for lost.
         let found = chunk.or_else(|| {
-            let plain = self.keep.contents(id)?.encode();
+            let plain = self.stored.contents(id)?.encode();
             let bytes = u32::try_from(plain.len()).unwrap_or(u32::MAX);
-            Some((self.keep.next_slot(), Chunk { id, bytes }, Some(plain)))
+            Some((self.stored.next_slot(), Chunk { id, bytes }, Some(plain)))
         });
         let queued = found.is_some_and(|(slot, chunk, plain)| {
             let (owner, group, begun) = (turn.own.owner, log.sender.group, plain.is_some());
@@ -159,7 +160,7 @@ impl Checkpointer {
         from: NodeId,
         offer: Offer,
     ) {
-        let useful = offer.index > applied && turn.room.may_fetch(turn.clock);
+        let useful = offer.index > applied && turn.space.may_fetch(turn.clock);
         // A running fetch is completed even if a newer checkpoint exists: the log continues from either.
         let free = self.fetch.as_ref().is_none_or(|fetch| {
             let source = fetch.from();
@@ -174,7 +175,7 @@ impl Checkpointer {
         }
         base::sometimes!(CheckpointOffered);
         // A local checkpoint would be older, and both would be written to the same slot.
-        self.keep.cancel();
+        self.stored.cancel();
         let (group, Offer { index, bytes, .. }) = (log.sender.group, offer);
         turn.out.push(Action::Note(Note::Behind { group, index, bytes, from }));
         self.fetch = Some(Fetch::new(from, offer, turn.now));
@@ -196,7 +197,7 @@ impl Checkpointer {
         id: ChunkId,
         plain: Bytes,
     ) {
-        let (owner, group, slot) = (turn.own.owner, log.sender.group, self.keep.next_slot());
+        let (owner, group, slot) = (turn.own.owner, log.sender.group, self.stored.next_slot());
         let Some(fetch) = self.fetch_from(from) else { return };
         let job = match fetch.on_part(turn.now, id, &plain) {
             Got::ChunkSearch(contents) => {
@@ -271,7 +272,7 @@ impl Checkpointer {
             }
             Some(Next::Install(contents)) => {
                 if log.protocol().takes(Place { ballot: contents.ballot, index: contents.index }) {
-                    let job = job::Install::new(turn.own.owner, self.keep.next_slot(), contents);
+                    let job = job::Install::new(turn.own.owner, self.stored.next_slot(), contents);
                     turn.out.push(Action::Job(Job::install(job)));
                 } else {
                     // The chunks stay on disk for the next offer.

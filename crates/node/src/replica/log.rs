@@ -2,12 +2,12 @@
 
 use crate::event::{Action, Note, Response};
 use crate::outgoing::Sender;
-use crate::past::Past;
+use crate::retained_vote::RetainedVote;
 use crate::stall::STALL_ELECTIONS;
 use crate::turn::Turn;
 use crate::wire::PeerMessage;
 use alloc::vec::Vec;
-use base::{Ballot, Incarnation, Index, NodeId, RequestId, Serial, Time};
+use base::{Ballot, Incarnation, Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::{Answer, Input, Lead, Outbox, Refusal, Setup, Write};
 use consensus::entry::{Entry, EntryKind};
@@ -30,19 +30,19 @@ pub(crate) struct ReplicatedLog {
     /// The protocol was stepped, and its output is still in `outbox`.
     has_output: bool,
     /// The incarnation on this replica's log records, and its newest vote.
-    pub(super) past: Past,
+    pub(super) retained: RetainedVote,
     pub(super) lead: Lead,
     /// When `lead` last changed, by the node's clock.
     pub(super) lead_since: Time,
     /// The newest write.
-    written: Serial,
+    written: Lsn,
     /// The protocol knows that writes up to here are durable.
-    reported: Serial,
+    reported: Lsn,
     proposals: u64,
     /// Proposals are rejected while more bytes than this wait for the disk.
     pending_bytes_max: usize,
     /// When a proposal was first rejected for that reason, and what was durable then.
-    queue_full: Option<(Time, Serial)>,
+    queue_full: Option<(Time, Lsn)>,
     /// The group has work to do at the end of the turn.
     pub(crate) dirty: bool,
 }
@@ -52,7 +52,7 @@ impl ReplicatedLog {
         protocol: Protocol,
         setup: &Setup,
         sender: Sender,
-        past: Past,
+        retained: RetainedVote,
         pending_bytes_max: usize,
         now: Time,
     ) -> Self {
@@ -64,11 +64,11 @@ impl ReplicatedLog {
             protocol,
             outbox: Outbox::default(),
             has_output: false,
-            past,
+            retained,
             lead: Lead { ballot: status.ballot, leader: status.leader },
             lead_since: now,
-            written: Serial::ZERO,
-            reported: Serial::ZERO,
+            written: Lsn::ZERO,
+            reported: Lsn::ZERO,
             proposals: 0,
             pending_bytes_max,
             queue_full: None,
@@ -80,7 +80,7 @@ impl ReplicatedLog {
         base::invariant!(I74, !self.has_output, "the output of the last step is not persisted");
         let sender =
             if let Input::ProtocolMessage { from, .. } = &input { Some(*from) } else { None };
-        self.outbox.serial = turn.wal.last_serial();
+        self.outbox.lsn = turn.wal.last_lsn();
         self.protocol.step(turn.now, input, &mut self.outbox);
         (self.has_output, self.dirty) = (true, true);
         if let (Some(from), Some(why)) = (sender, self.outbox.dropped.take()) {
@@ -127,22 +127,24 @@ impl ReplicatedLog {
     /// waits for the write that it depends on. `on_entry` gets the body size of each entry.
     pub(super) fn persist(&mut self, turn: &mut Turn<'_>, mut on_entry: impl FnMut(usize)) {
         self.has_output = false;
-        let (Sender { group, era, .. }, incarnation) = (self.sender, self.past.incarnation);
+        let (Sender { group, era, .. }, incarnation) = (self.sender, self.retained.incarnation);
         for write in self.outbox.writes.drain(..) {
             match &write {
                 Write::Entry { entry, .. } | Write::Slot { entry, .. } => {
                     on_entry(entry.body.len())
                 }
-                Write::Vote { ballot, body } => self.past.promise = Some((*ballot, body.clone())),
+                Write::Vote { ballot, body } => {
+                    self.retained.promise = Some((*ballot, body.clone()))
+                }
                 _ => {}
             }
             let (kind, body) = record_of(write);
             self.written = turn.wal.append(Record { group, incarnation, era, kind, body });
         }
-        let in_step = turn.wal.last_serial() == self.outbox.serial;
+        let in_step = turn.wal.last_lsn() == self.outbox.lsn;
         base::invariant!(I74, in_step, "the log and the protocol number writes differently");
         for parcel in self.outbox.parcels.drain(..) {
-            turn.outgoing.post(self.sender, parcel, turn.durable);
+            turn.outgoing.send_when_durable(self.sender, parcel, turn.durable);
         }
     }
 
@@ -171,7 +173,7 @@ impl ReplicatedLog {
     /// Changes the incarnation in this replica's messages. Its log records keep theirs.
     pub(crate) fn set_incarnation(&mut self, incarnation: Incarnation) {
         self.sender.incarnation = incarnation;
-        self.protocol.live_as(incarnation.0);
+        self.protocol.set_incarnation(incarnation.0);
     }
 
     /// Sends a message to another replica of the group.

@@ -1,7 +1,7 @@
 //! Changes that are in the log of the metadata group but not applied yet.
 
 use super::log::ReplicatedLog;
-use crate::directory::{Change, Directory};
+use crate::metadata::{Change, Metadata};
 use crate::turn::Turn;
 use crate::wire::NotProposed;
 use base::Index;
@@ -23,7 +23,7 @@ pub(crate) fn pending_changes(log: &ReplicatedLog, applied: Index) -> impl Itera
 pub(super) fn reason_to_reject(
     turn: &Turn<'_>,
     log: &ReplicatedLog,
-    directory: &Directory,
+    metadata: &Metadata,
     body: &Bytes,
 ) -> Option<NotProposed> {
     let is_heard = |node| turn.connectivity.hears(turn.clock, node);
@@ -32,7 +32,7 @@ pub(super) fn reason_to_reject(
         Change::Promote(node) => members::Change::Promote(node),
         // The node that reports it dead may be the only one that is cut off from it.
         Change::Leave(node) | Change::Remove { node, dead: true }
-            if directory.keyspaces().know(node)
+            if metadata.keyspaces().know(node)
                 && base::mutant!(CopiesDroppedFirst, is_heard(node), false) =>
         {
             return Some(NotProposed::AtRisk);
@@ -40,15 +40,15 @@ pub(super) fn reason_to_reject(
         Change::Leave(node) | Change::Remove { node, .. } => members::Change::Remove(node),
         _ => return None,
     };
-    if turn.reconciled < directory.changed()
-        || pending_changes(log, directory.applied()).any(|change| change.is_of_members())
+    if turn.reconciled < metadata.changed()
+        || pending_changes(log, metadata.applied()).any(|change| change.is_of_members())
     {
         return Some(NotProposed::NotLeader);
     }
     let is_promotion = matches!(change, members::Change::Promote(_));
     match log.protocol().would(turn.now, change).err()? {
         // It was added a moment ago.
-        ChangeError::Unknown(node) if directory.learns(node) && is_promotion => {
+        ChangeError::Unknown(node) if metadata.learns(node) && is_promotion => {
             Some(NotProposed::LearnerBehind)
         }
         ChangeError::UnderWay => Some(NotProposed::NotLeader),

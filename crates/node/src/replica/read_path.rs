@@ -5,9 +5,9 @@ use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::event::{RequestError, Response};
 use crate::leader_queries::LeaderQueries;
-use crate::memory::Memory;
 use crate::reads::{Read, Reads, Who};
 use crate::request::StateQuery;
+use crate::restart_guard::RestartGuard;
 use crate::turn::Turn;
 use crate::wire::{CallId, PeerMessage};
 use alloc::boxed::Box;
@@ -24,7 +24,7 @@ pub(crate) struct ReadPath {
     /// Reads that wait for a read index, or for the state to reach it.
     pub(crate) pending: Reads,
     leader_queries: LeaderQueries,
-    guard: Memory,
+    guard: RestartGuard,
     /// The highest applied index at which another node answered a client of this one.
     applied_elsewhere: Index,
 }
@@ -34,7 +34,7 @@ impl ReadPath {
         Self {
             pending: Reads::default(),
             leader_queries: LeaderQueries::new(process),
-            guard: Memory::new(now, election_timeout),
+            guard: RestartGuard::new(now, election_timeout),
             applied_elsewhere: Index::ZERO,
         }
     }
@@ -48,7 +48,7 @@ impl ReadPath {
 
     /// Whether a serializable read may be served at once. The revision that clients see at a node must not go back.
     pub(crate) fn can_serve_locally(&self, applied: Index) -> bool {
-        !matches!(self.guard, Memory::Waits { .. }) && applied >= self.applied_elsewhere
+        !matches!(self.guard, RestartGuard::Waits { .. }) && applied >= self.applied_elsewhere
     }
 
     /// Records that another node answered a client of this one at this applied index.
@@ -58,7 +58,7 @@ impl ReadPath {
 
     /// Whether the state holds everything that this node may have shown to clients before its restart.
     pub(crate) fn has_recovered(&self) -> bool {
-        self.guard == Memory::Whole
+        self.guard == RestartGuard::Whole
     }
 
     /// Retries the queries that waited for a leader, and requests a read index for the queued reads.
@@ -72,7 +72,7 @@ impl ReadPath {
             self.query_leader(turn, log, state, id, query);
         }
         // One read after each start finds out how far the log is committed.
-        if let Memory::Waits { asked, .. } | Memory::Lost { asked } = &mut self.guard
+        if let RestartGuard::Waits { asked, .. } | RestartGuard::Lost { asked } = &mut self.guard
             && !core::mem::replace(asked, true)
         {
             self.pending.gather(Read { who: Who::Replica, query: StateQuery::Members });
@@ -91,7 +91,7 @@ impl ReadPath {
         state: &mut AppliedState,
     ) {
         for read in &self.pending.ready(state.machine.applied()) {
-            self.guard = Memory::Whole;
+            self.guard = RestartGuard::Whole;
             self.serve(turn, log, state, read);
         }
     }
@@ -135,13 +135,13 @@ impl ReadPath {
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
     ) {
-        let Memory::Waits { until, asked } = self.guard else { return };
+        let RestartGuard::Waits { until, asked } = self.guard else { return };
         if until > turn.now {
             return;
         }
         self.guard = match log.leader() {
-            Some(_) => Memory::Waits { until: turn.now + log.election_timeout, asked },
-            None => Memory::Lost { asked },
+            Some(_) => RestartGuard::Waits { until: turn.now + log.election_timeout, asked },
+            None => RestartGuard::Lost { asked },
         };
         if self.can_serve_locally(state.machine.applied()) {
             for read in &self.pending.take(|read| matches!(read.who, Who::Weak(_))) {

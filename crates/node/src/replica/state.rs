@@ -81,8 +81,8 @@ impl AppliedState {
 
     /// The whole state, for a backup.
     pub(super) fn snapshot(&self, partial: bool) -> Snapshot {
-        let source = match self.machine.directory() {
-            Some(directory) => Source::Directory(Some(directory.for_backup().encode())),
+        let source = match self.machine.metadata() {
+            Some(metadata) => Source::Metadata(Some(metadata.for_backup().encode())),
             None => self.machine.freeze(),
         };
         Snapshot::new(self.place, self.clock, partial, source)

@@ -1,7 +1,7 @@
-//! The timers and heartbeats of a replica, and the conditions under which it stops them ([`crate::rest`]).
+//! The timers and heartbeats of a replica, and the conditions under which it stops them ([`crate::quiescence`]).
 
 use super::Replica;
-use crate::rest::{Activity, NAP, Stand};
+use crate::quiescence::{Activity, IdlePosition, QUIESCENCE_MAX};
 use crate::turn::Turn;
 use base::time::earliest;
 use base::{NodeId, Time};
@@ -50,7 +50,7 @@ impl Replica {
     /// Runs once per heartbeat interval. Returns this replica's part of the node's heartbeat.
     pub(crate) fn tick(&mut self, turn: &mut Turn<'_>) -> (Activity, Heartbeat) {
         let activity = self.update_activity(turn);
-        if activity != Activity::Rests {
+        if activity != Activity::Quiescent {
             self.step(turn, Input::Tick);
         }
         if self.log.check_queue_stuck(turn) {
@@ -80,11 +80,11 @@ impl Replica {
         heartbeat: Heartbeat,
     ) {
         let position = (heartbeat.ballot, heartbeat.last);
-        self.rest.on_activity(turn.now, from, activity, position);
-        let leader_quiesces = self.log.leader() == Some(from) && activity == Activity::Rests;
+        self.quiescence.on_activity(turn.now, from, activity, position);
+        let leader_quiesces = self.log.leader() == Some(from) && activity == Activity::Quiescent;
         if leader_quiesces && self.idle_position(turn) == Some(position) {
-            self.rest.note(turn.now, Some(position), Duration::ZERO);
-            self.rest.tire();
+            self.quiescence.note(turn.now, Some(position), Duration::ZERO);
+            self.quiescence.schedule();
         }
         let own = self.leadership.own(turn.now, &self.log);
         if self.leadership.coordinator.on_heartbeat(turn.now, from, both_ways, heartbeat, &own) {
@@ -98,7 +98,7 @@ impl Replica {
     }
 
     /// The end of the log, if all of it is committed and applied and the replica has no other work.
-    fn idle_position(&self, turn: &Turn<'_>) -> Option<Stand> {
+    fn idle_position(&self, turn: &Turn<'_>) -> Option<IdlePosition> {
         let Self { log, state, checkpoints, .. } = self;
         let Status { ballot, last, commit, confirmed, transfer, serves, .. } =
             log.protocol().status();
@@ -123,21 +123,22 @@ impl Replica {
     fn update_activity(&mut self, turn: &Turn<'_>) -> Activity {
         let (now, position, timeout) =
             (turn.now, self.idle_position(turn), self.log.election_timeout);
-        let long_enough = self.rest.note(now, position, timeout);
+        let long_enough = self.quiescence.note(now, position, timeout);
         let Some(position) = position.filter(|_| long_enough) else { return Activity::Awake };
-        let is_idle = |id| id == self.log.me || self.rest.has_heard(now, id, position, timeout / 2);
+        let is_idle =
+            |id| id == self.log.me || self.quiescence.has_heard(now, id, position, timeout / 2);
         let all_idle = || self.log.participants().into_iter().all(is_idle);
         if !self.log.leads() || !base::mutant!(RestsBeforeOthers, all_idle(), true) {
-            return Activity::Calm;
+            return Activity::Idle;
         }
-        self.rest.tire();
-        Activity::Rests
+        self.quiescence.schedule();
+        Activity::Quiescent
     }
 
     /// Quiesces at the end of a turn if that was decided and the replica is still idle. Returns when to wake it.
     pub(crate) fn maybe_quiesce(&mut self, turn: &Turn<'_>) -> Option<Time> {
-        let quiesces =
-            self.rest.is_idle() && self.rest.fall_asleep(turn.clock, self.idle_position(turn));
-        quiesces.then(|| turn.clock + self.state.volatile.longest_rest().min(NAP))
+        let quiesces = self.quiescence.is_idle()
+            && self.quiescence.maybe_begin(turn.clock, self.idle_position(turn));
+        quiesces.then(|| turn.clock + self.state.volatile.longest_rest().min(QUIESCENCE_MAX))
     }
 }

@@ -89,8 +89,7 @@ impl WritePath {
             base::sometimes!(WriteInLog);
             return Ok(place);
         }
-        if let Some(why) = machine.directory().and_then(|it| reason_to_reject(turn, log, it, body))
-        {
+        if let Some(why) = machine.metadata().and_then(|it| reason_to_reject(turn, log, it, body)) {
             return Err(why);
         }
         log.propose(turn, EntryKind::Command, body.clone()).map_err(|why| match why {
@@ -156,7 +155,7 @@ impl WritePath {
         }
         let frees = machine.frees(body).ok_or(NotProposed::NotUnderstood)?;
         let left = turn.wal.room().saturating_sub(body.len() as u64);
-        if !turn.room.admits(log.me, log.members(), frees, left) {
+        if !turn.space.admits(log.me, log.members(), frees, left) {
             return Err(NotProposed::NoSpace);
         }
         self.propose(turn, log, machine, body)

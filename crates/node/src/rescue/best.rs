@@ -3,9 +3,9 @@
 use super::copy::{self, Copy};
 use super::report::{Chosen, RescueError};
 use super::survivor::Survivor;
-use crate::directory::Directory;
 use crate::keyspace::Shard;
 use crate::machine::Machine;
+use crate::metadata::Metadata;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -23,7 +23,7 @@ pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
         group: default,
         held: held(default),
     }]);
-    for keyspace in best.directory()?.keyspaces().all() {
+    for keyspace in best.metadata()?.keyspaces().all() {
         let chosen = |(shard, it): (usize, &Shard)| Chosen {
             keyspace: keyspace.name.clone(),
             shard,
@@ -61,9 +61,9 @@ impl Best {
         Ok(Self { protocol: first.protocol, groups })
     }
 
-    pub(super) fn directory(&self) -> Result<&Directory, RescueError> {
-        let found = self.groups.get(&GroupId::DIRECTORY).map(|(_, copy)| copy.machine());
-        let directory = found.and_then(Machine::directory);
-        directory.filter(|it| !it.members().is_empty()).ok_or(RescueError::NoDirectory)
+    pub(super) fn metadata(&self) -> Result<&Metadata, RescueError> {
+        let found = self.groups.get(&GroupId::METADATA).map(|(_, copy)| copy.machine());
+        let metadata = found.and_then(Machine::metadata);
+        metadata.filter(|it| !it.members().is_empty()).ok_or(RescueError::NoDirectory)
     }
 }

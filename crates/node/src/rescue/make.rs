@@ -6,9 +6,9 @@ use super::report::{RescueError, RescueOptions, Rescued};
 use super::survivor::Survivor;
 use crate::boot::new_identity;
 use crate::bootstrap::Bootstrap;
-use crate::directory::Directory;
 use crate::found::{FoundError, SLOT, begin_log};
 use crate::machine::Machine;
+use crate::metadata::Metadata;
 use crate::response::Member;
 use alloc::format;
 use alloc::string::String;
@@ -47,10 +47,10 @@ pub fn make(
         learner: false,
     };
     let protocol = best.protocol;
-    let directory = best.directory()?.clone().rescued(me.clone());
+    let metadata = best.metadata()?.clone().rescued(me.clone());
     let members = Members::new(Voters::majority([node]));
     let mut copies = best.groups;
-    for keyspace in directory.keyspaces().all() {
+    for keyspace in metadata.keyspaces().all() {
         for shard in &keyspace.shards {
             // Of one that nobody has clients may have seen revisions too.
             let none =
@@ -60,20 +60,20 @@ pub fn make(
     }
     let mut groups = Vec::new();
     for (group, (_, copy)) in copies {
-        let since = directory.keyspaces().shard(group).and_then(|shard| shard.since(node));
+        let since = metadata.keyspaces().shard(group).and_then(|shard| shard.since(node));
         let incarnation = since.map_or(incarnation, |since| Incarnation(since.0));
-        if group > GroupId::DEFAULT && directory.keyspaces().shard(group).is_none() {
+        if group > GroupId::DEFAULT && metadata.keyspaces().shard(group).is_none() {
             continue; // it was deleted, or is of no keyspace that is known
         }
-        let service = directory.keyspaces().of_shard(group).map(|keyspace| keyspace.service);
+        let service = metadata.keyspaces().of_shard(group).map(|keyspace| keyspace.service);
         // What begins anew begins with something: a checkpoint of nothing is no checkpoint.
         let copy = match copy.is_untouched() {
             true => Copy::empty(group, service.unwrap_or_default(), copy.protocol),
             false => copy,
         };
         let (ballot, promise) = Protocol::founding(copy.protocol);
-        let contents = keep(disk, &owner, (group, copy), &directory, options.raise)?;
-        let members = match directory.keyspaces().shard(group) {
+        let contents = keep(disk, &owner, (group, copy), &metadata, options.raise)?;
+        let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
         };
@@ -100,13 +100,13 @@ fn keep(
     disk: &mut dyn Disk,
     owner: &Owner,
     (group, copy): (GroupId, Copy),
-    directory: &Directory,
+    metadata: &Metadata,
     raise: u64,
 ) -> Result<Contents, RescueError> {
     let protocol = copy.protocol as u8;
     let (mut machine, index, clock) = copy.into_state();
     match &mut machine {
-        Machine::Directory(state) => *state = directory.clone(),
+        Machine::Metadata(state) => *state = metadata.clone(),
         Machine::Service(state) => state.raise(raise),
     }
     let mut chunks = Vec::new();

@@ -66,13 +66,13 @@ impl ReferenceResolver {
             return;
         }
         self.verify_at = now + VERIFY_EVERY;
-        let Some(directory) = host.directory() else { return };
+        let Some(metadata) = host.metadata() else { return };
         // A shard does not ask again while its last question is unanswered.
         let waiting = subrequests.verifying();
         let shards = host.groups.range(GroupId::DEFAULT.next()..);
         for (group, replica) in shards.filter(|(group, _)| !waiting.contains(group)) {
             let state = replica.machine().service().filter(|_| replica.log.leads());
-            let Some((state, keyspace)) = state.zip(directory.keyspaces().of_shard(group)) else {
+            let Some((state, keyspace)) = state.zip(metadata.keyspaces().of_shard(group)) else {
                 self.known.stop_verifying(group);
                 continue;
             };
@@ -110,7 +110,7 @@ pub(super) fn resolve_next(
         }
         return;
     };
-    match host.directory().and_then(|it| it.keyspaces().of_shard(group)?.group(shard)) {
+    match host.metadata().and_then(|it| it.keyspaces().of_shard(group)?.group(shard)) {
         Some(other) => {
             let read = Request::of_node(other, Body::Read(query.into()));
             subrequests.submit_to(other, read, Continuation::Reference { id, request, missing });

@@ -217,7 +217,7 @@ impl RemoteCalls {
         }
         let id = subrequests.register(Continuation::Peer { to: from, group, call_id });
         // A call is never forwarded twice: its sender chooses the next node.
-        if host.can_serve(group) && group > GroupId::DIRECTORY {
+        if host.can_serve(group) && group > GroupId::METADATA {
             subrequests.resume(id, Box::new(request).of_shard(group), None);
         } else {
             host.requests.refuse(id, RequestError::Elsewhere);
@@ -248,7 +248,7 @@ pub(super) fn candidates(host: &ReplicaHost, group: GroupId) -> Vec<NodeId> {
         let all = leader.into_iter().chain(host.peers.ids());
         return all.filter(|node| *node != host.own.me).collect();
     }
-    let Some(shard) = host.directory().and_then(|it| it.keyspaces().shard(group)) else {
+    let Some(shard) = host.metadata().and_then(|it| it.keyspaces().shard(group)) else {
         return Vec::new();
     };
     let holders = shard.holders.iter().map(|holder| holder.node);

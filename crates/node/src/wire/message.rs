@@ -17,7 +17,7 @@ use service::request::{Answer, Query};
 
 /// One message in a frame: which copies of which group speak, and what is said.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Post {
+pub(crate) struct GroupMessage {
     /// The group.
     pub(crate) group: GroupId,
     /// The era that the sender's replica is in.

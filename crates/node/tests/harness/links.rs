@@ -106,7 +106,7 @@ impl Links {
             if drained.contains(&(*from, *to, *class)) {
                 line.full = false;
                 let peer = line.to.expect("something was sent");
-                due.push((*from, Event::Room { peer, class: *class, free: true }));
+                due.push((*from, Event::Capacity { peer, class: *class, free: true }));
             }
         }
         due

@@ -308,7 +308,7 @@ impl Cluster {
             None => self.outgoing.push_back((other, frame)),
             Some(links) => {
                 if links.send(self.now, (at, other, class), to, frame) {
-                    self.outgoing.push_back((at, Event::Room { peer: to, class, free: false }));
+                    self.outgoing.push_back((at, Event::Capacity { peer: to, class, free: false }));
                 }
             }
         }
@@ -459,9 +459,9 @@ impl Cluster {
     /// Whether all nodes have what the directory begins with, and each group has a leader.
     pub(crate) fn led(&self) -> bool {
         let nodes = || self.nodes.iter().flatten();
-        let begun = |it: &Booted| it.lane.applied(GroupId::DIRECTORY) > Some(Index::ZERO);
+        let begun = |it: &Booted| it.lane.applied(GroupId::METADATA) > Some(Index::ZERO);
         let led = |group| nodes().any(|it| it.lane.leads(group));
-        nodes().all(begun) && [GroupId::DIRECTORY, GroupId::DEFAULT].into_iter().all(led)
+        nodes().all(begun) && [GroupId::METADATA, GroupId::DEFAULT].into_iter().all(led)
     }
 
     pub(crate) fn leader(&mut self) -> usize {

@@ -58,7 +58,7 @@ impl Link {
 
     /// Whether this connection takes more.
     pub(super) fn room(&self, class: Class, free: bool) {
-        self.inbox.push(Item::Event(Event::Room { peer: self.peer, class, free }));
+        self.inbox.push(Item::Event(Event::Capacity { peer: self.peer, class, free }));
     }
 
     /// A connection beside one that is open waits for the node's word.

@@ -168,7 +168,7 @@ mod tests {
         inbox.take(&mut batch);
         let heard = |item| match item {
             Item::Event(Event::Lost { peer: NodeId(7), class: Class::Bulk }) => Heard::Lost,
-            Item::Event(Event::Room { peer: NodeId(7), class: Class::Bulk, free }) => {
+            Item::Event(Event::Capacity { peer: NodeId(7), class: Class::Bulk, free }) => {
                 Heard::Room(free)
             }
             other => panic!("{other:?}"),

@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(agree.state(2, GROUP, (Index(5), 7)), None);
         assert_eq!(agree.state(2, GROUP, (Index(6), 8)), None);
         assert!(agree.state(1, GROUP, (Index(6), 9)).is_some());
-        assert!(agree.state(1, GroupId::DIRECTORY, (Index(6), 9)).is_none());
+        assert!(agree.state(1, GroupId::METADATA, (Index(6), 9)).is_none());
     }
 
     #[test]

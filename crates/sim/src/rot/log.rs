@@ -83,7 +83,7 @@ fn is_vouched(before: &[Piece], after: &[Piece], (file, begin, end): (&str, usiz
     let hit = |it: &&Piece| it.file == file && it.begin < end && begin < it.end;
     let vouched = before.iter().filter(|it| !hit(it)).map(|it| it.durable).max();
     let lost = before.iter().filter(|it| hit(it) && !after.contains(it));
-    let first = lost.map(|it| it.serial).min();
+    let first = lost.map(|it| it.lsn).min();
     first.is_some_and(|first| vouched >= Some(first))
 }
 
@@ -91,9 +91,9 @@ fn is_vouched(before: &[Piece], after: &[Piece], (file, begin, end): (&str, usiz
 mod tests {
     use super::*;
 
-    fn piece(serial: u64, durable: u64, begin: usize) -> Piece {
-        let (serial, durable) = (base::Serial(serial), base::Serial(durable));
-        Piece { file: "log".into(), begin, end: begin + 100, serial, durable }
+    fn piece(lsn: u64, durable: u64, begin: usize) -> Piece {
+        let (lsn, durable) = (base::Lsn(lsn), base::Lsn(durable));
+        Piece { file: "log".into(), begin, end: begin + 100, lsn, durable }
     }
 
     /// The last bytes of record 4 were hit and it is whole; that record 5 was durable

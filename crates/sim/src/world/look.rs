@@ -59,7 +59,7 @@ impl World {
     pub fn states(&self, node: usize) -> Vec<(GroupId, Option<(Index, u64)>)> {
         let lane = self.host(node).lane.as_ref();
         let state = |group| (group, lane.and_then(|lane| lane.state_hash(group)));
-        [GroupId::DIRECTORY, GroupId::DEFAULT].map(state).to_vec()
+        [GroupId::METADATA, GroupId::DEFAULT].map(state).to_vec()
     }
 
     /// How long a link and then a disk need for all that the fullest disk holds. No node lacks more
@@ -87,7 +87,7 @@ impl World {
         let mut text = String::new();
         for (node, host) in self.hosts.iter().enumerate() {
             let Some(lane) = &host.lane else { continue };
-            for group in [GroupId::DIRECTORY].into_iter().chain(lane.shards_here()) {
+            for group in [GroupId::METADATA].into_iter().chain(lane.shards_here()) {
                 let members = lane.members(group).map(ToString::to_string).unwrap_or_default();
                 let how = lane
                     .protocol_status(group)

@@ -300,7 +300,7 @@ impl World {
                 self.economy.iter_mut().for_each(|it| it.on_lost((from, to)));
                 Event::Lost { peer, class }
             }
-            Queue::Room(free) => Event::Room { peer, class, free },
+            Queue::Room(free) => Event::Capacity { peer, class, free },
         };
         self.give(from, event);
     }

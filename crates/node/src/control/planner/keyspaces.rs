@@ -1,10 +1,10 @@
 //! New keyspaces: their shards get places as soon as there are members to hold them.
 
 use super::{Planner, Step, View};
-use crate::directory::Change;
 use crate::event::Response;
 use crate::job::{Places, Planning};
 use crate::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
+use crate::metadata::Change;
 use crate::replica::Replica;
 use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
@@ -54,7 +54,7 @@ impl Planner {
     /// few, or while members may still answer for a deleted keyspace of the same name.
     fn planning(&self, view: &View<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
         let Unplaced { id, new, until } = it;
-        let (now, keyspaces) = (view.now, view.directory.keyspaces());
+        let (now, keyspaces) = (view.now, view.metadata.keyspaces());
         match keyspaces.free_id(&new.name) {
             Err(KeyspaceError::Deleted(_)) if now < *until => return Ok(None),
             // This node may not have heard of a deletion: the log of the metadata group says whether it is there.
@@ -69,7 +69,7 @@ impl Planner {
         let there = nodes.iter().filter(|node| node.stays).count();
         // Who has a vote is known before the metadata group has heard of anybody.
         let voters =
-            view.host.groups.get(GroupId::DIRECTORY).map(|it: &Replica| it.log.members().voters());
+            view.host.groups.get(GroupId::METADATA).map(|it: &Replica| it.log.members().voters());
         let able = voters.into_iter().flatten().filter(|id| !keyspaces.is_drained(*id)).count();
         let replicas = new.replicas.unwrap_or(REPLICAS_USUAL.min(able));
         if there < replicas.min(able) && now < *until {

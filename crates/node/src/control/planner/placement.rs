@@ -12,10 +12,10 @@
 
 use super::{Planner, Step, View};
 use crate::control::membership::has_members;
-use crate::directory::{Change, Keyspaces};
 use crate::event::{Member, Note, Reason};
 use crate::job::{Places, Planning};
 use crate::keyspace::Shard;
+use crate::metadata::{Change, Keyspaces};
 use crate::replica::Replica;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -58,7 +58,7 @@ impl Planner {
     /// Whoever leads the metadata group looks whether every shard is where it should be.
     pub(super) fn balance(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
         let Some(since) = view.leads_since() else { return };
-        let keyspaces = view.directory.keyspaces();
+        let keyspaces = view.metadata.keyspaces();
         if self.placement.planning || keyspaces.shards().next().is_none() {
             return;
         }
@@ -66,7 +66,7 @@ impl Planner {
         if keyspaces.shards().filter(|shard| gets_on(shard, &nodes)).count() >= MOVES_MAX {
             return;
         }
-        let state = (view.directory.applied(), nodes);
+        let state = (view.metadata.applied(), nodes);
         let again = self.placement.plan_again.is_some_and(|at| at <= view.now);
         if self.placement.planned_for.as_ref() == Some(&state) && !again {
             return;
@@ -82,10 +82,10 @@ impl Planner {
     pub(super) fn holders(&self, view: &View<'_>, since: Time) -> Vec<Node> {
         let patience = self.placement.replace_after;
         let away = |id| patience.is_some_and(|patience| patience <= view.silence(since, id));
-        let members = view.directory.members();
+        let members = view.metadata.members();
         let able = members.iter().filter(|member| member.may_hold());
         let node = |(domain, member): (u32, &Member)| {
-            let stays = !view.directory.keyspaces().is_drained(member.id) && !away(member.id);
+            let stays = !view.metadata.keyspaces().is_drained(member.id) && !away(member.id);
             // Every node counts the same, and fails alone.
             Node { id: member.id, weight: 1, domain, stays }
         };
@@ -101,7 +101,7 @@ impl Planner {
         steps: &mut Vec<Step>,
     ) {
         self.placement.planning = false;
-        let keyspaces = view.directory.keyspaces();
+        let keyspaces = view.metadata.keyspaces();
         let nodes = self.placement.planned_for.as_ref().map(|(_, nodes)| nodes.as_slice());
         let nodes = nodes.unwrap_or_default();
         let moving = keyspaces.shards().filter(|shard| gets_on(shard, nodes)).count();
@@ -133,7 +133,7 @@ impl Planner {
         match gone {
             None if nodes.len() > shard.nodes.len() => Reason::Missing,
             None => Reason::Balance,
-            Some(node) if view.directory.keyspaces().is_drained(node) => Reason::Drained { node },
+            Some(node) if view.metadata.keyspaces().is_drained(node) => Reason::Drained { node },
             Some(node) if self.placement.replace_after.is_some_and(|it| it <= silent(node)) => {
                 let silent_ms = u64::try_from(silent(node).as_millis()).unwrap_or(u64::MAX);
                 Reason::Away { node, silent_ms }
@@ -151,9 +151,9 @@ impl Planner {
         }
         let due = |(group, replica): (GroupId, &Replica)| {
             let since = replica.log.leads_since()?;
-            let leader = view.directory.keyspaces().shard(group)?.leader;
+            let leader = view.metadata.keyspaces().shard(group)?.leader;
             let fit = leader != me && view.host.connectivity.hears(now, leader);
-            let fit = fit && !view.host.room.is_full(leader) && !view.host.stall.has(me, leader);
+            let fit = fit && !view.host.space.is_full(leader) && !view.host.stall.has(me, leader);
             // One without a vote gets no leadership, and must not keep the next shard waiting.
             let fit = fit && replica.log.members().votes(leader);
             (fit && since + patience * 6 <= now).then_some(Step::HandOver(group, leader))
@@ -179,9 +179,9 @@ impl Planner {
                 replica.filter(stays),
                 replica.filter(|it| it.log.leads())
             );
-            replica.is_some_and(|it| has_members(&it.log, &view.directory.wanted(shard.group)))
+            replica.is_some_and(|it| has_members(&it.log, &view.metadata.wanted(shard.group)))
         };
-        let moving = view.directory.keyspaces().shards().filter(|shard| shard.moving);
+        let moving = view.metadata.keyspaces().shards().filter(|shard| shard.moving);
         let settled = { moving.filter(there) }
             .map(|shard| Change::Settled { group: shard.group, assigned: shard.assigned });
         let settled: Vec<Change> = settled.collect();
@@ -195,7 +195,7 @@ impl Planner {
     /// Says that nothing is left here of keyspaces that were deleted. Once enough nodes have said so, there
     /// may be others of the same names.
     pub(super) fn confirm_deletion(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
-        let (node, keyspaces) = (view.host.own.me, view.directory.keyspaces());
+        let (node, keyspaces) = (view.host.own.me, view.metadata.keyspaces());
         let Some(until) = keyspaces.deletion_to_confirm(node) else { return };
         let (confirmed, again) = self.placement.cleared;
         let here =

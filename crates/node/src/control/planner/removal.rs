@@ -10,9 +10,9 @@
 //! What has been done stands in the directory. Whoever asks again, at any node, goes on from there.
 
 use super::{Planner, Step, View};
-use crate::directory::Change;
 use crate::event::{MemberError, Note, Response};
 use crate::keyspace::Shard;
+use crate::metadata::Change;
 use alloc::vec::Vec;
 use base::{NodeId, RequestId, Time};
 
@@ -92,9 +92,9 @@ impl Planner {
 
 fn next(view: &View<'_>, removal: &Removal) -> Next {
     let Removal { node, until, drained, .. } = *removal;
-    let (directory, keyspaces) = (view.directory, view.directory.keyspaces());
+    let (metadata, keyspaces) = (view.metadata, view.metadata.keyspaces());
     // What is not known here is for the leader of the metadata group to say.
-    if !directory.has(node) || !keyspaces.know(node) {
+    if !metadata.has(node) || !keyspaces.know(node) {
         return Next::Propose(Change::Remove { node, dead: false });
     }
     let heard = view.is_there(node);
@@ -111,7 +111,7 @@ fn next(view: &View<'_>, removal: &Removal) -> Next {
         false if drained => Next::End(MemberError::CalledOff),
         _ if until <= view.now => Next::End(MemberError::HoldsShards),
         drained if drained || !heard => Next::Wait { drained },
-        _ if directory.can_drain(node) => Next::Drain,
+        _ if metadata.can_drain(node) => Next::Drain,
         _ => Next::End(MemberError::TooFewHolders),
     }
 }

@@ -1,6 +1,6 @@
 //! Which checkpoints of a group are on this disk, and when the next one is due.
 
-use crate::job::Kept;
+use crate::job::StoredCheckpoint;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::{ChunkId, Index};
@@ -9,10 +9,10 @@ use journal::checkpoint::{Chunk, Contents, Slot};
 
 /// The checkpoints of one group.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Keep {
+pub(crate) struct StoredCheckpoints {
     /// I79: newest.index >= older.index, and they are in different slots.
-    newest: Option<Kept>,
-    older: Option<Kept>,
+    newest: Option<StoredCheckpoint>,
+    older: Option<StoredCheckpoint>,
     /// The one that is being made.
     writing: Option<Writing>,
     /// What the entries behind the newest take in the log.
@@ -28,10 +28,13 @@ struct Writing {
     cancelled: Arc<AtomicBool>,
 }
 
-impl Keep {
+impl StoredCheckpoints {
     /// What was found on disk: what the state was made from, and the other one
     /// if it can be fallen back to.
-    pub(crate) const fn found(newest: Option<Kept>, older: Option<Kept>) -> Self {
+    pub(crate) const fn found(
+        newest: Option<StoredCheckpoint>,
+        older: Option<StoredCheckpoint>,
+    ) -> Self {
         Self { newest, older, writing: None, since: 0 }
     }
 
@@ -58,8 +61,9 @@ impl Keep {
     /// Whether both kept checkpoints hold all of the log that there is: another
     /// one would change nothing.
     pub(crate) fn is_settled(&self, applied: Index) -> bool {
-        let holds =
-            |kept: &Option<Kept>| kept.as_ref().is_some_and(|it| it.contents.index == applied);
+        let holds = |kept: &Option<StoredCheckpoint>| {
+            kept.as_ref().is_some_and(|it| it.contents.index == applied)
+        };
         holds(&self.newest) && holds(&self.older)
     }
 
@@ -98,7 +102,7 @@ impl Keep {
     }
 
     /// It is on disk and current.
-    pub(crate) fn on_written(&mut self, kept: Kept) {
+    pub(crate) fn on_written(&mut self, kept: StoredCheckpoint) {
         self.since = self.writing.take().map_or(self.since, |writing| writing.since);
         if self.newest.as_ref().is_none_or(|newest| newest.contents.index <= kept.contents.index) {
             self.older = self.newest.replace(kept);
@@ -111,20 +115,22 @@ impl Keep {
 
     /// One of another node was taken over. The log between the older one and it
     /// is not here, so the older one is of no use.
-    pub(crate) fn on_installed(&mut self, kept: Kept) {
+    pub(crate) fn on_installed(&mut self, kept: StoredCheckpoint) {
         (self.newest, self.older) = (Some(kept), None);
         self.since = 0;
     }
 
     /// The newest.
-    pub(crate) const fn newest(&self) -> Option<&Kept> {
+    pub(crate) const fn newest(&self) -> Option<&StoredCheckpoint> {
         self.newest.as_ref()
     }
 
     /// Up to here the log is not needed any more, whichever of the two must be
     /// used: zero as long as there is only one that the log reaches back behind.
     pub(crate) fn released(&self) -> Index {
-        let index = |kept: &Option<Kept>| kept.as_ref().map_or(Index::ZERO, |it| it.contents.index);
+        let index = |kept: &Option<StoredCheckpoint>| {
+            kept.as_ref().map_or(Index::ZERO, |it| it.contents.index)
+        };
         base::mutant!(LogReleasedToNewest, index(&self.older), index(&self.newest))
     }
 

@@ -1,7 +1,7 @@
 //! The one chunk that a checkpoint of the directory is.
 
 use super::words::{put_member, put_strings, take_list, take_member, take_strings};
-use super::{Directory, Keyspaces};
+use super::{Keyspaces, Metadata};
 use crate::response::Member;
 use crate::users::Users;
 use alloc::boxed::Box;
@@ -23,7 +23,7 @@ const CHUNK_VERSION_TOMBSTONES: u8 = 4;
 /// The same where there is or was a user or a role.
 const CHUNK_VERSION_USERS: u8 = 5;
 
-impl Directory {
+impl Metadata {
     /// The one chunk of its checkpoint: equal on every node that applied as much.
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();

@@ -1,12 +1,12 @@
 //! What the directory is asked about keyspaces: it looks at the members before they change.
 
-use super::{Change, Directory};
+use super::{Change, Metadata};
 use crate::keyspace::KeyspaceError;
 use crate::response::{Member, Response};
 use base::{Index, NodeId};
 use cluster::plan::PlanError;
 
-impl Directory {
+impl Metadata {
     /// The same of what is about keyspaces. Whoever asked for it hears what came of it.
     pub(super) fn apply_to_keyspaces(&mut self, index: Index, change: Change) -> Option<Response> {
         match change {

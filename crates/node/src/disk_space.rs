@@ -20,7 +20,7 @@ const PATIENCES_MAX: u32 = 8;
 
 /// What has found no room on the disk.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct DiskSpace {
     /// A file of the log has none.
     log: bool,
     log_due: Option<Time>,
@@ -39,7 +39,7 @@ pub(crate) struct Room {
     full: BTreeSet<NodeId>,
 }
 
-impl Room {
+impl DiskSpace {
     /// Whether anything that the node cannot do without for long has no room.
     pub(crate) fn is_short(&self) -> bool {
         self.log || !self.checkpoints.is_empty()
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn the_log_is_short_until_it_has_its_file() {
-        let mut room = Room::default();
+        let mut room = DiskSpace::default();
         assert!(room.may_log(Time(5)) && !room.is_short());
         room.no_log(Time(5), SECOND);
         assert!(room.is_short() && !room.may_log(Time(6)));
@@ -195,7 +195,7 @@ mod tests {
     fn a_group_takes_writes_while_enough_disks_have_space() {
         let (me, others) = (NodeId(1), [NodeId(2), NodeId(3)]);
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
-        let mut room = Room::default();
+        let mut room = DiskSpace::default();
         assert!(room.is_enough(me, &members), "before anybody was heard");
         room.on_tick(others.into());
         room.no_log(Time(0), SECOND);
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn checkpoints_wait_longer_each_time_and_each_group_for_itself() {
-        let mut room = Room::default();
+        let mut room = DiskSpace::default();
         let (one, two) = (GroupId(1), GroupId(2));
         room.no_checkpoint(one, Time(0), SECOND);
         room.no_checkpoint(two, Time(0), SECOND);

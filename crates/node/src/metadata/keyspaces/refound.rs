@@ -9,7 +9,7 @@ use base::{GroupId, Index, NodeId};
 impl Keyspaces {
     /// The same, held and led by these members in turn since the entry at `index`. Groups keep
     /// their numbers, which stand in their states.
-    pub(in crate::directory) fn refounded(mut self, index: Index, members: &[NodeId]) -> Self {
+    pub(in crate::metadata) fn refounded(mut self, index: Index, members: &[NodeId]) -> Self {
         self.drained.clear();
         self.tombstones = Tombstones::default();
         let mut first = 0;
@@ -31,7 +31,7 @@ impl Keyspaces {
 
     /// Leaves out those of which none of these groups is. Says what is missing of one of which
     /// some are.
-    pub(in crate::directory) fn keep(&mut self, groups: &BTreeSet<GroupId>) -> Option<GroupId> {
+    pub(in crate::metadata) fn keep(&mut self, groups: &BTreeSet<GroupId>) -> Option<GroupId> {
         let has = |shard: &Shard| groups.contains(&shard.group);
         self.all.retain(|_, keyspace| keyspace.shards.iter().any(has));
         let Self { all, places, .. } = self;

@@ -25,7 +25,7 @@ use core::time::Duration;
 
 /// After so long a replica wakes though nothing happened: for what time alone brings, old
 /// history above all.
-pub(crate) const NAP: Duration = Duration::from_secs(60);
+pub(crate) const QUIESCENCE_MAX: Duration = Duration::from_secs(60);
 
 /// How lively a replica is, as it tells the others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,30 +33,30 @@ pub(crate) enum Activity {
     /// Something happens, or did a moment ago.
     Awake,
     /// Nothing does: it could rest.
-    Calm,
+    Idle,
     /// It leads, all are calm, and it rests.
-    Rests,
+    Quiescent,
 }
 
 /// Where a log stands: the ballot in force, and its last entry.
-pub(crate) type Stand = (Ballot, Place);
+pub(crate) type IdlePosition = (Ballot, Place);
 
 /// The rest of one replica, and its clock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rest {
+pub(crate) struct Quiescence {
     /// So long the group's clock stood still.
     slept: Duration,
     /// Since when it rests, by the node's clock.
     since: Option<Time>,
     /// Where nothing happens, and since when, by the group's clock.
-    calm: Option<(Stand, Time)>,
+    calm: Option<(IdlePosition, Time)>,
     /// Who else is calm, where, and when that was heard, by the group's clock.
-    others: Vec<(NodeId, Stand, Time)>,
+    others: Vec<(NodeId, IdlePosition, Time)>,
     /// It is to rest when the turn ends.
     idle: bool,
 }
 
-impl Rest {
+impl Quiescence {
     /// What the group's clock says when the node's says `clock`.
     pub(crate) fn time(&self, clock: Time) -> Time {
         let clock = self.since.unwrap_or(clock);
@@ -69,7 +69,12 @@ impl Rest {
     }
 
     /// Notes where the log stands if nothing happens. Says whether that has been so for long.
-    pub(crate) fn note(&mut self, now: Time, stand: Option<Stand>, patience: Duration) -> bool {
+    pub(crate) fn note(
+        &mut self,
+        now: Time,
+        stand: Option<IdlePosition>,
+        patience: Duration,
+    ) -> bool {
         self.calm = match (self.calm, stand) {
             (Some((at, since)), Some(stand)) if at == stand => Some((stand, since)),
             (_, stand) => stand.map(|stand| (stand, now)),
@@ -83,7 +88,7 @@ impl Rest {
         now: Time,
         from: NodeId,
         activity: Activity,
-        stand: Stand,
+        stand: IdlePosition,
     ) {
         self.others.retain(|(id, ..)| *id != from);
         if activity != Activity::Awake {
@@ -96,7 +101,7 @@ impl Rest {
         &self,
         now: Time,
         from: NodeId,
-        stand: Stand,
+        stand: IdlePosition,
         lately: Duration,
     ) -> bool {
         self.others
@@ -105,7 +110,7 @@ impl Rest {
     }
 
     /// It is to rest when the turn ends, if nothing comes between.
-    pub(crate) const fn tire(&mut self) {
+    pub(crate) const fn schedule(&mut self) {
         self.idle = true;
     }
 
@@ -115,7 +120,7 @@ impl Rest {
     }
 
     /// The turn ends. Says whether it rests from now on, by the node's clock.
-    pub(crate) fn fall_asleep(&mut self, clock: Time, stand: Option<Stand>) -> bool {
+    pub(crate) fn maybe_begin(&mut self, clock: Time, stand: Option<IdlePosition>) -> bool {
         let still = stand.is_some() && self.calm.map(|(at, _)| at) == stand;
         let rests = core::mem::take(&mut self.idle) && still;
         if rests {
@@ -147,18 +152,18 @@ mod tests {
         Time::ZERO + SECOND * seconds
     }
 
-    fn stand(index: u64) -> Stand {
+    fn stand(index: u64) -> IdlePosition {
         let ballot = Ballot::new(1, NodeId(1));
         (ballot, Place { ballot, index: Index(index) })
     }
 
     /// One that rests since 5.
-    fn resting() -> Rest {
-        let mut rest = Rest::default();
+    fn resting() -> Quiescence {
+        let mut rest = Quiescence::default();
         assert!(!rest.note(at(3), Some(stand(7)), SECOND));
         assert!(rest.note(at(4), Some(stand(7)), SECOND));
-        rest.tire();
-        assert!(rest.fall_asleep(at(5), Some(stand(7))));
+        rest.schedule();
+        assert!(rest.maybe_begin(at(5), Some(stand(7))));
         rest
     }
 
@@ -178,22 +183,23 @@ mod tests {
 
     #[test]
     fn whatever_happens_begins_anew() {
-        let mut rest = Rest::default();
+        let mut rest = Quiescence::default();
         assert!(!rest.note(at(1), Some(stand(7)), SECOND));
         assert!(!rest.note(at(2), Some(stand(8)), SECOND), "one entry more");
         assert!(!rest.note(at(3), None, SECOND), "somebody waits");
         assert!(!rest.note(at(4), Some(stand(8)), SECOND));
         assert!(rest.note(at(5), Some(stand(8)), SECOND));
-        rest.tire();
-        assert!(!rest.fall_asleep(at(5), Some(stand(9))), "a write came in the same turn");
-        assert!(!rest.fall_asleep(at(5), Some(stand(8))), "that was to be then, not now");
+        rest.schedule();
+        assert!(!rest.maybe_begin(at(5), Some(stand(9))), "a write came in the same turn");
+        assert!(!rest.maybe_begin(at(5), Some(stand(8))), "that was to be then, not now");
     }
 
     #[test]
     fn others_are_calm_at_one_place_and_for_a_while() {
-        let mut rest = Rest::default();
-        let heard = |rest: &Rest, now, index| rest.has_heard(now, NodeId(2), stand(index), SECOND);
-        rest.on_activity(at(1), NodeId(2), Activity::Calm, stand(7));
+        let mut rest = Quiescence::default();
+        let heard =
+            |rest: &Quiescence, now, index| rest.has_heard(now, NodeId(2), stand(index), SECOND);
+        rest.on_activity(at(1), NodeId(2), Activity::Idle, stand(7));
         assert!(heard(&rest, at(1), 7) && !heard(&rest, at(1), 8) && !heard(&rest, at(2), 7));
         rest.on_activity(at(2), NodeId(2), Activity::Awake, stand(7));
         assert!(!heard(&rest, at(2), 7));

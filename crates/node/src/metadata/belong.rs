@@ -1,13 +1,13 @@
 //! Who belongs to the cluster: joins, promotions, departures and new addresses.
 
-use super::Directory;
+use super::Metadata;
 use crate::response::{Member, MemberError};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::limits::{GONE_MAX, LEARNERS_MAX, VOTERS_MAX};
 use base::{Index, NodeId};
 
-impl Directory {
+impl Metadata {
     pub(super) fn join(&mut self, member: Member) -> Result<(), MemberError> {
         self.free(member.id, &member.peer_urls)?;
         let of_its_kind = self.members.values().filter(|it| it.learner == member.learner).count();

@@ -25,7 +25,7 @@ pub(crate) use words::{put_strings, take_strings};
 
 /// The directory as this node has applied it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Directory {
+pub(crate) struct Metadata {
     members: BTreeMap<NodeId, Member>,
     /// The life of each member's disk, as it first said. Never changes.
     incarnations: BTreeMap<NodeId, Incarnation>,
@@ -68,7 +68,7 @@ pub(crate) struct Wanted {
     pub(crate) roles: Vec<(NodeId, Role)>,
 }
 
-impl Directory {
+impl Metadata {
     /// How far the log is applied.
     pub(crate) const fn applied(&self) -> Index {
         self.applied
@@ -143,7 +143,7 @@ impl Directory {
             };
             (member.id, role)
         };
-        let needed = |node| group == GroupId::DIRECTORY && self.keyspaces.know(node);
+        let needed = |node| group == GroupId::METADATA && self.keyspaces.know(node);
         let role_of_gone = |node| if needed(node) { Role::Leaving } else { Role::Gone };
         let gone = self.gone.keys().map(|node| (*node, role_of_gone(*node)));
         let roles = self.members.values().map(role).chain(gone).collect();
@@ -341,19 +341,19 @@ mod tests {
 
     #[test]
     fn a_node_adds_what_is_missing_until_nothing_is() {
-        let (own, mut directory) = (own(), Directory::default());
-        assert_eq!(directory.lacks(&own, false), None);
+        let (own, mut metadata) = (own(), Metadata::default());
+        assert_eq!(metadata.lacks(&own, false), None);
         for index in 1..=3 {
-            let change = directory.lacks(&own, true).unwrap();
-            directory.apply(Index(index), Some(change));
+            let change = metadata.lacks(&own, true).unwrap();
+            metadata.apply(Index(index), Some(change));
         }
-        assert_eq!(directory.lacks(&own, true), None);
-        assert_eq!(directory.members()[0].client_urls, own.client_urls);
-        let chunk = directory.encode();
-        let restored = Directory::decode(&chunk).unwrap();
-        assert_eq!(Directory { changed: directory.changed, ..restored }, directory);
+        assert_eq!(metadata.lacks(&own, true), None);
+        assert_eq!(metadata.members()[0].client_urls, own.client_urls);
+        let chunk = metadata.encode();
+        let restored = Metadata::decode(&chunk).unwrap();
+        assert_eq!(Metadata { changed: metadata.changed, ..restored }, metadata);
         for cut in 0..chunk.len() {
-            assert!(Directory::decode(&chunk.slice(..cut)).is_err(), "cut at {cut}");
+            assert!(Metadata::decode(&chunk.slice(..cut)).is_err(), "cut at {cut}");
         }
     }
 
@@ -363,20 +363,19 @@ mod tests {
     }
 
     /// A directory with one member, and what it says to one change after another.
-    fn changed(changes: Vec<Change>) -> (Directory, Vec<Option<Response>>) {
-        let (own, mut directory) = (own(), Directory::default());
-        directory.apply(Index(1), Some(Change::Bootstrap(own.bootstrap)));
+    fn changed(changes: Vec<Change>) -> (Metadata, Vec<Option<Response>>) {
+        let (own, mut metadata) = (own(), Metadata::default());
+        metadata.apply(Index(1), Some(Change::Bootstrap(own.bootstrap)));
         let announced = changes.into_iter().zip(2..);
-        let announced =
-            announced.map(|(change, index)| directory.apply(Index(index), Some(change)));
+        let announced = announced.map(|(change, index)| metadata.apply(Index(index), Some(change)));
         let announced = announced.collect();
-        (directory, announced)
+        (metadata, announced)
     }
 
     #[test]
     fn members_come_get_a_vote_and_go_for_good() {
         let node = NodeId(9);
-        let (directory, announced) = changed(vec![
+        let (metadata, announced) = changed(vec![
             Change::Join(joiner(9, true)),
             Change::Promote(node),
             Change::Leave(node),
@@ -388,22 +387,22 @@ mod tests {
         };
         assert_eq!(announced.iter().map(counted).collect::<Vec<_>>(), [2, 2, 1, 0]);
         assert_eq!(announced[3], Some(Response::Unchanged(MemberError::IdTaken)));
-        assert_eq!(directory.wanted(GroupId::DEFAULT).roles.last(), Some(&(node, Role::Gone)));
-        let restored = Directory::decode(&directory.encode()).unwrap();
-        assert_eq!(Directory { changed: directory.changed, ..restored }, directory);
+        assert_eq!(metadata.wanted(GroupId::DEFAULT).roles.last(), Some(&(node, Role::Gone)));
+        let restored = Metadata::decode(&metadata.encode()).unwrap();
+        assert_eq!(Metadata { changed: metadata.changed, ..restored }, metadata);
     }
 
     /// The one with the lowest id was forgotten, and if that was the newest, groups went on counting
     /// it as a member for ever.
     #[test]
     fn who_was_removed_last_is_remembered_however_many_were_before() {
-        let (mut directory, _) = changed(Vec::new());
+        let (mut metadata, _) = changed(Vec::new());
         for id in (10..GONE_MAX as u64 + 30).rev() {
-            directory.apply(Index(2), Some(Change::Join(joiner(id, true))));
-            directory.apply(Index(3), Some(Change::Leave(NodeId(id))));
-            assert!(directory.gone(NodeId(id)).is_some(), "{id}");
+            metadata.apply(Index(2), Some(Change::Join(joiner(id, true))));
+            metadata.apply(Index(3), Some(Change::Leave(NodeId(id))));
+            assert!(metadata.gone(NodeId(id)).is_some(), "{id}");
         }
-        assert_eq!(directory.gone.len(), GONE_MAX);
+        assert_eq!(metadata.gone.len(), GONE_MAX);
     }
 
     #[test]
@@ -429,13 +428,13 @@ mod tests {
 
     #[test]
     fn only_the_first_bootstrap_record_counts() {
-        let (own, mut directory) = (own(), Directory::default());
-        directory.apply(Index(1), Some(Change::Bootstrap(own.bootstrap.clone())));
-        let before = directory.members();
+        let (own, mut metadata) = (own(), Metadata::default());
+        metadata.apply(Index(1), Some(Change::Bootstrap(own.bootstrap.clone())));
+        let before = metadata.members();
         let other = MemberSpec { name: "z".into(), peer_urls: vec![] };
         let other = Bootstrap::new("t", ProtocolKind::Raft, &[other]).unwrap();
-        directory.apply(Index(2), Some(Change::Bootstrap(other)));
-        assert_eq!(directory.members(), before);
-        assert_eq!(directory.applied(), Index(2));
+        metadata.apply(Index(2), Some(Change::Bootstrap(other)));
+        assert_eq!(metadata.members(), before);
+        assert_eq!(metadata.applied(), Index(2));
     }
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 /// What the log has of the replicas of one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Past {
+pub(crate) struct RetainedVote {
     /// The newest of them: what it writes voids what older ones wrote.
     pub(crate) incarnation: Incarnation,
     /// The newest promise. It binds all of them: a node that holds a shard again must not have

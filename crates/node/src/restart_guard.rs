@@ -17,7 +17,7 @@ const PATIENCES: u32 = 3;
 
 /// What is known of what earlier lives may have told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Memory {
+pub(crate) enum RestartGuard {
     /// Nothing: reads of what is here wait, but not for ever.
     Waits {
         /// Until then.
@@ -34,7 +34,7 @@ pub(crate) enum Memory {
     Whole,
 }
 
-impl Memory {
+impl RestartGuard {
     /// Of a life that begins now.
     pub(crate) fn new(now: Time, patience: Duration) -> Self {
         let waits = Self::Waits { until: now + patience * PATIENCES, asked: false };

@@ -154,3 +154,22 @@ fn a_leader_is_there_within_a_time_that_disks_and_links_tell() {
         }
     }
 }
+
+/// Multi-Paxos seed 118555 of the theme `wan`: on a far link one retransmission makes a peer seem unreachable
+/// for a moment. A candidate gave up for that while its vote was being written, three times in a row.
+#[test]
+fn a_candidate_that_writes_its_vote_outlasts_a_gap_in_heartbeats() {
+    for kind in protocols() {
+        let mut timed = Timed::new(World::new(*kind, 3, 1), &[ms(2_500), ms(1), ms(1)], ms(1));
+        timed.turn(2, Input::Defer(true));
+        timed.turn(3, Input::Defer(true));
+        timed.turn(1, Input::Campaign);
+        timed.run(ms(10), |_| false);
+        let ballot = timed.world.replica(1).status().ballot;
+        timed.turn(1, Input::Reach { quorum: false });
+        timed.run(ms(1_500), |_| false);
+        timed.turn(1, Input::Reach { quorum: true });
+        timed.run(ms(60_000), |timed| timed.world.leader().is_some());
+        assert_eq!(round(&mut timed), (Some(1), ballot.round), "{}", kind.name());
+    }
+}

@@ -59,8 +59,10 @@ impl Paxos {
     /// does whose last promise is not on disk yet: another one would stand behind it. Who has
     /// asked for promises only asks again.
     fn on_patience_over(&mut self, now: Time, out: &mut Outbox) {
-        let hopeless = self.core.non_voting || self.core.stranded || !self.core.may_lead();
         let promising = self.core.is_promising();
+        // The quorum may be back before the vote is on disk, and a new attempt would cost another sync.
+        let stranded = self.core.stranded && !promising;
+        let hopeless = self.core.non_voting || stranded || !self.core.may_lead();
         match &mut self.role {
             _ if hopeless => self.follow(now, None, out),
             Role::Proposer(proposer) => {

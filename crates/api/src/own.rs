@@ -1,29 +1,29 @@
-//! Our own API, for what etcd's has no words for: keyspaces and where their shards are.
+//! Defines Trimaran's extensions to the etcd API: keyspaces, shard placement and call metadata.
 
 use core::fmt;
 
-/// Metadata of a call: the name of the keyspace that it is about. Without it, `default`.
+/// The metadata key for a call's keyspace. If it is absent, the keyspace is `default`.
 pub const KEYSPACE: &str = "trimaran-keyspace";
 
-/// Metadata of a write: its [`Number`]. A write that is sent again under the same number takes
-/// effect once. The answer says it again: by that a caller knows that the server counts.
+/// The metadata key for a write's [`Number`]. A write retried with the same number takes effect once. The response
+/// echoes it to show that the server deduplicates.
 pub const NUMBER: &str = "trimaran-number";
 
-/// Metadata of a call for a snapshot: the number of the group whose state is wanted; 0 is the
-/// directory. Without it, the keyspace `default`.
+/// The metadata key for the group to snapshot; 0 is the metadata group. If it is absent, the keyspace `default` is
+/// used.
 pub const GROUP: &str = "trimaran-group";
 
-/// Metadata of a call for a snapshot, whatever its value: if no majority is there to say that
-/// nothing is lacking, what the called member has will do. The file says so then.
+/// The metadata key that allows a snapshot of the member's local state if no quorum can confirm that it is complete.
+/// The file records this. The value is ignored.
 pub const PARTIAL: &str = "trimaran-partial";
 
-/// Who writes, and the how manieth write of that client in that shard this is, from 1 on.
-/// As text both are decimal, with a dot between.
+/// Identifies a write by client id and per-shard sequence number, starting at 1. The text form is `CLIENT.SEQUENCE`
+/// in decimal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Number {
-    /// Drawn at random by whoever writes.
+    /// A random id that the client picks.
     pub client: u64,
-    /// One more than that of the write before, which had its answer.
+    /// One more than that of the previous write, which must have completed.
     pub sequence: u64,
 }
 
@@ -34,7 +34,7 @@ impl fmt::Display for Number {
 }
 
 impl Number {
-    /// Nothing if the text is none.
+    /// Parses the text form; `None` if it is malformed.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         let (client, sequence) = text.split_once('.')?;

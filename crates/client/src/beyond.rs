@@ -1,4 +1,4 @@
-//! What our own API has beside etcd's: keyspaces, and what happened lately.
+//! Calls of Trimaran's extensions to the etcd API: keyspaces, shard placement and recent events.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -11,7 +11,7 @@ use api::own::wire::{
 };
 
 impl Client {
-    /// Makes a keyspace. The answer lists all of them.
+    /// Creates a keyspace. The response lists all keyspaces.
     pub async fn create_keyspace(
         &self,
         request: CreateKeyspaceRequest,
@@ -32,7 +32,7 @@ impl Client {
         .await
     }
 
-    /// A member is to hold no shards, or may again.
+    /// Marks a member as draining, so that its shards move away, or clears the mark.
     pub async fn drain(&self, member: u64, on: bool) -> Result<KeyspacesResponse, Error> {
         self.write(|line| async move {
             KeyspacesClient::new(line).drain(DrainRequest { member, on }).await
@@ -40,7 +40,7 @@ impl Client {
         .await
     }
 
-    /// So many members are to hold each shard of a keyspace.
+    /// Sets the number of replicas of each shard of a keyspace.
     pub async fn replicate(&self, name: &str, replicas: u32) -> Result<KeyspacesResponse, Error> {
         self.write(|line| {
             let request = ReplicateRequest { name: name.to_owned(), replicas };
@@ -49,7 +49,7 @@ impl Client {
         .await
     }
 
-    /// The shard of this group is to be held by these members.
+    /// Assigns the shard of `group` to `members`.
     pub async fn place(&self, group: u64, members: &[u64]) -> Result<KeyspacesResponse, Error> {
         self.write(|line| {
             let request = PlaceRequest { group, members: members.to_vec() };
@@ -58,7 +58,7 @@ impl Client {
         .await
     }
 
-    /// What happened lately on the member that answers.
+    /// Returns the recent events of the responding member.
     pub async fn events(&self) -> Result<Vec<Event>, Error> {
         let answer: RecentEventsResponse = self
             .read(
@@ -68,7 +68,7 @@ impl Client {
         Ok(answer.events)
     }
 
-    /// The keyspaces beside `default`, and what the member that answers holds of them.
+    /// Lists the keyspaces other than `default`, and what the responding member holds of them.
     pub async fn keyspaces(&self) -> Result<KeyspacesResponse, Error> {
         self.read(
             |line| async move { KeyspacesClient::new(line).list(ListKeyspacesRequest {}).await },

@@ -1,4 +1,4 @@
-//! When a call is made again, and when that could write twice.
+//! Retries calls and fails over between members, without applying a write twice.
 
 use crate::caller::Client;
 use crate::error::{self, Error, never_sent, try_elsewhere};
@@ -11,43 +11,41 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Response, Status};
 
-/// How long a member may need to hear of users that have changed; twice as long each time.
+/// The initial backoff while a member catches up with a change of users. It doubles with each retry.
 const RIGHTS_PAUSE: Duration = Duration::from_millis(10);
 
-/// The pause after every member was asked in vain, so that a cluster that is
-/// electing a leader is not stormed by its callers.
+/// The pause after all members have failed, so that clients do not flood a cluster during an election.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
-/// So long whoever leads a shard is waited for before others are asked: a call may be sent to both,
-/// and they know who leads now.
+/// How long to wait for a shard's leader before trying other members, which know the current leader. The call is safe
+/// to send to both.
 const LEADER_PATIENCE: Duration = Duration::from_millis(500);
 
-/// Longer than any way there and back: a connection over which no call was answered for so long may be dead, and
-/// the next one opens another. Its pings find that out too, but not before most callers have given up.
+/// A connection without any response for this long may be dead, so the next call opens a new one. It exceeds any
+/// round trip. Pings detect this too, but only after most callers have timed out.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
-/// What one try came to.
+/// The result of one attempt.
 enum Try<T> {
     Done(T),
     /// No connection: certainly not sent.
     NotSent(String),
-    /// Sent, and the answer was an error.
+    /// Sent, and the response was an error.
     Failed(Status),
-    /// Sent, and no answer in time.
+    /// Sent, and no response arrived in time.
     Silent,
 }
 
-/// Where a call goes.
+/// The member that an attempt is sent to.
 #[derive(Clone, Debug)]
 pub(crate) struct Goal {
     pub(crate) slot: Arc<Slot>,
-    /// Which of the members that were given it is; nothing for one that was chosen for a key.
+    /// Its index among the configured endpoints; `None` if it comes from the shard map.
     number: Option<usize>,
 }
 
 impl Client {
-    /// Asks one member after another until one answers. Only for calls that
-    /// change nothing.
+    /// Tries the members in turn until one responds. Only for calls that are safe to repeat.
     pub(crate) async fn read<T, F>(&self, call: impl Fn(Line) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<Response<T>, Status>>,
@@ -55,7 +53,7 @@ impl Client {
         self.read_at(Way::default(), call).await
     }
 
-    /// The same; whoever the way leads to is asked first.
+    /// Like `read`, but tries the leader in `way` first.
     pub(crate) async fn read_at<T, F>(&self, way: Way, call: impl Fn(Line) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<Response<T>, Status>>,
@@ -74,7 +72,7 @@ impl Client {
         }
     }
 
-    /// Asks every member once. An error is final: a refusal, or nobody there.
+    /// Tries every member once. An error is final: the call was rejected, or no member is reachable.
     async fn round<T, F>(
         &self,
         first: Option<Arc<Slot>>,
@@ -102,8 +100,8 @@ impl Client {
         }
     }
 
-    /// Sends a change once. It is sent to a second member only if there was no
-    /// connection to the first, so that it cannot happen twice.
+    /// Sends a write at most once. It moves on to the next member only if the previous one was unreachable or
+    /// rejected the write for lack of a leader.
     pub(crate) async fn write<T, F>(&self, call: impl Fn(Line) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<Response<T>, Status>>,
@@ -134,8 +132,8 @@ impl Client {
         Err(heard.unwrap_or_else(|| Error::Unreachable { tried: tried.join("; ") }))
     }
 
-    /// Writes a key, or several of its shard. Whatever comes of the first try, it is sent again
-    /// until it is answered, and takes effect once.
+    /// Writes one or more keys of the shard of `key`. The write carries a sequence number, so it is retried until a
+    /// response arrives and takes effect once.
     pub(crate) async fn write_key<T, F>(
         &self,
         key: &[u8],
@@ -157,15 +155,15 @@ impl Client {
                     self.about.writers.give_back(shard, writer);
                     return Ok(answer);
                 }
-                // Nothing was done. The cluster has forgotten this writer, which was idle for long.
+                // Not applied: the cluster has evicted this long-idle writer.
                 Err(error) if error.is_forgotten() => self.about.writers.forget(shard),
-                // Whether its number is used up is not known: it writes no more.
+                // Drop the writer: its sequence number may or may not be consumed.
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Sends a write that has a number until it is answered.
+    /// Retries a sequenced write until a response arrives or the deadline passes.
     pub(crate) async fn repeat<T, F>(
         &self,
         way: Way,
@@ -177,9 +175,9 @@ impl Client {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let mut first = way.leader;
-        // Where it may have happened, and what was heard of that.
+        // The endpoint and error of the last attempt that may have been applied.
         let mut sent: Option<(String, String)> = None;
-        // Where it has certainly not, and may later.
+        // The last retryable error of an attempt that was certainly not applied.
         let mut heard: Option<Error> = None;
         loop {
             let mut tried = Vec::new();
@@ -188,7 +186,7 @@ impl Client {
                 match attempt((&goal.slot, said), self.share(&goal, deadline), call).await {
                     Try::Done(answer) => return Ok(answer),
                     Try::NotSent(why) => tried.push(format!("{endpoint}: {why}")),
-                    // What a second try is refused says nothing of the first.
+                    // The rejection of a retry says nothing about the earlier attempt.
                     Try::Failed(status) if error::refused(&status) => {
                         return Err(match sent {
                             None => status.into(),
@@ -218,8 +216,7 @@ impl Client {
         }
     }
 
-    /// Everybody who may be asked, each once: whoever is best for a key, then the members that
-    /// were given.
+    /// The members to try, each once: `first`, then the configured endpoints.
     pub(crate) fn goals(&self, first: Option<Arc<Slot>>) -> Vec<Goal> {
         let preferred = self.endpoints.preferred();
         let numbers = preferred..preferred.wrapping_add(self.endpoints.len());
@@ -233,14 +230,14 @@ impl Client {
         first.map(|slot| Goal { slot, number: None }).into_iter().chain(rest).collect()
     }
 
-    /// Until when one member is waited for: who is silent must not use up the time of the others.
+    /// The deadline of one attempt. An unresponsive member must not use up the whole timeout.
     fn share(&self, goal: &Goal, deadline: Instant) -> Instant {
         let share = self.timeouts.command / u32::try_from(self.endpoints.len()).unwrap_or(1);
         let share = if goal.number.is_some() { share } else { share.min(LEADER_PATIENCE) };
         deadline.min(Instant::now() + share)
     }
 
-    /// Others are asked from now on.
+    /// Directs later calls to other members.
     pub(crate) fn avoid(&self, goal: &Goal) {
         match goal.number {
             Some(number) => self.endpoints.avoid(number),
@@ -252,14 +249,14 @@ impl Client {
     }
 }
 
-/// What asking everybody came to.
+/// The result of trying every member.
 enum Round<T> {
     Done(T),
-    /// Nobody answered, but somebody is there; what was heard last.
+    /// No member succeeded, but at least one is reachable. Holds the last error.
     Later(String),
 }
 
-/// One call at one member.
+/// Sends a call to one member, logging in as needed.
 async fn attempt<T, F>(
     (slot, said): (&Slot, &Metadata),
     until: Instant,
@@ -279,7 +276,7 @@ where
         let mut pause = RIGHTS_PAUSE;
         loop {
             match call(said.on(channel.clone())).await {
-                // Nothing was done.
+                // The request was not applied.
                 Err(status)
                     if pause < RIGHTS_PAUSE * 16 && said.log_in_again(&channel, &status).await =>
                 {

@@ -1,4 +1,4 @@
-//! A caller of one cluster.
+//! Constructs and configures a [`Client`].
 
 use crate::connector::Transport;
 use crate::error::Error;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The keyspace that every cluster has.
 const DEFAULT: &str = "default";
 
-/// A caller of one cluster. Cheap to clone; clones share their connections.
+/// A client of one cluster. Cheap to clone; clones share their connections.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) endpoints: Arc<Endpoints>,
@@ -23,10 +23,10 @@ pub struct Client {
     pub(crate) plain: bool,
 }
 
-/// The keyspace that calls are about, and what is known of it.
+/// The client's state for one keyspace and user.
 #[derive(Debug, Default)]
 pub(crate) struct About {
-    /// Its name; `default` has none.
+    /// The keyspace name; `None` for `default`.
     pub(crate) name: Option<String>,
     pub(crate) said: Metadata,
     pub(crate) places: Places,
@@ -40,7 +40,7 @@ impl Client {
         Self::connect_with(endpoints, timeouts, Transport::default())
     }
 
-    /// The same, with certificates of one's own.
+    /// Like [`Client::connect`], with explicit TLS settings.
     pub fn connect_with<S: AsRef<str>>(
         endpoints: &[S],
         timeouts: Timeouts,
@@ -50,14 +50,14 @@ impl Client {
         Ok(Self { endpoints, timeouts, about: Arc::default(), plain: false })
     }
 
-    /// The same, for whoever measures or examines a member: calls go to those that were given and to
-    /// nobody else, and writes are sent once.
+    /// Disables shard routing and write retries, for benchmarks and diagnostics: calls go only to the configured
+    /// endpoints, and writes are sent once.
     #[must_use]
     pub fn plain(self) -> Self {
         Self { plain: true, ..self }
     }
 
-    /// The same cluster, called by a user with this password. It logs in when that is needed.
+    /// Returns a client that authenticates as this user. It logs in on demand.
     #[must_use]
     pub fn as_user(&self, name: &str, password: &str) -> Self {
         let said = self.about.said.user(Login::new(name.to_owned(), password.to_owned()));
@@ -65,8 +65,8 @@ impl Client {
         Self { about: Arc::new(about), ..self.clone() }
     }
 
-    /// The same cluster, and another keyspace of it. That there is none of this name is for
-    /// the cluster to say; a name that cannot be one is an error here.
+    /// Returns a client for another keyspace. A name that cannot be sent is an error here; the cluster checks that
+    /// the keyspace exists.
     pub fn in_keyspace(&self, name: &str) -> Result<Self, Error> {
         let said = self.about.said.keyspace(name).ok_or_else(|| {
             let text = format!("{name:?} is no name of a keyspace");

@@ -1,13 +1,12 @@
-//! Locks and leaderships, which are the same thing: a queue of keys that begin with a name, each on
-//! the lease of whoever put it there. The oldest key holds the lock, and each of the others waits
-//! for the one before it.
+//! Implements locks and elections as a queue of keys under a name, each attached to its owner's lease. The oldest key
+//! holds the lock, and every other key waits for its predecessor.
 //!
 //! ```text
 //!   backup/694d81417a2ec109   created at 17   has it
 //!   backup/694d81417a2ec10e   created at 19   waits for the one above
 //! ```
 //!
-//! That is how etcd's own clients do it, so theirs and ours stand in one queue.
+//! etcd's clients use the same layout, so they can share a queue with this client.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -22,19 +21,19 @@ use api::etcd::wire::mvccpb::KeyValue;
 use api::etcd::wire::mvccpb::event::EventType;
 use bytes::Bytes;
 
-/// The place of a session in the queue for a name, and it is the first.
+/// A lock or leadership that a session holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
-    /// The key that says so, for as long as the session lives.
+    /// The holder's key. It exists as long as the session does.
     pub key: Bytes,
-    /// When it was put there: higher than that of everybody who had it before. Whoever is told to do something
-    /// refuses what comes with a lower number than the last (a fencing token).
+    /// The fencing token: the key's create revision, which exceeds that of every earlier holder. A protected resource
+    /// should reject requests with a lower token than the last one it saw.
     pub fence: i64,
 }
 
 impl Session {
-    /// Queues for `name` and returns when it is this session's turn. It keeps its place until the session ends,
-    /// also if nobody waits for this any more.
+    /// Queues for `name` and returns once this session holds it. The session keeps its queue position until it ends,
+    /// even if this future is dropped.
     pub async fn claim(&self, name: &[u8], value: Bytes) -> Result<Claim, Error> {
         tokio::select! {
             claim = self.queue(name, value) => claim,
@@ -53,14 +52,14 @@ impl Session {
             let seen = found.header.map_or(0, |header| header.revision);
             self.client.changed(last.key, seen, |change| change == EventType::Delete).await?;
         }
-        // It may have gone while the others did.
+        // This session's key may have been deleted during the wait.
         let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let own = self.client.range(own).await?.kvs;
         let stands = own.first().is_some_and(|kv| kv.create_revision == fence);
         if stands { Ok(Claim { key, fence }) } else { Err(Error::SessionOver) }
     }
 
-    /// Says when the key was put there.
+    /// Creates the key if it is missing, and returns its create revision.
     async fn stand_in_line(&self, prefix: &[u8], key: &Bytes, value: Bytes) -> Result<i64, Error> {
         let new = Compare {
             result: CompareResult::Equal as i32,
@@ -72,7 +71,7 @@ impl Session {
         let lease = self.lease();
         let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
         let success = vec![RequestOp { request: Some(Op::RequestPut(put)) }];
-        // It names the whole queue: where that is spread over shards, nothing is done.
+        // Covering the whole queue makes the transaction fail if the queue spans several shards.
         let failure = vec![RequestOp { request: Some(Op::RequestRange(oldest(prefix))) }];
         let txn = TxnRequest { compare: vec![new], success, failure };
         let answer = self.client.txn(txn).await?;
@@ -86,18 +85,18 @@ impl Session {
     }
 }
 
-/// Who is first in the queue for a name, one after the other.
+/// A stream of the successive leaders of an election.
 #[derive(Debug)]
 pub struct Leaders {
     client: Client,
     prefix: Vec<u8>,
-    /// Who was told last: when its key was made, and when it changed.
+    /// The create and mod revisions of the leader key that was returned last.
     told: Option<(i64, i64)>,
 }
 
 impl Leaders {
-    /// Whoever is first: now, and then whenever that or what it says of itself has changed. Of changes in quick
-    /// succession the last is told. Whoever stops waiting loses nothing.
+    /// Returns the current leader, then waits for the leader or its value to change. Rapid changes are coalesced.
+    /// Cancel safe.
     pub async fn next(&mut self) -> Result<KeyValue, Error> {
         loop {
             let found = self.client.range(oldest(&self.prefix)).await.map_err(Error::of_queue)?;
@@ -117,13 +116,13 @@ impl Leaders {
 }
 
 impl Client {
-    /// Watches who is first in the queue for `name`. Nothing is sent before the first [`Leaders::next`].
+    /// Observes the leaders of the election `name`. Nothing is sent before the first [`Leaders::next`].
     #[must_use]
     pub fn leaders(&self, name: &[u8]) -> Leaders {
         Leaders { client: self.clone(), prefix: prefix(name), told: None }
     }
 
-    /// Returns when such a change has happened to a key since `seen`, or when nobody knows that any more.
+    /// Waits for a `wanted` event on `key` after revision `seen`. Also returns if that history is compacted.
     async fn changed(
         &self,
         key: Bytes,
@@ -135,7 +134,7 @@ impl Client {
             .await
     }
 
-    /// The same for the first key that begins so.
+    /// Waits for a put under `prefix` after revision `seen`. Also returns if that history is compacted.
     async fn appeared(&self, prefix: &[u8], seen: i64) -> Result<(), Error> {
         let RangeRequest { key, range_end, .. } = oldest(prefix);
         let start_revision = seen + 1;
@@ -155,7 +154,7 @@ impl Client {
                     return Ok(());
                 }
                 Ok(_) => {}
-                // Whoever asked looks again.
+                // The caller reads the state again.
                 Err(Error::Compacted { .. }) => return Ok(()),
                 Err(error) => return Err(error),
             }
@@ -167,10 +166,10 @@ fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
-/// The key under this prefix that has been there for longest.
+/// A request for the oldest key under `prefix`.
 fn oldest(prefix: &[u8]) -> RangeRequest {
     let mut end = prefix.to_vec();
-    // It ends with a slash, and what comes after that is no slash.
+    // The prefix ends with a slash, so the increment cannot overflow.
     if let Some(last) = end.last_mut() {
         *last += 1;
     }
@@ -184,7 +183,7 @@ fn oldest(prefix: &[u8]) -> RangeRequest {
     }
 }
 
-/// The one that came last.
+/// A request for the newest key under `prefix`.
 fn youngest(prefix: &[u8]) -> RangeRequest {
     RangeRequest { sort_order: SortOrder::Descend as i32, ..oldest(prefix) }
 }

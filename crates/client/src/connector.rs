@@ -1,5 +1,5 @@
-//! Opens the connections of the gRPC library, with or without TLS, and remembers why a member ended one that was
-//! not accepted: the library forgets it.
+//! Opens plain or TLS connections for the gRPC library, and records why a member rejected one, because the library
+//! discards the reason.
 
 use hyper_util::rt::TokioIo;
 use socket2::{SockRef, TcpKeepalive};
@@ -13,17 +13,16 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::Uri;
 use tower_service::Service;
 
-/// How members are reached.
+/// The TLS settings for connections to members.
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
-    /// The certificates for those whose URL says `https://`. Without them the authorities count that this machine
-    /// trusts.
+    /// The certificates for `https://` endpoints. `None` uses the system's trusted CAs.
     pub security: Option<Arc<Security>>,
-    /// Whether addresses that say neither `http://` nor `https://` mean the latter.
+    /// Whether addresses without a scheme use `https://`.
     pub secure: bool,
 }
 
-/// The kernel asks a silent member after this time, so often, with these pauses.
+/// TCP keepalive settings: idle time, probe interval and probe count.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probes {
     pub(crate) after: Duration,
@@ -40,12 +39,12 @@ pub(crate) struct Connector {
     pub(crate) refusal: Refusal,
 }
 
-/// Why the last connection was ended before anything was said over it, if the reason is known.
+/// Why the last connection was closed before its first response, if known.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refusal(Arc<Mutex<Option<String>>>);
 
 impl Refusal {
-    /// The reason, told once. What was sent over that connection was not looked at.
+    /// Takes the reason. The member processed nothing that was sent over that connection.
     pub(crate) fn take(&self) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -78,11 +77,11 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// A connection whose first answer may be a refusal.
+/// A connection whose first read is checked for a rejection.
 #[derive(Debug)]
 pub(crate) struct Watched {
     stream: Stream,
-    /// Where it is noted; nothing once the member has answered.
+    /// Records the rejection; `None` after the first read.
     refusal: Option<Refusal>,
 }
 

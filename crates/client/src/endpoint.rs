@@ -1,4 +1,4 @@
-//! Where a member can be reached, parsed once.
+//! Parses a member's address into a dialer.
 
 use crate::connector::{Connector, Probes, Refusal, Transport};
 use crate::error::Error;
@@ -7,13 +7,12 @@ use std::time::Duration;
 use tls::{Options, Security};
 use tonic::transport::{self, Channel};
 
-/// Pings find a member that is silent though its connection is open. etcd's
-/// servers refuse pings that come more often than every 5 s.
+/// Pings detect an unresponsive member on an open connection. etcd servers reject more than one ping in 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Without calls under way such pings are refused too. The kernel's own ones find a connection that died then,
-/// before a write is sent over it whose outcome would be unknown.
+/// Servers also reject pings on idle connections. TCP keepalive detects a dead idle connection before a write is sent
+/// over it and ends with an unknown outcome.
 const PROBES: u32 = 2;
 
 /// Dials one member.
@@ -29,13 +28,13 @@ impl Dialer {
         self.endpoint.connect_with_connector(self.connector.clone()).await
     }
 
-    /// Why the member ended the last connection unheard.
+    /// Why the member rejected the last connection.
     pub(crate) fn refusal(&self) -> Option<String> {
         self.connector.refusal.take()
     }
 }
 
-/// Where a member is, without the scheme of its URL.
+/// The URL without its scheme.
 pub(crate) fn address_of(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
 }

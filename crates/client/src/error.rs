@@ -1,8 +1,8 @@
-//! What can go wrong with a call, sorted by what it did to the store.
+//! Classifies client errors by their effect on the store.
 
 use tonic::{Code, Status};
 
-/// Why a call has no answer.
+/// Why a call failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// The address of a member cannot be used. Nothing was sent.
@@ -24,19 +24,19 @@ pub enum Error {
     Rejected {
         /// gRPC's code.
         code: Code,
-        /// The server's words.
+        /// The server's message.
         text: String,
     },
-    /// The user that calls could not log in. Nothing was changed.
+    /// Authentication failed. Nothing was changed.
     #[error("{text}")]
     Login {
-        /// The server's words.
+        /// The server's message.
         text: String,
     },
-    /// No answer in time, or only "try later", to a call that changes nothing.
+    /// The call timed out or got only retryable errors, and changed nothing.
     #[error("{text}")]
     Unavailable {
-        /// What was heard last.
+        /// The last error.
         text: String,
     },
     /// A write was sent and no answer came: it may have happened or may yet
@@ -45,14 +45,13 @@ pub enum Error {
     UnknownOutcome {
         /// Where it was sent.
         endpoint: String,
-        /// What was heard instead of an answer.
+        /// The error that occurred.
         text: String,
     },
-    /// A session's lease ran out before what was waited for came, or it may have: nobody answered for as long
-    /// as it lives.
+    /// The session's lease expired during the wait, or may have: no renewal succeeded for a whole TTL.
     #[error("the session is over: its lease was not renewed in time")]
     SessionOver,
-    /// The keys of a queue are in several shards, none of which knows who came first. Nobody has queued.
+    /// The queue's keys span several shards, which have no common order. Nothing was queued.
     #[error("a lock or election needs all keys below its name in one shard")]
     Scattered,
     /// A watch asked for history that is no longer kept.
@@ -64,18 +63,18 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the cluster does not remember who writes. Nothing was done.
+    /// Whether the cluster has evicted this writer. The write was not applied.
     pub(crate) fn is_forgotten(&self) -> bool {
         matches!(self, Self::Rejected { text, .. } if text.ends_with("sequence number has a gap"))
     }
 
-    /// Whether a member was not removed yet because others still have to get its shards.
+    /// Whether a member removal is waiting for the member's shards to move.
     #[must_use]
     pub fn holds_shards(&self) -> bool {
         matches!(self, Self::Rejected { text, .. } if text.contains("member still holds shards"))
     }
 
-    /// The same error, as a call about a whole queue means it.
+    /// Maps a cross-shard error on a queue to [`Error::Scattered`].
     pub(crate) fn of_queue(self) -> Self {
         match self {
             Self::Rejected { text, .. } if text.contains("in several shards") => Self::Scattered,
@@ -83,13 +82,13 @@ impl Error {
         }
     }
 
-    /// Whether the member does not know the call at all.
+    /// Whether the member does not implement the call.
     #[must_use]
     pub fn unimplemented(&self) -> bool {
         matches!(self, Self::Rejected { code: Code::Unimplemented, .. })
     }
 
-    /// Whether the call needs another user, a password, or a right that its user does not have.
+    /// Whether authentication or authorization failed.
     #[must_use]
     pub fn is_denied(&self) -> bool {
         match self {
@@ -114,8 +113,8 @@ pub(crate) fn never_sent(status: &Status) -> bool {
 
 /// Whether another member, or the same one later, may answer.
 ///
-/// A connection that breaks shows as Unavailable, Unknown, Cancelled or Internal,
-/// depending on what was in flight; the server's own refusals begin with its name.
+/// A broken connection shows as Unavailable, Unknown, Cancelled or Internal, depending on what was in flight. Errors
+/// from the server are recognized by their prefix.
 pub(crate) fn try_elsewhere(status: &Status) -> bool {
     let begins = |text: &str| status.message().starts_with(text);
     let said_by_server = begins("etcdserver:") || begins("auth: ");
@@ -126,14 +125,14 @@ pub(crate) fn try_elsewhere(status: &Status) -> bool {
     }
 }
 
-/// Whether a member says that it has done nothing, because it hears no leader: others may.
+/// Whether the member rejected the request because it has no leader. Other members may have one.
 pub(crate) fn leaderless(status: &Status) -> bool {
     status.code() == Code::Unavailable && status.message() == "etcdserver: no leader"
 }
 
-/// Whether the server says that it looked at the request and did nothing.
+/// Whether the server rejected the request without applying it.
 pub(crate) fn refused(status: &Status) -> bool {
-    // A change of members that would cost the majority: it is as final as the others.
+    // A membership change that would lose the quorum is also a final rejection.
     status.message() == "etcdserver: unhealthy cluster"
         || matches!(
             status.code(),
@@ -156,7 +155,7 @@ impl From<Status> for Error {
         if text.ends_with("invalid user ID or password") {
             return Self::Login { text };
         }
-        // As etcd's client says what it does not know.
+        // etcd's client formats unrecognized errors this way.
         if text.starts_with("auth: ") {
             return Self::Login {
                 text: format!("rpc error: code = {:?} desc = {text}", status.code()),

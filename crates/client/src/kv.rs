@@ -1,4 +1,4 @@
-//! Reading and writing of keys.
+//! Calls of the KV service.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -12,7 +12,7 @@ use api::etcd::wire::etcdserverpb::{
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-/// What an answer may weigh: a range has no bound of its own.
+/// The maximum response size. A range has no limit of its own.
 const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
 
 impl Client {
@@ -58,15 +58,15 @@ impl Client {
     }
 }
 
-/// The request of a caller who can ask others: a member that has heard no leader for a while refuses it at
-/// once instead of waiting for one.
+/// Marks a request so that a member that has had no leader for a while rejects it at once, and the client can try
+/// another member.
 pub(crate) fn led<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     request
 }
 
-/// A key that a transaction may write; nothing if it only reads.
+/// A key that the transaction may write; `None` if it is read-only.
 fn written(txn: &TxnRequest) -> Option<&[u8]> {
     txn.success.iter().chain(&txn.failure).find_map(|op| match op.request.as_ref()? {
         Op::RequestPut(put) => Some(&put.key[..]),

@@ -1,4 +1,4 @@
-//! Leases: granting, asking, renewing and giving back.
+//! Calls of the Lease service.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -11,7 +11,7 @@ use api::etcd::wire::etcdserverpb::{
 use tonic::{Response, Status};
 
 impl Client {
-    /// A new lease; the server picks its number if none is given.
+    /// Grants a lease. The server picks the id if none is given.
     pub async fn lease_grant(
         &self,
         request: LeaseGrantRequest,
@@ -20,14 +20,14 @@ impl Client {
             .await
     }
 
-    /// Ends a lease; the keys that hang on it are deleted.
+    /// Revokes a lease and deletes its keys.
     pub async fn lease_revoke(&self, id: i64) -> Result<LeaseRevokeResponse, Error> {
         let request = LeaseRevokeRequest { id };
         self.write(|channel| async move { LeaseClient::new(channel).lease_revoke(request).await })
             .await
     }
 
-    /// What is left of a lease, and which keys hang on it.
+    /// Returns the remaining TTL of a lease and its attached keys.
     pub async fn lease_time_to_live(
         &self,
         request: LeaseTimeToLiveRequest,
@@ -38,7 +38,7 @@ impl Client {
         .await
     }
 
-    /// Every lease that lives.
+    /// Lists all leases.
     pub async fn leases(&self) -> Result<LeaseLeasesResponse, Error> {
         self.read(|channel| async move {
             LeaseClient::new(channel).lease_leases(LeaseLeasesRequest {}).await
@@ -46,8 +46,8 @@ impl Client {
         .await
     }
 
-    /// Renews a lease once; a time to live of 0 in the answer says that there is no
-    /// such lease. To renew twice does no harm, so this is asked until it is answered.
+    /// Renews a lease once. A TTL of 0 in the response means that the lease does not exist. Renewal is safe to
+    /// repeat, so it is retried like a read.
     pub async fn lease_keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
         self.read(|channel| async move {
             let asks = tokio_stream::once(LeaseKeepAliveRequest { id });

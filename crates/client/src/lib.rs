@@ -1,11 +1,10 @@
-//! The client: endpoints, retries that cannot write twice, and watches that go on after a lost
-//! connection.
+//! The client library: endpoint failover, retries that cannot apply a write twice, and watches that resume after a
+//! lost connection.
 //!
-//! A read that meets a dead or leaderless member is asked again at the next one. So is a
-//! write of keys: it has a number, and takes effect once, however often it is sent. Other
-//! changes, and writes to a server that does not count them, are sent again only if it is
-//! certain that they were never sent. What nobody answers in time has the fate
-//! [`Error::UnknownOutcome`], which is never folded into "failed".
+//! A read that reaches a dead or leaderless member is retried on the next one. So is a key write: it carries a
+//! sequence number and takes effect once. Other changes, and writes to a server without deduplication, are retried
+//! only if they were certainly not applied. A write without a response in time ends with [`Error::UnknownOutcome`],
+//! which is never folded into "failed".
 
 mod beyond;
 mod call;

@@ -1,4 +1,4 @@
-//! A connection whose calls say which keyspace they are about, and under which number they write.
+//! Attaches gRPC metadata to calls: keyspace, sequence number and auth token.
 
 use crate::login::{Login, TOKEN};
 use api::own::{KEYSPACE, NUMBER, Number};
@@ -12,29 +12,28 @@ use tonic::{Request, Status};
 /// A connection to one member.
 pub(crate) type Line = InterceptedService<Channel, Metadata>;
 
-/// What calls say beside their messages.
+/// The gRPC metadata of a call.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metadata {
-    /// The keyspace that they name, if they name one.
     keyspace: Option<MetadataValue<Ascii>>,
     number: Option<MetadataValue<Ascii>>,
-    /// Who calls, if that is a user with a password.
+    /// The credentials for password authentication.
     login: Option<Arc<Login>>,
 }
 
 impl Metadata {
-    /// The same caller, and another keyspace. Nothing if it cannot be a name.
+    /// A copy for another keyspace; `None` if `name` is not a valid metadata value.
     pub(crate) fn keyspace(&self, name: &str) -> Option<Self> {
         let keyspace = Some(name.parse().ok()?);
         Some(Self { keyspace, number: None, login: self.login.clone() })
     }
 
-    /// The same, and a user who makes the calls.
+    /// A copy with these credentials.
     pub(crate) fn user(&self, login: Login) -> Self {
         Self { login: Some(Arc::new(login)), ..self.clone() }
     }
 
-    /// A user logs in, unless it has.
+    /// Logs in if there are credentials and no login has happened yet.
     pub(crate) async fn log_in(&self, channel: &Channel) -> Result<(), Status> {
         match &self.login {
             Some(login) => login.ensure(channel).await,
@@ -42,21 +41,21 @@ impl Metadata {
         }
     }
 
-    /// Whether a call that ended so can be made again, with another token.
+    /// Renews the token if that may fix `status`. Returns whether to retry the call.
     pub(crate) async fn log_in_again(&self, channel: &Channel, status: &Status) -> bool {
         match &self.login {
             Some(login) => login.helps(status) && login.renew(channel).await.is_ok(),
-            // The node that was asked had not heard of a change that its shard knew.
+            // The node's auth state was behind that of its shard.
             None => status.message().ends_with("revision of auth store is old"),
         }
     }
 
-    /// The same, and the number of a write.
+    /// A copy with the sequence number of a write.
     pub(crate) fn numbered(&self, number: Number) -> Self {
         Self { number: number.to_string().parse().ok(), ..self.clone() }
     }
 
-    /// A connection whose calls say it.
+    /// Wraps `channel` so that its calls carry this metadata.
     pub(crate) fn on(&self, channel: Channel) -> Line {
         InterceptedService::new(channel, self.clone())
     }

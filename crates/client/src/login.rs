@@ -1,4 +1,4 @@
-//! A user who calls: logs in when it is first needed, and again when a token does not hold any more.
+//! Authenticates with a password: on first use, and again when the token becomes invalid.
 
 use crate::stub::auth_client::AuthClient;
 use api::etcd::wire::etcdserverpb::AuthenticateRequest;
@@ -8,7 +8,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-/// Metadata of a call: what shows who makes it.
+/// The metadata key of the auth token.
 pub(crate) const TOKEN: &str = "token";
 
 /// A user with a password.
@@ -38,7 +38,6 @@ impl Login {
         Self { name, password, state: Mutex::default() }
     }
 
-    /// What calls show, if anything.
     pub(crate) fn token(&self) -> Option<MetadataValue<Ascii>> {
         match &*self.state.lock().unwrap_or_else(PoisonError::into_inner) {
             State::Token(token) => Some(token.clone()),
@@ -55,7 +54,7 @@ impl Login {
         if is_known { Ok(()) } else { self.renew(channel).await }
     }
 
-    /// Logs in.
+    /// Logs in and stores the new token.
     pub(crate) async fn renew(&self, channel: &Channel) -> Result<(), Status> {
         let request =
             AuthenticateRequest { name: self.name.clone(), password: self.password.clone() };
@@ -74,7 +73,7 @@ impl Login {
         Ok(())
     }
 
-    /// Whether another token may help after this refusal.
+    /// Whether a new token may fix this error.
     pub(crate) fn helps(&self, status: &Status) -> bool {
         const STALE: [&str; 3] =
             ["invalid auth token", "user name is empty", "revision of auth store is old"];

@@ -1,7 +1,6 @@
-//! Where the keys of a keyspace are, as the cluster said lately: calls go straight to whoever leads
-//! their shard.
+//! Caches the shard map of a keyspace, so that calls go directly to the shard leader.
 //!
-//! Every member answers every call, so what is old or missing here costs a detour and nothing else.
+//! Every member serves every call, so a stale or missing entry costs only an extra hop.
 
 use crate::pick::Slot;
 use cluster::partition::{Partition, shard};
@@ -9,37 +8,37 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A caller of one command never asks for the map: it would cost more than a detour.
+/// Calls before the map is first fetched. For a short-lived client, fetching costs more than an extra hop.
 const CALLS_BEFORE: u32 = 16;
 
-/// So long it is taken for true.
+/// The age at which the map is refreshed.
 const FRESH: Duration = Duration::from_secs(5);
 
-/// Which shard has a key, and who leads it.
+/// Maps keys to shards and shards to leaders.
 #[derive(Debug, Default)]
 pub(crate) struct Map {
     pub(crate) partition: Partition,
-    /// Nobody where that is not known, or cannot be reached from here.
+    /// `None` where the leader is unknown or has no usable address.
     pub(crate) leaders: Vec<Option<Arc<Slot>>>,
 }
 
-/// Where to go with a key.
+/// The shard and preferred member for a key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Way {
     /// The number of its shard.
     pub(crate) shard: usize,
-    /// Whom to ask first, if somebody is better than others.
+    /// The member to try first, if any.
     pub(crate) leader: Option<Arc<Slot>>,
 }
 
-/// What is known of one keyspace.
+/// The cached shard map of one keyspace.
 #[derive(Debug, Default)]
 pub(crate) struct Places(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
     map: Option<Arc<Map>>,
-    /// When it was asked for last.
+    /// When the map was last requested.
     asked: Option<Instant>,
     calls: u32,
 }
@@ -53,7 +52,7 @@ impl Map {
 }
 
 impl Places {
-    /// The map, and whether it is time to ask for it again.
+    /// Returns the map and whether the caller should refresh it.
     pub(crate) fn look(&self) -> (Option<Arc<Map>>, bool) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.calls = known.calls.saturating_add(1);
@@ -72,7 +71,7 @@ impl Places {
         map
     }
 
-    /// Something is not where it was: the next call asks again.
+    /// Marks the map as stale, so that the next call refreshes it.
     pub(crate) fn doubt(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).asked = None;
     }

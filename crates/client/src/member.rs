@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, and how one member is.
+//! Calls for cluster membership and member status.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -13,12 +13,12 @@ use api::etcd::wire::etcdserverpb::{
 use tonic::Response;
 
 impl Client {
-    /// The members, as the leader knows them.
+    /// Lists the members with a linearizable read.
     pub async fn members(&self) -> Result<MemberListResponse, Error> {
         self.list_members(true).await
     }
 
-    /// The members, as whoever answers knows them: also without a leader.
+    /// Lists the members from the responding member's local state. Works without a leader.
     pub async fn known_members(&self) -> Result<MemberListResponse, Error> {
         self.list_members(false).await
     }
@@ -31,7 +31,7 @@ impl Client {
         .await
     }
 
-    /// Lets a node in that is reached there. It has to be started then.
+    /// Adds a member. Its node must be started afterwards.
     pub async fn add_member(&self, request: MemberAddRequest) -> Result<MemberAddResponse, Error> {
         self.write(|channel| {
             let request = request.clone();
@@ -40,7 +40,7 @@ impl Client {
         .await
     }
 
-    /// Lets a member go, for good.
+    /// Removes a member permanently.
     pub async fn remove_member(&self, id: u64) -> Result<MemberRemoveResponse, Error> {
         let request = MemberRemoveRequest { id };
         self.write(
@@ -49,7 +49,7 @@ impl Client {
         .await
     }
 
-    /// A member is reached there from now on.
+    /// Updates a member's peer URLs.
     pub async fn update_member(
         &self,
         request: MemberUpdateRequest,
@@ -61,7 +61,7 @@ impl Client {
         .await
     }
 
-    /// Gives a learner a vote.
+    /// Promotes a learner to a voter.
     pub async fn promote_member(&self, id: u64) -> Result<MemberPromoteResponse, Error> {
         let request = MemberPromoteRequest { id };
         self.write(
@@ -70,13 +70,13 @@ impl Client {
         .await
     }
 
-    /// How the member that calls go to is; answered without a leader. To ask
-    /// about one member for certain, make a client of that endpoint alone.
+    /// Returns the status of the responding member. Works without a leader. To query a specific member, create a
+    /// client with only that endpoint.
     pub async fn status(&self) -> Result<StatusResponse, Error> {
         Ok(self.status_and_protocol().await?.0)
     }
 
-    /// The same, and the protocol that its groups speak; etcd's own servers do not say.
+    /// Like [`Client::status`], plus the consensus protocol, which etcd servers do not report.
     pub async fn status_and_protocol(&self) -> Result<(StatusResponse, Option<String>), Error> {
         self.read(|channel| async move {
             let answer = MaintenanceClient::new(channel).status(StatusRequest {}).await?;

@@ -1,8 +1,7 @@
-//! Numbers for writes: one that is sent twice takes effect once.
+//! Assigns sequence numbers to writes, so that a retried write takes effect once.
 //!
-//! A cluster remembers what each *writer* wrote last in a shard, and what it was told. So a write
-//! may be sent again, to any member, until it is answered. A writer has one write under way; a client
-//! with many has as many writers, which it keeps for the next ones.
+//! The cluster remembers each *writer's* last write and response per shard, so a write can be retried on any member.
+//! A writer has one write in flight. A client uses one writer per concurrent write and pools them.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -19,8 +18,7 @@ use tokio::time::Instant;
 use tonic::{Code, Response};
 
 impl Client {
-    /// Somebody who may write in the shard that has this key; nobody if the cluster does not
-    /// count writes.
+    /// Returns a writer for the shard of `key`; `None` if deduplication is unavailable.
     pub(crate) async fn writer(
         &self,
         way: &Way,
@@ -37,8 +35,8 @@ impl Client {
         }
     }
 
-    /// A writer begins with a write that changes nothing. The cluster forgets who was silent for
-    /// longest: of all the numbers only the first could so count twice.
+    /// Registers a writer with a no-op write. The cluster evicts the longest-idle writers, and after an eviction only
+    /// the first sequence number could be applied twice.
     async fn new_writer(
         &self,
         way: Way,
@@ -55,10 +53,10 @@ impl Client {
                 Ok(Response::new(answer.metadata().contains_key(NUMBER)))
             }
         };
-        // Nothing that was asked for has been sent yet.
+        // The caller's write has not been sent yet, so its outcome cannot be unknown.
         let counted = match self.repeat(way, deadline, &said, &begin).await {
             Ok(counted) => counted,
-            // Who may write and not read begins no writer: what it writes is sent once.
+            // A user with write-only permission cannot register a writer, so its writes are sent once.
             Err(Error::Rejected { code: Code::PermissionDenied, .. }) => return Ok(None),
             Err(Error::UnknownOutcome { text, .. }) => return Err(Error::Unavailable { text }),
             Err(other) => return Err(other),
@@ -82,7 +80,7 @@ fn nothing(key: &[u8]) -> TxnRequest {
     TxnRequest { compare: vec![compare], success: vec![delete], failure: Vec::new() }
 }
 
-/// Every state of the standard library's hasher is another one.
+/// Each `RandomState` has different keys.
 fn random() -> u64 {
     RandomState::new().hash_one(std::process::id())
 }

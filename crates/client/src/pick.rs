@@ -1,4 +1,4 @@
-//! Which member is asked next, and the connections to them.
+//! Keeps the connections to members and selects the member to try next.
 
 use crate::connector::Transport;
 use crate::endpoint::{self, Dialer, address_of};
@@ -9,23 +9,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tonic::transport::Channel;
 
-/// Members that are remembered beside those that were given.
+/// The maximum number of cached members beyond the configured endpoints.
 const OTHERS_MAX: usize = 1024;
 
 /// The members of one cluster, in the order they were given.
 #[derive(Debug)]
 pub(crate) struct Endpoints {
     slots: Vec<Arc<Slot>>,
-    /// Members that were not given: where they are reached, the cluster has said.
+    /// Members discovered through the cluster, by address.
     others: Mutex<BTreeMap<String, Arc<Slot>>>,
     timeouts: Timeouts,
     transport: Transport,
-    /// Where calls go. It moves on when that member fails and then stays, so that
-    /// a dead member costs one try and not one per call.
+    /// The endpoint that calls go to. It advances only on failure, so a dead member costs one attempt instead of one
+    /// per call.
     preferred: AtomicUsize,
 }
 
-/// One member.
+/// One member's address and connection.
 #[derive(Debug)]
 pub(crate) struct Slot {
     pub(crate) name: String,
@@ -33,7 +33,7 @@ pub(crate) struct Slot {
     channel: tokio::sync::Mutex<Option<Channel>>,
     /// It did not answer lately, or was never reached yet.
     silent: AtomicBool,
-    /// So many answers came, of all connections to it, and connections were given up for silence.
+    /// Counts responses on all connections to it, plus connections dropped as unresponsive.
     answers: AtomicU64,
 }
 
@@ -64,12 +64,12 @@ impl Endpoints {
         self.preferred.load(Ordering::Relaxed)
     }
 
-    /// The member `number`, counted around.
+    /// The configured endpoint at `number`, wrapping around.
     pub(crate) fn slot(&self, number: usize) -> Option<&Arc<Slot>> {
         self.slots.get(number % self.slots.len().max(1))
     }
 
-    /// The member that is reached there; nothing if that is no address that can be used.
+    /// The member at `url`; `None` if the URL is unusable.
     pub(crate) fn at(&self, url: &str) -> Option<Arc<Slot>> {
         let address = address_of(url).to_owned();
         if let Some(given) = self.slots.iter().find(|slot| address_of(&slot.name) == address) {
@@ -120,7 +120,7 @@ impl Slot {
         Ok(channel)
     }
 
-    /// Why the member ended the last connection without looking at what was sent.
+    /// Why the member rejected the last connection without processing any request.
     pub(crate) fn refusal(&self) -> Option<String> {
         self.dialer.refusal()
     }
@@ -130,23 +130,20 @@ impl Slot {
         self.silent.load(Ordering::Relaxed)
     }
 
-    /// It did not answer, or was reached.
     pub(crate) fn set_silent(&self, silent: bool) {
         self.silent.store(silent, Ordering::Relaxed);
     }
 
-    /// How many answers came.
     pub(crate) fn answers(&self) -> u64 {
         self.answers.load(Ordering::Relaxed)
     }
 
-    /// One more answer came.
     pub(crate) fn answered(&self) {
         self.answers.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Forgets the connection if none came since there were so many. Of all calls that wait on a dead
-    /// connection one does this: the others must not forget the next one.
+    /// Drops the connection if the response count is still `answers`. Only one of the calls waiting on a dead
+    /// connection succeeds here; the others must not drop its replacement.
     pub(crate) async fn forget_silent(&self, answers: u64) {
         let order = Ordering::Relaxed;
         if self.answers.compare_exchange(answers, answers + 1, order, order).is_ok() {
@@ -154,7 +151,7 @@ impl Slot {
         }
     }
 
-    /// Forgets a connection that failed; the next call opens a new one.
+    /// Drops a failed connection; the next call opens a new one.
     pub(crate) async fn forget(&self) {
         *self.channel.lock().await = None;
     }

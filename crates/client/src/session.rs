@@ -1,4 +1,4 @@
-//! A lease that is renewed as long as somebody is there: what hangs on it goes when its holder does.
+//! Keeps a lease alive in the background, so that its keys are deleted when the holder dies.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -8,10 +8,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// A lease is renewed so many times in its life: all but one may be lost.
+/// Renewals per TTL. All but one may be lost.
 const RENEWALS: u32 = 3;
 
-/// The pause after a renewal that nobody answered.
+/// The pause after a failed renewal.
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// A lease that is renewed until this is dropped or ended.
@@ -19,14 +19,13 @@ const AGAIN: Duration = Duration::from_millis(200);
 pub struct Session {
     pub(crate) client: Client,
     lease: i64,
-    /// Closes when the lease is over, or may be.
+    /// Closes when the lease has expired, or may have.
     over: watch::Receiver<()>,
     keeper: JoinHandle<()>,
 }
 
 impl Client {
-    /// Begins a session: a lease of `ttl` seconds, or of the least that the cluster grants, which is
-    /// renewed from now on.
+    /// Starts a session with a lease of `ttl` seconds, or of the cluster's minimum if that is longer.
     pub async fn session(&self, ttl: i64) -> Result<Session, Error> {
         let asked = Instant::now();
         let granted = self.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await?;
@@ -47,14 +46,14 @@ impl Session {
         self.lease
     }
 
-    /// Returns when the lease is over, or may be because nobody has answered for as long as it lives: from
-    /// then on somebody else may have what hangs on it. A member that is away for less changes nothing.
+    /// Returns when the lease has expired, or may have because no renewal succeeded for a whole TTL. From then on
+    /// another client may hold its locks. A shorter outage has no effect.
     pub async fn lost(&self) {
         let mut over = self.over.clone();
         while over.changed().await.is_ok() {}
     }
 
-    /// Gives the lease back: what hangs on it is deleted at once.
+    /// Revokes the lease, which deletes its keys at once.
     pub async fn end(self) -> Result<LeaseRevokeResponse, Error> {
         self.client.lease_revoke(self.lease).await
     }
@@ -66,7 +65,7 @@ impl Drop for Session {
     }
 }
 
-/// How long a lease lives at least.
+/// The period for which a lease is certainly valid.
 #[derive(Clone, Copy, Debug)]
 struct Life {
     length: Duration,
@@ -74,14 +73,14 @@ struct Life {
 }
 
 impl Life {
-    /// Counted from when it was asked for: the cluster began to count later.
+    /// Counts from the time of the request, which is safe because the cluster starts counting later.
     fn since(asked: Instant, seconds: i64) -> Self {
         let length = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
         Self { length, until: asked + length }
     }
 }
 
-/// Renews a lease, and returns when it may be over.
+/// Renews a lease until it may have expired.
 async fn keep(client: Client, lease: i64, mut life: Life) {
     let mut pause = life.length / RENEWALS;
     loop {

@@ -1,4 +1,4 @@
-//! The backup of a cluster, part by part, and whether it is whole.
+//! Streams a backup from a member and verifies its checksum.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -10,10 +10,10 @@ use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Streaming};
 
-/// What stands before the sum is a multiple of this.
+/// The length before the checksum is a multiple of this.
 const ALIGN_BYTES: u64 = 512;
 
-/// A backup that is being received. It may take as long as it takes.
+/// A backup that is being received. It has no timeout.
 #[derive(Debug)]
 pub struct Snapshot {
     answers: Streaming<SnapshotResponse>,
@@ -25,14 +25,13 @@ pub struct Snapshot {
 pub struct SnapshotPart {
     /// The next bytes of the file.
     pub bytes: bytes::Bytes,
-    /// How many are to come, without the sum.
+    /// The remaining bytes, excluding the checksum.
     pub remaining: u64,
 }
 
 impl Client {
-    /// Begins the backup of a group by the member that calls go to: 0 is the directory, 1 the
-    /// keyspace `default`. If no majority can be reached from there and that will do (`partial`),
-    /// it is of what that member has, and its head says so.
+    /// Starts a backup of a group from the preferred member: 0 is the metadata group, 1 the keyspace `default`. With
+    /// `partial`, a member that cannot reach a quorum sends its local state and records that in the file header.
     pub async fn snapshot(&self, group: u64, partial: bool) -> Result<Snapshot, Error> {
         let number = self.endpoints.preferred();
         let unreachable = |tried: String| Error::Unreachable { tried };
@@ -58,7 +57,7 @@ impl Client {
 }
 
 impl Snapshot {
-    /// The next part; nothing once the file is whole, which is certain then.
+    /// Returns the next part; `None` once the file is complete and verified.
     pub async fn next(&mut self) -> Result<Option<SnapshotPart>, Error> {
         match self.answers.message().await? {
             Some(answer) => {
@@ -74,7 +73,7 @@ impl Snapshot {
     }
 }
 
-/// Whether a file ends with the SHA-256 of everything before.
+/// Verifies that a file ends with the SHA-256 of the preceding bytes.
 #[derive(Debug, Default)]
 struct Check {
     sum: Sha256,

@@ -1,4 +1,4 @@
-//! How long a caller waits.
+//! Defines the client's timeouts.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub struct Timeouts {
 }
 
 impl Default for Timeouts {
-    /// etcdctl's.
+    /// The defaults of etcdctl.
     fn default() -> Self {
         Self { dial: Duration::from_secs(2), command: Duration::from_secs(5) }
     }

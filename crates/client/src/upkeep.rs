@@ -1,4 +1,4 @@
-//! The upkeep of a cluster: history that is dropped, alarms, checks, a new leader.
+//! Calls for maintenance: compaction, alarms, defragmentation, hashes and leadership transfer.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -24,7 +24,7 @@ impl Client {
             .await
     }
 
-    /// Calls one alarm off.
+    /// Clears an alarm.
     pub async fn disarm(&self, alarm: AlarmMember) -> Result<AlarmResponse, Error> {
         let AlarmMember { member_id, alarm } = alarm;
         let request = AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm };
@@ -32,7 +32,7 @@ impl Client {
             .await
     }
 
-    /// Gives unused room back, at the member that calls go to.
+    /// Releases unused space on the responding member.
     pub async fn defragment(&self) -> Result<DefragmentResponse, Error> {
         self.write(|channel| async move {
             MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await
@@ -40,15 +40,14 @@ impl Client {
         .await
     }
 
-    /// A sum over the history up to `revision` (0 is the newest), as the member
-    /// that calls go to has it.
+    /// Hashes the responding member's history up to `revision` (0 is the newest).
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKvResponse, Error> {
         let request = HashKvRequest { revision };
         self.read(|channel| async move { MaintenanceClient::new(channel).hash_kv(request).await })
             .await
     }
 
-    /// Makes another member lead. Only the leader can be asked.
+    /// Transfers leadership. The request must go to the leader.
     pub async fn move_leader(&self, target_id: u64) -> Result<MoveLeaderResponse, Error> {
         let request = MoveLeaderRequest { target_id };
         self.write(

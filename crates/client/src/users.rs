@@ -1,11 +1,11 @@
-//! Users, roles, and whether authentication is enabled.
+//! Calls of the Auth service: users, roles and permissions.
 
 use crate::caller::Client;
 use crate::error::Error;
 use crate::stub::auth_client::AuthClient;
 use api::etcd::wire::etcdserverpb as wire;
 
-/// Calls of the Auth service, each a message there and one back.
+/// Defines unary calls of the Auth service.
 macro_rules! calls {
     ($($(#[$doc:meta])* $how:ident $name:ident($request:ident) -> $answer:ident;)+) => {
         impl Client {
@@ -23,34 +23,34 @@ macro_rules! calls {
 calls! {
     /// Enables authentication.
     write auth_enable(AuthEnableRequest) -> AuthEnableResponse;
-    /// Everybody may do everything.
+    /// Disables authentication.
     write auth_disable(AuthDisableRequest) -> AuthDisableResponse;
     /// Whether authentication is enabled.
     read auth_status(AuthStatusRequest) -> AuthStatusResponse;
-    /// A new user.
+    /// Adds a user.
     write user_add(AuthUserAddRequest) -> AuthUserAddResponse;
     /// The roles of a user.
     read user_get(AuthUserGetRequest) -> AuthUserGetResponse;
     /// All users.
     read user_list(AuthUserListRequest) -> AuthUserListResponse;
-    /// A user is no more.
+    /// Deletes a user.
     write user_delete(AuthUserDeleteRequest) -> AuthUserDeleteResponse;
-    /// Another password.
+    /// Changes a user's password.
     write user_change_password(AuthUserChangePasswordRequest) -> AuthUserChangePasswordResponse;
-    /// A user gets a role.
+    /// Grants a role to a user.
     write user_grant_role(AuthUserGrantRoleRequest) -> AuthUserGrantRoleResponse;
-    /// A user loses a role. When this returns, nobody does any more what only that role permitted.
+    /// Revokes a role from a user. The revocation is in effect everywhere when this returns.
     write user_revoke_role(AuthUserRevokeRoleRequest) -> AuthUserRevokeRoleResponse;
-    /// A new role.
+    /// Adds a role.
     write role_add(AuthRoleAddRequest) -> AuthRoleAddResponse;
     /// What a role permits in this keyspace.
     read role_get(AuthRoleGetRequest) -> AuthRoleGetResponse;
     /// All roles.
     read role_list(AuthRoleListRequest) -> AuthRoleListResponse;
-    /// A role is no more.
+    /// Deletes a role.
     write role_delete(AuthRoleDeleteRequest) -> AuthRoleDeleteResponse;
-    /// A role permits something in this keyspace.
+    /// Grants a role a permission in this keyspace.
     write role_grant_permission(AuthRoleGrantPermissionRequest) -> AuthRoleGrantPermissionResponse;
-    /// A role does not permit something any more.
+    /// Revokes a permission from a role.
     write role_revoke_permission(AuthRoleRevokePermissionRequest) -> AuthRoleRevokePermissionResponse;
 }

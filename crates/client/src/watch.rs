@@ -1,4 +1,4 @@
-//! A watch that outlives the member it began at.
+//! Watches a range of keys and resumes on another member after a failure.
 
 use crate::call::Goal;
 use crate::caller::Client;
@@ -15,28 +15,27 @@ use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-/// The pause before a watch is opened again after nobody would have it.
+/// The pause after every member has failed to open the watch.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 
-/// Logins after which a watch that is refused each time has ended.
+/// Consecutive logins after which a rejected watch fails.
 const LOGINS_MAX: u32 = 3;
 
-/// Questions that wait to be sent: the first one, and some for progress.
+/// The capacity of the request queue: the create request and a few progress requests.
 const ASKS: usize = 4;
 
 /// The changes of a range of keys, in order, each exactly once.
 ///
-/// After the loss of a member it goes on at another one with the revision after
-/// the last that was handed out.
+/// If a member fails, the watch resumes on another one after the last delivered revision.
 #[derive(Debug)]
 pub struct Watch {
     client: Client,
-    /// What to ask for next; its start moves on with what was handed out.
+    /// The request to resume with. Its start revision advances with each delivery.
     request: WatchCreateRequest,
     open: Option<Open>,
-    /// Whether it was ever created: from then on a loss is not an error.
+    /// Whether the watch was ever created. From then on a lost connection is not an error.
     created: bool,
-    /// How often its user has logged in again since then.
+    /// Logins since the last successful response.
     logins: u32,
 }
 
@@ -58,12 +57,11 @@ impl Client {
 }
 
 impl Watch {
-    /// The next answer: the one that says that the watch is there, then changes.
-    /// Answers without changes tell how far the watch has come.
+    /// Returns the next response: first the confirmation of creation, then events. Later responses without events
+    /// report progress.
     pub async fn next(&mut self) -> Result<WatchResponse, Error> {
         loop {
-            // The stream stays in its place while it is waited for, so that a
-            // caller who stops waiting loses nothing.
+            // The stream stays in `self` during the wait, which makes this cancel safe.
             let Some(open) = self.open.as_mut() else {
                 self.open = Some(self.reopen().await?);
                 continue;
@@ -91,8 +89,7 @@ impl Watch {
         }
     }
 
-    /// Asks how far the watch has come; the answer is one without changes. Without
-    /// a stream there is nobody to ask, and the question is forgotten.
+    /// Requests a progress notification. The request is dropped if no stream is open.
     pub fn ask_progress(&self) {
         let ask = RequestUnion::ProgressRequest(WatchProgressRequest {});
         if let Some(open) = &self.open {
@@ -100,7 +97,7 @@ impl Watch {
         }
     }
 
-    /// Whether another token helps after this end: the last one may have expired while nothing happened.
+    /// Renews the token, which may have expired while the watch was idle. Returns whether to reopen the watch.
     async fn log_in_again(&mut self, answer: &WatchResponse) -> bool {
         let Some(open) = self.open.as_ref().filter(|_| self.logins < LOGINS_MAX) else {
             return false;
@@ -113,7 +110,7 @@ impl Watch {
         self.client.about.said.log_in_again(&channel, &Status::new(code, reason)).await
     }
 
-    /// Remembers where to go on, or why there is nothing to go on with.
+    /// Advances the resume revision, or returns the error that ended the watch.
     fn take_note(&mut self, answer: &WatchResponse) -> Result<(), Error> {
         if answer.compact_revision != 0 {
             return Err(Error::Compacted { oldest: answer.compact_revision });
@@ -132,20 +129,20 @@ impl Watch {
         if let Some(newest) = told.map(|kv| kv.mod_revision).max() {
             self.request.start_revision = newest.saturating_add(1);
         } else if self.request.start_revision == 0 || !answer.created {
-            // "From now on" has become a number; it must not become a later now.
+            // Pin "from now on" to a revision, so that resuming does not skip events.
             let next = revision.saturating_add(1);
             self.request.start_revision = self.request.start_revision.max(next);
         }
         Ok(())
     }
 
-    /// Leaves a member that lost the stream.
+    /// Drops the connection to a member whose stream failed, and avoids that member.
     async fn leave(&self, at: &Goal) {
         at.slot.forget().await;
         self.client.avoid(at);
     }
 
-    /// Opens the stream at the first member that will have it.
+    /// Opens the stream on the first member that accepts it.
     async fn reopen(&mut self) -> Result<Open, Error> {
         loop {
             let way = match self.client.sure_way(&self.request.key).await {
@@ -166,7 +163,7 @@ impl Watch {
         }
     }
 
-    /// The inner error is one that another member may not have.
+    /// The inner error is retryable on another member.
     async fn open_at(&self, at: Goal) -> Result<Result<Open, String>, Error> {
         let channel = match at.slot.channel().await {
             Ok(channel) => channel,
@@ -177,7 +174,7 @@ impl Watch {
         };
         let (asks, receiver) = mpsc::channel(ASKS);
         let create = RequestUnion::CreateRequest(self.request.clone());
-        // The channel is new and has room.
+        // The channel is new, so it cannot be full.
         let _ = asks.try_send(WatchRequest { request_union: Some(create) });
         let said = &self.client.about.said;
         if let Err(status) = said.log_in(&channel).await {
@@ -200,7 +197,7 @@ impl Watch {
     }
 }
 
-/// Whether the watch can go on elsewhere.
+/// Whether the watch can resume on another member.
 fn goes_on(status: &Status) -> bool {
     try_elsewhere(status) || status.code() == Code::Cancelled
 }

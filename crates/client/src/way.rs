@@ -1,4 +1,4 @@
-//! Where a call goes: the map is asked for when it pays, and beside the calls.
+//! Routes calls to shard leaders and refreshes the shard map in the background.
 
 use crate::caller::Client;
 use crate::error::Error;
@@ -14,17 +14,17 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 impl Client {
-    /// Where to go with a key, as far as that is known.
+    /// The best-effort route for a key, from the cache.
     pub(crate) fn way(&self, key: &[u8]) -> Way {
         self.known_way(key).unwrap_or_default()
     }
 
-    /// The same for what must know its shard: a write, whose number counts there, and a watch, which
-    /// only those can serve who hold it.
+    /// The route for a key, fetching the map if needed. Writes need the shard because sequence numbers are per shard;
+    /// watches need it because only its replicas can serve them.
     pub(crate) async fn sure_way(&self, key: &[u8]) -> Result<Way, Error> {
         match self.known_way(key) {
             Some(way) => Ok(way),
-            // The keyspace that every cluster has is one shard.
+            // The keyspace `default` has one shard.
             None if self.plain || self.about.name.is_none() => Ok(Way::default()),
             None => Ok(self.learn().await?.way(key)),
         }
@@ -50,8 +50,8 @@ impl Client {
             let member = members.iter().find(|member| member.id == id)?;
             let slot = self.endpoints.at(member.client_urls.first()?)?;
             if slot.is_silent() {
-                // An address that is good in the cluster may be none here, and whoever led may be
-                // gone: nobody waits for it before it has answered once.
+                // The address may be unreachable from outside the cluster, or the leader may be down, so no call uses
+                // it until a probe succeeds.
                 tokio::spawn(probe(id, Arc::clone(&slot), self.timeouts.command));
             }
             Some(slot)
@@ -62,7 +62,7 @@ impl Client {
             return Ok(self.about.places.learn(map));
         };
         let all = self.keyspaces().await?.keyspaces;
-        // That there is none of this name is for the call to hear.
+        // If the keyspace does not exist, the call itself gets that error.
         let found = all.into_iter().find(|keyspace| keyspace.name == *name);
         let Keyspace { partition, shards, .. } = found.unwrap_or_default();
         let Parts { delimiter, depth } = partition.unwrap_or_default();
@@ -73,7 +73,7 @@ impl Client {
     }
 }
 
-/// Whether this member answers there, and nobody else.
+/// Marks the endpoint as responsive if member `id` answers there.
 async fn probe(id: u64, slot: Arc<Slot>, patience: Duration) {
     let asks = async {
         let channel = slot.channel().await.ok()?;

@@ -1,13 +1,13 @@
-//! Writers that are kept for the next writes.
+//! Pools idle writers for reuse.
 
 use api::own::Number;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-/// Writers of one shard that are kept while they have nothing to do.
+/// The maximum number of idle writers per shard.
 const IDLE_MAX: usize = 256;
 
-/// Who writes in one shard, and what it wrote last there.
+/// A writer id and its last sequence number in one shard.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Writer(pub(crate) Number);
 
@@ -19,11 +19,11 @@ impl Writer {
     }
 }
 
-/// The writers that have nothing to do.
+/// The idle writers, by shard.
 #[derive(Debug, Default)]
 pub(crate) struct Writers {
     idle: Mutex<BTreeMap<usize, Vec<Writer>>>,
-    /// Whether the cluster counts writes, once that is known. etcd's servers do not.
+    /// Whether the cluster deduplicates writes, once known. etcd servers do not.
     pub(crate) counted: OnceLock<bool>,
 }
 
@@ -32,12 +32,12 @@ impl Writers {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).get_mut(&shard)?.pop()
     }
 
-    /// The cluster does not remember one of them: nor those who were idle for longer.
+    /// Drops a shard's idle writers after one was evicted: those idle for longer were evicted too.
     pub(crate) fn forget(&self, shard: usize) {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).remove(&shard);
     }
 
-    /// The last write of this writer was answered.
+    /// Returns a writer whose last write got a response.
     pub(crate) fn give_back(&self, shard: usize, writer: Writer) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let idle = idle.entry(shard).or_default();

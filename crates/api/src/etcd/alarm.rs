@@ -1,4 +1,4 @@
-//! Alarms, which are a part of the Maintenance service: what is wrong with members.
+//! Translates the alarm calls of the Maintenance service.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::Header;
@@ -10,15 +10,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use kv::command::{Alarm, AlarmChange, AlarmKind, OpReply, Reply};
 
-/// What an `Alarm` request comes to.
+/// A parsed `Alarm` request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AlarmAsk {
-    /// List the alarms that stand: [`listed`] picks these kinds of them,
-    /// whoever's they are.
+    /// List the active alarms of all members. [`listed`] filters them by this kind.
     List(Option<AlarmKind>),
-    /// Raise one or call it off, through the log.
+    /// Raise or clear an alarm, through the log.
     Change(AlarmChange),
-    /// It names no alarm or no action that exists: nothing is done, which is no error.
+    /// The alarm or action is unknown. The request succeeds without effect.
     Nothing,
 }
 
@@ -46,14 +45,14 @@ pub fn alarm(request: wire::AlarmRequest) -> AlarmAsk {
     }
 }
 
-/// The answer to a request for the alarms that stand.
+/// The response that lists active alarms.
 #[must_use]
 pub fn listed(alarms: &[Alarm], kind: Option<AlarmKind>, header: Header) -> wire::AlarmResponse {
     let wanted = |alarm: &&Alarm| kind.is_none_or(|kind| alarm.kind == kind);
     response(alarms.iter().filter(wanted), header)
 }
 
-/// The answer to a change: those that were raised or called off.
+/// The response to a change: the alarms that were raised or cleared.
 pub fn changed(reply: Reply, header: Header) -> Result<wire::AlarmResponse, Status> {
     match reply.result? {
         OpReply::Alarm(alarms) => Ok(response(alarms.iter(), header.at(reply.revision))),
@@ -61,7 +60,7 @@ pub fn changed(reply: Reply, header: Header) -> Result<wire::AlarmResponse, Stat
     }
 }
 
-/// An alarm in the way in which `Status` lists it among its errors.
+/// Formats an alarm for the error list of `Status`.
 #[must_use]
 pub(super) fn text(alarm: &Alarm) -> String {
     format!("memberID:{} alarm:{}", alarm.member, word(alarm.kind))

@@ -1,4 +1,4 @@
-//! The KV service, outwards: what the keyspace says becomes etcd's responses.
+//! Converts keyspace replies into responses of the KV service.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, pair, signed};
@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use kv::command::{KeyValue, OpReply, RangeReply, Reply, TxnReply};
 
-/// The answer to `Range`.
+/// The response to `Range`.
 pub fn range(reply: Reply, header: Header) -> Result<wire::RangeResponse, Status> {
     match reply.result? {
         OpReply::Range(range) => Ok(range_response(range, header.at(reply.revision).wire())),
@@ -16,7 +16,7 @@ pub fn range(reply: Reply, header: Header) -> Result<wire::RangeResponse, Status
     }
 }
 
-/// The answer to `Put`.
+/// The response to `Put`.
 pub fn put(reply: Reply, header: Header) -> Result<wire::PutResponse, Status> {
     match reply.result? {
         OpReply::Put { previous } => Ok(put_response(previous, header.at(reply.revision).wire())),
@@ -24,7 +24,7 @@ pub fn put(reply: Reply, header: Header) -> Result<wire::PutResponse, Status> {
     }
 }
 
-/// The answer to `DeleteRange`.
+/// The response to `DeleteRange`.
 pub fn delete_range(reply: Reply, header: Header) -> Result<wire::DeleteRangeResponse, Status> {
     match reply.result? {
         OpReply::DeleteRange { deleted, previous } => {
@@ -34,7 +34,7 @@ pub fn delete_range(reply: Reply, header: Header) -> Result<wire::DeleteRangeRes
     }
 }
 
-/// The answer to `Txn`, whether it wrote or only read.
+/// The response to `Txn`, whether it wrote or only read.
 pub fn txn(reply: Reply, header: Header) -> Result<wire::TxnResponse, Status> {
     match reply.result? {
         OpReply::Txn(txn) => {
@@ -50,7 +50,7 @@ pub fn txn(reply: Reply, header: Header) -> Result<wire::TxnResponse, Status> {
     }
 }
 
-/// The answer to `Compact`.
+/// The response to `Compact`.
 pub fn compact(reply: Reply, header: Header) -> Result<wire::CompactionResponse, Status> {
     match reply.result? {
         OpReply::Compact => {
@@ -77,8 +77,8 @@ fn changed(reply: &OpReply) -> bool {
     }
 }
 
-/// Inside a transaction a header shows nothing but a revision: the one before
-/// the transaction until its first change, then the transaction's own.
+/// Headers inside a transaction carry only a revision: the previous one until the first change, then the
+/// transaction's own.
 fn op_responses(
     replies: Vec<OpReply>,
     seen: &mut Revision,
@@ -111,7 +111,7 @@ fn op_response(reply: OpReply, seen: &mut Revision, own: Revision) -> wire::Resp
     wire::ResponseOp { response: Some(response) }
 }
 
-/// A transaction inside another has a header with nothing in it.
+/// A nested transaction has an empty header.
 fn inner_txn(txn: TxnReply, seen: &mut Revision, own: Revision) -> wire::TxnResponse {
     wire::TxnResponse {
         header: Some(wire::ResponseHeader::default()),

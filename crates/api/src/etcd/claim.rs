@@ -1,6 +1,5 @@
-//! Locks and leaderships, which are the same thing: a queue of keys below a name, each on the lease
-//! of whoever put it there. The oldest key holds the lock, and each of the others waits for the one
-//! before it. Clients do the same by hand, and stand in the same queue.
+//! Implements locks and elections as a queue of keys under a name, each attached to its owner's lease. The oldest key
+//! holds the lock, and every other key waits for its predecessor. Client-side implementations share the same queue.
 //!
 //! ```text
 //!   Lease --> Line --first--------------> won
@@ -29,66 +28,64 @@ use kv::command::{
     OpReply, Put, RangeQuery, Reply, RequestError, Txn, TxnOp,
 };
 
-/// How long somebody without a lease has what he asked for, in seconds: nobody renews it.
+/// The TTL in seconds of the lease granted for a request without one. It is never renewed.
 const TTL_S: u64 = 60;
 
-/// Somebody who wants to be the first in a queue.
+/// The state machine of one pending `Lock` or `Campaign` call.
 #[derive(Debug)]
 pub struct Claim {
     name: Bytes,
     value: Bytes,
     lease: i64,
-    /// The lease was made for this claim, and goes with it.
+    /// The lease was granted for this claim, and is revoked if the claim is abandoned.
     own: bool,
-    /// What is said if the place is lost.
+    /// The error to return if the queue position is lost.
     lost: Status,
     place: Option<Place>,
     step: Step,
     asked: Asked,
 }
 
-/// What was asked last.
+/// The request in flight.
 #[derive(Debug)]
 enum Step {
-    /// A lease.
+    /// Grants a lease.
     Lease,
-    /// A place in the queue.
+    /// Puts the key into the queue.
     Line,
-    /// Who stands before it.
+    /// Reads the predecessor.
     Look,
-    /// To be taken out, for this reason.
+    /// Leaves the queue, then fails with this error.
     Leave(Status),
 }
 
-/// A place in a queue.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// Since when: the order of the queue.
+    /// The key's create revision, which orders the queue.
     created: Revision,
-    /// When this claim took it. Another one of the same lease may take it over, and keeps it then.
+    /// The revision of this claim's put. A later claim with the same lease may take the key over and keep it.
     taken: Revision,
-    /// It was there before this claim.
+    /// The key existed before this claim.
     old: bool,
 }
 
-/// The first in a queue.
+/// An acquired lock or leadership.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Won {
-    /// What the queue is for.
+    /// The name of the lock or election.
     pub name: Bytes,
-    /// The key that says so, for as long as it is so.
+    /// The holder's key. It exists as long as the lock is held.
     pub key: Bytes,
-    /// When it was made: higher than that of everybody who was first before.
+    /// The key's create revision, which exceeds that of every earlier holder.
     pub created: Revision,
-    /// The lease that it hangs on.
+    /// The lease that the key is attached to.
     pub lease: i64,
-    /// The keyspace's revision when it was known.
+    /// The keyspace revision at which the acquisition was observed.
     pub revision: Revision,
 }
 
 impl Claim {
-    /// One who queues for `name` and says `value` of himself. If the place is lost while he waits, he
-    /// is told `lost`.
+    /// Queues for `name` with `value`. Fails with `lost` if the key disappears during the wait.
     pub(super) fn new(name: &[u8], value: &[u8], lease: i64, lost: Status) -> Result<Self, Status> {
         check_size(&[name, value])?;
         let [name, value] = [name, value].map(Bytes::copy_from_slice);
@@ -96,7 +93,7 @@ impl Claim {
         Ok(Self { name, value, lease, own, lost, place: None, step, asked })
     }
 
-    /// What to do first.
+    /// Returns the first action.
     pub fn begin(&mut self) -> Next<Won> {
         if !self.own {
             return self.line();
@@ -105,7 +102,7 @@ impl Claim {
         self.asked.ask(Ask::Write(Command::LeaseGrant(grant)))
     }
 
-    /// What to do next, if anybody is still `waiting` for it.
+    /// Returns the next action. `waiting` is false once the caller has cancelled.
     pub fn step(&mut self, said: Outcome, waiting: bool) -> Next<Won> {
         if let Step::Leave(why) = &self.step {
             let why = why.clone();
@@ -117,7 +114,7 @@ impl Claim {
             Outcome::Changes(_) | Outcome::Lost => self.look(),
         };
         let over = matches!(self.step, Step::Leave(_));
-        // Who had it before keeps it, though he did not hear that he has.
+        // A key that predates this claim keeps the lock, even though the caller misses the response.
         let had = matches!(next, Next::End(_)) && self.place.is_some_and(|place| place.old);
         if waiting || over || had { next } else { self.leave(Status::CALLER_GONE) }
     }
@@ -137,7 +134,7 @@ impl Claim {
         }
     }
 
-    /// Whether it waits or has it: putting the key again keeps its place.
+    /// Putting an existing key keeps its position, whether it waits or holds the lock.
     fn line(&mut self) -> Next<Won> {
         self.step = Step::Line;
         let put = Put {
@@ -163,7 +160,7 @@ impl Claim {
         Ok(if first { self.won(place, revision) } else { self.look() })
     }
 
-    /// Is the own key there, and who came last before it?
+    /// Reads this claim's key and its predecessor.
     fn look(&mut self) -> Next<Won> {
         let Some(Place { created, .. }) = self.place else { return self.line() };
         self.step = Step::Look;
@@ -191,14 +188,14 @@ impl Claim {
     }
 
     fn on_refused(&mut self, why: RequestError) -> Next<Won> {
-        // Only members that hold a shard can watch it; all can ask about it.
+        // Only replicas of a shard can watch it; other members poll.
         if why == RequestError::Elsewhere && matches!(self.step, Step::Look) {
             return Next::Pause;
         }
         self.asked.again(why).unwrap_or_else(|| self.leave(recipe::refused(why)))
     }
 
-    /// Leaves the queue, so that whoever comes next need not wait until the lease is over.
+    /// Leaves the queue, so that the successor need not wait for the lease to expire.
     fn leave(&mut self, why: Status) -> Next<Won> {
         self.step = Step::Leave(why.clone());
         match (self.own && self.lease != 0, self.place) {

@@ -1,4 +1,4 @@
-//! The Cluster service: who belongs to it.
+//! Translates the membership calls of the Cluster service.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::Header;
@@ -19,11 +19,11 @@ pub struct Member {
     pub peer_urls: Vec<String>,
     /// Where clients reach it; empty until it has started once.
     pub client_urls: Vec<String>,
-    /// It gets what is written and has no vote.
+    /// Whether it replicates the log without voting.
     pub learner: bool,
 }
 
-/// The addresses that a request names, each `http://host:port`.
+/// Validates the peer URLs of a request: `http://host:port` or `https://host:port`.
 pub fn peer_urls(urls: Vec<String>) -> Result<Vec<String>, Status> {
     let port = |text: &str| text.parse::<u16>().is_ok();
     let sound = |url: &String| {
@@ -36,13 +36,13 @@ pub fn peer_urls(urls: Vec<String>) -> Result<Vec<String>, Status> {
     if sound { Ok(urls) } else { Err(Status::MEMBER_URLS) }
 }
 
-/// The answer to `MemberList`. Headers of this service show no revision.
+/// The response to `MemberList`. Headers of this service show no revision.
 #[must_use]
 pub fn member_list(members: Vec<Member>, header: Header) -> wire::MemberListResponse {
     wire::MemberListResponse { header: shown(header), members: all(members) }
 }
 
-/// The answer to `MemberAdd`: the new member, and all.
+/// The response to `MemberAdd`: the new member, and all.
 #[must_use]
 pub fn member_added(node: NodeId, members: Vec<Member>, header: Header) -> wire::MemberAddResponse {
     let members = all(members);
@@ -50,19 +50,19 @@ pub fn member_added(node: NodeId, members: Vec<Member>, header: Header) -> wire:
     wire::MemberAddResponse { header: shown(header), member, members }
 }
 
-/// The answer to `MemberRemove`.
+/// The response to `MemberRemove`.
 #[must_use]
 pub fn member_removed(members: Vec<Member>, header: Header) -> wire::MemberRemoveResponse {
     wire::MemberRemoveResponse { header: shown(header), members: all(members) }
 }
 
-/// The answer to `MemberUpdate`.
+/// The response to `MemberUpdate`.
 #[must_use]
 pub fn member_updated(members: Vec<Member>, header: Header) -> wire::MemberUpdateResponse {
     wire::MemberUpdateResponse { header: shown(header), members: all(members) }
 }
 
-/// The answer to `MemberPromote`.
+/// The response to `MemberPromote`.
 #[must_use]
 pub fn member_promoted(members: Vec<Member>, header: Header) -> wire::MemberPromoteResponse {
     wire::MemberPromoteResponse { header: shown(header), members: all(members) }

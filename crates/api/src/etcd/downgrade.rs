@@ -1,12 +1,11 @@
-//! `Downgrade`, a part of the Maintenance service: there is no older version to go to.
+//! Rejects `Downgrade` of the Maintenance service, because no older version exists.
 
 use crate::etcd::VERSION;
 use crate::etcd::error::Status;
 use crate::etcd::wire::etcdserverpb as wire;
 use crate::etcd::wire::etcdserverpb::downgrade_request::DowngradeAction;
 
-/// `Downgrade`: refused always, in the order of etcd's checks, so that a
-/// mistaken version is called one.
+/// Returns the error for `Downgrade`. The checks follow etcd's order, so an invalid version is reported as such.
 #[must_use]
 pub fn downgrade(request: &wire::DowngradeRequest) -> Status {
     match DowngradeAction::try_from(request.action) {

@@ -1,4 +1,4 @@
-//! The Election service: the first in a queue leads, and says something of itself.
+//! Translates the Election service. The oldest key in a queue is the leader and publishes a value.
 
 use crate::etcd::claim::{Claim, Won};
 use crate::etcd::error::Status;
@@ -15,12 +15,12 @@ use kv::command::{
     TxnOp,
 };
 
-/// `Campaign`. Whoever queues or leads already says `value` of himself from now on.
+/// `Campaign`. If the caller is already queued or leading, its value is updated.
 pub fn campaign(request: &wire::CampaignRequest) -> Result<Claim, Status> {
     Claim::new(&request.name, &request.value, request.lease, Status::CAMPAIGN_LOST)
 }
 
-/// The answer to `Campaign`.
+/// The response to `Campaign`.
 #[must_use]
 pub fn elected(won: Won, header: Header) -> wire::CampaignResponse {
     let Won { name, key, created, lease, revision } = won;
@@ -33,12 +33,12 @@ pub fn proclaim(request: &wire::ProclaimRequest) -> Result<Ask, Status> {
     let leader = request.leader.as_ref().ok_or(Status::LEADER_MISSING)?;
     check_size(&[&leader.key, &request.value])?;
     let value = Some(Bytes::copy_from_slice(&request.value));
-    // It stays on the lease that it hangs on.
+    // The key keeps its lease.
     let put = |key| TxnOp::Put(Put { key, value, lease: None, want_previous: false });
     Ok(if_there(leader, put))
 }
 
-/// The answer to `Proclaim`.
+/// The response to `Proclaim`.
 pub fn proclaimed(reply: Reply, header: Header) -> Result<wire::ProclaimResponse, Status> {
     let header = header.at(reply.revision).wire();
     match replies(reply)? {
@@ -55,7 +55,7 @@ pub fn resign(request: &wire::ResignRequest) -> Result<Ask, Status> {
     Ok(if_there(leader, delete))
 }
 
-/// The answer to `Resign`. Whoever does not lead any more has nothing to give up.
+/// The response to `Resign`. It also succeeds if the caller is no longer the leader.
 pub fn resigned(reply: Reply, header: Header) -> Result<wire::ResignResponse, Status> {
     let header = header.at(reply.revision).wire();
     replies(reply).map(|_| wire::ResignResponse { header: Some(header) })
@@ -67,7 +67,7 @@ pub fn leader(request: &wire::LeaderRequest) -> Ask {
     read([one_of(queue(&request.name), false)])
 }
 
-/// The answer to `Leader`.
+/// The response to `Leader`.
 pub fn leads(reply: Reply, header: Header) -> Result<wire::LeaderResponse, Status> {
     let revision = reply.revision;
     match replies(reply)?.1.pop() {
@@ -79,14 +79,14 @@ pub fn leads(reply: Reply, header: Header) -> Result<wire::LeaderResponse, Statu
     }
 }
 
-/// What `Observe` tells.
+/// One response of `Observe`.
 #[must_use]
 pub fn seen(seen: Seen, header: Header) -> wire::LeaderResponse {
     let header = header.at(seen.revision).wire();
     wire::LeaderResponse { header: Some(header), kv: Some(pair(seen.kv)) }
 }
 
-/// Does it to the key of a leader that still leads: nobody else's was made at that revision.
+/// Applies an operation to the leader's key if its create revision still matches.
 fn if_there(leader: &wire::LeaderKey, what: impl FnOnce(Bytes) -> TxnOp) -> Ask {
     let key = Bytes::copy_from_slice(&leader.key);
     let range = KeyRange::One(key.clone());

@@ -28,8 +28,8 @@ pub enum Code {
     Unauthenticated = 16,
 }
 
-/// A refusal as the client sees it. etcd's clients restore the kind of error
-/// from the text, so spelling and case are part of the interface.
+/// An error as the client sees it. etcd clients identify errors by their text, so spelling and case are part of the
+/// interface.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {
     /// The kind, for gRPC.
@@ -52,9 +52,9 @@ statuses! {
     EMPTY_KEY = InvalidArgument, "key is not provided";
     /// A key must exist and does not; also an operation that names nothing to do.
     KEY_NOT_FOUND = InvalidArgument, "key not found";
-    /// A put shall keep the value and brings one.
+    /// A put sets `ignore_value` and has a value.
     VALUE_PROVIDED = InvalidArgument, "value is provided";
-    /// A put shall keep the lease and brings one.
+    /// A put sets `ignore_lease` and has a lease.
     LEASE_PROVIDED = InvalidArgument, "lease is provided";
     /// A transaction is too large or too deep.
     TOO_MANY_OPS = InvalidArgument, "too many operations in txn request";
@@ -64,8 +64,7 @@ statuses! {
     INVALID_SORT = InvalidArgument, "invalid sort option";
     /// The request is larger than a log entry may be.
     TOO_LARGE = InvalidArgument, "request is too large";
-    /// A comparison that does not exist. etcd takes it for one that holds;
-    /// a condition that is not understood must not let a write through.
+    /// An unknown comparison. etcd treats it as true, but an unknown condition must not let a write through.
     INVALID_COMPARE = InvalidArgument, "invalid comparison in txn request";
     /// The revision is no longer kept.
     COMPACTED = OutOfRange, "mvcc: required revision has been compacted";
@@ -75,40 +74,38 @@ statuses! {
     LEASE_NOT_FOUND = NotFound, "requested lease not found";
     /// The lease exists already.
     LEASE_EXISTS = FailedPrecondition, "lease already exists";
-    /// A lease should live longer than is allowed.
+    /// The TTL exceeds the maximum.
     LEASE_TTL_TOO_LARGE = OutOfRange, "too large lease TTL";
     /// The space is used up and the command would take more.
     NO_SPACE = ResourceExhausted, "mvcc: database space exceeded";
-    /// The command took effect before; its answer is not kept any more. etcd
-    /// has no numbered commands and no text for this one and the next.
+    /// The command was already applied and its response is no longer cached. etcd lacks this error and the next.
     SEQUENCE_OLD = FailedPrecondition, "sequence number is old";
-    /// A command with a smaller number is missing, or the client is forgotten.
+    /// An earlier sequence number is missing, or the client was evicted.
     SEQUENCE_GAP = FailedPrecondition, "sequence number has a gap";
-    /// What names a write is no number. etcd has none and no text for it.
+    /// The sequence number in the metadata is malformed. Not in etcd.
     BAD_NUMBER = InvalidArgument, "trimaran-number is not CLIENT.SEQUENCE";
-    /// There is no such keyspace. etcd has none and no text for it.
+    /// The keyspace does not exist. Not in etcd.
     KEYSPACE_NOT_FOUND = NotFound, "requested keyspace not found";
-    /// The keys of a request are in several shards. etcd has none and no text for it.
+    /// The keys of a request span several shards. Not in etcd.
     SEVERAL_SHARDS = FailedPrecondition,
         "keys are in several shards of this keyspace, which cannot do this together";
-    /// The revision of an answer that several shards gave is used. etcd has no text for it.
+    /// The request uses the placeholder revision of a multi-shard response. Not in etcd.
     REVISION_OF_SEVERAL = InvalidArgument,
         "this revision is of an answer from several shards, which have none in common: \
          take that of an answer about the key alone";
-    /// Nobody knows who came first to a lock or an election. etcd has no text for it.
+    /// The queue of a lock or election spans several shards. Not in etcd.
     SCATTERED = FailedPrecondition,
         "a lock or election needs all keys below its name in one shard: use a keyspace of one shard, \
          or one made with --partition /";
-    /// A lease of several shards should have an id that its client chose. etcd has no text for it.
+    /// The client chose a lease id in a keyspace of several shards. Not in etcd.
     LEASE_ID = InvalidArgument, "leases of this keyspace get their ids from it, ask with ID 0";
-    /// The member does not hold the shard, and cannot have another one do it.
+    /// The member does not hold the shard and cannot forward the request.
     ELSEWHERE = Unavailable, "shard is held by other members, ask one of these";
-    /// Too much is in hand. (etcd's own server sends this text as `Unknown`;
-    /// its clients know it by this code.)
+    /// Too many requests are in flight. (etcd's server sends this text as `Unknown`; its clients expect this code.)
     TOO_MANY_REQUESTS = ResourceExhausted, "too many requests";
     /// No leader is known.
     NO_LEADER = Unavailable, "no leader";
-    /// Ours. etcd's Go client gives a watch up for good at "no leader", and resumes it after this.
+    /// Not in etcd. etcd's Go client abandons a watch on "no leader", but resumes it after this error.
     RIGHTS_UNCONFIRMED = Unavailable, "member cannot confirm permissions";
     /// Leadership moved while the request was under way.
     LEADER_CHANGED = Unavailable, "leader changed";
@@ -120,65 +117,65 @@ statuses! {
     NOT_LEADER = FailedPrecondition, "not leader";
     /// Leadership cannot go to that member.
     BAD_TRANSFEREE = FailedPrecondition, "bad leader transferee";
-    /// A member has no addresses, or some that are none.
+    /// The member's URLs are missing or invalid.
     MEMBER_URLS = InvalidArgument, "given member URLs are invalid";
     /// There is no such member.
     MEMBER_NOT_FOUND = NotFound, "member not found";
-    /// Somebody has or had this id.
+    /// A current or former member has this id.
     MEMBER_ID_TAKEN = FailedPrecondition, "member ID already exist";
-    /// Another member is reached there.
+    /// Another member has these peer URLs.
     PEER_URLS_TAKEN = FailedPrecondition, "Peer URLs already exists";
-    /// It has a vote already.
+    /// The member is already a voter.
     NOT_LEARNER = FailedPrecondition, "can only promote a learner member";
-    /// It does not have enough of the log yet.
+    /// The learner has not caught up.
     LEARNER_BEHIND =
         FailedPrecondition, "can only promote a learner member which is in sync with leader";
-    /// There are as many learners as there may be.
+    /// The learner limit is reached.
     TOO_MANY_LEARNERS = FailedPrecondition, "too many learner members in cluster";
-    /// There are as many voters as there may be. etcd has no such bound and no text.
+    /// The voter limit is reached. Not in etcd.
     TOO_MANY_VOTERS = FailedPrecondition, "too many voting members in cluster";
-    /// Nobody with a vote would be left.
+    /// No voter would remain.
     LAST_VOTER =
         FailedPrecondition, "re-configuration failed due to not enough started members";
-    /// A shard would be nowhere. etcd has none and no text for it.
+    /// A shard would lose its last replica. Not in etcd.
     LAST_COPY = FailedPrecondition, "a shard is on this member alone";
-    /// A member gives up its shards before it goes. etcd has no text for this one and the next three.
+    /// The member's shards must move before it is removed. etcd lacks this error and the next three.
     HOLDS_SHARDS = FailedPrecondition,
         "member still holds shards, which others are getting: ask again, and it leaves when they have them";
-    /// The others could not hold everything.
+    /// Too few members would remain for all replicas.
     TOO_FEW_HOLDERS = FailedPrecondition,
         "the other members are too few to hold all copies of the shards: let another one join first, or \
          ask for fewer replicas";
-    /// Somebody let the member hold shards again.
+    /// Draining of the member was cancelled.
     REMOVAL_CALLED_OFF = FailedPrecondition, "the removal was called off: member may hold shards again";
-    /// Nobody but the dead member can make a majority.
+    /// A shard has no quorum without the unreachable member.
     NO_MAJORITY = FailedPrecondition,
         "member does not answer, and a shard has no majority without it: start it again";
-    /// Too few of the members that would be left are there.
+    /// Too few of the remaining members are reachable.
     UNHEALTHY = Unavailable, "unhealthy cluster";
     /// Authentication is enabled, and the caller is not authenticated; or a new user has no name.
     USER_EMPTY = InvalidArgument, "user name is empty";
-    /// The caller has no right to what it asks for.
+    /// The caller lacks the permission.
     PERMISSION_DENIED = PermissionDenied, "permission denied";
-    /// What shows who the caller is does not hold, or not any more.
+    /// The auth token is invalid or expired.
     INVALID_TOKEN = Unauthenticated, "invalid auth token";
-    /// Somebody lost a right since the caller's were checked: it is to ask again.
+    /// A permission was revoked after the request was authorized. The caller should retry.
     AUTH_OLD_REVISION = InvalidArgument, "revision of auth store is old";
     /// There is no such user, or it has another password.
     AUTH_FAILED = InvalidArgument, "authentication failed, invalid user ID or password";
-    /// Nobody can log in while authentication is disabled.
+    /// Login is impossible while authentication is disabled.
     AUTH_NOT_ENABLED = FailedPrecondition, "authentication is not enabled";
-    /// Nobody could administrate.
+    /// Authentication requires the user `root`.
     ROOT_USER_MISSING = FailedPrecondition, "root user does not exist";
-    /// Nor may that user do so.
+    /// The user `root` lacks the role `root`.
     ROOT_ROLE_MISSING = FailedPrecondition, "root user does not have root role";
-    /// There is such a user.
+    /// The user already exists.
     USER_EXISTS = FailedPrecondition, "user name already exists";
     /// There is no such user.
     USER_NOT_FOUND = FailedPrecondition, "user name not found";
     /// A new role has no name.
     ROLE_EMPTY = InvalidArgument, "role name is empty";
-    /// There is such a role.
+    /// The role already exists.
     ROLE_EXISTS = FailedPrecondition, "role name already exists";
     /// There is no such role.
     ROLE_NOT_FOUND = FailedPrecondition, "role name not found";
@@ -188,17 +185,17 @@ statuses! {
     PERMISSION_NOT_GRANTED = FailedPrecondition, "permission is not granted to the role";
     /// A call for a permission names none.
     PERMISSION_NOT_GIVEN = InvalidArgument, "permission not given";
-    /// A range is none, or nobody could administrate any more.
+    /// The range is invalid, or the change would leave no administrator.
     INVALID_AUTH_MANAGEMENT = InvalidArgument, "invalid auth management";
-    /// There are as many users and roles as can be kept. etcd has no such bound and no text.
+    /// The size limit for users and roles is reached. Not in etcd.
     TOO_MANY_USERS = ResourceExhausted, "too many users, roles or permissions, or a name is too long";
-    /// Somebody tries one password after the other, or many log in at once. etcd has no text for it.
+    /// Logins are throttled, after password guessing or many concurrent logins. Not in etcd.
     TOO_MANY_LOGINS = ResourceExhausted, "too many logins, try again later";
-    /// A version that a downgrade names is not one.
+    /// The downgrade version is malformed.
     DOWNGRADE_VERSION_FORMAT = InvalidArgument, "wrong downgrade target version format";
     /// A downgrade names a version that is not one minor below.
     DOWNGRADE_TARGET = InvalidArgument, "invalid downgrade target version";
-    /// There is no downgrade that could be called off.
+    /// There is no downgrade to cancel.
     NO_DOWNGRADE = FailedPrecondition, "no inflight downgrade job";
     /// The cluster cannot do that.
     NOT_CAPABLE = FailedPrecondition, "not capable";
@@ -208,41 +205,41 @@ statuses! {
     STOPPED = Unavailable, "server stopped";
     /// The members do not agree, or the data is damaged.
     CORRUPT = DataLoss, "corrupt cluster";
-    /// An answer of another kind than the question: a mistake of ours.
+    /// The reply type does not match the request, which is a server bug.
     WRONG_ANSWER = Internal, "answer does not match the request";
 }
 
-/// Why a watch is refused whose id is taken. etcd says this one and the next
-/// without its usual prefix, inside a response.
+/// The cancel reason for a duplicate watch id. etcd sends this one and the next inside a response, without its usual
+/// prefix.
 pub const WATCH_DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 
-/// Why a watch is refused that could never see a key.
+/// The cancel reason for a watch on an empty range.
 pub const WATCH_EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 
 impl Status {
-    /// Such a user shows a certificate. etcd says it without its usual prefix.
+    /// The user must authenticate with a certificate. etcd omits its usual prefix here.
     pub const NO_PASSWORD_USER: Self = Self::new(
         Code::Unknown,
         "auth: authentication failed, password was given for no password user",
     );
-    /// In the words of etcd's library for hashes.
+    /// The text comes from etcd's bcrypt library.
     pub const PASSWORD_TOO_LONG: Self =
         Self::new(Code::Unknown, "bcrypt: password length exceeds 72 bytes");
 }
 
-/// What is said of locks and elections: without the usual prefix, and all under one code.
+/// Errors of locks and elections, which lack the usual prefix.
 impl Status {
-    /// The caller's place in the queue for a lock is gone.
+    /// The caller lost its position in the lock queue.
     pub const LOCK_LOST: Self = Self::new(Code::Unknown, "mutex: session is expired");
-    /// The same for an election. etcd tells such a caller that he leads.
+    /// The caller lost its position in the election queue. etcd reports success in this case.
     pub const CAMPAIGN_LOST: Self = Self::new(Code::Unknown, "election: session is expired");
-    /// Nobody leads.
+    /// The election has no leader.
     pub const NOBODY_ELECTED: Self = Self::new(Code::Unknown, "election: no leader");
     /// The caller does not lead, or not any more.
     pub const NOT_ELECTED: Self = Self::new(Code::Unknown, "election: not leader");
-    /// The caller does not say which leadership it means.
+    /// The request has no leader key.
     pub const LEADER_MISSING: Self = Self::new(Code::Unknown, "\"leader\" field must be provided");
-    /// The caller did not wait for the end.
+    /// The caller cancelled the call.
     pub const CALLER_GONE: Self = Self::new(Code::Canceled, "context canceled");
 }
 
@@ -273,8 +270,8 @@ impl From<KvError> for Status {
     }
 }
 
-/// No text of these is one on which clients repeat a write by themselves, so
-/// an unknown outcome stays the caller's to judge.
+/// Clients do not retry a write automatically on any of these texts, so the caller decides how to handle an unknown
+/// outcome.
 impl From<RequestError> for Status {
     fn from(why: RequestError) -> Self {
         match why {

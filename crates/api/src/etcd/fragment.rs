@@ -1,4 +1,4 @@
-//! Large watch answers in parts, for clients that said they put them together.
+//! Splits large watch responses for clients that enable fragmentation.
 
 use crate::etcd::wire::etcdserverpb::WatchResponse;
 use crate::etcd::wire::mvccpb::Event;

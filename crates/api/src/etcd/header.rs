@@ -1,31 +1,30 @@
-//! What every answer begins with, and how our numbers and pairs look on the wire.
+//! Converts response headers, numbers and key-value pairs to their wire form.
 
 use crate::etcd::wire::{etcdserverpb, mvccpb};
 use base::{ClusterId, NodeId, Revision};
 use kv::command::KeyValue;
 
-/// Who answers, and at which point of the history.
+/// The response header: the responding member and its revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
     /// The cluster; never 0 on the wire.
     pub cluster_id: ClusterId,
     /// The member that answers; never 0 on the wire.
     pub member_id: NodeId,
-    /// The newest revision that the answering side knows of. An answer that
-    /// carries its own revision shows that one instead.
+    /// The newest revision that the member knows. A reply with its own revision overrides it.
     pub revision: Revision,
     /// The term that clients see; never 0 on the wire.
     pub raft_term: u64,
 }
 
 impl Header {
-    /// The same answerer at another revision.
+    /// A copy with another revision.
     #[must_use]
     pub const fn at(self, revision: Revision) -> Self {
         Self { revision, ..self }
     }
 
-    /// As it goes over the wire.
+    /// Converts to the wire form.
     #[must_use]
     pub fn wire(self) -> etcdserverpb::ResponseHeader {
         etcdserverpb::ResponseHeader {
@@ -37,14 +36,14 @@ impl Header {
     }
 }
 
-/// Our counts and revisions grow from zero by ones and never come near the
-/// largest signed number; should one ever, it is shown as the largest.
+/// Converts a count or revision to `i64`, saturating. They grow by one from zero, so they never get that far in
+/// practice.
 #[must_use]
 pub fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// A pair as it goes over the wire.
+/// Converts a key-value pair to the wire form.
 #[must_use]
 pub fn pair(kv: KeyValue) -> mvccpb::KeyValue {
     mvccpb::KeyValue {

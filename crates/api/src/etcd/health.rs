@@ -1,26 +1,25 @@
-//! The health service of gRPC: whether this server serves.
+//! Builds the responses of the gRPC health service.
 
 use crate::etcd::error::{Code, Status};
 use crate::etcd::wire::health::HealthCheckResponse;
 use crate::etcd::wire::health::health_check_response::ServingStatus;
 use alloc::borrow::Cow;
 
-/// How the server is. Only the server as a whole, the empty name, is known:
-/// its parts come and go together.
+/// Only the empty service name, which means the whole server, is known: all services start and stop together.
 fn known(service: &str, serving: bool) -> Option<ServingStatus> {
     let whole = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
     service.is_empty().then_some(whole)
 }
 
-/// The answer to `Check`.
+/// The response to `Check`.
 pub fn check(service: &str, serving: bool) -> Result<HealthCheckResponse, Status> {
     // The text is gRPC's own, without the prefix of etcd.
     let unknown = Status { code: Code::NotFound, text: Cow::Borrowed("unknown service") };
     known(service, serving).map(response).ok_or(unknown)
 }
 
-/// What `Watch` says at first and at each change; it goes on for a name that is
-/// not known, which may become known.
+/// The response that `Watch` sends at first and on each change. An unknown service does not end the stream, because
+/// it may become known.
 #[must_use]
 pub fn watch(service: &str, serving: bool) -> HealthCheckResponse {
     response(known(service, serving).unwrap_or(ServingStatus::ServiceUnknown))

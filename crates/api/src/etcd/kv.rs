@@ -1,8 +1,7 @@
-//! The KV service, inwards: etcd's requests become commands and queries.
+//! Converts requests of the KV service into commands and queries.
 //!
-//! Checks come in etcd's order. What needs a look at two operations together
-//! (duplicate keys) or at the store is left to kv; `error` has its texts.
-//! Keys and values are copied out of the receive buffer here and nowhere else.
+//! Validation follows etcd's order. Checks that involve two operations (duplicate keys) or the store are left to
+//! `kv`; `error` has their texts. Keys and values are copied out of the receive buffer only here.
 
 use crate::etcd::error::Status;
 use crate::etcd::range::{self, Place};
@@ -19,21 +18,20 @@ use kv::command::{
 };
 use prost::Message;
 
-/// How deep transactions may lie inside each other. The decoder gives up at
-/// about 50; a smaller number of ours leaves room for the stack of every room
-/// that walks the tree.
+/// The maximum nesting depth of transactions. The decoder fails at about 50; this lower limit leaves stack space for
+/// every crate that walks the tree.
 pub const TXN_DEPTH_MAX: usize = 32;
 
-/// What a client asks of a keyspace.
+/// A client request to a keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ask {
-    /// To change it: goes through the log.
+    /// A write, which goes through the log.
     Write(Command),
-    /// To read it.
+    /// A read.
     Read {
         /// What to read.
         query: Query,
-        /// How fresh the answer must be.
+        /// The consistency level.
         level: Level,
     },
 }
@@ -85,8 +83,8 @@ fn write(command: Command, request: &impl Message) -> Result<Ask, Status> {
     Ok(Ask::Write(command))
 }
 
-/// A transaction of serializable ranges may be answered from old state, but a
-/// comparison may not (etcd does): its outcome reads like a statement about now.
+/// A transaction of serializable ranges may read stale state. Unlike in etcd, a comparison may not, because callers
+/// take its result as current.
 fn txn_level(request: &wire::TxnRequest) -> Level {
     let old_will_do = |op: &wire::RequestOp| match &op.request {
         Some(Request::RequestRange(range)) => range.serializable,
@@ -148,8 +146,8 @@ fn delete_command(request: &wire::DeleteRangeRequest) -> Result<DeleteRange, Sta
     Ok(DeleteRange { range, want_previous: request.prev_kv })
 }
 
-/// A transaction of at most `ops_max` operations, counted as its longest list;
-/// what lies inside gets what is left.
+/// Converts a transaction of at most `ops_max` operations, measured by its longest list. Nested transactions get the
+/// remaining budget.
 fn txn_command(
     request: &wire::TxnRequest,
     ops_max: usize,

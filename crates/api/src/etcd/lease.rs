@@ -1,7 +1,7 @@
-//! The Lease service: pairs that live only as long as somebody renews them.
+//! Translates the Lease service.
 //!
-//! Granting and revoking go through the log; the other calls are asked of
-//! whoever leads, for only the leader's clock says what is left of a lease.
+//! Grant and revoke go through the log. The other calls go to the leader, because only its clock determines the
+//! remaining TTL.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, signed};
@@ -15,13 +15,13 @@ use base::limits::LEASE_TTL_S_MAX;
 use bytes::Bytes;
 use kv::command::{Command, LeaseGrant, LeaseStatus, OpReply, Reply};
 
-/// What is left of a lease that does not exist, in the answer to `LeaseTimeToLive`.
+/// The TTL that `LeaseTimeToLive` reports for a missing lease.
 const GONE: i64 = -1;
 
 const MILLIS: u64 = 1000;
 
-/// `LeaseGrant`. Less than `floor_s`, and nothing at all, becomes the floor, or a second: a
-/// lease must outlive an election. With the id 0 the node is left to pick one.
+/// `LeaseGrant`. The TTL is raised to at least `floor_s` and one second, because a lease must outlive an election.
+/// With id 0 the node picks the id.
 pub fn grant(request: wire::LeaseGrantRequest, floor_s: u64) -> Result<Ask, Status> {
     let ttl_s = u64::try_from(request.ttl).unwrap_or(0);
     if ttl_s > LEASE_TTL_S_MAX {
@@ -37,7 +37,7 @@ pub const fn revoke(request: wire::LeaseRevokeRequest) -> Ask {
     Ask::Write(Command::LeaseRevoke { id: request.id })
 }
 
-/// The answer to `LeaseGrant`.
+/// The response to `LeaseGrant`.
 pub fn granted(reply: Reply, header: Header) -> Result<wire::LeaseGrantResponse, Status> {
     match reply.result? {
         OpReply::LeaseGrant { id, ttl_s } => Ok(wire::LeaseGrantResponse {
@@ -50,7 +50,7 @@ pub fn granted(reply: Reply, header: Header) -> Result<wire::LeaseGrantResponse,
     }
 }
 
-/// The answer to `LeaseRevoke`.
+/// The response to `LeaseRevoke`.
 pub fn revoked(reply: Reply, header: Header) -> Result<wire::LeaseRevokeResponse, Status> {
     match reply.result? {
         OpReply::LeaseRevoke => {
@@ -60,14 +60,14 @@ pub fn revoked(reply: Reply, header: Header) -> Result<wire::LeaseRevokeResponse
     }
 }
 
-/// The answer to one request of `LeaseKeepAlive`. A lease that does not exist
+/// The response to one request of `LeaseKeepAlive`. A lease that does not exist
 /// is no error: it has zero seconds to live.
 #[must_use]
 pub fn kept_alive(id: i64, ttl_s: i64, header: Header) -> wire::LeaseKeepAliveResponse {
     wire::LeaseKeepAliveResponse { header: Some(header.wire()), id, ttl: ttl_s.max(0) }
 }
 
-/// What is said of a lease that another keyspace has.
+/// The error for a lease that belongs to another keyspace.
 #[must_use]
 pub fn elsewhere(keyspace: &str) -> Status {
     let why = format!(
@@ -78,9 +78,8 @@ pub fn elsewhere(keyspace: &str) -> Status {
     Status { code: Status::LEASE_NOT_FOUND.code, text: why.into() }
 }
 
-/// The answer to `LeaseTimeToLive`, with the keys that hang on the lease if they
-/// were asked for. For one that does not exist the id is echoed, and what is left
-/// is -1.
+/// The response to `LeaseTimeToLive`, with the attached keys if requested. For a missing lease it echoes the id with
+/// a TTL of -1.
 #[must_use]
 pub fn time_to_live(
     request: wire::LeaseTimeToLiveRequest,
@@ -105,7 +104,7 @@ pub fn time_to_live(
     }
 }
 
-/// The answer to `LeaseLeases`, in the order given.
+/// The response to `LeaseLeases`, in the order given.
 #[must_use]
 pub fn leases(ids: Vec<i64>, header: Header) -> wire::LeaseLeasesResponse {
     let leases = ids.into_iter().map(|id| wire::LeaseStatus { id }).collect();

@@ -1,4 +1,4 @@
-//! The Lock service: the first in a queue has the lock.
+//! Translates the Lock service. The oldest key in a queue holds the lock.
 
 use crate::etcd::claim::{Claim, Won};
 use crate::etcd::error::Status;
@@ -9,24 +9,24 @@ use crate::etcd::wire::etcdserverpb::DeleteRangeRequest;
 use crate::etcd::wire::v3lockpb as wire;
 use kv::command::Reply;
 
-/// `Lock`. Whoever has the lock already is answered at once.
+/// `Lock`. Succeeds at once if the caller already holds the lock.
 pub fn lock(request: &wire::LockRequest) -> Result<Claim, Status> {
     Claim::new(&request.name, b"", request.lease, Status::LOCK_LOST)
 }
 
-/// The answer to `Lock`.
+/// The response to `Lock`.
 #[must_use]
 pub fn locked(won: Won, header: Header) -> wire::LockResponse {
     wire::LockResponse { header: Some(header.at(won.revision).wire()), key: won.key }
 }
 
-/// `Unlock`. Nobody is asked whose key it is, nor whether there is one.
+/// `Unlock`. Checks neither the owner nor the existence of the key.
 pub fn unlock(request: wire::UnlockRequest) -> Result<Ask, Status> {
     let key = DeleteRangeRequest { key: request.key, ..DeleteRangeRequest::default() };
     delete_range(key).map_err(plain)
 }
 
-/// The answer to `Unlock`.
+/// The response to `Unlock`.
 pub fn unlocked(reply: Reply, header: Header) -> Result<wire::UnlockResponse, Status> {
     reply.result.map_err(failed)?;
     Ok(wire::UnlockResponse { header: Some(header.at(reply.revision).wire()) })

@@ -1,4 +1,4 @@
-//! The Maintenance service: how one member is, and its upkeep.
+//! Translates the Maintenance service: status, hashes, defragmentation and leadership transfer.
 
 use crate::etcd::alarm;
 use crate::etcd::error::Status;
@@ -23,14 +23,14 @@ const HEALING: &str = "this member lost part of its log and does not count until
 /// What `HashKV` shows as the last compaction before there was one.
 const NEVER_COMPACTED: i64 = -1;
 
-/// How a member is, seen from itself. Known without asking anybody.
+/// The status of a member, from its local state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeStatus {
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
     /// The term that clients see.
     pub term: u64,
-    /// The last index of the log that is known to be chosen.
+    /// The commit index.
     pub commit: Index,
     /// The last index that the state has applied.
     pub applied: Index,
@@ -42,15 +42,15 @@ pub struct NodeStatus {
     pub bytes_quota: u64,
     /// Whether it gets the log and has no vote.
     pub learner: bool,
-    /// The alarms that stand, whoever's they are.
+    /// The active alarms of all members.
     pub alarms: Vec<Alarm>,
-    /// The disk has no room for what must be written: no alarm while others have,
-    /// for it is this member's trouble alone, and ends by itself when there is room.
+    /// The disk is full. This is not an alarm while other members have space: it affects only this member, and clears
+    /// when space is freed.
     pub no_room: bool,
-    /// For how long the disk has not answered, if that is too long.
+    /// How long the disk has been stalled, if it is.
     pub disk_stalled: Option<Duration>,
-    /// What this member has lost of its log and does not have again: it neither votes
-    /// nor counts until then.
+    /// The part of the log that this member lost. Until it is repaired, the member neither votes nor counts towards a
+    /// quorum.
     pub healing: Option<String>,
 }
 
@@ -65,7 +65,7 @@ pub struct HashOfKv {
     pub revision: Revision,
 }
 
-/// The answer to `Status`.
+/// The response to `Status`.
 #[must_use]
 pub fn status(status: &NodeStatus, header: Header) -> wire::StatusResponse {
     wire::StatusResponse {
@@ -85,13 +85,13 @@ pub fn status(status: &NodeStatus, header: Header) -> wire::StatusResponse {
     }
 }
 
-/// The answer to `Defragment`, which has no header.
+/// The response to `Defragment`, which has no header.
 #[must_use]
 pub const fn defragment() -> wire::DefragmentResponse {
     wire::DefragmentResponse { header: None }
 }
 
-/// The answer to `Hash`. Clients take a hash of zero for none.
+/// The response to `Hash`. Clients take a hash of zero for none.
 #[must_use]
 pub fn hash(hash: u32, header: Header) -> wire::HashResponse {
     wire::HashResponse { header: Some(header.wire()), hash: hash.max(1) }
@@ -103,7 +103,7 @@ pub fn hash_kv(request: wire::HashKvRequest) -> Option<Revision> {
     range::revision(request.revision, Place::Alone)
 }
 
-/// The answer to `HashKV`. The header shows the present, whatever was hashed;
+/// The response to `HashKV`. The header shows the present, whatever was hashed;
 /// a compaction is never shown as zero.
 #[must_use]
 pub fn hashed_kv(of: HashOfKv, header: Header) -> wire::HashKvResponse {
@@ -122,7 +122,7 @@ pub const fn move_leader(request: wire::MoveLeaderRequest) -> NodeId {
     NodeId(request.target_id)
 }
 
-/// The answer to `MoveLeader`, which has no header.
+/// The response to `MoveLeader`, which has no header.
 #[must_use]
 pub const fn moved_leader() -> wire::MoveLeaderResponse {
     wire::MoveLeaderResponse { header: None }

@@ -1,9 +1,8 @@
-//! The API of etcd v3: one file per service, beside what they share.
+//! The etcd v3 API: one module per service, plus shared helpers.
 //!
-//! A request goes through `kv` or `watch` and comes out as a command, a query
-//! or a watch to open, or as a refusal with etcd's code and text; an answer
-//! comes back through `answer` or `watch`. Clients restore their error values from
-//! the text, so every text stands in `error` and nowhere else.
+//! `kv` and `watch` turn a request into a command, a query, a watch to open, or an error with etcd's code and text.
+//! `answer` and `watch` build the responses. Clients identify errors by their text, so all texts are defined in
+//! `error`.
 
 pub mod alarm;
 pub mod answer;
@@ -28,9 +27,9 @@ pub mod watch;
 mod watcher;
 pub mod wire;
 
-/// The version of etcd that clients are told they speak with. Kubernetes trusts
-/// progress notices of a watch only from 3.5.13 on, so it is never lower.
+/// The etcd version reported to clients. It must be at least 3.5.13, or Kubernetes distrusts watch progress
+/// notifications.
 pub const VERSION: &str = "3.5.21";
 
-/// The version of etcd whose storage features clients are told to expect.
+/// The etcd storage version reported to clients.
 pub const STORAGE_VERSION: &str = "3.5.0";

@@ -1,6 +1,5 @@
-//! `Observe`: every leader of an election and everything it proclaims, in order. When one goes,
-//! history is asked who was first at that very revision, so that nobody is missed who led for a
-//! moment only.
+//! Implements `Observe`, which reports every leader of an election and every proclaimed value, in order. When a
+//! leader's key is deleted, its successor is read at that exact revision, so short-lived leaders are not missed.
 
 use crate::etcd::error::Status;
 use crate::etcd::recipe::{self, Asked, Next, Outcome, Watch, one_of, queue, read, replies};
@@ -11,25 +10,25 @@ use bytes::Bytes;
 use core::convert::Infallible;
 use kv::command::{Changes, KeyRange, KeyValue, KvError, OpReply, RangeQuery, Reply};
 
-/// One who follows an election.
+/// The state machine of one `Observe` call.
 #[derive(Debug)]
 pub struct Observer {
     name: Bytes,
-    /// At which revision it looks who leads; `None` is now.
+    /// The revision at which the leader is read; `None` is the newest.
     at: Option<Revision>,
-    /// Whether somebody leads: then it watches that one alone.
+    /// Whether there is a leader. If so, only its key is watched.
     led: bool,
-    /// What was told last: when that key was made, and when it changed.
+    /// The create and mod revisions of the key that was reported last.
     told: Option<(Revision, Revision)>,
     asked: Asked,
 }
 
-/// What an observer sees.
+/// An observed leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Seen {
-    /// The key of the leader, and what it says of itself.
+    /// The leader's key and value.
     pub kv: KeyValue,
-    /// The revision at which it was so.
+    /// The revision of the observation.
     pub revision: Revision,
 }
 
@@ -41,12 +40,12 @@ impl Observer {
         Self { name, at: None, led: false, told: None, asked: Asked::default() }
     }
 
-    /// What to do first.
+    /// Returns the first action.
     pub fn begin(&mut self) -> Next<Infallible> {
         self.look(None)
     }
 
-    /// What to do next, after what was `seen` is told.
+    /// Returns the next action. The caller first sends what was appended to `seen`.
     pub fn step(&mut self, said: Outcome, seen: &mut Vec<Seen>) -> Next<Infallible> {
         match said {
             Outcome::Reply(reply) => self.on_leader(reply, seen),

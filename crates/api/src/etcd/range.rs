@@ -1,4 +1,4 @@
-//! Which keys, at which revision, in which order: etcd's conventions, resolved once.
+//! Resolves etcd's conventions for key ranges, revisions, limits and sort orders.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::signed;
@@ -10,11 +10,11 @@ use kv::command::{KeyRange, REVISION_OF_SEVERAL, Sort, SortTarget};
 /// The end that stands for "no end".
 const NO_END: &[u8] = b"\0";
 
-/// How a query says in which order it wants its answer.
+/// The sort order of a query.
 pub type SortChoice = Option<(SortTarget, Option<Sort>)>;
 
-/// The keys that `key` and `range_end` name; copied, so that nothing that
-/// stays holds on to the buffer in which the request came.
+/// The range that `key` and `range_end` describe. The keys are copied so that they do not keep the receive buffer
+/// alive.
 #[must_use]
 pub fn keys(key: &[u8], range_end: &[u8]) -> KeyRange {
     let start = Bytes::copy_from_slice(key);
@@ -33,7 +33,7 @@ pub fn keys_given(key: &[u8], range_end: &[u8]) -> Result<KeyRange, Status> {
     Ok(keys(key, range_end))
 }
 
-/// Where a range stands: the same revision number means different things.
+/// The context of a range request, which determines the meaning of a negative revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Place {
     /// A request of its own: zero and every negative number are the newest.
@@ -53,8 +53,7 @@ pub fn revision(number: i64, place: Place) -> Option<Revision> {
     }
 }
 
-/// Refuses the revision of an answer that several shards gave. Clients also use the next one and the one
-/// before.
+/// Rejects the placeholder revision of a multi-shard response, and its neighbours, which clients derive from it.
 pub fn check_revision(number: i64) -> Result<(), Status> {
     let several = signed(REVISION_OF_SEVERAL.0);
     let used = (several - 1..=several + 1).contains(&number);
@@ -90,9 +89,8 @@ pub fn limit(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
-/// Bounds of a revision, inclusive, 0 for off. Nothing lies below a negative
-/// upper bound; as no key is written at revision 1, the empty store's, that
-/// says the same.
+/// Inclusive revision bounds; 0 means unbounded. A negative upper bound matches nothing, so it becomes 1, the
+/// revision of the empty store.
 #[must_use]
 pub fn bounds(min: i64, max: i64) -> (u64, u64) {
     (u64::try_from(min).unwrap_or(0), u64::try_from(max).unwrap_or(1))

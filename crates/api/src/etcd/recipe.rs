@@ -1,6 +1,5 @@
-//! Calls that take several steps. Locks and elections are made of requests that clients could send
-//! themselves: a recipe says what to ask or to watch next, and whoever carries it out brings back
-//! the answers.
+//! Supports multi-step calls. Locks and elections consist of ordinary requests: a recipe returns the next request or
+//! watch, and its driver executes that and passes the result back.
 
 use crate::etcd::error::{Code, Status};
 use crate::etcd::kv::Ask;
@@ -14,21 +13,21 @@ use kv::command::{
     SortTarget, Txn, TxnOp,
 };
 
-/// How often the same is asked again of a keyspace that is changing its leader.
+/// The maximum attempts per request during a leader change.
 const TRIES_MAX: u32 = 5;
 
-/// What a recipe wants next. What was watched before is watched no longer, unless it listens on.
+/// A recipe's next action. Every action except `Listen` closes the previous watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next<T> {
-    /// Ask this.
+    /// Execute this request.
     Ask(Ask),
-    /// Tell what happens to any of these from now on.
+    /// Open this watch.
     Watch(Watch),
-    /// Tell what happens next to what is watched.
+    /// Wait for the next event of the open watch.
     Listen,
-    /// Say [`Outcome::Lost`] after a pause: nobody here can watch it.
+    /// Report [`Outcome::Lost`] after a pause, because this member cannot serve the watch.
     Pause,
-    /// It is over.
+    /// Finish with this result.
     End(Result<T, Status>),
 }
 
@@ -43,21 +42,20 @@ pub struct Watch {
     pub no_put: bool,
 }
 
-/// What comes back.
+/// The result of an action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// The answer to what was asked.
+    /// The reply to the request.
     Reply(Reply),
-    /// There is none, or what was to be watched is not.
+    /// The request or watch failed.
     Error(RequestError),
-    /// It happened to what is watched.
+    /// Events of the watch.
     Changes(Arc<[Changes]>),
-    /// It is not known any more what happened since.
+    /// Events may have been missed.
     Lost,
 }
 
-/// What was asked last, to be asked again if a leader got lost over it. Recipes ask only what may be
-/// done twice.
+/// The last request, kept for retries after a leader change. Recipes send only requests that are safe to repeat.
 #[derive(Debug, Default)]
 pub(super) struct Asked {
     last: Option<Ask>,
@@ -70,7 +68,7 @@ impl Asked {
         Next::Ask(ask)
     }
 
-    /// The same again, if that may help.
+    /// Repeats the last request if the error is transient and attempts remain.
     pub(super) fn again<T>(&mut self, why: RequestError) -> Option<Next<T>> {
         let passes = matches!(
             why,
@@ -86,28 +84,27 @@ impl Asked {
     }
 }
 
-/// The keys of all who queue for a name: they lie below it.
+/// The key range of the queue for `name`.
 pub(super) fn queue(name: &[u8]) -> KeyRange {
     let ending = |end: &[u8]| Bytes::from([name, end].concat());
-    // No byte lies between the slash and what comes after it.
+    // `0` is the byte after `/`.
     KeyRange::Span { start: ending(b"/"), end: ending(b"0") }
 }
 
-/// Who came first, or last, among these.
+/// A query for the oldest key in `range`, or the newest if `last`.
 pub(super) fn one_of(range: KeyRange, last: bool) -> RangeQuery {
     let sort = Sort { target: SortTarget::Create, descending: last };
     RangeQuery { limit: 1, sort: Some((SortTarget::Create, Some(sort))), ..RangeQuery::of(range) }
 }
 
-/// Reads at one moment. As a transaction it is refused where the queue is spread over
-/// shards: none of them knows who was there first.
+/// Reads atomically. As a transaction, it is rejected if the queue spans several shards, which have no common order.
 pub(super) fn read(queries: impl IntoIterator<Item = RangeQuery>) -> Ask {
     let success = queries.into_iter().map(TxnOp::Range).collect();
     let query = Query::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
     Ask::Read { query, level: Level::Linearizable }
 }
 
-/// What the operations of a transaction answered, and whether its conditions held.
+/// Whether a transaction's comparisons held, and the replies of its operations.
 pub(super) fn replies(reply: Reply) -> Result<(bool, Vec<OpReply>), Status> {
     match reply.result.map_err(failed)? {
         OpReply::Txn(txn) => Ok((txn.succeeded, txn.replies)),
@@ -121,18 +118,17 @@ pub(super) fn check_size(parts: &[&[u8]]) -> Result<(), Status> {
     if bytes > REQUEST_BYTES_MAX { Err(plain(Status::TOO_LARGE)) } else { Ok(()) }
 }
 
-/// What the keyspace refuses, as these services say it.
+/// Converts a keyspace error for the Lock and Election services.
 pub(super) fn failed(why: KvError) -> Status {
     plain(why.into())
 }
 
-/// etcd's services of recipes call all that is refused inside them unknown; the text tells.
+/// etcd's Lock and Election services report all inner errors as `Unknown`; only the text differs.
 pub(super) fn plain(status: Status) -> Status {
     Status { code: Code::Unknown, ..status }
 }
 
-/// Why a call of these services has no answer: nodes that cannot answer say so as everywhere, so that
-/// clients go on to others.
+/// Converts a node error for these services. It keeps its usual code, so that clients fail over.
 #[must_use]
 pub fn refused(why: RequestError) -> Status {
     match why {

@@ -1,6 +1,4 @@
-//! What watches are told, as it goes over the wire: the events of a revision are
-//! encoded once for all watches that are told the same, and only the few bytes
-//! before them are made for each.
+//! Encodes watch events once for all watches that receive them. Only the short response prefix is encoded per watch.
 
 use crate::etcd::fragment;
 use crate::etcd::header::{pair, signed};
@@ -19,8 +17,7 @@ use prost::{DecodeError, Message, encoding};
 /// The number of the field of a response that holds its events: the highest.
 const EVENTS: u32 = 11;
 
-/// The events of some revisions, encoded one behind the other as they stand at
-/// the end of a response. What is taken of it shares its memory.
+/// The events of several revisions, encoded as the tail of a response. Slices share its memory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Sheets {
     bytes: Bytes,
@@ -29,7 +26,7 @@ pub struct Sheets {
 }
 
 impl Sheets {
-    /// Encodes changes: those that its watches want.
+    /// Encodes changes that are already filtered for the watches.
     #[must_use]
     pub fn new(changes: &[Changes]) -> Self {
         let told = changes.iter().filter(|changes| !changes.changes.is_empty());
@@ -39,7 +36,7 @@ impl Sheets {
             events.for_each(|event| encoding::message::encode(EVENTS, &event, &mut bytes));
             ends.push((*revision, bytes.len()));
         }
-        // Kept for as long as the slowest of many needs it: nothing is left over.
+        // The buffer lives as long as the slowest watch needs it, so release spare capacity.
         bytes.shrink_to_fit();
         Self { bytes: bytes.into(), ends: ends.into() }
     }
@@ -78,7 +75,7 @@ impl Sheets {
     }
 }
 
-/// A response of a watch stream: what is its own, and events that it shares.
+/// A watch response: per-watch fields plus shared encoded events.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Response {
     /// All but the events.
@@ -88,7 +85,7 @@ pub struct Response {
 }
 
 impl Response {
-    /// The same in parts if it is large, for clients that put them together.
+    /// Splits a large response into fragments.
     pub(super) fn split(self) -> Vec<Self> {
         if self.encoded_len() <= fragment::PART_BYTES_MAX {
             return vec![self];
@@ -144,7 +141,7 @@ impl Message for Response {
     }
 }
 
-/// A change in etcd's words.
+/// Converts a change to an etcd event.
 fn event(change: &Change) -> mvccpb::Event {
     let (kind, kv) = match change.deleted {
         true => (

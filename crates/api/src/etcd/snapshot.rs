@@ -1,4 +1,4 @@
-//! The answer to `Snapshot`: a file in blobs, which ends with the SHA-256 of all before.
+//! Splits a file into `Snapshot` responses and appends its SHA-256.
 
 use crate::etcd::STORAGE_VERSION;
 use crate::etcd::wire::etcdserverpb::SnapshotResponse;
@@ -6,28 +6,28 @@ use alloc::vec::Vec;
 use base::sha256::{SHA256_BYTES, Sha256};
 use bytes::Bytes;
 
-/// What one answer carries at most (etcd's).
+/// The maximum blob size per response, as in etcd.
 const BLOB_BYTES_MAX: usize = 32 << 10;
 
 /// A file that is being cut into blobs.
 #[derive(Debug)]
 pub struct Blobs {
-    /// What is still to come, without the sum: that is how etcd counts.
+    /// The remaining bytes, excluding the checksum, as in etcd.
     remaining: u64,
     sum: Sha256,
-    /// What does not make a whole blob yet.
+    /// The incomplete current blob.
     begun: Vec<u8>,
 }
 
 impl Blobs {
-    /// Of a file of so many bytes, its sum included.
+    /// Starts a file of `size` bytes, including the checksum.
     #[must_use]
     pub fn new(size: u64) -> Self {
         let remaining = size.saturating_sub(SHA256_BYTES as u64);
         Self { remaining, sum: Sha256::new(), begun: Vec::new() }
     }
 
-    /// Goes on with these bytes; says what can be sent now.
+    /// Appends bytes and returns the responses that are ready.
     pub fn add(&mut self, mut bytes: &[u8]) -> Vec<SnapshotResponse> {
         self.sum.add(bytes);
         let mut told = Vec::new();
@@ -43,7 +43,7 @@ impl Blobs {
         told
     }
 
-    /// The last blobs, if the file had as many bytes as it was said to have.
+    /// Returns the last responses; `None` if the file did not have the announced size.
     pub fn finish(mut self) -> Option<Vec<SnapshotResponse>> {
         let mut told: Vec<_> = self.cut().into_iter().collect();
         told.push(answer(Bytes::copy_from_slice(&self.sum.finish()), 0));
@@ -55,7 +55,7 @@ impl Blobs {
         if blob.is_empty() {
             return None;
         }
-        // One that says too much is seen at the end: this never comes to zero.
+        // If the file is too long, this never reaches zero and `finish` fails.
         self.remaining = self.remaining.checked_sub(blob.len() as u64).unwrap_or(u64::MAX);
         Some(answer(blob.into(), self.remaining))
     }

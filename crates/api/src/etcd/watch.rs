@@ -1,13 +1,12 @@
-//! The Watch service: one stream, many watches, in etcd's words.
+//! Translates the Watch service, which multiplexes many watches over one stream.
 //!
-//! A pure machine between a client's stream and the watches of a node. It
-//! gives out the ids that the client sees, answers what needs no node, says
-//! which watches to open and close, and turns their events into responses.
-//! Whoever holds it sends the responses in the order in which it returns them.
+//! A pure state machine between a client's stream and a node's watches. It assigns watch ids, answers requests that
+//! need no node, decides which watches to open and close, and turns events into responses. The caller must send the
+//! responses in the order returned.
 //!
-//! A bookmark says how far a client is, behind all events up to there. What one
-//! needs is asked of the node, for all watches of the stream at once; what is not
-//! answered is dropped, as etcd does while a watch lags, and clients ask again.
+//! A bookmark (progress notification) follows all events up to its revision. Progress is requested from the node for
+//! all watches of the stream at once. An unanswered request is dropped, as in etcd while a watch lags, and clients
+//! retry.
 
 use crate::etcd::error::{self, Status};
 use crate::etcd::header::{Header, signed};
@@ -23,11 +22,10 @@ use alloc::vec::Vec;
 use base::{Revision, WatchKey, mutant};
 use kv::command::{KeyRange, RequestError};
 
-/// The id under which a watch is refused that never came to be, and under which
-/// all watches of a stream are meant.
+/// The watch id of a rejected creation, and of a bookmark for the whole stream.
 const NO_WATCH_ID: i64 = -1;
 
-/// What a request leads to.
+/// An action that the caller must perform.
 #[derive(Clone, PartialEq, Debug)]
 pub enum StreamOut {
     /// Open this watch; its events come back by [`WatchStream::on_event`].
@@ -40,7 +38,7 @@ pub enum StreamOut {
         no_put: bool,
         /// Leave out deletions.
         no_delete: bool,
-        /// Tell the pair before each change.
+        /// Include the previous key-value pair.
         want_previous: bool,
         /// From which revision on; `None` is from the next one on.
         from: Option<Revision>,
@@ -50,20 +48,19 @@ pub enum StreamOut {
         /// Which one.
         key: WatchKey,
     },
-    /// Ask that [`WatchEvent::Progress`] be said of all these watches at once, on
-    /// the first of them.
+    /// Request one [`WatchEvent::Progress`] for all these watches, delivered on the first.
     Progress {
         /// Every open watch of the stream.
         keys: Vec<WatchKey>,
     },
-    /// Tell the client.
+    /// Send this response to the client.
     Say(WatchResponse),
 }
 
-/// What a node says about a watch.
+/// A node's notification about a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchEvent {
-    /// It is open; the first of its events.
+    /// The watch is open. Always the first event.
     Opened {
         /// The keyspace's revision at that moment.
         revision: Revision,
@@ -72,18 +69,17 @@ pub enum WatchEvent {
     Changes {
         /// The keyspace's revision at that moment.
         revision: Revision,
-        /// The revisions that hold something for this watch: what it filters out
-        /// is not among it.
+        /// The events that pass this watch's filters.
         sheets: Arc<Sheets>,
     },
-    /// Every event up to here, of all these watches, was said before this.
+    /// All events of these watches up to this revision have been delivered.
     Progress {
         /// The revision.
         revision: Revision,
-        /// Those that were asked about.
+        /// The watches that the progress request covered.
         all: Vec<WatchKey>,
     },
-    /// It asked for what is no longer kept. The node has closed it.
+    /// The requested revision is compacted. The node has closed the watch.
     Compacted {
         /// The oldest revision that can be watched.
         oldest: Revision,
@@ -93,11 +89,11 @@ pub enum WatchEvent {
     Ended(Status),
 }
 
-/// With what a stream ends when a node refuses one of its watches: what concerns
-/// the whole node sends clients elsewhere, where they open all of them again.
+/// The status that ends the whole stream when the node rejects one watch, if any. Node-wide errors make clients
+/// reopen all their watches on another member.
 #[must_use]
 pub fn end_of_stream(why: RequestError) -> Option<Status> {
-    // A shard that is elsewhere, or has gone there, is watched there.
+    // A shard must be watched on a member that holds it.
     let moves_on = matches!(why, RequestError::Elsewhere | RequestError::LeaderChanged);
     let of_node = matches!(
         why,
@@ -118,9 +114,9 @@ pub struct WatchStream {
     latest: Option<WatchKey>,
     /// Where the search for the next free id begins.
     next_id: i64,
-    /// The client waits to hear how far all of its watches are: these.
+    /// The watches that the pending progress request covers.
     round: Option<Vec<WatchKey>>,
-    /// The newest revision of which the client was told an event.
+    /// The newest revision of any event sent to the client.
     told: Revision,
 }
 
@@ -136,8 +132,8 @@ impl WatchStream {
         self.ids.keys().copied()
     }
 
-    /// What the client says. `header` carries the newest revision the caller
-    /// knows of; `give_key` names a watch with a key that was never used.
+    /// Handles a client request. `header` carries the newest known revision; `give_key` returns a key that was never
+    /// used.
     #[must_use]
     pub fn on_request(
         &mut self,
@@ -153,16 +149,14 @@ impl WatchStream {
         }
     }
 
-    /// The interval of progress notices has passed: the watches of which to ask
-    /// [`WatchEvent::Progress`], because their clients want a notice and have
-    /// heard no event since the last interval.
+    /// Ends a progress interval. Returns the watches that need [`WatchEvent::Progress`]: those that enabled
+    /// notifications and had no event in the interval.
     #[must_use]
     pub fn notify_due(&mut self) -> Vec<WatchKey> {
         self.watches.values_mut().filter_map(Watch::tick).collect()
     }
 
-    /// What the node says about a watch. Nothing is told about one that the
-    /// client has cancelled, even if its events were on their way.
+    /// Handles a notification from the node. Events in flight for a cancelled watch are dropped.
     #[must_use]
     pub fn on_event(&mut self, key: WatchKey, event: WatchEvent, header: Header) -> Vec<Response> {
         let Some(&id) = self.ids.get(&key) else { return Vec::new() };
@@ -213,7 +207,7 @@ impl WatchStream {
         let Some(id) = self.pick_id(create.watch_id) else {
             return self.refuse(error::WATCH_DUPLICATE_ID, header);
         };
-        // A bookmark of the whole stream would speak for this one too.
+        // The pending bookmark would wrongly cover the new watch too.
         self.round = None;
         let key = give_key();
         let watch = Watch::new(key, &create, from);
@@ -225,7 +219,7 @@ impl WatchStream {
         vec![StreamOut::Open { key, range, no_put, no_delete, want_previous, from }]
     }
 
-    /// The id to use: the wished one unless it is taken, or the next free one.
+    /// The requested id unless it is taken, or the next free id if none was requested.
     fn pick_id(&mut self, wish: i64) -> Option<i64> {
         if wish != 0 {
             return (!self.watches.contains_key(&wish)).then_some(wish);
@@ -252,23 +246,22 @@ impl WatchStream {
         }
     }
 
-    /// Without watches there is nothing to tell, and it is not told.
+    /// A stream without watches gets no response.
     fn ask_progress(&mut self) -> Vec<StreamOut> {
         let keys: Vec<WatchKey> = self.keys().collect();
         self.round = (!keys.is_empty()).then(|| keys.clone());
         if keys.is_empty() { Vec::new() } else { vec![StreamOut::Progress { keys }] }
     }
 
-    /// These watches are as far as the header says: that may be due to the client
-    /// of the first, and be the bookmark of the whole stream. An answer about
-    /// other watches than there are now is none about the stream.
+    /// Handles progress up to the header's revision. It may yield a notification for watch `id`, and a bookmark for
+    /// the stream if `all` matches the pending request.
     fn progress(&mut self, id: i64, all: &[WatchKey], header: Header) -> Vec<WatchResponse> {
         let watch = self.watches.get_mut(&id);
         let due = watch.is_some_and(|watch| watch.is_due(header.revision));
         let mut said: Vec<_> = due.then(|| response(id, header)).into_iter().collect();
         if self.round.as_ref().is_some_and(|round| round == all) {
             self.round = None;
-            // It never steps back behind an event of another watch.
+            // A bookmark must not be older than an event already sent on another watch.
             let ahead = header.revision >= self.told;
             said.extend(ahead.then(|| response(NO_WATCH_ID, header)));
         }

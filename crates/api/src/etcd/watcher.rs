@@ -1,4 +1,4 @@
-//! One watch of a stream: what its client knows already, and what it is told next.
+//! Tracks what one watch has delivered and builds its next responses.
 
 use crate::etcd::header::Header;
 use crate::etcd::sheet::{Response, Sheets};
@@ -11,8 +11,8 @@ use base::{Revision, WatchKey};
 use bytes::Bytes;
 use core::mem;
 
-/// A live watch that is told of more revisions at once does not keep up: each
-/// in a response of its own would cost more than the events.
+/// A live watch that receives more revisions at once is lagging: one response per revision would cost more than the
+/// events.
 const KEEPS_UP: usize = 8;
 
 /// A watch that has an id.
@@ -24,35 +24,34 @@ pub(super) struct Watch {
     pub(super) no_delete: bool,
     pub(super) want_previous: bool,
     fragment: bool,
-    /// The client wants to hear now and then how far it is.
+    /// The client wants periodic progress notifications.
     notify: bool,
-    /// No event was told since the last interval of these notices.
+    /// No event was sent in the current progress interval.
     quiet: bool,
-    /// A notice is due as soon as the node says how far the watch is.
+    /// A notification is due as soon as the node reports progress.
     due: bool,
-    /// The newest revision of which an event was told.
+    /// The newest revision of any event sent.
     pub(super) told: Revision,
-    /// Nothing below this revision is told (again).
+    /// Events below this revision are not sent (again).
     pub(super) next: Revision,
 }
 
-/// How far its client has come.
+/// The lifecycle of a watch.
 #[derive(Debug)]
 pub(super) enum State {
-    /// The node was asked. Answers to later creations wait here, so that
-    /// creations are answered in the order in which they came.
+    /// Waiting for the node. Responses to later creations queue here to preserve request order.
     Opening { behind: Vec<WatchResponse> },
-    /// The client knows it; it may have history to read first.
+    /// Created, and possibly still reading history.
     Behind,
-    /// It has told everything up to the present.
+    /// Caught up.
     Live,
     /// Compacted: closed, but its id is still taken.
     Closed,
 }
 
 impl State {
-    /// What a client must hear before anything else about a watch: that it was
-    /// created, and whatever waited behind that. Nothing if it knows already.
+    /// The responses that must precede all others for this watch: its creation and those queued behind it. Empty if
+    /// they were already sent.
     pub(super) fn created(self, id: i64, header: Header) -> Vec<WatchResponse> {
         let Self::Opening { behind } = self else { return Vec::new() };
         let mut said = vec![WatchResponse { created: true, ..response(id, header) }];
@@ -80,8 +79,8 @@ impl Watch {
         }
     }
 
-    /// A live watch gets one response a revision, under that revision; one that
-    /// is behind, or does not keep up, gets all of them in one, under the store's.
+    /// A live watch gets one response per revision, with that revision in the header. A lagging watch gets a single
+    /// response with the store's revision.
     pub(super) fn changes(&mut self, id: i64, sheets: &Sheets, header: Header) -> Vec<Response> {
         let from = self.next;
         let Some(last) = sheets.last().filter(|last| *last >= from) else {
@@ -102,7 +101,7 @@ impl Watch {
         said
     }
 
-    /// A watch that was told everything up to the present is live.
+    /// Marks the watch as live once it has caught up.
     fn catch_up(&mut self, header: Header) {
         if self.next > header.revision && matches!(self.state, State::Behind) {
             self.state = State::Live;
@@ -115,7 +114,7 @@ impl Watch {
         if self.fragment { whole.split() } else { vec![whole] }
     }
 
-    /// An interval of progress notices ends: whether to ask how far this one is.
+    /// Ends a progress interval. Returns the key if progress should be requested.
     pub(super) fn tick(&mut self) -> Option<WatchKey> {
         let open = matches!(self.state, State::Behind | State::Live);
         self.due = self.notify && self.quiet && open;
@@ -123,14 +122,14 @@ impl Watch {
         self.due.then_some(self.key)
     }
 
-    /// Whether the client is to hear now that it is as far as this: not if it
-    /// has heard events meanwhile, or waits for what lies ahead.
+    /// Whether to send a progress notification for `revision`: not if events were sent meanwhile, or if the watch
+    /// starts in the future.
     pub(super) fn is_due(&mut self, revision: Revision) -> bool {
         mem::take(&mut self.due) && self.next <= revision.next()
     }
 }
 
-/// A response that says nothing yet; alone it is a bookmark.
+/// An empty response, which by itself is a bookmark.
 pub(super) fn response(id: i64, header: Header) -> WatchResponse {
     WatchResponse { header: Some(header.wire()), watch_id: id, ..Default::default() }
 }

@@ -6,8 +6,8 @@
 //! A `Bytes` of a decoded message is a window into the whole receive buffer:
 //! whatever outlives the request is copied out first, in `kv` and `watch`.
 
-/// Metadata of the answer to `Status`: what the member's groups speak. etcd's message has
-/// no place for it, and its clients never see it.
+/// The metadata key for the consensus protocol in a `Status` response. etcd's message has no such field, and its
+/// clients ignore the key.
 pub const PROTOCOL: &str = "trimaran-protocol";
 
 /// Requests, responses and the header they share.

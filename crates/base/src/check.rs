@@ -1,13 +1,12 @@
-//! What must always hold, and what a run must have reached.
+//! Defines invariant assertions and coverage marks.
 //!
-//! `invariant!` stays on in release builds: a crash is cheaper than a lie.
-//! `sometimes!` counts that a rare place was visited, so that a test which
-//! never gets there cannot pass for proof.
+//! `invariant!` stays enabled in release builds, because a crash does less harm than a wrong result. `sometimes!`
+//! counts visits to a rare code path, so that tests can prove that they reached it.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 
-/// Stops the process if our own computation broke rule `$name` of docs/invariants.md.
-/// Never for what a peer, a client or a disk said: that is input.
+/// Panics if our own computation broke rule `$name` of docs/invariants.md. Never use it on input from a peer, a
+/// client or a disk.
 #[macro_export]
 macro_rules! invariant {
     ($name:ident, $holds:expr) => {
@@ -18,7 +17,7 @@ macro_rules! invariant {
     };
 }
 
-/// Counts a visit to a place that test runs must reach: `sometimes!(TornTail)`.
+/// Counts a visit to a code path that test runs must reach: `sometimes!(TornTail)`.
 #[macro_export]
 macro_rules! sometimes {
     ($mark:ident) => {
@@ -28,7 +27,7 @@ macro_rules! sometimes {
 
 macro_rules! marks {
     ($($(#[$doc:meta])* $name:ident,)+) => {
-        /// The places that a swarm of simulated runs must reach.
+        /// The code paths that a swarm of simulated runs must reach.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[repr(usize)]
         pub enum Mark {
@@ -55,33 +54,33 @@ marks! {
     AppendRejected,
     /// A follower needs entries that its leader's log does not hold any more.
     FollowerBehind,
-    /// A log in memory forgot entries that a checkpoint holds.
+    /// An in-memory log dropped entries that a checkpoint covers.
     LogForgotten,
-    /// A follower that was given a checkpoint held back too much of the log.
+    /// A follower that was receiving a checkpoint pinned too much of the log.
     PinAbandoned,
-    /// A checkpoint took the place of a log that has the same place.
+    /// A checkpoint was restored over a log that matches its position.
     RestoreKeptLog,
-    /// A checkpoint took the place of a log that does not reach it or differs there.
+    /// A checkpoint replaced a log that ends before its position or conflicts there.
     RestoreVoidedLog,
-    /// The trigger let a replica claim a ballot.
+    /// The election coordinator let a replica campaign.
     Claimed,
-    /// A group in which nothing happens rests.
+    /// An idle group quiesced.
     Rested,
-    /// A replica that rested woke.
+    /// A quiesced replica woke.
     Woken,
-    /// A leader said that it leads no more.
+    /// A leader announced that it stepped down.
     Abdicated,
-    /// Nobody else could be elected: a log was completed before its owner stood.
+    /// No other replica was electable, so one caught up its log before campaigning.
     LogPulled,
-    /// What was to be pulled was only in a checkpoint of the other log's owner.
+    /// The entries needed to catch up were only in the other replica's checkpoint.
     CatchingUpBehind,
     /// A prospective leader fetched a history that was better than its own.
     HistoryPulled,
     /// A quorum accepted the history of a new leader.
     HistoryAccepted,
-    /// A leader that hands over told a follower to stand.
+    /// A leader asked a follower to campaign, to transfer leadership.
     ToldToStand,
-    /// A leader that wanted to hand over takes proposals again.
+    /// A leader aborted a leadership transfer and accepts proposals again.
     TransferAbandoned,
     /// A leader was answered by a replica that is non-voting now.
     NonVotingHeard,
@@ -93,25 +92,25 @@ marks! {
     MessageGated,
     /// Recovery cut a torn tail.
     TornTail,
-    /// Recovery found bytes of an earlier life behind the end of the log.
+    /// Recovery found stale bytes after the end of the log.
     StaleTail,
     /// The log went on in a new segment.
     SegmentOpened,
-    /// The beginning of a log rose over segments that it no longer needs.
+    /// The log start advanced past segments that are no longer needed.
     SegmentRetired,
-    /// A file that was no longer of the log became its next segment.
+    /// A retired file was reused as the next segment.
     SegmentReused,
-    /// There was no room on the disk for a file of the log.
+    /// The disk had no space for a log segment.
     SegmentWithoutRoom,
     /// A checkpoint waited for the log on its own disk, which was behind.
     CheckpointWaited,
-    /// There was no room on the disk for a checkpoint.
+    /// The disk had no space for a checkpoint.
     CheckpointWithoutRoom,
-    /// There was no room on the disk for a checkpoint of another node.
+    /// The disk had no space for a fetched checkpoint.
     FetchWithoutRoom,
-    /// A disk that had no room has some again.
+    /// A full disk has free space again.
     RoomAgain,
-    /// An idle lane wrote down what is durable.
+    /// An idle lane wrote its durable watermark.
     WitnessWritten,
     /// A follower forwarded a write to its leader.
     Forwarded,
@@ -125,35 +124,35 @@ marks! {
     WatchCaughtUp,
     /// A watch wanted history that was compacted.
     WatchCompacted,
-    /// A watch heard that it was told everything up to now.
+    /// A watch received a progress notification.
     ProgressTold,
-    /// A lease ended because its time was over.
+    /// A lease expired.
     LeaseExpired,
-    /// A leader gave a lease its full time again.
+    /// A leader renewed a lease.
     LeaseRenewed,
-    /// A renewal came when the end of its lease was proposed already.
+    /// A renewal arrived after the lease's expiry was proposed.
     LeaseEnding,
-    /// A key hangs on a lease that lives in another shard.
+    /// A key is attached to a lease of another shard.
     LeaseIsRemoteLease,
-    /// A lease was over, and its keys in another shard went.
+    /// A lease ended, and its keys in another shard were deleted.
     RemoteLeaseOver,
-    /// A member was removed when others had got its shards.
+    /// A member was removed after its shards had moved.
     ShardsGivenUp,
-    /// The leader of a shard had read less of the directory than the one before it.
+    /// A shard's leader had older cluster metadata than its predecessor.
     OldWordLeft,
     /// History was compacted.
     HistoryCompacted,
-    /// History was compacted because it took too much room.
+    /// History was compacted because it used too much space.
     HistoryCrowded,
     /// A compaction was swept in more than one turn.
     SweepSliced,
     /// An alarm was raised.
     AlarmRaised,
-    /// A numbered command was answered again and not done again.
+    /// A duplicate command got its cached response and was not applied again.
     SequenceRepeated,
     /// A numbered command was not proposed again because the leader's log held it.
     WriteInLog,
-    /// Leadership was handed over because somebody asked for it.
+    /// Leadership was transferred on request.
     LeadershipMoved,
     /// A node learned that it had another disk before.
     DiskLost,
@@ -161,33 +160,33 @@ marks! {
     CheckpointMade,
     /// A node that was behind was offered a checkpoint.
     CheckpointOffered,
-    /// A checkpoint of another node was taken over.
+    /// A checkpoint from another node was installed.
     CheckpointInstalled,
     /// A node started from the older checkpoint because the newest was damaged.
     CheckpointFellBack,
     /// A node set its damaged log aside.
     LogSetAside,
-    /// A node whose log had lost something is whole again.
+    /// A node that had lost part of its log was repaired.
     Healed,
     /// A chunk was asked for a second time.
     ChunkAskedAgain,
     /// A chunk that was fetched was damaged when the state was built from it.
     FetchedChunkDamaged,
-    /// A leader's disk was so far behind that it wanted to lead no more.
+    /// A leader's disk lagged so far that the leader tried to give up leadership.
     DiskBehind,
-    /// Another node did what a client asked of a replica of `default` that was taking over a checkpoint.
+    /// Another node served a request because the local replica of `default` was installing a checkpoint.
     DefaultElsewhere,
     /// A remote request that must not be done twice came twice.
     RemoteRequestTwice,
-    /// A read of a node's own state waited until it was as far as in an earlier life.
+    /// A local read waited until the state had caught up with the state before a restart.
     WeakReadWaited,
-    /// A crash came between taking over a checkpoint and the log's word of it.
+    /// A crash occurred between installing a checkpoint and recording it in the log.
     LogVoidAtBoot,
-    /// A place where nobody of a majority had accepted anything got a no-op.
+    /// A slot in which no acceptor of a quorum had accepted a value was filled with a no-op.
     HoleFilled,
     /// A new leader proposed again what was accepted under a lower ballot.
     EntryInherited,
-    /// A new leader found what an earlier one had proposed behind another's back, and left it out.
+    /// A new leader omitted an earlier leader's entry that an intervening leader had not seen.
     LateEntryLeftOut,
     /// An acceptor accepted once more what it had, under a higher ballot.
     AcceptedAgain,
@@ -195,9 +194,9 @@ marks! {
     ChosenInherited,
     /// A promise came in more than one part.
     PromiseInParts,
-    /// An acceptor took a place and lacked the one before.
+    /// An acceptor accepted a slot while it lacked the previous one.
     AcceptedBeyondGap,
-    /// A place was chosen by acceptors of whom one lacked an earlier one.
+    /// A slot was chosen although one of its acceptors lacked an earlier slot.
     ChosenAcrossGap,
 }
 

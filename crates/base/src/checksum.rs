@@ -1,6 +1,5 @@
-//! Three checksums, each with one job: CRC-32C says whether bytes are what was
-//! written, a 64-bit hash says which bytes came before, and BLAKE3 names bytes
-//! so that nobody can make others of the same name.
+//! Provides three checksums: CRC-32C detects corruption, a 64-bit hash identifies preceding data, and BLAKE3 gives
+//! collision-resistant content ids.
 
 use crate::ChunkId;
 
@@ -22,7 +21,7 @@ pub fn hash64(bytes: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(bytes)
 }
 
-/// The name of `bytes` by their content: BLAKE3, 32 bytes, without a key.
+/// The content id of `bytes`: unkeyed BLAKE3, 32 bytes.
 #[must_use]
 pub fn content_id(bytes: &[u8]) -> ChunkId {
     ChunkId(*blake3::hash(bytes).as_bytes())

@@ -1,11 +1,10 @@
-//! Numbers and byte strings to bytes and back: little-endian, no alignment,
-//! every length checked before anything is taken.
+//! Encodes and decodes numbers and byte strings: little-endian, unaligned, with every length checked before use.
 
 use alloc::vec::Vec;
 use bytes::{Buf, Bytes};
 use core::fmt;
 
-/// Why bytes do not say what was expected. Nothing was changed by the attempt.
+/// Why decoding failed. The attempt changed nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CodecError {
     /// The bytes end too early.
@@ -19,7 +18,7 @@ pub enum CodecError {
     Invalid {
         /// The field.
         what: &'static str,
-        /// What stood there.
+        /// The value found.
         got: u64,
     },
     /// Bytes remain after the last field.
@@ -92,13 +91,12 @@ impl Writer for Vec<u8> {
     }
 }
 
-/// Takes fields off the front of shared bytes. Byte strings come out as slices
-/// of the same allocation: nothing is copied. Numbers are read in place: only
-/// what is taken out shares the memory, for to share costs more than to read.
+/// Decodes fields from the front of a shared buffer. Byte strings are zero-copy slices of it. Numbers are read in
+/// place, because sharing the buffer costs more than reading.
 #[derive(Clone, Debug)]
 pub struct Reader {
     whole: Bytes,
-    /// How far it was read. at <= whole.len().
+    /// The read position. at <= whole.len().
     at: usize,
 }
 
@@ -200,14 +198,14 @@ impl Reader {
         self.take(count)
     }
 
-    /// What is left, all of it.
+    /// Takes all remaining bytes.
     pub fn rest(&mut self) -> Bytes {
         let mut rest = core::mem::take(&mut self.whole);
         rest.advance(core::mem::take(&mut self.at));
         rest
     }
 
-    /// Says that nothing may be left.
+    /// Fails if any bytes remain.
     pub fn finish(self) -> Result<(), CodecError> {
         match self.left() {
             0 => Ok(()),

@@ -1,5 +1,4 @@
-//! Who, where and how far: one type per kind of number, so that swapped
-//! arguments stop compiling.
+//! Defines one type per kind of identifier or position, so that swapped arguments do not compile.
 
 use core::fmt;
 
@@ -13,7 +12,7 @@ macro_rules! number {
         pub struct $name(pub u64);
 
         impl $name {
-            /// The number before every number that is ever given out.
+            /// Lower than every assigned number.
             pub const ZERO: Self = Self(0);
 
             /// The number that follows this one.
@@ -49,7 +48,7 @@ number!(
     NodeId, |it, f| show_id("n", it, f)
 );
 number!(
-    /// A replica group: the copies of one shard. 0 is the directory, 1 the keyspace `default`.
+    /// A replica group: the replicas of one shard. 0 is the metadata group, 1 the keyspace `default`.
     GroupId, "g"
 );
 number!(
@@ -57,8 +56,8 @@ number!(
     Index, "i"
 );
 number!(
-    /// The place of a write in a lane's log. Every write gets the next one;
-    /// durability is one growing serial, never an index.
+    /// A log sequence number: the position of a write in a lane's log. Each write gets the next one. Durability is
+    /// tracked as one increasing LSN, never as an index.
     Lsn, "s"
 );
 number!(
@@ -66,7 +65,7 @@ number!(
     Era, "e"
 );
 number!(
-    /// One life of a replica's disk: a wiped disk comes back with another one.
+    /// The incarnation of a replica's disk. A wiped disk gets a new one.
     Incarnation, "x"
 );
 number!(
@@ -82,7 +81,7 @@ number!(
     Revision, "r"
 );
 number!(
-    /// A request that somebody outside the node waits for; given by the caller, never reused.
+    /// Identifies a request from outside the node; assigned by the caller, never reused.
     RequestId, "a"
 );
 number!(
@@ -90,36 +89,35 @@ number!(
     WatchKey, "w"
 );
 
-/// Ids of members and clusters are drawn from all numbers of 64 bits. People see them as etcd
-/// and `member list` show them, so that one search finds a member everywhere. Small ones are given
-/// by hand, in simulated worlds: there `n1` is a name.
+/// Member and cluster ids span all 64 bits. They are formatted as in etcd and `member list`, so that one search finds
+/// a member everywhere. Small ids are assigned by hand in simulations and shown as `n1`.
 fn show_id(prefix: &str, id: u64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     if id <= u64::from(u16::MAX) { write!(f, "{prefix}{id}") } else { write!(f, "{id:x}") }
 }
 
 impl GroupId {
-    /// The group that replicates the directory: nodes, keyspaces, shard map, users.
+    /// The group that replicates cluster metadata: nodes, keyspaces, shard map, users.
     pub const METADATA: Self = Self(0);
     /// The group that replicates the keyspace `default`.
     pub const DEFAULT: Self = Self(1);
 }
 
-/// Who may decide: Raft's term, Paxos's ballot, Zab's epoch, with its owner.
+/// Raft's term, Paxos's ballot or Zab's epoch, together with the node that owns it.
 ///
-/// Ordered by round first, so two claims of one round by different nodes differ.
+/// Ordered by round, then by node, so campaigns of different nodes in one round differ.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ballot {
-    /// Grows with every claim.
+    /// Increases with every campaign.
     pub round: u64,
-    /// The node that claims.
+    /// The campaigning node.
     pub node: NodeId,
 }
 
 impl Ballot {
-    /// Before the first claim.
+    /// The ballot before the first campaign.
     pub const ZERO: Self = Self { round: 0, node: NodeId(0) };
 
-    /// The claim of `node` in `round`.
+    /// The ballot of `node` in `round`.
     #[must_use]
     pub const fn new(round: u64, node: NodeId) -> Self {
         Self { round, node }
@@ -138,8 +136,7 @@ impl fmt::Debug for Ballot {
     }
 }
 
-/// Some bytes, by their content: see [`crate::checksum::content_id`]. Shown as
-/// 64 hexadecimal digits.
+/// The content hash of a chunk: see [`crate::checksum::content_id`]. Shown as 64 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChunkId(pub [u8; 32]);
 

@@ -1,8 +1,7 @@
-//! The words all rooms share: identities, time, randomness, bytes, bounds, checks.
+//! Provides what all crates share: identifiers, time, randomness, encoding, limits and assertions.
 //!
-//! Nothing here knows a protocol, a key or a disk. The room is `no_std` so that
-//! a clock, a socket, a thread or a randomly seeded map cannot be reached from
-//! it, nor from the pure crates that are built the same way.
+//! Nothing here depends on a protocol, a key or a disk. Like the other pure crates it is `no_std`, so it cannot use a
+//! clock, a socket, a thread or a randomly seeded map.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

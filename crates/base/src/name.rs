@@ -1,4 +1,4 @@
-//! From names to ids, for what people name.
+//! Derives keyspace ids from names.
 
 use crate::checksum::hash64;
 use crate::id::KeyspaceId;
@@ -7,8 +7,7 @@ impl KeyspaceId {
     /// The keyspace that every cluster has.
     pub const DEFAULT: Self = Self(1);
 
-    /// The id of the keyspace with this name: a hash, so that whoever knows the name needs
-    /// to ask nobody. None of them is that of a group.
+    /// The id of the keyspace with this name. It is a hash, so no lookup is needed. No hashed id equals a group id.
     #[must_use]
     pub fn named(name: &str) -> Self {
         match name {

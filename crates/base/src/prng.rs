@@ -1,4 +1,4 @@
-//! Randomness that a seed decides: the only kind the pure crates have.
+//! Provides seeded, deterministic randomness, the only kind available to the pure crates.
 
 use core::time::Duration;
 
@@ -11,15 +11,14 @@ pub struct Prng {
 }
 
 impl Prng {
-    /// The stream of numbers that `seed` stands for, the same on every machine.
+    /// Creates a generator. A seed yields the same sequence on every machine.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let mut mix = seed;
         Self { state: core::array::from_fn(|_| splitmix(&mut mix)) }
     }
 
-    /// A generator of its own, decided by this one: independent parts of a
-    /// world do not disturb each other's draws.
+    /// Derives a separate generator, so that independent components do not affect each other's draws.
     #[must_use]
     pub fn fork(&mut self) -> Self {
         Self::new(self.next())

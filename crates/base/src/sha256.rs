@@ -1,27 +1,27 @@
-//! SHA-256 (FIPS 180-4), for what strangers check: the sum at the end of a backup.
+//! Provides SHA-256 (FIPS 180-4) for the checksum at the end of a backup, which external tools verify.
 
 use sha2::Digest;
 
-/// Bytes of a sum.
+/// The length of a digest.
 pub const SHA256_BYTES: usize = 32;
 
-/// A sum in the making.
+/// An incremental SHA-256 hasher.
 #[derive(Clone, Default, Debug)]
 pub struct Sha256(sha2::Sha256);
 
 impl Sha256 {
-    /// Of nothing yet.
+    /// Creates an empty hasher.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Goes on with these bytes.
+    /// Appends `bytes` to the input.
     pub fn add(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The sum of everything.
+    /// Returns the digest.
     #[must_use]
     pub fn finish(self) -> [u8; SHA256_BYTES] {
         self.0.finalize().into()

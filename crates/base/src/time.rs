@@ -1,16 +1,15 @@
-//! Time is an argument: a number that the world passes in, never a clock that is read.
+//! Represents time as a value that callers pass in. The pure crates never read a clock.
 
 use core::fmt;
 use core::ops::{Add, AddAssign, Sub};
 use core::time::Duration;
 
-/// Nanoseconds of a clock that never goes back, counted from a start that the
-/// world chooses (the real one: boot of the machine; the simulated one: zero).
+/// Nanoseconds on a monotonic clock. The origin is machine boot in production and zero in simulation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Time(pub u64);
 
 impl Time {
-    /// The start of the world's clock.
+    /// The clock's origin.
     pub const ZERO: Self = Self(0);
 
     /// The time since `earlier`; zero if `earlier` is later.

@@ -1,4 +1,4 @@
-//! What a certificate says: for whom it is, and how long.
+//! Extracts the subject, hosts and validity period from an X.509 certificate.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -7,14 +7,14 @@ use std::net::IpAddr;
 use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// What a certificate says.
+/// The relevant fields of an X.509 certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
-    /// The common name of its subject; users are called by it.
+    /// The subject's common name, which serves as the user name.
     pub common_name: Option<String>,
-    /// The hosts that may show it: names and addresses.
+    /// The subject alternative names: DNS names and IP addresses.
     pub hosts: Vec<String>,
-    /// Whether it signs others.
+    /// Whether it is a CA certificate.
     pub is_authority: bool,
     /// In seconds since 1970.
     pub not_before: i64,
@@ -23,7 +23,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Reads one. Nothing if it is none.
+    /// Parses a DER certificate; `None` if it is malformed.
     #[must_use]
     pub fn read(der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
@@ -40,7 +40,7 @@ impl Certificate {
         })
     }
 
-    /// Reads all in a file in PEM.
+    /// Parses all certificates in a PEM file.
     #[must_use]
     pub fn read_pem(text: &[u8]) -> Vec<Self> {
         let all = CertificateDer::pem_slice_iter(text).filter_map(Result::ok);
@@ -67,13 +67,13 @@ fn host(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-/// Whether a certificate may be shown by this host, a name or an address.
+/// Whether a certificate is valid for this DNS name or IP address.
 pub(crate) fn covers(certificate: &CertificateDer<'_>, host: &str) -> bool {
     let Ok(parsed) = ParsedCertificate::try_from(certificate) else { return false };
     server_name(host).is_some_and(|name| rustls::client::verify_server_name(&parsed, &name).is_ok())
 }
 
-/// A host as TLS wants it: without port, and without the brackets of IPv6.
+/// Converts a host without port to a TLS server name, removing IPv6 brackets.
 pub(crate) fn server_name(host: &str) -> Option<ServerName<'static>> {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(bare.to_owned()).ok()

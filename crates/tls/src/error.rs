@@ -1,4 +1,4 @@
-//! What is wrong with files, and why two sides do not talk, in words that an operator can act on.
+//! Describes configuration and handshake errors in terms that an operator can act on.
 
 use crate::certificate::date;
 use rustls::{AlertDescription, CertificateError};
@@ -11,20 +11,20 @@ pub enum Error {
     /// A file cannot be read.
     #[error("{}: {why}", path.display())]
     Read {
-        /// Which one.
+        /// The file.
         path: PathBuf,
         /// The system's reason.
         why: io::Error,
     },
-    /// A file does not hold what it should.
+    /// A file has invalid content.
     #[error("{}: {why}", path.display())]
     Content {
-        /// Which one.
+        /// The file.
         path: PathBuf,
         /// What is wrong with it.
         why: String,
     },
-    /// What was asked for does not fit together.
+    /// The options are inconsistent.
     #[error("{0}")]
     Options(String),
 }
@@ -35,13 +35,13 @@ impl Error {
     }
 }
 
-/// Why a connection is not secure, and was given up. Nothing that was sent over it was processed.
+/// A TLS failure that closed a connection. Nothing that was sent over it was processed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Fault(pub(crate) String);
 
 impl Fault {
-    /// The fault behind an error of a connection, if that is what ended it.
+    /// Finds the TLS failure in an error's source chain, if there is one.
     #[must_use]
     pub fn of<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a Self> {
         let mut next = Some(error);
@@ -49,7 +49,7 @@ impl Fault {
             if let Some(fault) = error.downcast_ref::<Self>() {
                 return Some(fault);
             }
-            // The source of an `io::Error` is that of what it holds.
+            // `io::Error::source` skips the wrapped error, so use `get_ref`.
             let held = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
             next = match held {
                 Some(held) => Some(held),
@@ -60,7 +60,7 @@ impl Fault {
     }
 }
 
-/// The same error; one of TLS in plain words.
+/// Replaces a rustls error with a readable explanation.
 pub(crate) fn explained(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::UnexpectedEof {
         return error.kind().into();
@@ -113,7 +113,7 @@ fn bare(name: &str) -> &str {
     inner.trim_end_matches(')').trim_matches('"')
 }
 
-/// What the other side says of us when it gives up.
+/// Explains an alert from the peer.
 fn refusal(alert: AlertDescription) -> String {
     let why = match alert {
         AlertDescription::CertificateExpired => "it says that ours has expired or is not valid yet",

@@ -1,4 +1,4 @@
-//! The files that certificates, keys and lists of revoked certificates come from.
+//! Reads certificates, keys and certificate revocation lists (CRLs) from files.
 
 use crate::error::Error;
 use rustls::RootCertStore;
@@ -7,28 +7,28 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Where everything is.
+/// The paths of the TLS files.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Files {
-    /// What this side shows.
+    /// The certificate and key that this side presents.
     pub own: Option<KeyPair>,
-    /// The authorities whose certificates the other side may show.
+    /// The trusted CA certificates.
     pub authorities: Option<PathBuf>,
-    /// The certificates that are not accepted any more.
+    /// The certificate revocation lists.
     pub revoked: Option<PathBuf>,
 }
 
 /// A certificate and its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyPair {
-    /// The certificate, and those between it and its authority.
+    /// The certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
 }
 
-/// What is in the files. Compared to see whether they have changed: times of files lie when a directory
-/// is exchanged as a whole. Never printed, for a key is in it.
+/// The contents of the files. They are compared to detect changes, because modification times are unreliable when a
+/// whole directory is swapped. Never print this: it contains a private key.
 #[derive(Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     own: Option<(Vec<u8>, Vec<u8>)>,
@@ -47,7 +47,7 @@ impl Files {
         })
     }
 
-    /// The certificates and the key that this side shows.
+    /// The certificate chain and key that this side presents.
     pub(crate) fn own(
         &self,
         contents: &Contents,
@@ -81,7 +81,7 @@ impl Files {
         let (Some(path), Some(text)) = (&self.revoked, &contents.revoked) else {
             return Ok(Vec::new());
         };
-        // A sequence of ASN.1.
+        // DER begins with the tag of an ASN.1 SEQUENCE.
         if text.first() == Some(&0x30) {
             return Ok(vec![text.clone().into()]);
         }

@@ -1,4 +1,4 @@
-//! Makes certificates, for clusters that have no authority of their own and for tests.
+//! Issues certificates, for clusters without a certificate authority and for tests.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
@@ -10,13 +10,13 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use time::{Duration, OffsetDateTime};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-/// Clocks differ: what was made a moment ago is valid on a machine that is behind.
+/// The allowance for clock skew, so that a new certificate is valid on a machine whose clock is behind.
 const CLOCKS_DIFFER: Duration = Duration::hours(1);
 
-/// A list of revoked certificates has no end here: it counts until it is replaced.
+/// The validity of a CRL, long enough that it applies until it is replaced.
 const LIST_DAYS: i64 = 3650;
 
-/// From when until when a certificate is valid, in days from now.
+/// A validity period, in days from now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Days {
     /// The first; 0 is today.
@@ -37,9 +37,9 @@ pub struct Issued {
 /// What may be done with a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose<'a> {
-    /// A node accepts and dials, at these hosts.
+    /// Server and client authentication for a node at these hosts.
     Node(&'a [String]),
-    /// A client dials. No host is in its certificate, so that it opens no peer port.
+    /// Client authentication. The certificate names no host, so peer ports reject it.
     Client,
 }
 
@@ -47,14 +47,14 @@ pub enum Purpose<'a> {
 /// P-384, and 116 with this one.
 const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
 
-/// An authority: a certificate that signs others.
+/// A certificate authority (CA).
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    /// A new one. Its key signs everything: keep it in a safe place.
+    /// Creates a self-signed CA. Its key signs all certificates, so store it safely.
     pub fn create(name: &str, days: Days) -> Result<Issued, String> {
         let mut params = params(name, &[], days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -62,7 +62,7 @@ impl Authority {
         self_signed(&params)
     }
 
-    /// One that was made before, here or elsewhere.
+    /// Loads an existing CA.
     pub fn load(issued: &Issued) -> Result<Self, String> {
         let key = KeyPair::from_pem(&issued.key).map_err(text)?;
         let issuer = Issuer::from_ca_cert_pem(&issued.certificate, key).map_err(text)?;
@@ -85,12 +85,12 @@ impl Authority {
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
-    /// A list that revokes nothing: nodes can be given one before there is anything to revoke.
+    /// Creates an empty CRL, so that nodes can be configured with one before anything is revoked.
     pub fn revoke_nothing(&self) -> Result<String, String> {
         self.list(&[])
     }
 
-    /// A list that revokes a certificate, and all that an older list does.
+    /// Creates a CRL with `certificate` and all entries of `older`.
     pub fn revoke(&self, certificate: &str, older: Option<&str>) -> Result<String, String> {
         let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(text)?;
         let (_, parsed) = X509Certificate::from_der(&der).map_err(text)?;
@@ -122,7 +122,7 @@ impl Authority {
     }
 }
 
-/// A certificate for these hosts that nobody but itself vouches for.
+/// Creates a self-signed server certificate for these hosts.
 pub fn for_hosts(name: &str, hosts: &[String], days: Days) -> Result<Issued, String> {
     let mut params = params(name, hosts, days)?;
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -146,7 +146,7 @@ fn params(name: &str, hosts: &[String], days: Days) -> Result<CertificateParams,
     Ok(params)
 }
 
-/// The numbers of the certificates that a list revokes.
+/// The serial numbers in a CRL.
 fn serials(list: &str) -> Result<Vec<Vec<u8>>, String> {
     let der = CertificateRevocationListDer::from_pem_slice(list.as_bytes()).map_err(text)?;
     let (_, parsed) = CertificateRevocationList::from_der(&der).map_err(text)?;

@@ -1,9 +1,7 @@
-//! Transport security for every connection: one way to accept, one way to dial, and the certificates
-//! for both.
+//! Provides TLS for all connections: accepting, dialling and certificate management.
 //!
-//! A [`Security`] is made from files and read again when they change. It turns a socket into a
-//! [`Stream`], which may also be a plain one, so that no caller has two paths. [`issue`] makes
-//! certificates for clusters that have no other authority.
+//! A [`Security`] is loaded from files and reloaded when they change. It turns a socket into a [`Stream`], which may
+//! also be plaintext, so callers need only one code path. [`issue`] creates certificates for clusters without a CA.
 
 mod certificate;
 mod error;

@@ -1,5 +1,5 @@
-//! The halves of a connection over which only the side that dialled speaks. Any thread can write to the
-//! one without waiting, while a task waits for the end of the other.
+//! Splits a connection on which only the dialling side sends. Any thread can write to the sending half without
+//! blocking, while a task waits on the receiving half for the connection to close.
 
 use crate::error::explained;
 use crate::stream::Stream;
@@ -12,14 +12,14 @@ use tokio_rustls::TlsStream;
 
 type Session = Arc<Mutex<Connection>>;
 
-/// The half that speaks.
+/// The sending half.
 #[derive(Debug)]
 pub struct Sending {
     socket: OwnedWriteHalf,
     session: Option<Session>,
 }
 
-/// The half over which nothing comes but the end.
+/// The receiving half, which only detects that the connection has closed.
 #[derive(Debug)]
 pub struct Receiving {
     socket: OwnedReadHalf,
@@ -27,7 +27,7 @@ pub struct Receiving {
 }
 
 impl Stream {
-    /// Divides a connection whose other side says nothing any more.
+    /// Splits a connection whose peer sends no more data.
     #[must_use]
     pub fn one_way(self) -> (Receiving, Sending) {
         let (socket, session) = match self {
@@ -55,7 +55,7 @@ impl Stream {
 }
 
 impl Sending {
-    /// Writes as much as is taken at once. With TLS some of that may still be here: [`Self::try_flush`].
+    /// Writes as much as possible without blocking. With TLS some of it may stay buffered: see [`Self::try_flush`].
     pub fn try_write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         let Some(session) = &self.session else { return self.socket.try_write_vectored(parts) };
         let mut session = lock(session);
@@ -67,13 +67,12 @@ impl Sending {
         }
     }
 
-    /// Hands to the system what was taken and is still here; an error of the kind `WouldBlock` if it does not
-    /// take everything.
+    /// Writes buffered data to the socket. Fails with `WouldBlock` if some remains.
     pub fn try_flush(&self) -> io::Result<()> {
         self.session.as_ref().map_or(Ok(()), |session| self.send(&mut lock(session)))
     }
 
-    /// Waits until the system takes more.
+    /// Waits until the socket is writable.
     pub async fn writable(&self) -> io::Result<()> {
         self.socket.writable().await
     }
@@ -93,7 +92,7 @@ impl Sending {
 }
 
 impl Receiving {
-    /// Waits for the end of the connection, and says how it ended.
+    /// Waits until the connection closes, and returns the reason.
     pub async fn end(&mut self) -> io::Error {
         loop {
             match self.received().await {
@@ -104,7 +103,7 @@ impl Receiving {
         }
     }
 
-    /// Takes what comes, which with TLS may be a new key or a farewell.
+    /// Processes incoming bytes, which with TLS may be a key update or `close_notify`.
     async fn received(&self) -> io::Result<()> {
         let talks =
             || io::Error::new(io::ErrorKind::InvalidData, "the peer talks on a one-way line");

@@ -1,4 +1,4 @@
-//! What one side of TLS is told, and what is made of it: the configurations of the library.
+//! Builds rustls configurations from TLS options.
 
 use crate::certificate::Certificate;
 use crate::error::Error;
@@ -14,14 +14,14 @@ use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
 use tracing::warn;
 
-/// What is spoken inside. Clients of gRPC offer HTTP/2 alone; those that offer both want pages, such as health and
-/// metrics, which are served over HTTP/1.
+/// The ALPN protocols, by preference. gRPC clients offer only HTTP/2. Clients that offer both want pages such as
+/// health and metrics, which are served over HTTP/1.
 const PROTOCOLS: [&[u8]; 2] = [b"http/1.1", b"h2"];
 
-/// Certificates that end sooner are warned of when they are read.
+/// Loading a certificate that expires sooner than this logs a warning.
 const DAYS_LEFT_MIN: i64 = 14;
 
-/// What one side of TLS is told.
+/// The TLS configuration of one endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options {
     /// Certificates and keys.
@@ -33,31 +33,31 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// A client that trusts whom this machine trusts.
+    /// A client that trusts the system's CAs.
     fn default() -> Self {
         let (files, rules) = (Files::default(), Rules::default());
         Self { files, rules, role: Role::Client { verify: true } }
     }
 }
 
-/// Who shows and who checks certificates.
+/// Determines which certificates are presented and verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// Accepts clients, and shows its certificate. Whether they must show one too.
+    /// Accepts clients and presents its certificate.
     Server {
-        /// They must.
+        /// Whether clients must present a certificate.
         client_certificates: bool,
     },
-    /// Accepts and dials; both sides show a certificate.
+    /// Accepts and dials, with mutual TLS.
     Peer,
-    /// Dials, and shows a certificate if it has one. Whether that of the server is checked.
+    /// Dials, and presents a certificate if it has one.
     Client {
-        /// It is.
+        /// Whether to verify the server's certificate.
         verify: bool,
     },
 }
 
-/// What is made of the files.
+/// The rustls configurations and verifiers built from the files.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
     pub(crate) accepts: Option<(Arc<ServerConfig>, Arc<dyn ClientCertVerifier>)>,
@@ -105,7 +105,7 @@ impl Options {
             WebPkiClientVerifier::builder_with_provider(authorities, self.rules.provider());
         let revoked = self.files.revoked(contents)?;
         if !revoked.is_empty() {
-            // A list covers the certificates of its own authority.
+            // A CRL covers only the certificates of its own CA.
             builder = builder.with_crls(revoked).allow_unknown_revocation_status();
         }
         builder.build().map_err(|why| self.list_fault(&why))
@@ -126,7 +126,7 @@ impl Options {
         Ok(builder.build().map_err(|why| self.list_fault(&why))?)
     }
 
-    /// Authorities were checked before; what is left is the list of revoked certificates.
+    /// The CAs were validated earlier, so the error concerns the CRL if there is one.
     fn list_fault(&self, why: &rustls::server::VerifierBuilderError) -> Error {
         match &self.files.revoked {
             Some(path) => Error::content(path, why),
@@ -152,7 +152,7 @@ impl Options {
             .with_single_cert(chain, key)
             .map_err(|why| self.own_fault(&why))?;
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
-        // A session that is taken up again would not show its certificate, which may have ended.
+        // A resumed session would skip the check of its certificate, which may no longer be valid.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
@@ -192,7 +192,7 @@ impl Options {
         }
     }
 
-    /// The certificate that is shown may be refused soon, or already.
+    /// Warns if this side's certificate has expired or expires soon.
     fn warn_of_end(&self, contents: &Contents) -> Result<(), Error> {
         let own = self.files.own(contents)?;
         let first = own.as_ref().and_then(|(chain, _)| Certificate::read(chain.first()?));
@@ -207,7 +207,7 @@ impl Options {
 }
 
 impl Loaded {
-    /// Whether a certificate that was good when it was shown is revoked now.
+    /// Whether a certificate that was valid at the handshake is now revoked.
     pub(crate) fn revokes(
         &self,
         chain: &[CertificateDer<'_>],

@@ -6,13 +6,13 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// Every connection of TLS begins with a record of this type.
+/// The record type that begins every TLS connection.
 const HANDSHAKE: u8 = 0x16;
 
-/// That with which one is refused.
+/// The record type of a TLS alert.
 const ALERT: u8 = 0x15;
 
-/// For clients of HTTP/1; the words are Go's, which people look for.
+/// The response for HTTP/1 clients. It uses Go's wording, which people search for.
 const HTTP1: &[u8] = b"HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\n\
                        Client sent an HTTP request to an HTTPS server.\n";
 
@@ -26,7 +26,7 @@ const SETTINGS_BYTES: usize = 9;
 /// How long a rejected connection stays open for the other side to close it.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
 
-/// Waits for the first byte. If it is none of TLS, answers and gives the connection up.
+/// Peeks at the first bytes. If they are not TLS, sends an error and closes the connection.
 pub(crate) async fn check(socket: &mut TcpStream) -> io::Result<()> {
     let mut first = [0; 3];
     let count = socket.peek(&mut first).await?;
@@ -50,7 +50,7 @@ pub(crate) async fn close_gracefully(socket: &mut TcpStream) {
     let _ = tokio::time::timeout(DRAIN_MAX, drain).await;
 }
 
-/// Whether this is what a port with TLS says to a client without: the above, or an alert of TLS.
+/// Whether `answer` is a TLS port's rejection of a plaintext client: the GOAWAY above, or a TLS alert.
 #[must_use]
 pub fn needs_tls(answer: &[u8]) -> bool {
     answer.starts_with(&[ALERT, 3]) || HTTP2.starts_with(answer) && answer.len() > SETTINGS_BYTES

@@ -1,4 +1,4 @@
-//! Which versions of TLS and which cipher suites are spoken, by the names that etcd's flags take.
+//! Parses the allowed TLS versions and cipher suites, using the names of etcd's flags.
 
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::version::{TLS12, TLS13};
@@ -10,12 +10,12 @@ use std::sync::Arc;
 pub struct Rules {
     without_12: bool,
     without_13: bool,
-    /// Those of TLS 1.2, by name; empty: all.
+    /// The allowed TLS 1.2 suites; empty allows all.
     suites: Vec<String>,
 }
 
 impl Rules {
-    /// Reads `TLS1.2`, `TLS1.3` and names of cipher suites. Nothing, or an empty text, is the default.
+    /// Parses `TLS1.2`, `TLS1.3` and cipher suite names. An empty string selects the default.
     pub fn parse(min: &str, max: &str, suites: &str) -> Result<Self, String> {
         let without_12 = version("tls-min-version", min)? == Some(3);
         let without_13 = version("tls-max-version", max)? == Some(2);
@@ -39,7 +39,7 @@ impl Rules {
         all.into_iter().filter(|(_, without)| !without).map(|(version, _)| version).collect()
     }
 
-    /// The cryptography, with the suites that are allowed.
+    /// The crypto provider, restricted to the allowed suites.
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
         let mut provider = aws_lc_rs::default_provider();
         if !self.suites.is_empty() {

@@ -1,4 +1,4 @@
-//! Certificates and rules in use, read again when their files change; accepting and dialling with them.
+//! Accepts and dials connections, and reloads certificates when their files change.
 
 use crate::certificate::{Certificate, server_name};
 use crate::error::{Error, Fault, explained};
@@ -14,10 +14,10 @@ use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tracing::{info, warn};
 
-/// How often the files are looked at.
+/// How often the files are checked for changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Certificates and rules in use.
+/// The active TLS configuration.
 #[derive(Debug)]
 pub struct Security {
     options: Options,
@@ -25,7 +25,7 @@ pub struct Security {
     loaded: watch::Sender<Arc<Loaded>>,
 }
 
-/// What was read last, and what was wrong with it if it could not be used.
+/// The last usable file contents, and the last reload error.
 struct Read {
     contents: Contents,
     complaint: String,
@@ -37,8 +37,7 @@ impl std::fmt::Debug for Read {
     }
 }
 
-/// Accepts a connection: with TLS if there is `security`, else as it is. It is for the caller to give up
-/// whoever takes too long.
+/// Accepts a connection, with TLS if `security` is given. The caller must enforce a handshake timeout.
 pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::Result<Stream> {
     let Some(security) = security else { return Ok(Stream::Plain(socket)) };
     plaintext::check(&mut socket).await?;
@@ -86,7 +85,7 @@ pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> 
 }
 
 impl Security {
-    /// Reads all files. Whatever is wrong with them is said now and not at the first connection.
+    /// Loads all files, so that errors surface now instead of at the first connection.
     pub fn new(options: Options) -> Result<Arc<Self>, Error> {
         let contents = options.files.read()?;
         let loaded = watch::Sender::new(Arc::new(options.load(&contents)?));
@@ -101,8 +100,7 @@ impl Security {
         read.contents.authorities.as_deref().map(Certificate::read_pem).unwrap_or_default()
     }
 
-    /// When the certificate that is shown expires, or the first of those that vouch for it: in seconds since
-    /// 1970.
+    /// The earliest expiry in this side's certificate chain, in seconds since 1970.
     #[must_use]
     pub fn expires(&self) -> Option<i64> {
         let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
@@ -119,8 +117,8 @@ impl Security {
         }
     }
 
-    /// Takes what is in the files now. If that cannot be used, perhaps because only one of them was replaced
-    /// yet, what was there before stays.
+    /// Reloads the files. If they are unusable, perhaps because only one has been replaced so far, the previous
+    /// configuration stays active.
     fn refresh(&self) {
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         let loaded = match self.options.files.read() {

@@ -1,4 +1,4 @@
-//! A connection with or without TLS: one type, so that nobody needs to know.
+//! Provides one stream type for plaintext and TLS connections.
 
 use crate::certificate::{self, Certificate};
 use crate::error::explained;
@@ -18,21 +18,21 @@ use tokio_rustls::TlsStream;
 pub enum Stream {
     /// Without TLS.
     Plain(TcpStream),
-    /// With TLS, and who is at the other side if that showed a certificate.
+    /// With TLS, and the peer's identity if it presented a certificate.
     Secure(Box<TlsStream<TcpStream>>, Option<Peer>),
 }
 
-/// Who is at the other side of a connection, as a certificate says that was checked.
+/// The identity of the remote side, from its verified certificate.
 #[derive(Clone, Debug)]
 pub struct Peer {
     pub(crate) chain: Vec<CertificateDer<'static>>,
-    /// The name that it was dialled by; nothing if it has dialled.
+    /// The server name that was dialled; `None` for an accepted connection.
     pub(crate) dialled: Option<ServerName<'static>>,
     pub(crate) loaded: watch::Receiver<Arc<Loaded>>,
 }
 
 impl Stream {
-    /// One with TLS; who has dialled says by which name.
+    /// Wraps a TLS stream. `dialled` is the server name of an outgoing connection.
     pub(crate) fn secure(
         stream: TlsStream<TcpStream>,
         dialled: Option<ServerName<'static>>,
@@ -52,7 +52,7 @@ impl Stream {
         }
     }
 
-    /// Who is at the other side.
+    /// The peer's identity, if it presented a certificate.
     #[must_use]
     pub const fn peer(&self) -> Option<&Peer> {
         match self {
@@ -69,7 +69,7 @@ impl Stream {
 }
 
 impl Peer {
-    /// What its certificate says.
+    /// The peer's parsed certificate.
     #[must_use]
     pub fn certificate(&self) -> Option<Certificate> {
         Certificate::read(self.chain.first()?)
@@ -81,7 +81,7 @@ impl Peer {
         self.chain.first().is_some_and(|own| certificate::covers(own, host))
     }
 
-    /// Waits until a list that was read anew revokes its certificate.
+    /// Waits until a reloaded CRL revokes the peer's certificate.
     pub async fn revoked(mut self) {
         while self.loaded.changed().await.is_ok() {
             let loaded = Arc::clone(&self.loaded.borrow_and_update());

@@ -1,4 +1,4 @@
-//! A client that takes whatever certificate a server shows, because its user said so.
+//! Accepts any server certificate, for clients whose user has disabled verification.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};

@@ -229,7 +229,7 @@ proptest! {
                     StreamOut::Open { key, .. } => waiting.push(key),
                     StreamOut::Close { key } => waiting.retain(|waits| *waits != key),
                     StreamOut::Progress { .. } => {}
-                    StreamOut::Say(response) => answers += usize::from(response.created),
+                    StreamOut::Send(response) => answers += usize::from(response.created),
                 }
             }
             let event = match event {

@@ -1,7 +1,7 @@
 //! Alarms and compaction: what clients ask and what they are told.
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
-use api::etcd::alarm::{self, AlarmAsk};
+use api::etcd::alarm::{self, AlarmOperation};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::Ask;
@@ -21,7 +21,7 @@ fn reply(result: Result<OpReply, KvError>) -> Reply {
     Reply { revision: Revision(11), result }
 }
 
-fn asked(action: i32, alarm: i32) -> AlarmAsk {
+fn asked(action: i32, alarm: i32) -> AlarmOperation {
     alarm::alarm(AlarmRequest { action, member_id: 4, alarm })
 }
 
@@ -34,9 +34,9 @@ fn shown(response: &AlarmResponse) -> Vec<(u64, i32)> {
 
 #[test]
 fn a_list_is_of_one_kind_or_of_all_and_of_every_member() {
-    assert_eq!(asked(GET, 0), AlarmAsk::List(None));
-    assert_eq!(asked(GET, 1), AlarmAsk::List(Some(AlarmKind::NoSpace)));
-    assert_eq!(asked(GET, 2), AlarmAsk::List(Some(AlarmKind::Corrupt)));
+    assert_eq!(asked(GET, 0), AlarmOperation::List(None));
+    assert_eq!(asked(GET, 1), AlarmOperation::List(Some(AlarmKind::NoSpace)));
+    assert_eq!(asked(GET, 2), AlarmOperation::List(Some(AlarmKind::Corrupt)));
     let alarms = [FULL, DAMAGED];
     assert_eq!(shown(&alarm::listed(&alarms, None, HEADER)), [(4, 1), (3, 2)]);
     let corrupt = alarm::listed(&alarms, Some(AlarmKind::Corrupt), HEADER);
@@ -46,7 +46,7 @@ fn a_list_is_of_one_kind_or_of_all_and_of_every_member() {
 
 #[test]
 fn an_alarm_is_raised_and_called_off_for_the_member_that_is_named() {
-    let change = |raise| AlarmAsk::Change(AlarmChange { alarm: FULL, raise });
+    let change = |raise| AlarmOperation::Change(AlarmChange { alarm: FULL, raise });
     assert_eq!(asked(ACTIVATE, 1), change(true));
     assert_eq!(asked(DEACTIVATE, 1), change(false));
 }
@@ -55,7 +55,7 @@ fn an_alarm_is_raised_and_called_off_for_the_member_that_is_named() {
 fn without_an_alarm_or_an_action_that_exists_nothing_is_done() {
     let pairs = [(ACTIVATE, 0), (DEACTIVATE, 0), (ACTIVATE, 3), (GET, -1), (3, 1), (-1, 0)];
     for (action, kind) in pairs {
-        assert_eq!(asked(action, kind), AlarmAsk::Nothing, "{action} {kind}");
+        assert_eq!(asked(action, kind), AlarmOperation::Nothing, "{action} {kind}");
     }
 }
 

@@ -4,7 +4,7 @@
 use api::etcd::error::Status;
 use api::etcd::fragment::PART_BYTES_MAX;
 use api::etcd::header::Header;
-use api::etcd::sheet::Sheets;
+use api::etcd::encoded_events::EncodedEvents;
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream};
 use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use api::etcd::wire::etcdserverpb::{
@@ -88,8 +88,8 @@ impl Bench {
             Changes { revision: Revision(at), changes: changes.into() }
         };
         let batches: Vec<Changes> = batches.into_iter().map(batch).collect();
-        let sheets = Sheets::new(&batches).into();
-        self.tell(key, WatchEvent::Changes { revision: Revision(store), sheets })
+        let encoded = EncodedEvents::new(&batches).into();
+        self.tell(key, WatchEvent::Changes { revision: Revision(store), encoded })
     }
 
     fn ask_progress(&mut self) -> Vec<StreamOut> {
@@ -154,7 +154,7 @@ fn deletion(revision: u64) -> Change {
 
 fn said(out: Vec<StreamOut>) -> Vec<WatchResponse> {
     let say = |out| match out {
-        StreamOut::Say(response) => Some(response),
+        StreamOut::Send(response) => Some(response),
         _ => None,
     };
     out.into_iter().filter_map(say).collect()

@@ -12,8 +12,8 @@ macro_rules! invariant {
     ($name:ident, $holds:expr) => {
         assert!($holds, concat!("invariant ", stringify!($name), " broken: ", stringify!($holds)))
     };
-    ($name:ident, $holds:expr, $($say:tt)+) => {
-        assert!($holds, "invariant {} broken: {}", stringify!($name), format_args!($($say)+))
+    ($name:ident, $holds:expr, $($message:tt)+) => {
+        assert!($holds, "invariant {} broken: {}", stringify!($name), format_args!($($message)+))
     };
 }
 

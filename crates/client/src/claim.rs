@@ -8,7 +8,7 @@
 //!
 //! etcd's clients use the same layout, so they can share a queue with this client.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use crate::session::Session;
 use api::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -44,23 +44,23 @@ impl Session {
     async fn queue(&self, name: &[u8], value: Bytes) -> Result<Claim, Error> {
         let prefix = prefix(name);
         let key = Bytes::from([&prefix, format!("{:x}", self.lease()).as_bytes()].concat());
-        let fence = self.stand_in_line(&prefix, &key, value).await.map_err(Error::of_queue)?;
-        let before = RangeRequest { max_create_revision: fence - 1, ..youngest(&prefix) };
+        let fence = self.enqueue(&prefix, &key, value).await.map_err(Error::of_queue)?;
+        let before = RangeRequest { max_create_revision: fence - 1, ..newest(&prefix) };
         loop {
             let found = self.client.range(before.clone()).await?;
             let Some(last) = found.kvs.into_iter().next() else { break };
             let seen = found.header.map_or(0, |header| header.revision);
-            self.client.changed(last.key, seen, |change| change == EventType::Delete).await?;
+            self.client.wait_for_change(last.key, seen, |change| change == EventType::Delete).await?;
         }
         // This session's key may have been deleted during the wait.
         let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let own = self.client.range(own).await?.kvs;
-        let stands = own.first().is_some_and(|kv| kv.create_revision == fence);
-        if stands { Ok(Claim { key, fence }) } else { Err(Error::SessionOver) }
+        let still_queued = own.first().is_some_and(|kv| kv.create_revision == fence);
+        if still_queued { Ok(Claim { key, fence }) } else { Err(Error::SessionOver) }
     }
 
     /// Creates the key if it is missing, and returns its create revision.
-    async fn stand_in_line(&self, prefix: &[u8], key: &Bytes, value: Bytes) -> Result<i64, Error> {
+    async fn enqueue(&self, prefix: &[u8], key: &Bytes, value: Bytes) -> Result<i64, Error> {
         let new = Compare {
             result: CompareResult::Equal as i32,
             target: CompareTarget::Create as i32,
@@ -74,9 +74,9 @@ impl Session {
         // Covering the whole queue makes the transaction fail if the queue spans several shards.
         let failure = vec![RequestOp { request: Some(Op::RequestRange(oldest(prefix))) }];
         let txn = TxnRequest { compare: vec![new], success, failure };
-        let answer = self.client.txn(txn).await?;
-        if answer.succeeded {
-            return Ok(answer.header.map_or(0, |header| header.revision));
+        let response = self.client.txn(txn).await?;
+        if response.succeeded {
+            return Ok(response.header.map_or(0, |header| header.revision));
         }
         // This session queued before and did not wait.
         let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
@@ -91,7 +91,7 @@ pub struct Leaders {
     client: Client,
     prefix: Vec<u8>,
     /// The create and mod revisions of the leader key that was returned last.
-    told: Option<(i64, i64)>,
+    last_reported: Option<(i64, i64)>,
 }
 
 impl Leaders {
@@ -102,15 +102,15 @@ impl Leaders {
             let found = self.client.range(oldest(&self.prefix)).await.map_err(Error::of_queue)?;
             let seen = found.header.map_or(0, |header| header.revision);
             let Some(first) = found.kvs.into_iter().next() else {
-                self.client.appeared(&self.prefix, seen).await?;
+                self.client.wait_for_put(&self.prefix, seen).await?;
                 continue;
             };
             let now = Some((first.create_revision, first.mod_revision));
-            if self.told != now {
-                self.told = now;
+            if self.last_reported != now {
+                self.last_reported = now;
                 return Ok(first);
             }
-            self.client.changed(first.key, seen, |_| true).await?;
+            self.client.wait_for_change(first.key, seen, |_| true).await?;
         }
     }
 }
@@ -119,30 +119,30 @@ impl Client {
     /// Observes the leaders of the election `name`. Nothing is sent before the first [`Leaders::next`].
     #[must_use]
     pub fn leaders(&self, name: &[u8]) -> Leaders {
-        Leaders { client: self.clone(), prefix: prefix(name), told: None }
+        Leaders { client: self.clone(), prefix: prefix(name), last_reported: None }
     }
 
     /// Waits for a `wanted` event on `key` after revision `seen`. Also returns if that history is compacted.
-    async fn changed(
+    async fn wait_for_change(
         &self,
         key: Bytes,
         seen: i64,
         wanted: impl Fn(EventType) -> bool,
     ) -> Result<(), Error> {
         let start_revision = seen + 1;
-        self.happened(WatchCreateRequest { key, start_revision, ..Default::default() }, wanted)
+        self.wait_for_event(WatchCreateRequest { key, start_revision, ..Default::default() }, wanted)
             .await
     }
 
     /// Waits for a put under `prefix` after revision `seen`. Also returns if that history is compacted.
-    async fn appeared(&self, prefix: &[u8], seen: i64) -> Result<(), Error> {
+    async fn wait_for_put(&self, prefix: &[u8], seen: i64) -> Result<(), Error> {
         let RangeRequest { key, range_end, .. } = oldest(prefix);
         let start_revision = seen + 1;
         let all = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
-        self.happened(all, |change| change == EventType::Put).await
+        self.wait_for_event(all, |change| change == EventType::Put).await
     }
 
-    async fn happened(
+    async fn wait_for_event(
         &self,
         request: WatchCreateRequest,
         wanted: impl Fn(EventType) -> bool,
@@ -150,7 +150,7 @@ impl Client {
         let mut watch = self.watch(request);
         loop {
             match watch.next().await {
-                Ok(answer) if answer.events.iter().any(|event| wanted(event.r#type())) => {
+                Ok(response) if response.events.iter().any(|event| wanted(event.r#type())) => {
                     return Ok(());
                 }
                 Ok(_) => {}
@@ -184,7 +184,7 @@ fn oldest(prefix: &[u8]) -> RangeRequest {
 }
 
 /// A request for the newest key under `prefix`.
-fn youngest(prefix: &[u8]) -> RangeRequest {
+fn newest(prefix: &[u8]) -> RangeRequest {
     RangeRequest { sort_order: SortOrder::Descend as i32, ..oldest(prefix) }
 }
 
@@ -196,6 +196,6 @@ mod tests {
     fn a_queue_is_what_lies_below_its_name() {
         let queue = oldest(&prefix(b"backup"));
         assert_eq!((&queue.key[..], &queue.range_end[..]), (&b"backup/"[..], &b"backup0"[..]));
-        assert_eq!(youngest(b"a/").sort_order, SortOrder::Descend as i32);
+        assert_eq!(newest(b"a/").sort_order, SortOrder::Descend as i32);
     }
 }

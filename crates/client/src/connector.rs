@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tls::{Fault, Security, Stream};
+use tls::{TlsFailure, Security, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::Uri;
 use tower_service::Service;
@@ -36,14 +36,14 @@ pub(crate) struct Connector {
     pub(crate) url: String,
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) probes: Probes,
-    pub(crate) refusal: Refusal,
+    pub(crate) rejection: RejectionReason,
 }
 
 /// Why the last connection was closed before its first response, if known.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Refusal(Arc<Mutex<Option<String>>>);
+pub(crate) struct RejectionReason(Arc<Mutex<Option<String>>>);
 
-impl Refusal {
+impl RejectionReason {
     /// Takes the reason. The member processed nothing that was sent over that connection.
     pub(crate) fn take(&self) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
@@ -55,7 +55,7 @@ impl Refusal {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Watched>;
+    type Response = TokioIo<MonitoredStream>;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
 
@@ -64,7 +64,7 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let Self { url, security, probes, refusal } = self.clone();
+        let Self { url, security, probes, rejection } = self.clone();
         Box::pin(async move {
             let stream = tls::dial(security.as_deref(), &url).await?;
             let keepalive = TcpKeepalive::new()
@@ -72,20 +72,20 @@ impl Service<Uri> for Connector {
                 .with_interval(probes.pause)
                 .with_retries(probes.count);
             SockRef::from(stream.socket()).set_tcp_keepalive(&keepalive)?;
-            Ok(TokioIo::new(Watched { stream, refusal: Some(refusal) }))
+            Ok(TokioIo::new(MonitoredStream { stream, rejection: Some(rejection) }))
         })
     }
 }
 
 /// A connection whose first read is checked for a rejection.
 #[derive(Debug)]
-pub(crate) struct Watched {
+pub(crate) struct MonitoredStream {
     stream: Stream,
     /// Records the rejection; `None` after the first read.
-    refusal: Option<Refusal>,
+    rejection: Option<RejectionReason>,
 }
 
-impl AsyncRead for Watched {
+impl AsyncRead for MonitoredStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -94,17 +94,17 @@ impl AsyncRead for Watched {
         let before = buffer.filled().len();
         let outcome = Pin::new(&mut self.stream).poll_read(context, buffer);
         if let Poll::Ready(outcome) = &outcome
-            && let Some(refusal) = self.refusal.take()
+            && let Some(rejection) = self.rejection.take()
         {
-            let heard = buffer.filled().get(before..).unwrap_or_default();
+            let received = buffer.filled().get(before..).unwrap_or_default();
             match outcome {
                 Err(why) => {
-                    if let Some(fault) = Fault::of(why) {
-                        refusal.set(fault.to_string());
+                    if let Some(fault) = TlsFailure::of(why) {
+                        rejection.set(fault.to_string());
                     }
                 }
-                Ok(()) if !self.stream.is_secure() && tls::needs_tls(heard) => {
-                    refusal.set("it needs TLS: write https://".to_owned());
+                Ok(()) if !self.stream.is_secure() && tls::needs_tls(received) => {
+                    rejection.set("it needs TLS: write https://".to_owned());
                 }
                 Ok(()) => {}
             }
@@ -113,7 +113,7 @@ impl AsyncRead for Watched {
     }
 }
 
-impl AsyncWrite for Watched {
+impl AsyncWrite for MonitoredStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -1,6 +1,6 @@
 //! Parses a member's address into a dialer.
 
-use crate::connector::{Connector, Probes, Refusal, Transport};
+use crate::connector::{Connector, Probes, RejectionReason, Transport};
 use crate::error::Error;
 use crate::timeouts::Timeouts;
 use std::time::Duration;
@@ -29,8 +29,8 @@ impl Dialer {
     }
 
     /// Why the member rejected the last connection.
-    pub(crate) fn refusal(&self) -> Option<String> {
-        self.connector.refusal.take()
+    pub(crate) fn rejection(&self) -> Option<String> {
+        self.connector.rejection.take()
     }
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn parse(
         given => given.clone(),
     };
     let probes = Probes { after: PING_INTERVAL, pause: PING_TIMEOUT, count: PROBES };
-    let connector = Connector { url, security, probes, refusal: Refusal::default() };
+    let connector = Connector { url, security, probes, rejection: RejectionReason::default() };
     Ok(Dialer { endpoint, connector })
 }
 

@@ -64,7 +64,7 @@ pub enum Error {
 
 impl Error {
     /// Whether the cluster has evicted this writer. The write was not applied.
-    pub(crate) fn is_forgotten(&self) -> bool {
+    pub(crate) fn is_writer_evicted(&self) -> bool {
         matches!(self, Self::Rejected { text, .. } if text.ends_with("sequence number has a gap"))
     }
 
@@ -117,21 +117,21 @@ pub(crate) fn never_sent(status: &Status) -> bool {
 /// from the server are recognized by their prefix.
 pub(crate) fn try_elsewhere(status: &Status) -> bool {
     let begins = |text: &str| status.message().starts_with(text);
-    let said_by_server = begins("etcdserver:") || begins("auth: ");
+    let from_server = begins("etcdserver:") || begins("auth: ");
     match status.code() {
         Code::Unavailable => true,
-        Code::Unknown | Code::Cancelled | Code::Internal => !said_by_server,
+        Code::Unknown | Code::Cancelled | Code::Internal => !from_server,
         _ => false,
     }
 }
 
 /// Whether the member rejected the request because it has no leader. Other members may have one.
-pub(crate) fn leaderless(status: &Status) -> bool {
+pub(crate) fn is_leaderless(status: &Status) -> bool {
     status.code() == Code::Unavailable && status.message() == "etcdserver: no leader"
 }
 
 /// Whether the server rejected the request without applying it.
-pub(crate) fn refused(status: &Status) -> bool {
+pub(crate) fn is_rejection(status: &Status) -> bool {
     // A membership change that would lose the quorum is also a final rejection.
     status.message() == "etcdserver: unhealthy cluster"
         || matches!(
@@ -161,7 +161,7 @@ impl From<Status> for Error {
                 text: format!("rpc error: code = {:?} desc = {text}", status.code()),
             };
         }
-        if refused(&status) {
+        if is_rejection(&status) {
             return Self::Rejected { code: status.code(), text };
         }
         Self::Unavailable { text: if text.is_empty() { status.code().to_string() } else { text } }
@@ -174,13 +174,13 @@ mod tests {
 
     #[test]
     fn a_refusal_is_final_and_a_silence_is_not() {
-        let refusal = Status::invalid_argument("etcdserver: key is not provided");
-        assert!(refused(&refusal) && !try_elsewhere(&refusal));
-        assert!(refused(&Status::unavailable("etcdserver: unhealthy cluster")));
+        let rejection = Status::invalid_argument("etcdserver: key is not provided");
+        assert!(is_rejection(&rejection) && !try_elsewhere(&rejection));
+        assert!(is_rejection(&Status::unavailable("etcdserver: unhealthy cluster")));
         let later = Status::unavailable("etcdserver: no leader");
-        assert!(!refused(&later) && try_elsewhere(&later));
+        assert!(!is_rejection(&later) && try_elsewhere(&later));
         let broken = Status::unknown("h2 protocol error: error reading a body");
-        assert!(!refused(&broken) && try_elsewhere(&broken));
+        assert!(!is_rejection(&broken) && try_elsewhere(&broken));
         let worded =
             Status::unknown("etcdserver: request timed out, leader transfer took too long");
         assert!(!try_elsewhere(&worded));

@@ -1,8 +1,8 @@
 //! Calls of the KV service.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
-use crate::line::Line;
+use crate::connection::MemberConnection;
 use crate::stub::kv_client::KvClient;
 use api::etcd::wire::etcdserverpb::request_op::Request as Op;
 use api::etcd::wire::etcdserverpb::{
@@ -13,13 +13,13 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 /// The maximum response size. A range has no limit of its own.
-const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
+const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
 impl Client {
     /// Writes one key.
     pub async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {
         self.write_key(&request.key, |channel| {
-            let request = led(request.clone());
+            let request = require_leader(request.clone());
             async move { stub(channel).put(request).await }
         })
         .await
@@ -27,10 +27,10 @@ impl Client {
 
     /// Reads a range of keys.
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
-        self.read_at(self.way(&request.key), |channel| {
+        self.read_at(self.route(&request.key), |channel| {
             let stale = request.serializable;
             let request = request.clone();
-            let request = if stale { Request::new(request) } else { led(request) };
+            let request = if stale { Request::new(request) } else { require_leader(request) };
             async move { stub(channel).range(request).await }
         })
         .await
@@ -39,7 +39,7 @@ impl Client {
     /// Deletes a range of keys.
     pub async fn delete(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
         self.write_key(&request.key, |channel| {
-            let request = led(request.clone());
+            let request = require_leader(request.clone());
             async move { stub(channel).delete_range(request).await }
         })
         .await
@@ -48,7 +48,7 @@ impl Client {
     /// Compares, then does one of two branches, at one revision.
     pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
         let call = |channel| {
-            let request = led(request.clone());
+            let request = require_leader(request.clone());
             async move { stub(channel).txn(request).await }
         };
         match written(&request) {
@@ -60,7 +60,7 @@ impl Client {
 
 /// Marks a request so that a member that has had no leader for a while rejects it at once, and the client can try
 /// another member.
-pub(crate) fn led<T>(message: T) -> Request<T> {
+pub(crate) fn require_leader<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     request
@@ -76,6 +76,6 @@ fn written(txn: &TxnRequest) -> Option<&[u8]> {
     })
 }
 
-pub(crate) fn stub(line: Line) -> KvClient<Line> {
-    KvClient::new(line).max_decoding_message_size(ANSWER_BYTES_MAX)
+pub(crate) fn stub(connection: MemberConnection) -> KvClient<MemberConnection> {
+    KvClient::new(connection).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }

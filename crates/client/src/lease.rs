@@ -1,6 +1,6 @@
 //! Calls of the Lease service.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use crate::stub::lease_client::LeaseClient;
 use api::etcd::wire::etcdserverpb::{
@@ -50,11 +50,11 @@ impl Client {
     /// repeat, so it is retried like a read.
     pub async fn lease_keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
         self.read(|channel| async move {
-            let asks = tokio_stream::once(LeaseKeepAliveRequest { id });
-            let mut answers = LeaseClient::new(channel).lease_keep_alive(asks).await?.into_inner();
-            let answer = answers.message().await?;
+            let requests = tokio_stream::once(LeaseKeepAliveRequest { id });
+            let mut responses = LeaseClient::new(channel).lease_keep_alive(requests).await?.into_inner();
+            let response = responses.message().await?;
             let lost = || Status::unavailable("the stream ended without an answer");
-            answer.map(Response::new).ok_or_else(lost)
+            response.map(Response::new).ok_or_else(lost)
         })
         .await
     }

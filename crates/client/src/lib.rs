@@ -6,34 +6,34 @@
 //! only if they were certainly not applied. A write without a response in time ends with [`Error::UnknownOutcome`],
 //! which is never folded into "failed".
 
-mod beyond;
+mod extensions;
 mod call;
-mod caller;
+mod client;
 mod claim;
 mod connector;
 mod endpoint;
 mod error;
 mod kv;
 mod lease;
-mod line;
+mod connection;
 mod login;
-mod map;
+mod shard_map;
 mod member;
-mod number;
-mod pick;
+mod sequence;
+mod pool;
 mod session;
 mod snapshot;
 mod stub;
 mod timeouts;
-mod upkeep;
+mod maintenance;
 mod users;
 mod watch;
-mod way;
+mod routing;
 mod writers;
 
 pub use api::etcd::wire::{authpb, etcdserverpb as wire, mvccpb};
 pub use api::own::{KEYSPACE, wire as own};
-pub use caller::Client;
+pub use client::Client;
 pub use claim::{Claim, Leaders};
 pub use connector::Transport;
 pub use error::Error;

@@ -15,11 +15,11 @@ pub(crate) const TOKEN: &str = "token";
 pub(crate) struct Login {
     name: String,
     password: String,
-    state: Mutex<State>,
+    state: Mutex<LoginState>,
 }
 
 #[derive(Default)]
-enum State {
+enum LoginState {
     #[default]
     Unknown,
     /// Authentication is disabled.
@@ -40,8 +40,8 @@ impl Login {
 
     pub(crate) fn token(&self) -> Option<MetadataValue<Ascii>> {
         match &*self.state.lock().unwrap_or_else(PoisonError::into_inner) {
-            State::Token(token) => Some(token.clone()),
-            State::Unknown | State::Unneeded => None,
+            LoginState::Token(token) => Some(token.clone()),
+            LoginState::Unknown | LoginState::Unneeded => None,
         }
     }
 
@@ -49,7 +49,7 @@ impl Login {
     pub(crate) async fn ensure(&self, channel: &Channel) -> Result<(), Status> {
         let is_known = {
             let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-            !matches!(*state, State::Unknown)
+            !matches!(*state, LoginState::Unknown)
         };
         if is_known { Ok(()) } else { self.renew(channel).await }
     }
@@ -58,14 +58,14 @@ impl Login {
     pub(crate) async fn renew(&self, channel: &Channel) -> Result<(), Status> {
         let request =
             AuthenticateRequest { name: self.name.clone(), password: self.password.clone() };
-        let answer = AuthClient::new(channel.clone()).authenticate(request).await;
-        let state = match answer {
-            Ok(answer) => {
-                let token = answer.into_inner().token;
-                State::Token(token.parse().map_err(|_| Status::internal("the token is no text"))?)
+        let response = AuthClient::new(channel.clone()).authenticate(request).await;
+        let state = match response {
+            Ok(response) => {
+                let token = response.into_inner().token;
+                LoginState::Token(token.parse().map_err(|_| Status::internal("the token is no text"))?)
             }
             Err(status) if status.message().ends_with("authentication is not enabled") => {
-                State::Unneeded
+                LoginState::Unneeded
             }
             Err(status) => return Err(status),
         };
@@ -74,12 +74,12 @@ impl Login {
     }
 
     /// Whether a new token may fix this error.
-    pub(crate) fn helps(&self, status: &Status) -> bool {
+    pub(crate) fn should_renew(&self, status: &Status) -> bool {
         const STALE: [&str; 3] =
             ["invalid auth token", "user name is empty", "revision of auth store is old"];
         // Authentication was enabled since then, and the certificate is not this user's.
         let unneeded =
-            matches!(*self.state.lock().unwrap_or_else(PoisonError::into_inner), State::Unneeded);
+            matches!(*self.state.lock().unwrap_or_else(PoisonError::into_inner), LoginState::Unneeded);
         STALE.iter().any(|text| status.message().ends_with(text))
             || unneeded && status.code() == Code::PermissionDenied
     }

@@ -1,6 +1,6 @@
 //! Calls for cluster membership and member status.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use crate::stub::cluster_client::ClusterClient;
 use crate::stub::maintenance_client::MaintenanceClient;
@@ -79,10 +79,10 @@ impl Client {
     /// Like [`Client::status`], plus the consensus protocol, which etcd servers do not report.
     pub async fn status_and_protocol(&self) -> Result<(StatusResponse, Option<String>), Error> {
         self.read(|channel| async move {
-            let answer = MaintenanceClient::new(channel).status(StatusRequest {}).await?;
-            let protocol = answer.metadata().get(PROTOCOL).and_then(|it| it.to_str().ok());
+            let response = MaintenanceClient::new(channel).status(StatusRequest {}).await?;
+            let protocol = response.metadata().get(PROTOCOL).and_then(|it| it.to_str().ok());
             let protocol = protocol.map(String::from);
-            Ok(Response::new((answer.into_inner(), protocol)))
+            Ok(Response::new((response.into_inner(), protocol)))
         })
         .await
     }

@@ -1,6 +1,6 @@
 //! Keeps a lease alive in the background, so that its keys are deleted when the holder dies.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use api::etcd::wire::etcdserverpb::{LeaseGrantRequest, LeaseRevokeResponse};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 const RENEWALS: u32 = 3;
 
 /// The pause after a failed renewal.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A lease that is renewed until this is dropped or ended.
 #[derive(Debug)]
@@ -20,22 +20,22 @@ pub struct Session {
     pub(crate) client: Client,
     lease: i64,
     /// Closes when the lease has expired, or may have.
-    over: watch::Receiver<()>,
+    expired: watch::Receiver<()>,
     keeper: JoinHandle<()>,
 }
 
 impl Client {
     /// Starts a session with a lease of `ttl` seconds, or of the cluster's minimum if that is longer.
     pub async fn session(&self, ttl: i64) -> Result<Session, Error> {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let granted = self.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await?;
-        let (alive, over) = watch::channel(());
+        let (alive, expired) = watch::channel(());
         let (client, lease) = (self.clone(), granted.id);
         let keeper = tokio::spawn(async move {
-            keep(client, lease, Life::since(asked, granted.ttl)).await;
+            keep_alive(client, lease, LeaseValidity::since(requested_at, granted.ttl)).await;
             drop(alive);
         });
-        Ok(Session { client: self.clone(), lease, over, keeper })
+        Ok(Session { client: self.clone(), lease, expired, keeper })
     }
 }
 
@@ -49,8 +49,8 @@ impl Session {
     /// Returns when the lease has expired, or may have because no renewal succeeded for a whole TTL. From then on
     /// another client may hold its locks. A shorter outage has no effect.
     pub async fn lost(&self) {
-        let mut over = self.over.clone();
-        while over.changed().await.is_ok() {}
+        let mut expired = self.expired.clone();
+        while expired.changed().await.is_ok() {}
     }
 
     /// Revokes the lease, which deletes its keys at once.
@@ -67,31 +67,31 @@ impl Drop for Session {
 
 /// The period for which a lease is certainly valid.
 #[derive(Clone, Copy, Debug)]
-struct Life {
+struct LeaseValidity {
     length: Duration,
     until: Instant,
 }
 
-impl Life {
+impl LeaseValidity {
     /// Counts from the time of the request, which is safe because the cluster starts counting later.
-    fn since(asked: Instant, seconds: i64) -> Self {
+    fn since(requested_at: Instant, seconds: i64) -> Self {
         let length = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
-        Self { length, until: asked + length }
+        Self { length, until: requested_at + length }
     }
 }
 
 /// Renews a lease until it may have expired.
-async fn keep(client: Client, lease: i64, mut life: Life) {
-    let mut pause = life.length / RENEWALS;
+async fn keep_alive(client: Client, lease: i64, mut validity: LeaseValidity) {
+    let mut pause = validity.length / RENEWALS;
     loop {
         sleep(pause).await;
-        let asked = Instant::now();
-        match timeout_at(life.until, client.lease_keep_alive(lease)).await {
-            Ok(Ok(answer)) if answer.ttl > 0 => {
-                life = Life::since(asked, answer.ttl);
-                pause = life.length / RENEWALS;
+        let requested_at = Instant::now();
+        match timeout_at(validity.until, client.lease_keep_alive(lease)).await {
+            Ok(Ok(response)) if response.ttl > 0 => {
+                validity = LeaseValidity::since(requested_at, response.ttl);
+                pause = validity.length / RENEWALS;
             }
-            Ok(Err(_)) if Instant::now() < life.until => pause = AGAIN,
+            Ok(Err(_)) if Instant::now() < validity.until => pause = RETRY_PAUSE,
             _ => return,
         }
     }

@@ -1,6 +1,6 @@
 //! Streams a backup from a member and verifies its checksum.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use crate::stub::maintenance_client::MaintenanceClient;
 use api::etcd::wire::etcdserverpb::{SnapshotRequest, SnapshotResponse};
@@ -16,8 +16,8 @@ const ALIGN_BYTES: u64 = 512;
 /// A backup that is being received. It has no timeout.
 #[derive(Debug)]
 pub struct Snapshot {
-    answers: Streaming<SnapshotResponse>,
-    check: Check,
+    responses: Streaming<SnapshotResponse>,
+    verifier: ChecksumVerifier,
 }
 
 /// A part of a backup.
@@ -50,24 +50,24 @@ impl Client {
         if partial {
             request.metadata_mut().insert(PARTIAL, MetadataValue::from_static("yes"));
         }
-        self.about.said.log_in(&channel).await?;
-        let answers = MaintenanceClient::new(self.about.said.on(channel)).snapshot(request).await?;
-        Ok(Snapshot { answers: answers.into_inner(), check: Check::default() })
+        self.context.metadata.log_in(&channel).await?;
+        let responses = MaintenanceClient::new(self.context.metadata.on(channel)).snapshot(request).await?;
+        Ok(Snapshot { responses: responses.into_inner(), verifier: ChecksumVerifier::default() })
     }
 }
 
 impl Snapshot {
     /// Returns the next part; `None` once the file is complete and verified.
     pub async fn next(&mut self) -> Result<Option<SnapshotPart>, Error> {
-        match self.answers.message().await? {
-            Some(answer) => {
-                self.check.add(&answer.blob);
-                let remaining = answer.remaining_bytes;
-                Ok(Some(SnapshotPart { bytes: answer.blob, remaining }))
+        match self.responses.message().await? {
+            Some(response) => {
+                self.verifier.add(&response.blob);
+                let remaining = response.remaining_bytes;
+                Ok(Some(SnapshotPart { bytes: response.blob, remaining }))
             }
             None => {
-                let check = std::mem::take(&mut self.check);
-                check.finish().map(|()| None).map_err(|text| Error::Unavailable { text })
+                let verifier = std::mem::take(&mut self.verifier);
+                verifier.finish().map(|()| None).map_err(|text| Error::Unavailable { text })
             }
         }
     }
@@ -75,14 +75,14 @@ impl Snapshot {
 
 /// Verifies that a file ends with the SHA-256 of the preceding bytes.
 #[derive(Debug, Default)]
-struct Check {
+struct ChecksumVerifier {
     sum: Sha256,
     /// The last bytes so far: they may be the sum.
     last: Vec<u8>,
     before: u64,
 }
 
-impl Check {
+impl ChecksumVerifier {
     fn add(&mut self, blob: &[u8]) {
         self.last.extend_from_slice(blob);
         let more = self.last.len().saturating_sub(SHA256_BYTES);
@@ -106,13 +106,13 @@ impl Check {
 
 #[cfg(test)]
 mod tests {
-    use super::Check;
+    use super::ChecksumVerifier;
     use base::sha256::Sha256;
 
     fn checked(file: &[u8], part: usize) -> Result<(), String> {
-        let mut check = Check::default();
-        file.chunks(part).for_each(|blob| check.add(blob));
-        check.finish()
+        let mut verifier = ChecksumVerifier::default();
+        file.chunks(part).for_each(|blob| verifier.add(blob));
+        verifier.finish()
     }
 
     #[test]
@@ -129,6 +129,6 @@ mod tests {
             let short = checked(&file[..file.len() - 1], part);
             assert!(short.is_err_and(|why| why.contains("ends without")));
         }
-        assert!(Check::default().finish().is_err());
+        assert!(ChecksumVerifier::default().finish().is_err());
     }
 }

@@ -1,15 +1,15 @@
 //! Calls of the Auth service: users, roles and permissions.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use crate::stub::auth_client::AuthClient;
 use api::etcd::wire::etcdserverpb as wire;
 
 /// Defines unary calls of the Auth service.
 macro_rules! calls {
-    ($($(#[$doc:meta])* $how:ident $name:ident($request:ident) -> $answer:ident;)+) => {
+    ($($(#[$doc:meta])* $how:ident $name:ident($request:ident) -> $response:ident;)+) => {
         impl Client {
-            $($(#[$doc])* pub async fn $name(&self, request: wire::$request) -> Result<wire::$answer, Error> {
+            $($(#[$doc])* pub async fn $name(&self, request: wire::$request) -> Result<wire::$response, Error> {
                 self.$how(|channel| {
                     let request = request.clone();
                     async move { AuthClient::new(channel).$name(request).await }

@@ -1,7 +1,7 @@
 //! Watches a range of keys and resumes on another member after a failure.
 
-use crate::call::Goal;
-use crate::caller::Client;
+use crate::call::CallTarget;
+use crate::client::Client;
 use crate::error::Error;
 use crate::error::try_elsewhere;
 use crate::stub::watch_client::WatchClient;
@@ -22,7 +22,7 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 const LOGINS_MAX: u32 = 3;
 
 /// The capacity of the request queue: the create request and a few progress requests.
-const ASKS: usize = 4;
+const REQUESTS_MAX: usize = 4;
 
 /// The changes of a range of keys, in order, each exactly once.
 ///
@@ -32,7 +32,7 @@ pub struct Watch {
     client: Client,
     /// The request to resume with. Its start revision advances with each delivery.
     request: WatchCreateRequest,
-    open: Option<Open>,
+    open: Option<OpenStream>,
     /// Whether the watch was ever created. From then on a lost connection is not an error.
     created: bool,
     /// Logins since the last successful response.
@@ -41,11 +41,11 @@ pub struct Watch {
 
 /// A stream at one member.
 #[derive(Debug)]
-struct Open {
-    at: Goal,
-    answers: Streaming<WatchResponse>,
+struct OpenStream {
+    at: CallTarget,
+    responses: Streaming<WatchResponse>,
     /// Dropping it would end the stream.
-    asks: mpsc::Sender<WatchRequest>,
+    requests: mpsc::Sender<WatchRequest>,
 }
 
 impl Client {
@@ -66,21 +66,21 @@ impl Watch {
                 self.open = Some(self.reopen().await?);
                 continue;
             };
-            match open.answers.message().await {
-                Ok(Some(answer)) if answer.canceled && self.log_in_again(&answer).await => {
+            match open.responses.message().await {
+                Ok(Some(response)) if response.canceled && self.log_in_again(&response).await => {
                     self.open = None;
                     continue;
                 }
-                Ok(Some(answer)) => {
+                Ok(Some(response)) => {
                     let first = !self.created;
-                    self.take_note(&answer)?;
-                    if !answer.created || first {
-                        return Ok(answer);
+                    self.record_progress(&response)?;
+                    if !response.created || first {
+                        return Ok(response);
                     }
                     continue;
                 }
                 Ok(None) => (),
-                Err(status) if goes_on(&status) => (),
+                Err(status) if can_resume(&status) => (),
                 Err(status) => return Err(status.into()),
             }
             if let Some(open) = self.open.take() {
@@ -91,44 +91,44 @@ impl Watch {
 
     /// Requests a progress notification. The request is dropped if no stream is open.
     pub fn ask_progress(&self) {
-        let ask = RequestUnion::ProgressRequest(WatchProgressRequest {});
+        let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
         if let Some(open) = &self.open {
-            let _ = open.asks.try_send(WatchRequest { request_union: Some(ask) });
+            let _ = open.requests.try_send(WatchRequest { request_union: Some(request) });
         }
     }
 
     /// Renews the token, which may have expired while the watch was idle. Returns whether to reopen the watch.
-    async fn log_in_again(&mut self, answer: &WatchResponse) -> bool {
+    async fn log_in_again(&mut self, response: &WatchResponse) -> bool {
         let Some(open) = self.open.as_ref().filter(|_| self.logins < LOGINS_MAX) else {
             return false;
         };
-        let reason = answer.cancel_reason.as_str();
+        let reason = response.cancel_reason.as_str();
         let denied = reason.ends_with("permission denied");
         let code = if denied { Code::PermissionDenied } else { Code::Unauthenticated };
         let Ok(channel) = open.at.slot.channel().await else { return false };
         self.logins += 1;
-        self.client.about.said.log_in_again(&channel, &Status::new(code, reason)).await
+        self.client.context.metadata.log_in_again(&channel, &Status::new(code, reason)).await
     }
 
     /// Advances the resume revision, or returns the error that ended the watch.
-    fn take_note(&mut self, answer: &WatchResponse) -> Result<(), Error> {
-        if answer.compact_revision != 0 {
-            return Err(Error::Compacted { oldest: answer.compact_revision });
+    fn record_progress(&mut self, response: &WatchResponse) -> Result<(), Error> {
+        if response.compact_revision != 0 {
+            return Err(Error::Compacted { oldest: response.compact_revision });
         }
-        if answer.canceled {
-            let text = match answer.cancel_reason.as_str() {
+        if response.canceled {
+            let text = match response.cancel_reason.as_str() {
                 "" => "etcdserver: watch canceled".to_owned(),
                 reason => reason.to_owned(),
             };
             return Err(Error::Rejected { code: Code::FailedPrecondition, text });
         }
-        self.created |= answer.created;
+        self.created |= response.created;
         self.logins = 0;
-        let revision = answer.header.as_ref().map_or(0, |header| header.revision);
-        let told = answer.events.iter().filter_map(|event| event.kv.as_ref());
-        if let Some(newest) = told.map(|kv| kv.mod_revision).max() {
+        let revision = response.header.as_ref().map_or(0, |header| header.revision);
+        let delivered = response.events.iter().filter_map(|event| event.kv.as_ref());
+        if let Some(newest) = delivered.map(|kv| kv.mod_revision).max() {
             self.request.start_revision = newest.saturating_add(1);
-        } else if self.request.start_revision == 0 || !answer.created {
+        } else if self.request.start_revision == 0 || !response.created {
             // Pin "from now on" to a revision, so that resuming does not skip events.
             let next = revision.saturating_add(1);
             self.request.start_revision = self.request.start_revision.max(next);
@@ -137,21 +137,21 @@ impl Watch {
     }
 
     /// Drops the connection to a member whose stream failed, and avoids that member.
-    async fn leave(&self, at: &Goal) {
-        at.slot.forget().await;
+    async fn leave(&self, at: &CallTarget) {
+        at.slot.disconnect().await;
         self.client.avoid(at);
     }
 
     /// Opens the stream on the first member that accepts it.
-    async fn reopen(&mut self) -> Result<Open, Error> {
+    async fn reopen(&mut self) -> Result<OpenStream, Error> {
         loop {
-            let way = match self.client.sure_way(&self.request.key).await {
+            let route = match self.client.resolve_route(&self.request.key).await {
                 Err(error) if !self.created => return Err(error),
-                way => way.unwrap_or_default(),
+                route => route.unwrap_or_default(),
             };
             let mut tried = Vec::new();
-            for goal in self.client.goals(way.leader) {
-                match self.open_at(goal).await? {
+            for target in self.client.targets(route.leader) {
+                match self.open_at(target).await? {
                     Ok(open) => return Ok(open),
                     Err(why) => tried.push(why),
                 }
@@ -164,7 +164,7 @@ impl Watch {
     }
 
     /// The inner error is retryable on another member.
-    async fn open_at(&self, at: Goal) -> Result<Result<Open, String>, Error> {
+    async fn open_at(&self, at: CallTarget) -> Result<Result<OpenStream, String>, Error> {
         let channel = match at.slot.channel().await {
             Ok(channel) => channel,
             Err(why) => {
@@ -172,24 +172,24 @@ impl Watch {
                 return Ok(Err(format!("{}: {why}", at.slot.name)));
             }
         };
-        let (asks, receiver) = mpsc::channel(ASKS);
+        let (requests, receiver) = mpsc::channel(REQUESTS_MAX);
         let create = RequestUnion::CreateRequest(self.request.clone());
         // The channel is new, so it cannot be full.
-        let _ = asks.try_send(WatchRequest { request_union: Some(create) });
-        let said = &self.client.about.said;
-        if let Err(status) = said.log_in(&channel).await {
-            return if goes_on(&status) {
+        let _ = requests.try_send(WatchRequest { request_union: Some(create) });
+        let metadata = &self.client.context.metadata;
+        if let Err(status) = metadata.log_in(&channel).await {
+            return if can_resume(&status) {
                 Ok(Err(status.message().to_owned()))
             } else {
                 Err(status.into())
             };
         }
-        match WatchClient::new(said.on(channel)).watch(ReceiverStream::new(receiver)).await {
-            Ok(answers) => Ok(Ok(Open { at, answers: answers.into_inner(), asks })),
-            Err(status) if goes_on(&status) => {
-                let refusal = at.slot.refusal();
+        match WatchClient::new(metadata.on(channel)).watch(ReceiverStream::new(receiver)).await {
+            Ok(responses) => Ok(Ok(OpenStream { at, responses: responses.into_inner(), requests })),
+            Err(status) if can_resume(&status) => {
+                let rejection = at.slot.rejection();
                 self.leave(&at).await;
-                let why = refusal.unwrap_or_else(|| status.message().to_owned());
+                let why = rejection.unwrap_or_else(|| status.message().to_owned());
                 Ok(Err(format!("{}: {why}", at.slot.name)))
             }
             Err(status) => Err(status.into()),
@@ -198,7 +198,7 @@ impl Watch {
 }
 
 /// Whether the watch can resume on another member.
-fn goes_on(status: &Status) -> bool {
+fn can_resume(status: &Status) -> bool {
     try_elsewhere(status) || status.code() == Code::Cancelled
 }
 
@@ -214,7 +214,7 @@ mod tests {
         client.watch(WatchCreateRequest { start_revision, ..WatchCreateRequest::default() })
     }
 
-    fn answer(revision: i64, created: bool, events: &[i64]) -> WatchResponse {
+    fn response(revision: i64, created: bool, events: &[i64]) -> WatchResponse {
         let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
         let kv = |mod_revision| KeyValue { mod_revision, ..KeyValue::default() };
         let event = |revision: &i64| Event { kv: Some(kv(*revision)), ..Event::default() };
@@ -225,34 +225,34 @@ mod tests {
     #[tokio::test]
     async fn it_goes_on_with_the_revision_after_the_last_that_was_told() {
         let mut watch = watch(0).await;
-        let mut next = |answer| {
-            watch.take_note(&answer).expect("nothing is wrong");
+        let mut next = |response| {
+            watch.record_progress(&response).expect("nothing is wrong");
             watch.request.start_revision
         };
-        assert_eq!(next(answer(7, true, &[])), 8, "from now on has become a number");
-        assert_eq!(next(answer(9, false, &[8, 9])), 10);
+        assert_eq!(next(response(7, true, &[])), 8, "from now on has become a number");
+        assert_eq!(next(response(9, false, &[8, 9])), 10);
         // Opened again at a member that is ahead: nothing between is skipped.
-        assert_eq!(next(answer(20, true, &[])), 10);
-        assert_eq!(next(answer(20, false, &[12])), 13, "the header may be ahead of the events");
-        assert_eq!(next(answer(25, false, &[])), 26, "a notice of progress counts");
+        assert_eq!(next(response(20, true, &[])), 10);
+        assert_eq!(next(response(20, false, &[12])), 13, "the header may be ahead of the events");
+        assert_eq!(next(response(25, false, &[])), 26, "a notice of progress counts");
     }
 
     #[tokio::test]
     async fn a_start_that_was_named_stays_until_something_is_told() {
         let mut watch = watch(3).await;
-        watch.take_note(&answer(20, true, &[])).expect("nothing is wrong");
+        watch.record_progress(&response(20, true, &[])).expect("nothing is wrong");
         assert_eq!(watch.request.start_revision, 3);
     }
 
     #[tokio::test]
     async fn its_end_says_why() {
-        let gone = WatchResponse { canceled: true, compact_revision: 9, ..answer(0, false, &[]) };
-        let error = watch(1).await.take_note(&gone).expect_err("history is gone");
+        let gone = WatchResponse { canceled: true, compact_revision: 9, ..response(0, false, &[]) };
+        let error = watch(1).await.record_progress(&gone).expect_err("history is gone");
         assert!(matches!(error, Error::Compacted { oldest: 9 }), "{error:?}");
         let reason = "mvcc: watcher range is empty";
-        let refused = WatchResponse { canceled: true, ..answer(0, true, &[]) };
-        let refused = WatchResponse { cancel_reason: reason.into(), ..refused };
-        let error = watch(1).await.take_note(&refused).expect_err("it was refused");
+        let is_rejection = WatchResponse { canceled: true, ..response(0, true, &[]) };
+        let is_rejection = WatchResponse { cancel_reason: reason.into(), ..is_rejection };
+        let error = watch(1).await.record_progress(&is_rejection).expect_err("it was refused");
         assert_eq!(error.to_string(), reason);
     }
 }

@@ -24,7 +24,7 @@ impl Writer {
 pub(crate) struct Writers {
     idle: Mutex<BTreeMap<usize, Vec<Writer>>>,
     /// Whether the cluster deduplicates writes, once known. etcd servers do not.
-    pub(crate) counted: OnceLock<bool>,
+    pub(crate) deduplicates: OnceLock<bool>,
 }
 
 impl Writers {
@@ -38,7 +38,7 @@ impl Writers {
     }
 
     /// Returns a writer whose last write got a response.
-    pub(crate) fn give_back(&self, shard: usize, writer: Writer) {
+    pub(crate) fn release(&self, shard: usize, writer: Writer) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let idle = idle.entry(shard).or_default();
         if idle.len() < IDLE_MAX {

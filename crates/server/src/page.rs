@@ -1,7 +1,7 @@
 //! The changes that a watch is told of. All watches that want the same share them, and the first
 //! connection that needs them encodes them.
 
-use api::etcd::sheet::Sheets;
+use api::etcd::encoded_events::EncodedEvents;
 use kv::command::Changes;
 use std::sync::{Arc, OnceLock};
 
@@ -9,12 +9,12 @@ use std::sync::{Arc, OnceLock};
 #[derive(Debug)]
 pub(crate) struct Page {
     batches: Arc<[Changes]>,
-    sheets: OnceLock<Arc<Sheets>>,
+    encoded: OnceLock<Arc<EncodedEvents>>,
 }
 
 impl Page {
     fn new(batches: Arc<[Changes]>) -> Self {
-        Self { batches, sheets: OnceLock::new() }
+        Self { batches, encoded: OnceLock::new() }
     }
 
     /// What happened.
@@ -23,9 +23,9 @@ impl Page {
     }
 
     /// Its words.
-    pub(crate) fn sheets(&self) -> Arc<Sheets> {
-        let make = || Arc::new(Sheets::new(&self.batches));
-        Arc::clone(self.sheets.get_or_init(make))
+    pub(crate) fn encoded(&self) -> Arc<EncodedEvents> {
+        let make = || Arc::new(EncodedEvents::new(&self.batches));
+        Arc::clone(self.encoded.get_or_init(make))
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
         let pages = [&one, &one, &other].map(|it| newest.of(Arc::clone(it)));
         assert!(Arc::ptr_eq(&pages[0], &pages[1]));
         assert!(!Arc::ptr_eq(&pages[1], &pages[2]), "equal is not the same");
-        assert!(Arc::ptr_eq(&pages[0].sheets(), &pages[1].sheets()), "made once");
+        assert!(Arc::ptr_eq(&pages[0].encoded(), &pages[1].encoded()), "made once");
         assert_eq!(pages[2].batches[0].revision, Revision(7));
     }
 }

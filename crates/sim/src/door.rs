@@ -67,7 +67,7 @@ pub(crate) fn ask(line: &mut Line, what: &What, tag: u64) -> Result<Request, Sta
         }
         What::Leases => read(StateQuery::Service(event::Query::Leases)),
         What::Alarms => match alarm::alarm(line.carry(wire::AlarmRequest::default())) {
-            alarm::AlarmAsk::List(None) => read(StateQuery::Service(event::Query::Alarms)),
+            alarm::AlarmOperation::List(None) => read(StateQuery::Service(event::Query::Alarms)),
             _ => return Err(Status::WRONG_ANSWER),
         },
     })
@@ -101,7 +101,7 @@ fn write(line: &mut Line, command: &Command) -> Result<kv::Ask, Status> {
             Ok(lease::revoke(line.carry(wire::LeaseRevokeRequest { id: *id })))
         }
         Command::Alarm(it) => match alarm::alarm(line.carry(change(it))) {
-            alarm::AlarmAsk::Change(it) => Ok(kv::Ask::Write(Command::Alarm(it))),
+            alarm::AlarmOperation::Change(it) => Ok(kv::Ask::Write(Command::Alarm(it))),
             _ => Err(Status::WRONG_ANSWER),
         },
         // Leaders alone propose these.

@@ -38,9 +38,9 @@ impl Error {
 /// A TLS failure that closed a connection. Nothing that was sent over it was processed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Fault(pub(crate) String);
+pub struct TlsFailure(pub(crate) String);
 
-impl Fault {
+impl TlsFailure {
     /// Finds the TLS failure in an error's source chain, if there is one.
     #[must_use]
     pub fn of<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a Self> {
@@ -66,7 +66,7 @@ pub(crate) fn explained(error: io::Error) -> io::Error {
         return error.kind().into();
     }
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(inner) => io::Error::new(error.kind(), Fault(explain(inner))),
+        Some(inner) => io::Error::new(error.kind(), TlsFailure(explain(inner))),
         None => error,
     }
 }
@@ -75,7 +75,7 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(why) => format!("its certificate {}", certificate(why)),
         rustls::Error::NoCertificatesPresented => "it shows no certificate".into(),
-        rustls::Error::AlertReceived(alert) => refusal(*alert),
+        rustls::Error::AlertReceived(alert) => explain_alert(*alert),
         rustls::Error::InvalidMessage(_) => "it does not speak TLS".into(),
         rustls::Error::PeerIncompatible(why) => {
             format!("no version or cipher suite of TLS is common to both sides ({why:?})")
@@ -114,7 +114,7 @@ fn bare(name: &str) -> &str {
 }
 
 /// Explains an alert from the peer.
-fn refusal(alert: AlertDescription) -> String {
+fn explain_alert(alert: AlertDescription) -> String {
     let why = match alert {
         AlertDescription::CertificateExpired => "it says that ours has expired or is not valid yet",
         AlertDescription::CertificateRevoked => "it says that ours is revoked",

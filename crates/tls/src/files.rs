@@ -30,17 +30,17 @@ pub struct KeyPair {
 /// The contents of the files. They are compared to detect changes, because modification times are unreliable when a
 /// whole directory is swapped. Never print this: it contains a private key.
 #[derive(Default, PartialEq, Eq)]
-pub(crate) struct Contents {
+pub(crate) struct FileContents {
     own: Option<(Vec<u8>, Vec<u8>)>,
     pub(crate) authorities: Option<Vec<u8>>,
     revoked: Option<Vec<u8>>,
 }
 
 impl Files {
-    pub(crate) fn read(&self) -> Result<Contents, Error> {
+    pub(crate) fn read(&self) -> Result<FileContents, Error> {
         let optional = |path: &Option<PathBuf>| path.as_deref().map(read).transpose();
         let own = self.own.as_ref();
-        Ok(Contents {
+        Ok(FileContents {
             own: own.map(|own| Ok((read(&own.certificate)?, read(&own.key)?))).transpose()?,
             authorities: optional(&self.authorities)?,
             revoked: optional(&self.revoked)?,
@@ -50,7 +50,7 @@ impl Files {
     /// The certificate chain and key that this side presents.
     pub(crate) fn own(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
     ) -> Result<Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>, Error> {
         let (Some(files), Some((chain, key))) = (&self.own, &contents.own) else {
             return Ok(None);
@@ -62,7 +62,7 @@ impl Files {
     }
 
     /// The authorities that are trusted.
-    pub(crate) fn authorities(&self, contents: &Contents) -> Result<Option<RootCertStore>, Error> {
+    pub(crate) fn authorities(&self, contents: &FileContents) -> Result<Option<RootCertStore>, Error> {
         let (Some(path), Some(text)) = (&self.authorities, &contents.authorities) else {
             return Ok(None);
         };
@@ -76,7 +76,7 @@ impl Files {
     /// The lists of revoked certificates, in PEM or DER.
     pub(crate) fn revoked(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
     ) -> Result<Vec<CertificateRevocationListDer<'static>>, Error> {
         let (Some(path), Some(text)) = (&self.revoked, &contents.revoked) else {
             return Ok(Vec::new());

@@ -11,10 +11,10 @@ use time::{Duration, OffsetDateTime};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
 /// The allowance for clock skew, so that a new certificate is valid on a machine whose clock is behind.
-const CLOCKS_DIFFER: Duration = Duration::hours(1);
+const CLOCK_SKEW: Duration = Duration::hours(1);
 
 /// The validity of a CRL, long enough that it applies until it is replaced.
-const LIST_DAYS: i64 = 3650;
+const CRL_DAYS: i64 = 3650;
 
 /// A validity period, in days from now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,13 +106,13 @@ impl Authority {
         let now = OffsetDateTime::now_utc();
         let revoked = |serial: &Vec<u8>| RevokedCertParams {
             serial_number: SerialNumber::from_slice(serial),
-            revocation_time: now - CLOCKS_DIFFER,
+            revocation_time: now - CLOCK_SKEW,
             reason_code: None,
             invalidity_date: None,
         };
         let list = CertificateRevocationListParams {
-            this_update: now - CLOCKS_DIFFER,
-            next_update: now + Duration::days(LIST_DAYS),
+            this_update: now - CLOCK_SKEW,
+            next_update: now + Duration::days(CRL_DAYS),
             crl_number: SerialNumber::from(u64::try_from(now.unix_timestamp()).unwrap_or_default()),
             issuing_distribution_point: None,
             revoked_certs: serials.iter().map(revoked).collect(),
@@ -139,8 +139,8 @@ fn self_signed(params: &CertificateParams) -> Result<Issued, String> {
 fn params(name: &str, hosts: &[String], days: Days) -> Result<CertificateParams, String> {
     let mut params = CertificateParams::new(hosts).map_err(text)?;
     let now = OffsetDateTime::now_utc();
-    params.not_before = now + Duration::days(days.from) - CLOCKS_DIFFER;
-    params.not_after = now + Duration::days(days.until) + CLOCKS_DIFFER;
+    params.not_before = now + Duration::days(days.from) - CLOCK_SKEW;
+    params.not_after = now + Duration::days(days.until) + CLOCK_SKEW;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)

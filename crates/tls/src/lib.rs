@@ -16,7 +16,7 @@ mod stream;
 mod unverified;
 
 pub use certificate::Certificate;
-pub use error::{Error, Fault};
+pub use error::{Error, TlsFailure};
 pub use files::{Files, KeyPair};
 pub use one_way::{Receiving, Sending};
 pub use options::{Options, Role};

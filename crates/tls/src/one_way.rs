@@ -85,7 +85,7 @@ impl Sending {
 
     fn send(&self, session: &mut Connection) -> io::Result<()> {
         while session.wants_write() {
-            session.write_tls(&mut Taking(&self.socket))?;
+            session.write_tls(&mut SocketWriter(&self.socket))?;
         }
         Ok(())
     }
@@ -105,22 +105,22 @@ impl Receiving {
 
     /// Processes incoming bytes, which with TLS may be a key update or `close_notify`.
     async fn received(&self) -> io::Result<()> {
-        let talks =
+        let unexpected_data =
             || io::Error::new(io::ErrorKind::InvalidData, "the peer talks on a one-way line");
         self.socket.readable().await?;
         let Some(session) = &self.session else {
             return match self.socket.try_read(&mut [0])? {
                 0 => Err(io::ErrorKind::UnexpectedEof.into()),
-                _ => Err(talks()),
+                _ => Err(unexpected_data()),
             };
         };
         let mut session = lock(session);
-        if session.read_tls(&mut Giving(&self.socket))? == 0 {
+        if session.read_tls(&mut SocketReader(&self.socket))? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let state = session.process_new_packets().map_err(io::Error::other)?;
         if state.plaintext_bytes_to_read() > 0 {
-            return Err(talks());
+            return Err(unexpected_data());
         }
         if state.peer_has_closed() {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -133,9 +133,9 @@ fn lock(session: &Session) -> MutexGuard<'_, Connection> {
     session.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-struct Taking<'a>(&'a OwnedWriteHalf);
+struct SocketWriter<'a>(&'a OwnedWriteHalf);
 
-impl Write for Taking<'_> {
+impl Write for SocketWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
     }
@@ -149,9 +149,9 @@ impl Write for Taking<'_> {
     }
 }
 
-struct Giving<'a>(&'a OwnedReadHalf);
+struct SocketReader<'a>(&'a OwnedReadHalf);
 
-impl Read for Giving<'_> {
+impl Read for SocketReader<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         self.0.try_read(bytes)
     }

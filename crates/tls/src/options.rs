@@ -2,7 +2,7 @@
 
 use crate::certificate::Certificate;
 use crate::error::Error;
-use crate::files::{Contents, Files};
+use crate::files::{FileContents, Files};
 use crate::rules::Rules;
 use crate::unverified::Unverified;
 use rustls::client::WebPkiServerVerifier;
@@ -65,7 +65,7 @@ pub(crate) struct Loaded {
 }
 
 impl Options {
-    pub(crate) fn load(&self, contents: &Contents) -> Result<Loaded, Error> {
+    pub(crate) fn load(&self, contents: &FileContents) -> Result<Loaded, Error> {
         let authorities = self.files.authorities(contents)?.map(Arc::new);
         let accepts = match self.role {
             Role::Server { client_certificates: false } => {
@@ -83,7 +83,7 @@ impl Options {
             }
             Role::Peer | Role::Client { .. } => Some(self.server_verifier(contents, authorities)?),
         };
-        self.warn_of_end(contents)?;
+        self.warn_of_expiry(contents)?;
         let accepts = accepts.map(|verifier| {
             Ok::<_, Error>((self.server(contents, Arc::clone(&verifier))?, verifier))
         });
@@ -95,7 +95,7 @@ impl Options {
 
     fn client_verifier(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
         authorities: Option<Arc<RootCertStore>>,
     ) -> Result<Arc<dyn ClientCertVerifier>, Error> {
         let authorities = authorities.ok_or_else(|| {
@@ -108,26 +108,26 @@ impl Options {
             // A CRL covers only the certificates of its own CA.
             builder = builder.with_crls(revoked).allow_unknown_revocation_status();
         }
-        builder.build().map_err(|why| self.list_fault(&why))
+        builder.build().map_err(|why| self.crl_error(&why))
     }
 
     fn server_verifier(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
         authorities: Option<Arc<RootCertStore>>,
     ) -> Result<Arc<dyn ServerCertVerifier>, Error> {
-        let authorities = authorities.unwrap_or_else(|| Arc::new(of_system()));
+        let authorities = authorities.unwrap_or_else(|| Arc::new(system_roots()));
         let mut builder =
             WebPkiServerVerifier::builder_with_provider(authorities, self.rules.provider());
         let revoked = self.files.revoked(contents)?;
         if !revoked.is_empty() {
             builder = builder.with_crls(revoked).allow_unknown_revocation_status();
         }
-        Ok(builder.build().map_err(|why| self.list_fault(&why))?)
+        Ok(builder.build().map_err(|why| self.crl_error(&why))?)
     }
 
     /// The CAs were validated earlier, so the error concerns the CRL if there is one.
-    fn list_fault(&self, why: &rustls::server::VerifierBuilderError) -> Error {
+    fn crl_error(&self, why: &rustls::server::VerifierBuilderError) -> Error {
         match &self.files.revoked {
             Some(path) => Error::content(path, why),
             None => Error::Options(format!("no trusted authorities: {why}")),
@@ -136,7 +136,7 @@ impl Options {
 
     fn server(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
         verifier: Arc<dyn ClientCertVerifier>,
     ) -> Result<Arc<ServerConfig>, Error> {
         let own = self.files.own(contents)?;
@@ -150,7 +150,7 @@ impl Options {
             .map_err(|why| Error::Options(why.to_string()))?
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain, key)
-            .map_err(|why| self.own_fault(&why))?;
+            .map_err(|why| self.key_pair_error(&why))?;
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
         // A resumed session would skip the check of its certificate, which may no longer be valid.
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -160,7 +160,7 @@ impl Options {
 
     fn client(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
         verifier: Arc<dyn ServerCertVerifier>,
     ) -> Result<Arc<ClientConfig>, Error> {
         let builder = ClientConfig::builder_with_provider(self.rules.provider())
@@ -170,7 +170,7 @@ impl Options {
             .with_custom_certificate_verifier(verifier);
         let mut config = match self.files.own(contents)? {
             Some((chain, key)) => {
-                builder.with_client_auth_cert(chain, key).map_err(|why| self.own_fault(&why))?
+                builder.with_client_auth_cert(chain, key).map_err(|why| self.key_pair_error(&why))?
             }
             None => builder.with_no_client_auth(),
         };
@@ -181,7 +181,7 @@ impl Options {
         Ok(Arc::new(config))
     }
 
-    fn own_fault(&self, why: &rustls::Error) -> Error {
+    fn key_pair_error(&self, why: &rustls::Error) -> Error {
         match (&self.files.own, why) {
             (Some(own), rustls::Error::InconsistentKeys(_)) => {
                 let certificate = own.certificate.display();
@@ -193,7 +193,7 @@ impl Options {
     }
 
     /// Warns if this side's certificate has expired or expires soon.
-    fn warn_of_end(&self, contents: &Contents) -> Result<(), Error> {
+    fn warn_of_expiry(&self, contents: &FileContents) -> Result<(), Error> {
         let own = self.files.own(contents)?;
         let first = own.as_ref().and_then(|(chain, _)| Certificate::read(chain.first()?));
         if let (Some(files), Some(days)) = (&self.files.own, first.map(|first| first.days_left()))
@@ -229,7 +229,7 @@ impl Loaded {
 }
 
 /// The authorities that this machine trusts.
-fn of_system() -> RootCertStore {
+fn system_roots() -> RootCertStore {
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     store

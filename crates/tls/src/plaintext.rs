@@ -1,6 +1,6 @@
 //! Refuses plaintext clients on a port with TLS, with an error in the protocol that they speak.
 
-use crate::error::Fault;
+use crate::error::TlsFailure;
 use std::io;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -37,7 +37,7 @@ pub(crate) async fn check(socket: &mut TcpStream) -> io::Result<()> {
         _ => socket.write_all(HTTP1).await?,
     }
     close_gracefully(socket).await;
-    Err(io::Error::other(Fault("it speaks without TLS where TLS is needed".into())))
+    Err(io::Error::other(TlsFailure("it speaks without TLS where TLS is needed".into())))
 }
 
 /// Closes a rejected connection so that the other side can read the reason. Closing a socket with unread bytes

@@ -1,8 +1,8 @@
 //! Accepts and dials connections, and reloads certificates when their files change.
 
 use crate::certificate::{Certificate, server_name};
-use crate::error::{Error, Fault, explained};
-use crate::files::Contents;
+use crate::error::{Error, TlsFailure, explained};
+use crate::files::FileContents;
 use crate::options::{Loaded, Options};
 use crate::plaintext;
 use crate::stream::Stream;
@@ -15,25 +15,25 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tracing::{info, warn};
 
 /// How often the files are checked for changes.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The active TLS configuration.
 #[derive(Debug)]
 pub struct Security {
     options: Options,
-    read: Mutex<Read>,
+    read: Mutex<ReloadState>,
     loaded: watch::Sender<Arc<Loaded>>,
 }
 
 /// The last usable file contents, and the last reload error.
-struct Read {
-    contents: Contents,
-    complaint: String,
+struct ReloadState {
+    contents: FileContents,
+    last_error: String,
 }
 
-impl std::fmt::Debug for Read {
+impl std::fmt::Debug for ReloadState {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Read").finish_non_exhaustive()
+        formatter.debug_struct("ReloadState").finish_non_exhaustive()
     }
 }
 
@@ -44,7 +44,7 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
     let mut receiver = security.loaded.subscribe();
     let loaded = Arc::clone(&receiver.borrow_and_update());
     let Some((config, _)) = &loaded.accepts else {
-        return Err(io::Error::other(Fault("there is no certificate to accept with".into())));
+        return Err(io::Error::other(TlsFailure("there is no certificate to accept with".into())));
     };
     match TlsAcceptor::from(Arc::clone(config)).accept(socket).into_fallible().await {
         Ok(stream) => Ok(Stream::secure(TlsStream::Server(stream), None, receiver)),
@@ -60,7 +60,7 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
 pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let address = rest.split_once('/').map_or(rest, |(address, _)| address);
-    let fault = |text: &str| io::Error::other(Fault(text.into()));
+    let fault = |text: &str| io::Error::other(TlsFailure(text.into()));
     let socket = TcpStream::connect(address).await?;
     socket.set_nodelay(true)?;
     if scheme != "https" {
@@ -89,7 +89,7 @@ impl Security {
     pub fn new(options: Options) -> Result<Arc<Self>, Error> {
         let contents = options.files.read()?;
         let loaded = watch::Sender::new(Arc::new(options.load(&contents)?));
-        let read = Mutex::new(Read { contents, complaint: String::new() });
+        let read = Mutex::new(ReloadState { contents, last_error: String::new() });
         Ok(Arc::new(Self { options, read, loaded }))
     }
 
@@ -111,7 +111,7 @@ impl Security {
     /// Reads the files again whenever they change.
     pub async fn keep_fresh(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             let security = Arc::clone(&self);
             let _ = tokio::task::spawn_blocking(move || security.refresh()).await;
         }
@@ -128,14 +128,14 @@ impl Security {
         };
         match loaded {
             Ok((contents, loaded)) => {
-                *read = Read { contents, complaint: String::new() };
+                *read = ReloadState { contents, last_error: String::new() };
                 self.loaded.send_replace(Arc::new(loaded));
                 info!(role = ?self.options.role, "certificates have changed and were read again");
             }
-            Err(why) if why.to_string() == read.complaint => {}
+            Err(why) if why.to_string() == read.last_error => {}
             Err(why) => {
                 warn!(%why, "certificates have changed and cannot be used; those of before stay");
-                read.complaint = why.to_string();
+                read.last_error = why.to_string();
             }
         }
     }

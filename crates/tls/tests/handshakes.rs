@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tls::issue::{Authority, Days, Issued, Purpose};
-use tls::{Error, Fault, Files, KeyPair, Options, Role, Rules, Security, Stream, accept, dial};
+use tls::{Error, TlsFailure, Files, KeyPair, Options, Role, Rules, Security, Stream, accept, dial};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -83,7 +83,7 @@ async fn meet(dials: &Security, accepts: &Security, host: &str) -> (Outcome, Out
     };
     let (near, far) = timeout(LONG, async { tokio::join!(near, far) }).await.unwrap();
     let text =
-        |why: std::io::Error| Fault::of(&why).map_or_else(|| why.to_string(), ToString::to_string);
+        |why: std::io::Error| TlsFailure::of(&why).map_or_else(|| why.to_string(), ToString::to_string);
     (near.map_err(text), far.map_err(text))
 }
 

@@ -12,7 +12,7 @@ use kv::command::{Alarm, AlarmChange, AlarmKind, OpReply, Reply};
 
 /// A parsed `Alarm` request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AlarmAsk {
+pub enum AlarmOperation {
     /// List the active alarms of all members. [`listed`] filters them by this kind.
     List(Option<AlarmKind>),
     /// Raise or clear an alarm, through the log.
@@ -23,25 +23,25 @@ pub enum AlarmAsk {
 
 /// `Alarm`.
 #[must_use]
-pub fn alarm(request: wire::AlarmRequest) -> AlarmAsk {
+pub fn alarm(request: wire::AlarmRequest) -> AlarmOperation {
     let kind = match AlarmType::try_from(request.alarm) {
         Ok(AlarmType::None) => None,
         Ok(AlarmType::Nospace) => Some(AlarmKind::NoSpace),
         Ok(AlarmType::Corrupt) => Some(AlarmKind::Corrupt),
-        Err(_) => return AlarmAsk::Nothing,
+        Err(_) => return AlarmOperation::Nothing,
     };
     let change = |raise| match kind {
         Some(kind) => {
             let alarm = Alarm { member: request.member_id, kind };
-            AlarmAsk::Change(AlarmChange { alarm, raise })
+            AlarmOperation::Change(AlarmChange { alarm, raise })
         }
-        None => AlarmAsk::Nothing,
+        None => AlarmOperation::Nothing,
     };
     match AlarmAction::try_from(request.action) {
-        Ok(AlarmAction::Get) => AlarmAsk::List(kind),
+        Ok(AlarmAction::Get) => AlarmOperation::List(kind),
         Ok(AlarmAction::Activate) => change(true),
         Ok(AlarmAction::Deactivate) => change(false),
-        Err(_) => AlarmAsk::Nothing,
+        Err(_) => AlarmOperation::Nothing,
     }
 }
 

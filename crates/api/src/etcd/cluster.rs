@@ -26,20 +26,20 @@ pub struct Member {
 /// Validates the peer URLs of a request: `http://host:port` or `https://host:port`.
 pub fn peer_urls(urls: Vec<String>) -> Result<Vec<String>, Status> {
     let port = |text: &str| text.parse::<u16>().is_ok();
-    let sound = |url: &String| {
+    let valid = |url: &String| {
         let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
         let parts = host.and_then(|host| host.rsplit_once(':'));
         let named = parts.is_some_and(|(host, digits)| !host.is_empty() && port(digits));
         named && url.len() <= URL_BYTES_MAX
     };
-    let sound = !urls.is_empty() && urls.len() <= URLS_MAX && urls.iter().all(sound);
-    if sound { Ok(urls) } else { Err(Status::MEMBER_URLS) }
+    let valid = !urls.is_empty() && urls.len() <= URLS_MAX && urls.iter().all(valid);
+    if valid { Ok(urls) } else { Err(Status::MEMBER_URLS) }
 }
 
 /// The response to `MemberList`. Headers of this service show no revision.
 #[must_use]
 pub fn member_list(members: Vec<Member>, header: Header) -> wire::MemberListResponse {
-    wire::MemberListResponse { header: shown(header), members: all(members) }
+    wire::MemberListResponse { header: wire_header(header), members: all(members) }
 }
 
 /// The response to `MemberAdd`: the new member, and all.
@@ -47,28 +47,28 @@ pub fn member_list(members: Vec<Member>, header: Header) -> wire::MemberListResp
 pub fn member_added(node: NodeId, members: Vec<Member>, header: Header) -> wire::MemberAddResponse {
     let members = all(members);
     let member = members.iter().find(|member| member.id == node.0).cloned();
-    wire::MemberAddResponse { header: shown(header), member, members }
+    wire::MemberAddResponse { header: wire_header(header), member, members }
 }
 
 /// The response to `MemberRemove`.
 #[must_use]
 pub fn member_removed(members: Vec<Member>, header: Header) -> wire::MemberRemoveResponse {
-    wire::MemberRemoveResponse { header: shown(header), members: all(members) }
+    wire::MemberRemoveResponse { header: wire_header(header), members: all(members) }
 }
 
 /// The response to `MemberUpdate`.
 #[must_use]
 pub fn member_updated(members: Vec<Member>, header: Header) -> wire::MemberUpdateResponse {
-    wire::MemberUpdateResponse { header: shown(header), members: all(members) }
+    wire::MemberUpdateResponse { header: wire_header(header), members: all(members) }
 }
 
 /// The response to `MemberPromote`.
 #[must_use]
 pub fn member_promoted(members: Vec<Member>, header: Header) -> wire::MemberPromoteResponse {
-    wire::MemberPromoteResponse { header: shown(header), members: all(members) }
+    wire::MemberPromoteResponse { header: wire_header(header), members: all(members) }
 }
 
-fn shown(header: Header) -> Option<wire::ResponseHeader> {
+fn wire_header(header: Header) -> Option<wire::ResponseHeader> {
     Some(header.at(Revision::ZERO).wire())
 }
 
@@ -121,9 +121,9 @@ mod tests {
             learner: false,
         };
         let response = member_list(vec![one], header);
-        let shown = response.header.unwrap();
-        assert_eq!((shown.cluster_id, shown.member_id, shown.raft_term), (7, 1, 2));
-        assert_eq!(shown.revision, 0);
+        let wire_header = response.header.unwrap();
+        assert_eq!((wire_header.cluster_id, wire_header.member_id, wire_header.raft_term), (7, 1, 2));
+        assert_eq!(wire_header.revision, 0);
         assert_eq!(response.members.len(), 1);
         let member = &response.members[0];
         assert_eq!((member.id, member.name.as_str(), member.is_learner), (1, "n1", false));

@@ -4,8 +4,8 @@ use crate::etcd::claim::{Claim, Won};
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, pair, signed};
 use crate::etcd::kv::Ask;
-use crate::etcd::observer::Seen;
-use crate::etcd::recipe::{check_size, one_of, queue, read, replies};
+use crate::etcd::observer::ObservedLeader;
+use crate::etcd::recipe::{check_size, oldest_or_newest, queue, read, replies};
 use crate::etcd::wire::v3electionpb as wire;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -35,7 +35,7 @@ pub fn proclaim(request: &wire::ProclaimRequest) -> Result<Ask, Status> {
     let value = Some(Bytes::copy_from_slice(&request.value));
     // The key keeps its lease.
     let put = |key| TxnOp::Put(Put { key, value, lease: None, want_previous: false });
-    Ok(if_there(leader, put))
+    Ok(if_leader(leader, put))
 }
 
 /// The response to `Proclaim`.
@@ -52,7 +52,7 @@ pub fn resign(request: &wire::ResignRequest) -> Result<Ask, Status> {
     let leader = request.leader.as_ref().ok_or(Status::LEADER_MISSING)?;
     let delete =
         |key| TxnOp::DeleteRange(DeleteRange { range: KeyRange::One(key), want_previous: false });
-    Ok(if_there(leader, delete))
+    Ok(if_leader(leader, delete))
 }
 
 /// The response to `Resign`. It also succeeds if the caller is no longer the leader.
@@ -64,7 +64,7 @@ pub fn resigned(reply: Reply, header: Header) -> Result<wire::ResignResponse, St
 /// `Leader`.
 #[must_use]
 pub fn leader(request: &wire::LeaderRequest) -> Ask {
-    read([one_of(queue(&request.name), false)])
+    read([oldest_or_newest(queue(&request.name), false)])
 }
 
 /// The response to `Leader`.
@@ -73,7 +73,7 @@ pub fn leads(reply: Reply, header: Header) -> Result<wire::LeaderResponse, Statu
     match replies(reply)?.1.pop() {
         Some(OpReply::Range(found)) => {
             let kv = found.kvs.into_iter().next().ok_or(Status::NOBODY_ELECTED)?;
-            Ok(seen(Seen { kv, revision }, header))
+            Ok(seen(ObservedLeader { kv, revision }, header))
         }
         _ => Err(Status::WRONG_ANSWER),
     }
@@ -81,13 +81,13 @@ pub fn leads(reply: Reply, header: Header) -> Result<wire::LeaderResponse, Statu
 
 /// One response of `Observe`.
 #[must_use]
-pub fn seen(seen: Seen, header: Header) -> wire::LeaderResponse {
+pub fn seen(seen: ObservedLeader, header: Header) -> wire::LeaderResponse {
     let header = header.at(seen.revision).wire();
     wire::LeaderResponse { header: Some(header), kv: Some(pair(seen.kv)) }
 }
 
 /// Applies an operation to the leader's key if its create revision still matches.
-fn if_there(leader: &wire::LeaderKey, what: impl FnOnce(Bytes) -> TxnOp) -> Ask {
+fn if_leader(leader: &wire::LeaderKey, what: impl FnOnce(Bytes) -> TxnOp) -> Ask {
     let key = Bytes::copy_from_slice(&leader.key);
     let range = KeyRange::One(key.clone());
     let compare = Compare { range, how: CompareHow::Equal, with: CompareWith::Create(leader.rev) };

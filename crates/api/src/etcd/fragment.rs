@@ -25,8 +25,8 @@ pub fn split(mut whole: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
     }
     let events = mem::take(&mut whole.events);
     let frame = WatchResponse { fragment: true, ..whole };
-    let room = bytes_max.saturating_sub(frame.encoded_len());
-    let mut parts: Vec<WatchResponse> = groups(events, room)
+    let capacity = bytes_max.saturating_sub(frame.encoded_len());
+    let mut parts: Vec<WatchResponse> = groups(events, capacity)
         .into_iter()
         .map(|events| WatchResponse { events, ..frame.clone() })
         .collect();
@@ -36,14 +36,14 @@ pub fn split(mut whole: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
     parts
 }
 
-/// The events in order, as many together as fit in `room` bytes.
-fn groups(events: Vec<Event>, room: usize) -> Vec<Vec<Event>> {
+/// The events in order, as many together as fit in `capacity` bytes.
+fn groups(events: Vec<Event>, capacity: usize) -> Vec<Vec<Event>> {
     let mut groups = Vec::new();
     let mut group = Vec::new();
     let mut used = 0;
     for event in events {
         let size = event.encoded_len() + EVENT_FRAME_BYTES_MAX;
-        if !group.is_empty() && used + size > room {
+        if !group.is_empty() && used + size > capacity {
             groups.push(mem::take(&mut group));
             used = 0;
         }

@@ -4,7 +4,7 @@
 //! `kv`; `error` has their texts. Keys and values are copied out of the receive buffer only here.
 
 use crate::etcd::error::Status;
-use crate::etcd::range::{self, Place};
+use crate::etcd::range::{self, RangeContext};
 use crate::etcd::wire::etcdserverpb as wire;
 use crate::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::etcd::wire::etcdserverpb::request_op::Request;
@@ -39,7 +39,7 @@ pub enum Ask {
 /// `Range`.
 pub fn range(request: wire::RangeRequest) -> Result<Ask, Status> {
     let level = if request.serializable { Level::Serializable } else { Level::Linearizable };
-    let query = Query::Range(range_query(&request, Place::Alone)?);
+    let query = Query::Range(range_query(&request, RangeContext::Alone)?);
     Ok(Ask::Read { query, level })
 }
 
@@ -98,7 +98,7 @@ fn txn_level(request: &wire::TxnRequest) -> Level {
     }
 }
 
-fn range_query(request: &wire::RangeRequest, place: Place) -> Result<RangeQuery, Status> {
+fn range_query(request: &wire::RangeRequest, context: RangeContext) -> Result<RangeQuery, Status> {
     let range = range::keys_given(&request.key, &request.range_end)?;
     let modified = range::bounds(request.min_mod_revision, request.max_mod_revision);
     let create = range::bounds(request.min_create_revision, request.max_create_revision);
@@ -112,7 +112,7 @@ fn range_query(request: &wire::RangeRequest, place: Place) -> Result<RangeQuery,
     let bounded = bounds != [0; 4];
     Ok(RangeQuery {
         range,
-        revision: range::revision(request.revision, place),
+        revision: range::revision(request.revision, context),
         limit: range::limit(request.limit),
         sort: range::sort(request.sort_order, request.sort_target, bounded)?,
         keys_only: request.keys_only,
@@ -168,7 +168,7 @@ fn txn_command(
 
 fn txn_op(op: &wire::RequestOp, ops_max: usize, depth_max: usize) -> Result<TxnOp, Status> {
     Ok(match &op.request {
-        Some(Request::RequestRange(range)) => TxnOp::Range(range_query(range, Place::InTxn)?),
+        Some(Request::RequestRange(range)) => TxnOp::Range(range_query(range, RangeContext::InTxn)?),
         Some(Request::RequestPut(put)) => TxnOp::Put(put_command(put)?),
         Some(Request::RequestDeleteRange(delete)) => TxnOp::DeleteRange(delete_command(delete)?),
         Some(Request::RequestTxn(txn)) => TxnOp::Txn(txn_command(txn, ops_max, depth_max)?),

@@ -83,7 +83,7 @@ pub fn elsewhere(keyspace: &str) -> Status {
 #[must_use]
 pub fn time_to_live(
     request: wire::LeaseTimeToLiveRequest,
-    told: LeaseStatus,
+    status: LeaseStatus,
     keys: Vec<Bytes>,
     header: Header,
 ) -> wire::LeaseTimeToLiveResponse {
@@ -93,12 +93,12 @@ pub fn time_to_live(
         ttl: GONE,
         ..Default::default()
     };
-    if told.ttl_s == 0 {
+    if status.ttl_s == 0 {
         return gone;
     }
     wire::LeaseTimeToLiveResponse {
-        ttl: signed(told.remaining_ms / MILLIS),
-        granted_ttl: signed(told.ttl_s),
+        ttl: signed(status.remaining_ms / MILLIS),
+        granted_ttl: signed(status.ttl_s),
         keys: if request.keys { keys } else { Vec::new() },
         ..gone
     }

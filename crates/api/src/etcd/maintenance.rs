@@ -3,7 +3,7 @@
 use crate::etcd::alarm;
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, signed};
-use crate::etcd::range::{self, Place};
+use crate::etcd::range::{self, RangeContext};
 use crate::etcd::wire::etcdserverpb as wire;
 use crate::etcd::{STORAGE_VERSION, VERSION};
 use alloc::format;
@@ -14,7 +14,7 @@ use core::time::Duration;
 use kv::command::Alarm;
 
 /// What `Status` says of a disk that is full.
-const NO_ROOM: &str = "no room on the disk of this member";
+const DISK_FULL: &str = "no room on the disk of this member";
 
 const DISK_STALLED: &str = "the disk has not answered for";
 
@@ -100,7 +100,7 @@ pub fn hash(hash: u32, header: Header) -> wire::HashResponse {
 /// The revision that `HashKV` asks for; `None` is the newest.
 #[must_use]
 pub fn hash_kv(request: wire::HashKvRequest) -> Option<Revision> {
-    range::revision(request.revision, Place::Alone)
+    range::revision(request.revision, RangeContext::Alone)
 }
 
 /// The response to `HashKV`. The header shows the present, whatever was hashed;
@@ -135,7 +135,7 @@ fn size(bytes: u64) -> i64 {
 
 fn errors(status: &NodeStatus) -> Vec<String> {
     let leaderless = status.leader.is_none().then(|| Status::NO_LEADER.text.to_string());
-    let no_room = status.no_room.then(|| NO_ROOM.to_string());
+    let no_room = status.no_room.then(|| DISK_FULL.to_string());
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
     let alarms = status.alarms.iter().map(alarm::text);
     let healing = status.healing.as_ref().map(|what| format!("{HEALING}: {what}"));
@@ -202,7 +202,7 @@ mod tests {
         let response = status(&ill, HEADER);
         let expected = [
             "etcdserver: no leader",
-            NO_ROOM,
+            DISK_FULL,
             "the disk has not answered for 12 s",
             "memberID:5 alarm:NOSPACE",
             "memberID:18446744073709551615 alarm:CORRUPT",

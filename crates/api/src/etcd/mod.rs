@@ -21,7 +21,7 @@ pub mod maintenance;
 pub mod observer;
 pub mod range;
 pub mod recipe;
-pub mod sheet;
+pub mod encoded_events;
 pub mod snapshot;
 pub mod watch;
 mod watcher;

@@ -2,7 +2,7 @@
 //! leader's key is deleted, its successor is read at that exact revision, so short-lived leaders are not missed.
 
 use crate::etcd::error::Status;
-use crate::etcd::recipe::{self, Asked, Next, Outcome, Watch, one_of, queue, read, replies};
+use crate::etcd::recipe::{self, LastRequest, Next, Outcome, Watch, oldest_or_newest, queue, read, replies};
 use alloc::vec;
 use alloc::vec::Vec;
 use base::Revision;
@@ -17,15 +17,15 @@ pub struct Observer {
     /// The revision at which the leader is read; `None` is the newest.
     at: Option<Revision>,
     /// Whether there is a leader. If so, only its key is watched.
-    led: bool,
+    has_leader: bool,
     /// The create and mod revisions of the key that was reported last.
-    told: Option<(Revision, Revision)>,
-    asked: Asked,
+    last_reported: Option<(Revision, Revision)>,
+    request: LastRequest,
 }
 
 /// An observed leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Seen {
+pub struct ObservedLeader {
     /// The leader's key and value.
     pub kv: KeyValue,
     /// The revision of the observation.
@@ -37,35 +37,35 @@ impl Observer {
     #[must_use]
     pub fn new(name: &[u8]) -> Self {
         let name = Bytes::copy_from_slice(name);
-        Self { name, at: None, led: false, told: None, asked: Asked::default() }
+        Self { name, at: None, has_leader: false, last_reported: None, request: LastRequest::default() }
     }
 
     /// Returns the first action.
     pub fn begin(&mut self) -> Next<Infallible> {
-        self.look(None)
+        self.read_leader(None)
     }
 
     /// Returns the next action. The caller first sends what was appended to `seen`.
-    pub fn step(&mut self, said: Outcome, seen: &mut Vec<Seen>) -> Next<Infallible> {
-        match said {
+    pub fn step(&mut self, outcome: Outcome, seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
+        match outcome {
             Outcome::Reply(reply) => self.on_leader(reply, seen),
             Outcome::Changes(changes) => self.on_changes(&changes, seen),
-            Outcome::Lost => self.look(None),
+            Outcome::Lost => self.read_leader(None),
             Outcome::Error(why) => {
-                let again = self.asked.again(why);
-                again.unwrap_or_else(|| Next::End(Err(recipe::refused(why))))
+                let retry = self.request.retry(why);
+                retry.unwrap_or_else(|| Next::End(Err(recipe::refused(why))))
             }
         }
     }
 
-    fn look(&mut self, at: Option<Revision>) -> Next<Infallible> {
+    fn read_leader(&mut self, at: Option<Revision>) -> Next<Infallible> {
         self.at = at;
-        self.asked.ask(read([RangeQuery { revision: at, ..one_of(queue(&self.name), false) }]))
+        self.request.send(read([RangeQuery { revision: at, ..oldest_or_newest(queue(&self.name), false) }]))
     }
 
-    fn on_leader(&mut self, reply: Reply, seen: &mut Vec<Seen>) -> Next<Infallible> {
+    fn on_leader(&mut self, reply: Reply, seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
         if matches!(reply.result, Err(KvError::Compacted { .. })) && self.at.is_some() {
-            return self.look(None);
+            return self.read_leader(None);
         }
         let revision = self.at.unwrap_or(reply.revision);
         let found = match replies(reply).map(|(_, mut replies)| replies.pop()) {
@@ -74,11 +74,11 @@ impl Observer {
             Err(why) => return Next::End(Err(why)),
         };
         let leader = found.kvs.into_iter().next();
-        self.led = leader.is_some();
+        self.has_leader = leader.is_some();
         let range = match leader {
             Some(kv) => {
                 let range = KeyRange::One(kv.key.clone());
-                self.tell(Seen { kv, revision }, seen);
+                self.report(ObservedLeader { kv, revision }, seen);
                 range
             }
             None => queue(&self.name),
@@ -86,22 +86,22 @@ impl Observer {
         Next::Watch(Watch { ranges: vec![range], from: revision.next(), no_put: false })
     }
 
-    fn on_changes(&mut self, all: &[Changes], seen: &mut Vec<Seen>) -> Next<Infallible> {
+    fn on_changes(&mut self, all: &[Changes], seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
         for Changes { revision, changes } in all {
             for change in changes.iter() {
-                if !self.led || change.deleted {
-                    return self.look(Some(*revision));
+                if !self.has_leader || change.deleted {
+                    return self.read_leader(Some(*revision));
                 }
-                self.tell(Seen { kv: change.kv.clone().into(), revision: *revision }, seen);
+                self.report(ObservedLeader { kv: change.kv.clone().into(), revision: *revision }, seen);
             }
         }
         Next::Listen
     }
 
-    fn tell(&mut self, now: Seen, seen: &mut Vec<Seen>) {
+    fn report(&mut self, now: ObservedLeader, seen: &mut Vec<ObservedLeader>) {
         let this = Some((now.kv.create, now.kv.modified));
-        if self.told != this {
-            self.told = this;
+        if self.last_reported != this {
+            self.last_reported = this;
             seen.push(now);
         }
     }

@@ -35,7 +35,7 @@ pub fn keys_given(key: &[u8], range_end: &[u8]) -> Result<KeyRange, Status> {
 
 /// The context of a range request, which determines the meaning of a negative revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum RangeContext {
     /// A request of its own: zero and every negative number are the newest.
     Alone,
     /// An operation of a transaction: only zero is the newest, a negative
@@ -45,11 +45,11 @@ pub enum Place {
 
 /// The revision that `number` names; `None` is the newest.
 #[must_use]
-pub fn revision(number: i64, place: Place) -> Option<Revision> {
-    match (u64::try_from(number), place) {
-        (Ok(0), _) | (Err(_), Place::Alone) => None,
+pub fn revision(number: i64, context: RangeContext) -> Option<Revision> {
+    match (u64::try_from(number), context) {
+        (Ok(0), _) | (Err(_), RangeContext::Alone) => None,
         (Ok(number), _) => Some(Revision(number)),
-        (Err(_), Place::InTxn) => Some(Revision::ZERO),
+        (Err(_), RangeContext::InTxn) => Some(Revision::ZERO),
     }
 }
 
@@ -147,8 +147,8 @@ mod tests {
             (i64::MAX, Some(Revision(i64::MAX as u64)), Some(Revision(i64::MAX as u64))),
         ];
         for (number, alone, inside) in table {
-            assert_eq!(revision(number, Place::Alone), alone);
-            assert_eq!(revision(number, Place::InTxn), inside);
+            assert_eq!(revision(number, RangeContext::Alone), alone);
+            assert_eq!(revision(number, RangeContext::InTxn), inside);
         }
     }
 

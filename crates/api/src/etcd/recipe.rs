@@ -57,20 +57,20 @@ pub enum Outcome {
 
 /// The last request, kept for retries after a leader change. Recipes send only requests that are safe to repeat.
 #[derive(Debug, Default)]
-pub(super) struct Asked {
+pub(super) struct LastRequest {
     last: Option<Ask>,
     tries: u32,
 }
 
-impl Asked {
-    pub(super) fn ask<T>(&mut self, ask: Ask) -> Next<T> {
-        *self = Self { last: Some(ask.clone()), tries: 1 };
-        Next::Ask(ask)
+impl LastRequest {
+    pub(super) fn send<T>(&mut self, request: Ask) -> Next<T> {
+        *self = Self { last: Some(request.clone()), tries: 1 };
+        Next::Ask(request)
     }
 
     /// Repeats the last request if the error is transient and attempts remain.
-    pub(super) fn again<T>(&mut self, why: RequestError) -> Option<Next<T>> {
-        let passes = matches!(
+    pub(super) fn retry<T>(&mut self, why: RequestError) -> Option<Next<T>> {
+        let transient = matches!(
             why,
             RequestError::NoLeader
                 | RequestError::RightsUnconfirmed
@@ -78,9 +78,9 @@ impl Asked {
                 | RequestError::TimedOut
                 | RequestError::OutcomeLost
         );
-        let ask = self.last.clone().filter(|_| passes && self.tries < TRIES_MAX)?;
+        let request = self.last.clone().filter(|_| transient && self.tries < TRIES_MAX)?;
         self.tries += 1;
-        Some(Next::Ask(ask))
+        Some(Next::Ask(request))
     }
 }
 
@@ -92,7 +92,7 @@ pub(super) fn queue(name: &[u8]) -> KeyRange {
 }
 
 /// A query for the oldest key in `range`, or the newest if `last`.
-pub(super) fn one_of(range: KeyRange, last: bool) -> RangeQuery {
+pub(super) fn oldest_or_newest(range: KeyRange, last: bool) -> RangeQuery {
     let sort = Sort { target: SortTarget::Create, descending: last };
     RangeQuery { limit: 1, sort: Some((SortTarget::Create, Some(sort))), ..RangeQuery::of(range) }
 }

@@ -16,7 +16,7 @@ pub struct Blobs {
     remaining: u64,
     sum: Sha256,
     /// The incomplete current blob.
-    begun: Vec<u8>,
+    pending: Vec<u8>,
 }
 
 impl Blobs {
@@ -24,44 +24,44 @@ impl Blobs {
     #[must_use]
     pub fn new(size: u64) -> Self {
         let remaining = size.saturating_sub(SHA256_BYTES as u64);
-        Self { remaining, sum: Sha256::new(), begun: Vec::new() }
+        Self { remaining, sum: Sha256::new(), pending: Vec::new() }
     }
 
     /// Appends bytes and returns the responses that are ready.
     pub fn add(&mut self, mut bytes: &[u8]) -> Vec<SnapshotResponse> {
         self.sum.add(bytes);
-        let mut told = Vec::new();
+        let mut responses = Vec::new();
         while !bytes.is_empty() {
-            let room = BLOB_BYTES_MAX - self.begun.len();
-            let (now, later) = bytes.split_at(room.min(bytes.len()));
-            self.begun.extend_from_slice(now);
+            let capacity = BLOB_BYTES_MAX - self.pending.len();
+            let (now, later) = bytes.split_at(capacity.min(bytes.len()));
+            self.pending.extend_from_slice(now);
             bytes = later;
-            if self.begun.len() == BLOB_BYTES_MAX {
-                told.extend(self.cut());
+            if self.pending.len() == BLOB_BYTES_MAX {
+                responses.extend(self.cut());
             }
         }
-        told
+        responses
     }
 
     /// Returns the last responses; `None` if the file did not have the announced size.
     pub fn finish(mut self) -> Option<Vec<SnapshotResponse>> {
-        let mut told: Vec<_> = self.cut().into_iter().collect();
-        told.push(answer(Bytes::copy_from_slice(&self.sum.finish()), 0));
-        (self.remaining == 0).then_some(told)
+        let mut responses: Vec<_> = self.cut().into_iter().collect();
+        responses.push(response(Bytes::copy_from_slice(&self.sum.finish()), 0));
+        (self.remaining == 0).then_some(responses)
     }
 
     fn cut(&mut self) -> Option<SnapshotResponse> {
-        let blob = core::mem::take(&mut self.begun);
+        let blob = core::mem::take(&mut self.pending);
         if blob.is_empty() {
             return None;
         }
         // If the file is too long, this never reaches zero and `finish` fails.
         self.remaining = self.remaining.checked_sub(blob.len() as u64).unwrap_or(u64::MAX);
-        Some(answer(blob.into(), self.remaining))
+        Some(response(blob.into(), self.remaining))
     }
 }
 
-fn answer(blob: Bytes, remaining_bytes: u64) -> SnapshotResponse {
+fn response(blob: Bytes, remaining_bytes: u64) -> SnapshotResponse {
     SnapshotResponse { header: None, remaining_bytes, blob, version: STORAGE_VERSION.into() }
 }
 
@@ -74,19 +74,19 @@ mod tests {
         for size in [0, 1, BLOB_BYTES_MAX - 1, BLOB_BYTES_MAX, 3 * BLOB_BYTES_MAX + 5] {
             let file: Vec<u8> = (0..size).map(|at| at as u8).collect();
             let mut blobs = Blobs::new((size + SHA256_BYTES) as u64);
-            let mut told: Vec<_> = file.chunks(999).flat_map(|part| blobs.add(part)).collect();
-            told.extend(blobs.finish().unwrap());
-            let sum = told.pop().unwrap();
+            let mut responses: Vec<_> = file.chunks(999).flat_map(|part| blobs.add(part)).collect();
+            responses.extend(blobs.finish().unwrap());
+            let sum = responses.pop().unwrap();
             let mut expected = Sha256::new();
             expected.add(&file);
             assert_eq!((&sum.blob[..], sum.remaining_bytes), (&expected.finish()[..], 0));
             let (mut whole, mut left) = (Vec::new(), size);
-            for answer in &told {
-                assert!((1..=BLOB_BYTES_MAX).contains(&answer.blob.len()));
-                left -= answer.blob.len();
-                assert_eq!(answer.remaining_bytes, left as u64);
-                assert_eq!(answer.version, "3.5.0");
-                whole.extend_from_slice(&answer.blob);
+            for response in &responses {
+                assert!((1..=BLOB_BYTES_MAX).contains(&response.blob.len()));
+                left -= response.blob.len();
+                assert_eq!(response.remaining_bytes, left as u64);
+                assert_eq!(response.version, "3.5.0");
+                whole.extend_from_slice(&response.blob);
             }
             assert_eq!(whole, file);
         }

@@ -11,8 +11,8 @@
 use crate::etcd::error::{self, Status};
 use crate::etcd::header::{Header, signed};
 use crate::etcd::range;
-use crate::etcd::sheet::{Response, Sheets};
-use crate::etcd::watcher::{State, Watch, canceled, response};
+use crate::etcd::encoded_events::{Response, EncodedEvents};
+use crate::etcd::watcher::{WatchPhase, StreamWatch, canceled, response};
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use alloc::collections::BTreeMap;
@@ -54,7 +54,7 @@ pub enum StreamOut {
         keys: Vec<WatchKey>,
     },
     /// Send this response to the client.
-    Say(WatchResponse),
+    Send(WatchResponse),
 }
 
 /// A node's notification about a watch.
@@ -70,7 +70,7 @@ pub enum WatchEvent {
         /// The keyspace's revision at that moment.
         revision: Revision,
         /// The events that pass this watch's filters.
-        sheets: Arc<Sheets>,
+        encoded: Arc<EncodedEvents>,
     },
     /// All events of these watches up to this revision have been delivered.
     Progress {
@@ -107,7 +107,7 @@ pub fn end_of_stream(why: RequestError) -> Option<Status> {
 pub struct WatchStream {
     /// Every id that is taken, those of compacted watches included: etcd keeps
     /// them until the client cancels.
-    watches: BTreeMap<i64, Watch>,
+    watches: BTreeMap<i64, StreamWatch>,
     /// Which id a live watch has. Each value is a key of `watches`.
     ids: BTreeMap<WatchKey, i64>,
     /// The watch that was created last.
@@ -115,9 +115,9 @@ pub struct WatchStream {
     /// Where the search for the next free id begins.
     next_id: i64,
     /// The watches that the pending progress request covers.
-    round: Option<Vec<WatchKey>>,
+    pending_progress: Option<Vec<WatchKey>>,
     /// The newest revision of any event sent to the client.
-    told: Revision,
+    last_sent: Revision,
 }
 
 impl WatchStream {
@@ -132,19 +132,19 @@ impl WatchStream {
         self.ids.keys().copied()
     }
 
-    /// Handles a client request. `header` carries the newest known revision; `give_key` returns a key that was never
+    /// Handles a client request. `header` carries the newest known revision; `new_key` returns a key that was never
     /// used.
     #[must_use]
     pub fn on_request(
         &mut self,
         request: WatchRequest,
         header: Header,
-        give_key: impl FnMut() -> WatchKey,
+        new_key: impl FnMut() -> WatchKey,
     ) -> Vec<StreamOut> {
         match request.request_union {
-            Some(RequestUnion::CreateRequest(create)) => self.create(create, header, give_key),
+            Some(RequestUnion::CreateRequest(create)) => self.create(create, header, new_key),
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id, header),
-            Some(RequestUnion::ProgressRequest(_)) => self.ask_progress(),
+            Some(RequestUnion::ProgressRequest(_)) => self.request_progress(),
             None => Vec::new(),
         }
     }
@@ -153,16 +153,16 @@ impl WatchStream {
     /// notifications and had no event in the interval.
     #[must_use]
     pub fn notify_due(&mut self) -> Vec<WatchKey> {
-        self.watches.values_mut().filter_map(Watch::tick).collect()
+        self.watches.values_mut().filter_map(StreamWatch::tick).collect()
     }
 
     /// Handles a notification from the node. Events in flight for a cancelled watch are dropped.
     #[must_use]
     pub fn on_event(&mut self, key: WatchKey, event: WatchEvent, header: Header) -> Vec<Response> {
         let Some(&id) = self.ids.get(&key) else { return Vec::new() };
-        let said = match event {
-            WatchEvent::Changes { revision, sheets } => {
-                return self.changes(id, &sheets, header.at(revision));
+        let responses = match event {
+            WatchEvent::Changes { revision, encoded } => {
+                return self.changes(id, &encoded, header.at(revision));
             }
             WatchEvent::Opened { revision } => {
                 let revision = mutant!(CreatedElsewhere, revision, header.revision);
@@ -172,23 +172,23 @@ impl WatchStream {
             WatchEvent::Compacted { oldest } => self.compacted(id, oldest, header),
             WatchEvent::Ended(why) => self.ended(id, &why.text, header),
         };
-        said.into_iter().map(Response::from).collect()
+        responses.into_iter().map(Response::from).collect()
     }
 
-    fn changes(&mut self, id: i64, sheets: &Sheets, header: Header) -> Vec<Response> {
+    fn changes(&mut self, id: i64, encoded: &EncodedEvents, header: Header) -> Vec<Response> {
         let Some(watch) = self.watches.get_mut(&id) else { return Vec::new() };
-        let said = watch.changes(id, sheets, header);
-        if !said.is_empty() {
-            self.told = self.told.max(watch.told);
+        let responses = watch.changes(id, encoded, header);
+        if !responses.is_empty() {
+            self.last_sent = self.last_sent.max(watch.last_sent);
         }
-        said
+        responses
     }
 
     fn create(
         &mut self,
         create: WatchCreateRequest,
         header: Header,
-        mut give_key: impl FnMut() -> WatchKey,
+        mut new_key: impl FnMut() -> WatchKey,
     ) -> Vec<StreamOut> {
         // etcd reads a missing key as the smallest one there can be.
         let first = if create.key.is_empty() { &b"\0"[..] } else { &create.key };
@@ -208,9 +208,9 @@ impl WatchStream {
             return self.refuse(error::WATCH_DUPLICATE_ID, header);
         };
         // The pending bookmark would wrongly cover the new watch too.
-        self.round = None;
-        let key = give_key();
-        let watch = Watch::new(key, &create, from);
+        self.pending_progress = None;
+        let key = new_key();
+        let watch = StreamWatch::new(key, &create, from);
         let (no_put, no_delete, want_previous) =
             (watch.no_put, watch.no_delete, watch.want_previous);
         self.watches.insert(id, watch);
@@ -220,9 +220,9 @@ impl WatchStream {
     }
 
     /// The requested id unless it is taken, or the next free id if none was requested.
-    fn pick_id(&mut self, wish: i64) -> Option<i64> {
-        if wish != 0 {
-            return (!self.watches.contains_key(&wish)).then_some(wish);
+    fn pick_id(&mut self, requested: i64) -> Option<i64> {
+        if requested != 0 {
+            return (!self.watches.contains_key(&requested)).then_some(requested);
         }
         while self.watches.contains_key(&self.next_id) {
             self.next_id = self.next_id.checked_add(1)?;
@@ -238,18 +238,18 @@ impl WatchStream {
         let refusal = WatchResponse { created: true, ..canceled(NO_WATCH_ID, reason, header) };
         let latest = self.latest.and_then(|key| self.ids.get(&key));
         match latest.and_then(|id| self.watches.get_mut(id)).map(|watch| &mut watch.state) {
-            Some(State::Opening { behind }) => {
-                behind.push(refusal);
+            Some(WatchPhase::Opening { queued }) => {
+                queued.push(refusal);
                 Vec::new()
             }
-            _ => vec![StreamOut::Say(refusal)],
+            _ => vec![StreamOut::Send(refusal)],
         }
     }
 
     /// A stream without watches gets no response.
-    fn ask_progress(&mut self) -> Vec<StreamOut> {
+    fn request_progress(&mut self) -> Vec<StreamOut> {
         let keys: Vec<WatchKey> = self.keys().collect();
-        self.round = (!keys.is_empty()).then(|| keys.clone());
+        self.pending_progress = (!keys.is_empty()).then(|| keys.clone());
         if keys.is_empty() { Vec::new() } else { vec![StreamOut::Progress { keys }] }
     }
 
@@ -258,14 +258,14 @@ impl WatchStream {
     fn progress(&mut self, id: i64, all: &[WatchKey], header: Header) -> Vec<WatchResponse> {
         let watch = self.watches.get_mut(&id);
         let due = watch.is_some_and(|watch| watch.is_due(header.revision));
-        let mut said: Vec<_> = due.then(|| response(id, header)).into_iter().collect();
-        if self.round.as_ref().is_some_and(|round| round == all) {
-            self.round = None;
+        let mut responses: Vec<_> = due.then(|| response(id, header)).into_iter().collect();
+        if self.pending_progress.as_ref().is_some_and(|pending_progress| pending_progress == all) {
+            self.pending_progress = None;
             // A bookmark must not be older than an event already sent on another watch.
-            let ahead = header.revision >= self.told;
-            said.extend(ahead.then(|| response(NO_WATCH_ID, header)));
+            let ahead = header.revision >= self.last_sent;
+            responses.extend(ahead.then(|| response(NO_WATCH_ID, header)));
         }
-        said
+        responses
     }
 
     /// An id that is unknown is not answered.
@@ -273,11 +273,11 @@ impl WatchStream {
         let Some(watch) = self.watches.remove(&id) else { return Vec::new() };
         let mut out = Vec::new();
         if self.ids.remove(&watch.key).is_some() {
-            self.round = None;
+            self.pending_progress = None;
             out.push(StreamOut::Close { key: watch.key });
         }
-        let said = watch.state.created(id, header).into_iter();
-        out.extend(said.chain([canceled(id, "", header)]).map(StreamOut::Say));
+        let responses = watch.state.created(id, header).into_iter();
+        out.extend(responses.chain([canceled(id, "", header)]).map(StreamOut::Send));
         out
     }
 
@@ -287,7 +287,7 @@ impl WatchStream {
         if watch.next == Revision::ZERO {
             watch.next = present;
         }
-        let now = if watch.next < present { State::Behind } else { State::Live };
+        let now = if watch.next < present { WatchPhase::Behind } else { WatchPhase::Live };
         core::mem::replace(&mut watch.state, now).created(id, header)
     }
 
@@ -296,26 +296,26 @@ impl WatchStream {
     fn compacted(&mut self, id: i64, oldest: Revision, header: Header) -> Vec<WatchResponse> {
         let Some(watch) = self.watches.get_mut(&id) else { return Vec::new() };
         self.ids.remove(&watch.key);
-        self.round = None;
-        let before = core::mem::replace(&mut watch.state, State::Closed);
-        let mut said = before.created(id, header);
-        said.push(WatchResponse {
+        self.pending_progress = None;
+        let before = core::mem::replace(&mut watch.state, WatchPhase::Closed);
+        let mut responses = before.created(id, header);
+        responses.push(WatchResponse {
             compact_revision: signed(oldest.0),
             ..canceled(id, "", header.at(Revision::ZERO))
         });
-        said
+        responses
     }
 
     fn ended(&mut self, id: i64, reason: &str, header: Header) -> Vec<WatchResponse> {
         let Some(watch) = self.watches.remove(&id) else { return Vec::new() };
         self.ids.remove(&watch.key);
-        self.round = None;
+        self.pending_progress = None;
         match watch.state {
-            State::Opening { behind } => {
+            WatchPhase::Opening { queued } => {
                 let refusal = canceled(NO_WATCH_ID, reason, header);
-                let mut said = vec![WatchResponse { created: true, ..refusal }];
-                said.extend(behind);
-                said
+                let mut responses = vec![WatchResponse { created: true, ..refusal }];
+                responses.extend(queued);
+                responses
             }
             _ => vec![canceled(id, reason, header)],
         }

@@ -1,7 +1,7 @@
 //! Tracks what one watch has delivered and builds its next responses.
 
 use crate::etcd::header::Header;
-use crate::etcd::sheet::{Response, Sheets};
+use crate::etcd::encoded_events::{Response, EncodedEvents};
 use crate::etcd::wire::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use alloc::string::ToString;
@@ -13,13 +13,13 @@ use core::mem;
 
 /// A live watch that receives more revisions at once is lagging: one response per revision would cost more than the
 /// events.
-const KEEPS_UP: usize = 8;
+const LIVE_REVISIONS_MAX: usize = 8;
 
 /// A watch that has an id.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct StreamWatch {
     pub(super) key: WatchKey,
-    pub(super) state: State,
+    pub(super) state: WatchPhase,
     pub(super) no_put: bool,
     pub(super) no_delete: bool,
     pub(super) want_previous: bool,
@@ -31,16 +31,16 @@ pub(super) struct Watch {
     /// A notification is due as soon as the node reports progress.
     due: bool,
     /// The newest revision of any event sent.
-    pub(super) told: Revision,
+    pub(super) last_sent: Revision,
     /// Events below this revision are not sent (again).
     pub(super) next: Revision,
 }
 
 /// The lifecycle of a watch.
 #[derive(Debug)]
-pub(super) enum State {
+pub(super) enum WatchPhase {
     /// Waiting for the node. Responses to later creations queue here to preserve request order.
-    Opening { behind: Vec<WatchResponse> },
+    Opening { queued: Vec<WatchResponse> },
     /// Created, and possibly still reading history.
     Behind,
     /// Caught up.
@@ -49,24 +49,24 @@ pub(super) enum State {
     Closed,
 }
 
-impl State {
+impl WatchPhase {
     /// The responses that must precede all others for this watch: its creation and those queued behind it. Empty if
     /// they were already sent.
     pub(super) fn created(self, id: i64, header: Header) -> Vec<WatchResponse> {
-        let Self::Opening { behind } = self else { return Vec::new() };
-        let mut said = vec![WatchResponse { created: true, ..response(id, header) }];
-        said.extend(behind);
-        said
+        let Self::Opening { queued } = self else { return Vec::new() };
+        let mut responses = vec![WatchResponse { created: true, ..response(id, header) }];
+        responses.extend(queued);
+        responses
     }
 }
 
-impl Watch {
+impl StreamWatch {
     /// `next` is `ZERO` until it is known what "from now on" means.
     pub(super) fn new(key: WatchKey, create: &WatchCreateRequest, from: Option<Revision>) -> Self {
         let filtered = |filter: FilterType| create.filters.contains(&i32::from(filter));
         Self {
             key,
-            state: State::Opening { behind: Vec::new() },
+            state: WatchPhase::Opening { queued: Vec::new() },
             no_put: filtered(FilterType::Noput),
             no_delete: filtered(FilterType::Nodelete),
             want_previous: create.prev_kv,
@@ -74,49 +74,49 @@ impl Watch {
             notify: create.progress_notify,
             quiet: true,
             due: false,
-            told: Revision::ZERO,
+            last_sent: Revision::ZERO,
             next: from.unwrap_or(Revision::ZERO),
         }
     }
 
     /// A live watch gets one response per revision, with that revision in the header. A lagging watch gets a single
     /// response with the store's revision.
-    pub(super) fn changes(&mut self, id: i64, sheets: &Sheets, header: Header) -> Vec<Response> {
+    pub(super) fn changes(&mut self, id: i64, encoded: &EncodedEvents, header: Header) -> Vec<Response> {
         let from = self.next;
-        let Some(last) = sheets.last().filter(|last| *last >= from) else {
+        let Some(last) = encoded.last().filter(|last| *last >= from) else {
             self.catch_up(header);
             return Vec::new();
         };
-        let live = matches!(self.state, State::Live) && sheets.count(from) <= KEEPS_UP;
+        let live = matches!(self.state, WatchPhase::Live) && encoded.count(from) <= LIVE_REVISIONS_MAX;
         self.next = last.next();
-        (self.told, self.quiet, self.due) = (last, false, false);
-        let said = match live {
+        (self.last_sent, self.quiet, self.due) = (last, false, false);
+        let responses = match live {
             true => {
-                let each = sheets.each(from);
-                each.flat_map(|(at, events)| self.tell(id, events, header.at(at))).collect()
+                let per_revision = encoded.per_revision(from);
+                per_revision.flat_map(|(at, events)| self.event_responses(id, events, header.at(at))).collect()
             }
-            false => self.tell(id, sheets.since(from), header),
+            false => self.event_responses(id, encoded.since(from), header),
         };
         self.catch_up(header);
-        said
+        responses
     }
 
     /// Marks the watch as live once it has caught up.
     fn catch_up(&mut self, header: Header) {
-        if self.next > header.revision && matches!(self.state, State::Behind) {
-            self.state = State::Live;
+        if self.next > header.revision && matches!(self.state, WatchPhase::Behind) {
+            self.state = WatchPhase::Live;
         }
     }
 
     /// The response that carries these events, in parts if the client wants.
-    fn tell(&self, id: i64, events: Bytes, header: Header) -> Vec<Response> {
+    fn event_responses(&self, id: i64, events: Bytes, header: Header) -> Vec<Response> {
         let whole = Response { head: response(id, header), events };
         if self.fragment { whole.split() } else { vec![whole] }
     }
 
     /// Ends a progress interval. Returns the key if progress should be requested.
     pub(super) fn tick(&mut self) -> Option<WatchKey> {
-        let open = matches!(self.state, State::Behind | State::Live);
+        let open = matches!(self.state, WatchPhase::Behind | WatchPhase::Live);
         self.due = self.notify && self.quiet && open;
         self.quiet = true;
         self.due.then_some(self.key)

@@ -5,7 +5,7 @@ use super::dispatcher::Dispatcher;
 use super::snapshot;
 use super::words::stub::maintenance_server::Maintenance;
 use super::words::{mismatch, refusal};
-use api::etcd::alarm::{self, AlarmAsk};
+use api::etcd::alarm::{self, AlarmOperation};
 use api::etcd::downgrade::downgrade;
 use api::etcd::error;
 use api::etcd::header::Header;
@@ -47,9 +47,9 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<wire::AlarmResponse>, Status> {
         let about = About::of_call(&request);
         match alarm::alarm(request.into_inner()) {
-            AlarmAsk::List(kind) => self.alarms(&about, kind).await,
-            AlarmAsk::Change(change) => self.change_alarm(&about, change).await,
-            AlarmAsk::Nothing => {
+            AlarmOperation::List(kind) => self.alarms(&about, kind).await,
+            AlarmOperation::Change(change) => self.change_alarm(&about, change).await,
+            AlarmOperation::Nothing => {
                 self.dispatcher.permit(&about, Need::User).await?;
                 Ok(alarm::listed(&[], None, self.dispatcher.header()))
             }

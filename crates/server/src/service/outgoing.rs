@@ -1,7 +1,7 @@
 //! What a watch is sent: the few bytes that are its own, and behind them events in the memory that
 //! all who are told the same share.
 
-use api::etcd::sheet::Response;
+use api::etcd::encoded_events::Response;
 use bytes::{BufMut, Bytes, BytesMut};
 use http::HeaderMap;
 use http_body::Frame;

@@ -164,7 +164,7 @@ async fn meet(door: &Door, socket: TcpStream) -> io::Result<(Stream, Start, Lang
 
 /// Names what was wrong with certificates. That a connection closed is nothing to talk of.
 fn complain(from: SocketAddr, why: &io::Error) {
-    if let Some(why) = tls::Fault::of(why) {
+    if let Some(why) = tls::TlsFailure::of(why) {
         warn!(%from, %why, "refused a client");
     }
 }

@@ -10,7 +10,7 @@ use crate::audit::Record;
 use crate::clock;
 use crate::item::{News, WatchUpdate};
 use api::etcd::error::{Code, Status};
-use api::etcd::sheet::{Response, Sheets};
+use api::etcd::encoded_events::{Response, EncodedEvents};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream};
 use api::etcd::wire::etcdserverpb::WatchRequest;
 use base::{KeyspaceId, WatchKey};
@@ -177,7 +177,7 @@ impl WatchBody {
                 }
                 StreamOut::Close { key } => self.dispatcher.close(key),
                 StreamOut::Progress { keys } => self.ask_progress(keys),
-                StreamOut::Say(response) => self.responses.push_back(response.into()),
+                StreamOut::Send(response) => self.responses.push_back(response.into()),
             }
         }
     }
@@ -225,7 +225,7 @@ impl WatchBody {
         let event = match news {
             News::Page(revision, page) => {
                 self.taken.push(key);
-                WatchEvent::Changes { revision, sheets: page.sheets() }
+                WatchEvent::Changes { revision, encoded: page.encoded() }
             }
             News::Event(event) => match to_api(event) {
                 Ok(event) => event,
@@ -271,8 +271,8 @@ fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
     Ok(match event {
         event::WatchEvent::Opened { revision } => WatchEvent::Opened { revision },
         event::WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
-            let sheets = Arc::new(Sheets::new(&batches));
-            WatchEvent::Changes { revision, sheets }
+            let encoded = Arc::new(EncodedEvents::new(&batches));
+            WatchEvent::Changes { revision, encoded }
         }
         // This API opens no watch on another service.
         event::WatchEvent::Changes { changes: WatchChanges::Counter(_), .. } => {

@@ -5,7 +5,7 @@ use super::read::{self, Read, head};
 use super::{face, words};
 use crate::door::KEYSPACE;
 use crate::history::{Batch, WatchHistory};
-use api::etcd::sheet::{Response, Sheets};
+use api::etcd::encoded_events::{Response, EncodedEvents};
 use api::etcd::watch::{self, StreamOut, WatchStream, end_of_stream};
 use api::etcd::wire::etcdserverpb as wire;
 use api::etcd::wire::etcdserverpb::watch_create_request::FilterType;
@@ -111,9 +111,9 @@ impl Stream {
         let event = match event {
             WatchEvent::Opened { revision } => watch::WatchEvent::Opened { revision },
             WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
-                let sheets = Arc::new(Sheets::new(&batches));
+                let encoded = Arc::new(EncodedEvents::new(&batches));
                 whole = batches;
-                watch::WatchEvent::Changes { revision, sheets }
+                watch::WatchEvent::Changes { revision, encoded }
             }
             WatchEvent::Changes { changes: WatchChanges::Counter(_), .. } => {
                 return Err("events of another service".into());

@@ -1,6 +1,6 @@
 //! Calls for maintenance: compaction, alarms, defragmentation, hashes and leadership transfer.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use crate::stub::kv_client::KvClient;
 use crate::stub::maintenance_client::MaintenanceClient;

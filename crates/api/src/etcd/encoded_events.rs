@@ -19,19 +19,19 @@ const EVENTS: u32 = 11;
 
 /// The events of several revisions, encoded as the tail of a response. Slices share its memory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Sheets {
+pub struct EncodedEvents {
     bytes: Bytes,
     /// Each revision that has events, ascending, and where they end.
     ends: Box<[(Revision, usize)]>,
 }
 
-impl Sheets {
+impl EncodedEvents {
     /// Encodes changes that are already filtered for the watches.
     #[must_use]
     pub fn new(changes: &[Changes]) -> Self {
-        let told = changes.iter().filter(|changes| !changes.changes.is_empty());
+        let non_empty = changes.iter().filter(|changes| !changes.changes.is_empty());
         let (mut bytes, mut ends) = (Vec::new(), Vec::new());
-        for Changes { revision, changes } in told {
+        for Changes { revision, changes } in non_empty {
             let events = changes.iter().map(event);
             events.for_each(|event| encoding::message::encode(EVENTS, &event, &mut bytes));
             ends.push((*revision, bytes.len()));
@@ -50,22 +50,22 @@ impl Sheets {
     /// How many revisions from this one on have events.
     #[must_use]
     pub fn count(&self, from: Revision) -> usize {
-        self.ends.len() - self.place(from)
+        self.ends.len() - self.position(from)
     }
 
     /// The events of all revisions from this one on.
     #[must_use]
     pub fn since(&self, from: Revision) -> Bytes {
-        self.bytes.slice(self.start(self.place(from))..)
+        self.bytes.slice(self.start(self.position(from))..)
     }
 
     /// The events of each revision from this one on.
-    pub fn each(&self, from: Revision) -> impl Iterator<Item = (Revision, Bytes)> + '_ {
-        let ends = self.ends.iter().enumerate().skip(self.place(from));
+    pub fn per_revision(&self, from: Revision) -> impl Iterator<Item = (Revision, Bytes)> + '_ {
+        let ends = self.ends.iter().enumerate().skip(self.position(from));
         ends.map(|(at, (revision, end))| (*revision, self.bytes.slice(self.start(at)..*end)))
     }
 
-    fn place(&self, from: Revision) -> usize {
+    fn position(&self, from: Revision) -> usize {
         self.ends.partition_point(|(revision, _)| *revision < from)
     }
 
@@ -184,8 +184,8 @@ mod tests {
     #[test]
     fn the_bytes_are_those_of_the_whole_response() {
         let head = WatchResponse { watch_id: 300, fragment: true, ..WatchResponse::default() };
-        let sheets = Sheets::new(&[changes(7, false), changes(9, true)]);
-        let response = Response { head, events: sheets.since(Revision(0)) };
+        let encoded = EncodedEvents::new(&[changes(7, false), changes(9, true)]);
+        let response = Response { head, events: encoded.since(Revision(0)) };
         let bytes = response.encode_to_vec();
         assert_eq!(bytes.len(), response.encoded_len());
         let whole = WatchResponse::decode(&bytes[..]).unwrap();
@@ -198,22 +198,22 @@ mod tests {
     #[test]
     fn what_is_taken_begins_and_ends_with_whole_revisions() {
         let nothing = Changes { revision: Revision(8), changes: Vec::new().into() };
-        let sheets = Sheets::new(&[changes(7, false), nothing, changes(9, true)]);
-        assert_eq!(sheets.last(), Some(Revision(9)));
+        let encoded = EncodedEvents::new(&[changes(7, false), nothing, changes(9, true)]);
+        assert_eq!(encoded.last(), Some(Revision(9)));
         let table: [(u64, &[i64]); 5] =
             [(0, &[7, 9]), (7, &[7, 9]), (8, &[9]), (9, &[9]), (10, &[])];
         for (from, wanted) in table {
             let from = Revision(from);
-            assert_eq!(sheets.count(from), wanted.len(), "{from:?}");
-            assert_eq!(revisions(sheets.since(from)), wanted, "{from:?}");
-            let each = sheets.each(from).flat_map(|(_, events)| revisions(events));
-            assert_eq!(each.collect::<Vec<_>>(), wanted, "{from:?}");
+            assert_eq!(encoded.count(from), wanted.len(), "{from:?}");
+            assert_eq!(revisions(encoded.since(from)), wanted, "{from:?}");
+            let per_revision = encoded.per_revision(from).flat_map(|(_, events)| revisions(events));
+            assert_eq!(per_revision.collect::<Vec<_>>(), wanted, "{from:?}");
         }
     }
 
     #[test]
     fn nothing_takes_no_bytes() {
         let none = Changes { revision: Revision(3), changes: Vec::new().into() };
-        assert_eq!(Sheets::new(&[none]), Sheets::default());
+        assert_eq!(EncodedEvents::new(&[none]), EncodedEvents::default());
     }
 }

@@ -15,9 +15,9 @@ const OTHERS_MAX: usize = 1024;
 /// The members of one cluster, in the order they were given.
 #[derive(Debug)]
 pub(crate) struct Endpoints {
-    slots: Vec<Arc<Slot>>,
+    slots: Vec<Arc<MemberSlot>>,
     /// Members discovered through the cluster, by address.
-    others: Mutex<BTreeMap<String, Arc<Slot>>>,
+    others: Mutex<BTreeMap<String, Arc<MemberSlot>>>,
     timeouts: Timeouts,
     transport: Transport,
     /// The endpoint that calls go to. It advances only on failure, so a dead member costs one attempt instead of one
@@ -27,14 +27,14 @@ pub(crate) struct Endpoints {
 
 /// One member's address and connection.
 #[derive(Debug)]
-pub(crate) struct Slot {
+pub(crate) struct MemberSlot {
     pub(crate) name: String,
     dialer: Dialer,
     channel: tokio::sync::Mutex<Option<Channel>>,
     /// It did not answer lately, or was never reached yet.
     silent: AtomicBool,
     /// Counts responses on all connections to it, plus connections dropped as unresponsive.
-    answers: AtomicU64,
+    responses: AtomicU64,
 }
 
 impl Endpoints {
@@ -45,7 +45,7 @@ impl Endpoints {
     ) -> Result<Self, Error> {
         let slots = given
             .iter()
-            .map(|text| Slot::new(text.as_ref().trim(), timeouts, &transport).map(Arc::new))
+            .map(|text| MemberSlot::new(text.as_ref().trim(), timeouts, &transport).map(Arc::new))
             .collect::<Result<Vec<_>, _>>()?;
         if slots.is_empty() {
             let why = "no endpoint was given".to_owned();
@@ -65,12 +65,12 @@ impl Endpoints {
     }
 
     /// The configured endpoint at `number`, wrapping around.
-    pub(crate) fn slot(&self, number: usize) -> Option<&Arc<Slot>> {
+    pub(crate) fn slot(&self, number: usize) -> Option<&Arc<MemberSlot>> {
         self.slots.get(number % self.slots.len().max(1))
     }
 
     /// The member at `url`; `None` if the URL is unusable.
-    pub(crate) fn at(&self, url: &str) -> Option<Arc<Slot>> {
+    pub(crate) fn at(&self, url: &str) -> Option<Arc<MemberSlot>> {
         let address = address_of(url).to_owned();
         if let Some(given) = self.slots.iter().find(|slot| address_of(&slot.name) == address) {
             return Some(Arc::clone(given));
@@ -82,7 +82,7 @@ impl Endpoints {
         if others.len() >= OTHERS_MAX {
             others.clear();
         }
-        let slot = Arc::new(Slot::new(url, &self.timeouts, &self.transport).ok()?);
+        let slot = Arc::new(MemberSlot::new(url, &self.timeouts, &self.transport).ok()?);
         slot.set_silent(true);
         others.insert(address, Arc::clone(&slot));
         Some(slot)
@@ -96,7 +96,7 @@ impl Endpoints {
     }
 }
 
-impl Slot {
+impl MemberSlot {
     fn new(name: &str, timeouts: &Timeouts, transport: &Transport) -> Result<Self, Error> {
         let dialer = endpoint::parse(name, timeouts, transport)?;
         Ok(Self {
@@ -104,7 +104,7 @@ impl Slot {
             dialer,
             channel: tokio::sync::Mutex::new(None),
             silent: AtomicBool::new(false),
-            answers: AtomicU64::new(0),
+            responses: AtomicU64::new(0),
         })
     }
 
@@ -115,14 +115,14 @@ impl Slot {
         if let Some(channel) = held.as_ref() {
             return Ok(channel.clone());
         }
-        let channel = self.dialer.connect().await.map_err(|error| root_of(&error))?;
+        let channel = self.dialer.connect().await.map_err(|error| root_cause(&error))?;
         *held = Some(channel.clone());
         Ok(channel)
     }
 
     /// Why the member rejected the last connection without processing any request.
-    pub(crate) fn refusal(&self) -> Option<String> {
-        self.dialer.refusal()
+    pub(crate) fn rejection(&self) -> Option<String> {
+        self.dialer.rejection()
     }
 
     /// Whether it did not answer lately, or was never reached yet.
@@ -134,31 +134,31 @@ impl Slot {
         self.silent.store(silent, Ordering::Relaxed);
     }
 
-    pub(crate) fn answers(&self) -> u64 {
-        self.answers.load(Ordering::Relaxed)
+    pub(crate) fn responses(&self) -> u64 {
+        self.responses.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn answered(&self) {
-        self.answers.fetch_add(1, Ordering::Relaxed);
+    pub(crate) fn record_response(&self) {
+        self.responses.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Drops the connection if the response count is still `answers`. Only one of the calls waiting on a dead
+    /// Drops the connection if the response count is still `responses`. Only one of the calls waiting on a dead
     /// connection succeeds here; the others must not drop its replacement.
-    pub(crate) async fn forget_silent(&self, answers: u64) {
+    pub(crate) async fn disconnect_if_silent(&self, responses: u64) {
         let order = Ordering::Relaxed;
-        if self.answers.compare_exchange(answers, answers + 1, order, order).is_ok() {
-            self.forget().await;
+        if self.responses.compare_exchange(responses, responses + 1, order, order).is_ok() {
+            self.disconnect().await;
         }
     }
 
     /// Drops a failed connection; the next call opens a new one.
-    pub(crate) async fn forget(&self) {
+    pub(crate) async fn disconnect(&self) {
         *self.channel.lock().await = None;
     }
 }
 
 /// The innermost reason, which is the one a person can act on.
-fn root_of(error: &dyn std::error::Error) -> String {
+fn root_cause(error: &dyn std::error::Error) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
         innermost = source;
@@ -173,20 +173,20 @@ mod tests {
     #[tokio::test]
     async fn of_all_calls_over_a_dead_connection_one_gives_it_up() {
         let (timeouts, transport) = (Timeouts::default(), Transport::default());
-        let slot = Slot::new("127.0.0.1:1", &timeouts, &transport).expect("an address");
+        let slot = MemberSlot::new("127.0.0.1:1", &timeouts, &transport).expect("an address");
         let lazy = tonic::transport::Endpoint::from_static("http://127.0.0.1:1");
         let open = async || *slot.channel.lock().await = Some(lazy.connect_lazy());
         let is_open = async || slot.channel.lock().await.is_some();
         open().await;
-        let begun = slot.answers();
-        slot.forget_silent(begun).await;
+        let begun = slot.responses();
+        slot.disconnect_if_silent(begun).await;
         assert!(!is_open().await);
         open().await;
-        slot.forget_silent(begun).await;
+        slot.disconnect_if_silent(begun).await;
         assert!(is_open().await, "the next one is not theirs");
-        let begun = slot.answers();
-        slot.answered();
-        slot.forget_silent(begun).await;
+        let begun = slot.responses();
+        slot.record_response();
+        slot.disconnect_if_silent(begun).await;
         assert!(is_open().await, "it lives");
     }
 }

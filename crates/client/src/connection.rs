@@ -10,18 +10,18 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 /// A connection to one member.
-pub(crate) type Line = InterceptedService<Channel, Metadata>;
+pub(crate) type MemberConnection = InterceptedService<Channel, CallMetadata>;
 
 /// The gRPC metadata of a call.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Metadata {
+pub(crate) struct CallMetadata {
     keyspace: Option<MetadataValue<Ascii>>,
     number: Option<MetadataValue<Ascii>>,
     /// The credentials for password authentication.
     login: Option<Arc<Login>>,
 }
 
-impl Metadata {
+impl CallMetadata {
     /// A copy for another keyspace; `None` if `name` is not a valid metadata value.
     pub(crate) fn keyspace(&self, name: &str) -> Option<Self> {
         let keyspace = Some(name.parse().ok()?);
@@ -44,7 +44,7 @@ impl Metadata {
     /// Renews the token if that may fix `status`. Returns whether to retry the call.
     pub(crate) async fn log_in_again(&self, channel: &Channel, status: &Status) -> bool {
         match &self.login {
-            Some(login) => login.helps(status) && login.renew(channel).await.is_ok(),
+            Some(login) => login.should_renew(status) && login.renew(channel).await.is_ok(),
             // The node's auth state was behind that of its shard.
             None => status.message().ends_with("revision of auth store is old"),
         }
@@ -56,12 +56,12 @@ impl Metadata {
     }
 
     /// Wraps `channel` so that its calls carry this metadata.
-    pub(crate) fn on(&self, channel: Channel) -> Line {
+    pub(crate) fn on(&self, channel: Channel) -> MemberConnection {
         InterceptedService::new(channel, self.clone())
     }
 }
 
-impl Interceptor for Metadata {
+impl Interceptor for CallMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         for (key, value) in [(KEYSPACE, &self.keyspace), (NUMBER, &self.number)] {
             if let Some(value) = value {

@@ -3,10 +3,10 @@
 //! The cluster remembers each *writer's* last write and response per shard, so a write can be retried on any member.
 //! A writer has one write in flight. A client uses one writer per concurrent write and pools them.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
-use crate::kv::{led, stub};
-use crate::map::Way;
+use crate::kv::{require_leader, stub};
+use crate::shard_map::KeyRoute;
 use crate::writers::Writer;
 use api::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use api::etcd::wire::etcdserverpb::request_op::Request as Op;
@@ -21,17 +21,17 @@ impl Client {
     /// Returns a writer for the shard of `key`; `None` if deduplication is unavailable.
     pub(crate) async fn writer(
         &self,
-        way: &Way,
+        route: &KeyRoute,
         key: &[u8],
         deadline: Instant,
     ) -> Result<Option<Writer>, Error> {
-        let writers = &self.about.writers;
-        if self.plain || writers.counted.get() == Some(&false) {
+        let writers = &self.context.writers;
+        if self.plain || writers.deduplicates.get() == Some(&false) {
             return Ok(None);
         }
-        match writers.take(way.shard) {
+        match writers.take(route.shard) {
             Some(writer) => Ok(Some(writer)),
-            None => self.new_writer(way.clone(), key, deadline).await,
+            None => self.new_writer(route.clone(), key, deadline).await,
         }
     }
 
@@ -39,35 +39,35 @@ impl Client {
     /// the first sequence number could be applied twice.
     async fn new_writer(
         &self,
-        way: Way,
+        route: KeyRoute,
         key: &[u8],
         deadline: Instant,
     ) -> Result<Option<Writer>, Error> {
         let mut writer = Writer(Number { client: random(), sequence: 0 });
-        let said = self.about.said.numbered(writer.next());
-        let request = nothing(key);
-        let begin = |line| {
-            let request = led(request.clone());
+        let metadata = self.context.metadata.numbered(writer.next());
+        let request = no_op_write(key);
+        let begin = |connection| {
+            let request = require_leader(request.clone());
             async move {
-                let answer = stub(line).txn(request).await?;
-                Ok(Response::new(answer.metadata().contains_key(NUMBER)))
+                let response = stub(connection).txn(request).await?;
+                Ok(Response::new(response.metadata().contains_key(NUMBER)))
             }
         };
         // The caller's write has not been sent yet, so its outcome cannot be unknown.
-        let counted = match self.repeat(way, deadline, &said, &begin).await {
-            Ok(counted) => counted,
+        let deduplicates = match self.repeat(route, deadline, &metadata, &begin).await {
+            Ok(deduplicates) => deduplicates,
             // A user with write-only permission cannot register a writer, so its writes are sent once.
             Err(Error::Rejected { code: Code::PermissionDenied, .. }) => return Ok(None),
             Err(Error::UnknownOutcome { text, .. }) => return Err(Error::Unavailable { text }),
             Err(other) => return Err(other),
         };
-        let _ = self.about.writers.counted.set(counted);
-        Ok(counted.then_some(writer))
+        let _ = self.context.writers.deduplicates.set(deduplicates);
+        Ok(deduplicates.then_some(writer))
     }
 }
 
 /// A write that changes nothing: no key has a version below 0.
-fn nothing(key: &[u8]) -> TxnRequest {
+fn no_op_write(key: &[u8]) -> TxnRequest {
     let compare = Compare {
         result: CompareResult::Less.into(),
         target: CompareTarget::Version.into(),

@@ -1,9 +1,9 @@
 //! Routes calls to shard leaders and refreshes the shard map in the background.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
-use crate::map::{Map, Way};
-use crate::pick::Slot;
+use crate::shard_map::{LeaderMap, KeyRoute};
+use crate::pool::MemberSlot;
 use crate::stub::cluster_client::ClusterClient;
 use crate::stub::maintenance_client::MaintenanceClient;
 use api::etcd::wire::etcdserverpb::{MemberListRequest, StatusRequest};
@@ -15,36 +15,36 @@ use tokio::time::timeout;
 
 impl Client {
     /// The best-effort route for a key, from the cache.
-    pub(crate) fn way(&self, key: &[u8]) -> Way {
-        self.known_way(key).unwrap_or_default()
+    pub(crate) fn route(&self, key: &[u8]) -> KeyRoute {
+        self.cached_route(key).unwrap_or_default()
     }
 
     /// The route for a key, fetching the map if needed. Writes need the shard because sequence numbers are per shard;
     /// watches need it because only its replicas can serve them.
-    pub(crate) async fn sure_way(&self, key: &[u8]) -> Result<Way, Error> {
-        match self.known_way(key) {
-            Some(way) => Ok(way),
+    pub(crate) async fn resolve_route(&self, key: &[u8]) -> Result<KeyRoute, Error> {
+        match self.cached_route(key) {
+            Some(route) => Ok(route),
             // The keyspace `default` has one shard.
-            None if self.plain || self.about.name.is_none() => Ok(Way::default()),
-            None => Ok(self.learn().await?.way(key)),
+            None if self.plain || self.context.name.is_none() => Ok(KeyRoute::default()),
+            None => Ok(self.fetch_map().await?.route(key)),
         }
     }
 
-    fn known_way(&self, key: &[u8]) -> Option<Way> {
+    fn cached_route(&self, key: &[u8]) -> Option<KeyRoute> {
         if self.plain {
             return None;
         }
-        let (map, asks) = self.about.places.look();
-        if asks {
+        let (map, needs_refresh) = self.context.shard_map.lookup();
+        if needs_refresh {
             let client = self.clone();
-            tokio::spawn(async move { client.learn().await.map(drop) });
+            tokio::spawn(async move { client.fetch_map().await.map(drop) });
         }
-        map.map(|map| map.way(key))
+        map.map(|map| map.route(key))
     }
 
-    async fn learn(&self) -> Result<Arc<Map>, Error> {
+    async fn fetch_map(&self) -> Result<Arc<LeaderMap>, Error> {
         let request = MemberListRequest { linearizable: false };
-        let list = |line| async move { ClusterClient::new(line).member_list(request).await };
+        let list = |connection| async move { ClusterClient::new(connection).member_list(request).await };
         let members = self.read(list).await?.members;
         let reach = |id: u64| {
             let member = members.iter().find(|member| member.id == id)?;
@@ -56,10 +56,10 @@ impl Client {
             }
             Some(slot)
         };
-        let Some(name) = &self.about.name else {
+        let Some(name) = &self.context.name else {
             let leader = self.status().await?.leader;
-            let map = Map { partition: Partition::default(), leaders: vec![reach(leader)] };
-            return Ok(self.about.places.learn(map));
+            let map = LeaderMap { partition: Partition::default(), leaders: vec![reach(leader)] };
+            return Ok(self.context.shard_map.store(map));
         };
         let all = self.keyspaces().await?.keyspaces;
         // If the keyspace does not exist, the call itself gets that error.
@@ -69,17 +69,17 @@ impl Client {
         let small = |number: u32| u8::try_from(number).unwrap_or_default();
         let partition = Partition { delimiter: small(delimiter), depth: small(depth) };
         let leaders = shards.iter().map(|shard| reach(shard.leader)).collect();
-        Ok(self.about.places.learn(Map { partition, leaders }))
+        Ok(self.context.shard_map.store(LeaderMap { partition, leaders }))
     }
 }
 
 /// Marks the endpoint as responsive if member `id` answers there.
-async fn probe(id: u64, slot: Arc<Slot>, patience: Duration) {
-    let asks = async {
+async fn probe(id: u64, slot: Arc<MemberSlot>, wait_max: Duration) {
+    let status = async {
         let channel = slot.channel().await.ok()?;
         MaintenanceClient::new(channel).status(StatusRequest {}).await.ok()
     };
-    let answer = timeout(patience, asks).await.ok().flatten();
-    let header = answer.and_then(|answer| answer.into_inner().header);
+    let response = timeout(wait_max, status).await.ok().flatten();
+    let header = response.and_then(|response| response.into_inner().header);
     slot.set_silent(header.is_none_or(|header| header.member_id != id));
 }

@@ -1,6 +1,6 @@
 //! Calls of Trimaran's extensions to the etcd API: keyspaces, shard placement and recent events.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use crate::stub::own::events_client::EventsClient;
 use crate::stub::own::keyspaces_client::KeyspacesClient;
@@ -16,62 +16,62 @@ impl Client {
         &self,
         request: CreateKeyspaceRequest,
     ) -> Result<KeyspacesResponse, Error> {
-        self.write(|line| {
+        self.write(|connection| {
             let request = request.clone();
-            async move { KeyspacesClient::new(line).create(request).await }
+            async move { KeyspacesClient::new(connection).create(request).await }
         })
         .await
     }
 
     /// Deletes a keyspace, with everything in it.
     pub async fn remove_keyspace(&self, name: &str) -> Result<KeyspacesResponse, Error> {
-        self.write(|line| {
+        self.write(|connection| {
             let request = RemoveKeyspaceRequest { name: name.to_owned() };
-            async move { KeyspacesClient::new(line).remove(request).await }
+            async move { KeyspacesClient::new(connection).remove(request).await }
         })
         .await
     }
 
     /// Marks a member as draining, so that its shards move away, or clears the mark.
     pub async fn drain(&self, member: u64, on: bool) -> Result<KeyspacesResponse, Error> {
-        self.write(|line| async move {
-            KeyspacesClient::new(line).drain(DrainRequest { member, on }).await
+        self.write(|connection| async move {
+            KeyspacesClient::new(connection).drain(DrainRequest { member, on }).await
         })
         .await
     }
 
     /// Sets the number of replicas of each shard of a keyspace.
     pub async fn replicate(&self, name: &str, replicas: u32) -> Result<KeyspacesResponse, Error> {
-        self.write(|line| {
+        self.write(|connection| {
             let request = ReplicateRequest { name: name.to_owned(), replicas };
-            async move { KeyspacesClient::new(line).replicate(request).await }
+            async move { KeyspacesClient::new(connection).replicate(request).await }
         })
         .await
     }
 
     /// Assigns the shard of `group` to `members`.
     pub async fn place(&self, group: u64, members: &[u64]) -> Result<KeyspacesResponse, Error> {
-        self.write(|line| {
+        self.write(|connection| {
             let request = PlaceRequest { group, members: members.to_vec() };
-            async move { KeyspacesClient::new(line).place(request).await }
+            async move { KeyspacesClient::new(connection).place(request).await }
         })
         .await
     }
 
     /// Returns the recent events of the responding member.
     pub async fn events(&self) -> Result<Vec<Event>, Error> {
-        let answer: RecentEventsResponse = self
+        let response: RecentEventsResponse = self
             .read(
-                |line| async move { EventsClient::new(line).recent(RecentEventsRequest {}).await },
+                |connection| async move { EventsClient::new(connection).recent(RecentEventsRequest {}).await },
             )
             .await?;
-        Ok(answer.events)
+        Ok(response.events)
     }
 
     /// Lists the keyspaces other than `default`, and what the responding member holds of them.
     pub async fn keyspaces(&self) -> Result<KeyspacesResponse, Error> {
         self.read(
-            |line| async move { KeyspacesClient::new(line).list(ListKeyspacesRequest {}).await },
+            |connection| async move { KeyspacesClient::new(connection).list(ListKeyspacesRequest {}).await },
         )
         .await
     }

@@ -2,10 +2,10 @@
 
 use crate::connector::Transport;
 use crate::error::Error;
-use crate::line::Metadata;
+use crate::connection::CallMetadata;
 use crate::login::Login;
-use crate::map::Places;
-use crate::pick::Endpoints;
+use crate::shard_map::ShardMapCache;
+use crate::pool::Endpoints;
 use crate::timeouts::Timeouts;
 use crate::writers::Writers;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ const DEFAULT: &str = "default";
 pub struct Client {
     pub(crate) endpoints: Arc<Endpoints>,
     pub(crate) timeouts: Timeouts,
-    pub(crate) about: Arc<About>,
+    pub(crate) context: Arc<KeyspaceContext>,
     /// See [`Client::plain`].
     pub(crate) plain: bool,
 }
 
 /// The client's state for one keyspace and user.
 #[derive(Debug, Default)]
-pub(crate) struct About {
+pub(crate) struct KeyspaceContext {
     /// The keyspace name; `None` for `default`.
     pub(crate) name: Option<String>,
-    pub(crate) said: Metadata,
-    pub(crate) places: Places,
+    pub(crate) metadata: CallMetadata,
+    pub(crate) shard_map: ShardMapCache,
     pub(crate) writers: Writers,
 }
 
@@ -47,7 +47,7 @@ impl Client {
         transport: Transport,
     ) -> Result<Self, Error> {
         let endpoints = Arc::new(Endpoints::new(endpoints, &timeouts, transport)?);
-        Ok(Self { endpoints, timeouts, about: Arc::default(), plain: false })
+        Ok(Self { endpoints, timeouts, context: Arc::default(), plain: false })
     }
 
     /// Disables shard routing and write retries, for benchmarks and diagnostics: calls go only to the configured
@@ -60,20 +60,20 @@ impl Client {
     /// Returns a client that authenticates as this user. It logs in on demand.
     #[must_use]
     pub fn as_user(&self, name: &str, password: &str) -> Self {
-        let said = self.about.said.user(Login::new(name.to_owned(), password.to_owned()));
-        let about = About { name: self.about.name.clone(), said, ..About::default() };
-        Self { about: Arc::new(about), ..self.clone() }
+        let metadata = self.context.metadata.user(Login::new(name.to_owned(), password.to_owned()));
+        let context = KeyspaceContext { name: self.context.name.clone(), metadata, ..KeyspaceContext::default() };
+        Self { context: Arc::new(context), ..self.clone() }
     }
 
     /// Returns a client for another keyspace. A name that cannot be sent is an error here; the cluster checks that
     /// the keyspace exists.
     pub fn in_keyspace(&self, name: &str) -> Result<Self, Error> {
-        let said = self.about.said.keyspace(name).ok_or_else(|| {
+        let metadata = self.context.metadata.keyspace(name).ok_or_else(|| {
             let text = format!("{name:?} is no name of a keyspace");
             Error::Rejected { code: tonic::Code::InvalidArgument, text }
         })?;
         let other = (name != DEFAULT).then(|| name.to_owned());
-        let about = About { name: other, said, ..About::default() };
-        Ok(Self { about: Arc::new(about), ..self.clone() })
+        let context = KeyspaceContext { name: other, metadata, ..KeyspaceContext::default() };
+        Ok(Self { context: Arc::new(context), ..self.clone() })
     }
 }

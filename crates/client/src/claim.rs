@@ -1,15 +1,14 @@
-//! Locks and leaderships, which are the same thing: a queue of keys that begin with a name, each on
-//! the lease of whoever put it there. The oldest key holds the lock, and each of the others waits
-//! for the one before it.
+//! Implements locks and elections as a queue of keys under a name, each attached to its owner's lease. The oldest key
+//! holds the lock, and every other key waits for its predecessor.
 //!
 //! ```text
 //!   backup/694d81417a2ec109   created at 17   has it
 //!   backup/694d81417a2ec10e   created at 19   waits for the one above
 //! ```
 //!
-//! That is how etcd's own clients do it, so theirs and ours stand in one queue.
+//! etcd's clients use the same layout, so they can share a queue with this client.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use crate::session::Session;
 use api::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -22,19 +21,19 @@ use api::etcd::wire::mvccpb::KeyValue;
 use api::etcd::wire::mvccpb::event::EventType;
 use bytes::Bytes;
 
-/// The place of a session in the queue for a name, and it is the first.
+/// A lock or leadership that a session holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
-    /// The key that says so, for as long as the session lives.
+    /// The holder's key. It exists as long as the session does.
     pub key: Bytes,
-    /// When it was put there: higher than that of everybody who had it before. Whoever is told to do something
-    /// refuses what comes with a lower number than the last (a fencing token).
+    /// The fencing token: the key's create revision, which exceeds that of every earlier holder. A protected resource
+    /// should reject requests with a lower token than the last one it saw.
     pub fence: i64,
 }
 
 impl Session {
-    /// Queues for `name` and returns when it is this session's turn. It keeps its place until the session ends,
-    /// also if nobody waits for this any more.
+    /// Queues for `name` and returns once this session holds it. The session keeps its queue position until it ends,
+    /// even if this future is dropped.
     pub async fn claim(&self, name: &[u8], value: Bytes) -> Result<Claim, Error> {
         tokio::select! {
             claim = self.queue(name, value) => claim,
@@ -45,23 +44,23 @@ impl Session {
     async fn queue(&self, name: &[u8], value: Bytes) -> Result<Claim, Error> {
         let prefix = prefix(name);
         let key = Bytes::from([&prefix, format!("{:x}", self.lease()).as_bytes()].concat());
-        let fence = self.stand_in_line(&prefix, &key, value).await.map_err(Error::of_queue)?;
-        let before = RangeRequest { max_create_revision: fence - 1, ..youngest(&prefix) };
+        let fence = self.enqueue(&prefix, &key, value).await.map_err(Error::of_queue)?;
+        let before = RangeRequest { max_create_revision: fence - 1, ..newest(&prefix) };
         loop {
             let found = self.client.range(before.clone()).await?;
             let Some(last) = found.kvs.into_iter().next() else { break };
             let seen = found.header.map_or(0, |header| header.revision);
-            self.client.changed(last.key, seen, |change| change == EventType::Delete).await?;
+            self.client.wait_for_change(last.key, seen, |change| change == EventType::Delete).await?;
         }
-        // It may have gone while the others did.
+        // This session's key may have been deleted during the wait.
         let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let own = self.client.range(own).await?.kvs;
-        let stands = own.first().is_some_and(|kv| kv.create_revision == fence);
-        if stands { Ok(Claim { key, fence }) } else { Err(Error::SessionOver) }
+        let still_queued = own.first().is_some_and(|kv| kv.create_revision == fence);
+        if still_queued { Ok(Claim { key, fence }) } else { Err(Error::SessionOver) }
     }
 
-    /// Says when the key was put there.
-    async fn stand_in_line(&self, prefix: &[u8], key: &Bytes, value: Bytes) -> Result<i64, Error> {
+    /// Creates the key if it is missing, and returns its create revision.
+    async fn enqueue(&self, prefix: &[u8], key: &Bytes, value: Bytes) -> Result<i64, Error> {
         let new = Compare {
             result: CompareResult::Equal as i32,
             target: CompareTarget::Create as i32,
@@ -72,12 +71,12 @@ impl Session {
         let lease = self.lease();
         let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
         let success = vec![RequestOp { request: Some(Op::RequestPut(put)) }];
-        // It names the whole queue: where that is spread over shards, nothing is done.
+        // Covering the whole queue makes the transaction fail if the queue spans several shards.
         let failure = vec![RequestOp { request: Some(Op::RequestRange(oldest(prefix))) }];
         let txn = TxnRequest { compare: vec![new], success, failure };
-        let answer = self.client.txn(txn).await?;
-        if answer.succeeded {
-            return Ok(answer.header.map_or(0, |header| header.revision));
+        let response = self.client.txn(txn).await?;
+        if response.succeeded {
+            return Ok(response.header.map_or(0, |header| header.revision));
         }
         // This session queued before and did not wait.
         let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
@@ -86,64 +85,64 @@ impl Session {
     }
 }
 
-/// Who is first in the queue for a name, one after the other.
+/// A stream of the successive leaders of an election.
 #[derive(Debug)]
 pub struct Leaders {
     client: Client,
     prefix: Vec<u8>,
-    /// Who was told last: when its key was made, and when it changed.
-    told: Option<(i64, i64)>,
+    /// The create and mod revisions of the leader key that was returned last.
+    last_reported: Option<(i64, i64)>,
 }
 
 impl Leaders {
-    /// Whoever is first: now, and then whenever that or what it says of itself has changed. Of changes in quick
-    /// succession the last is told. Whoever stops waiting loses nothing.
+    /// Returns the current leader, then waits for the leader or its value to change. Rapid changes are coalesced.
+    /// Cancel safe.
     pub async fn next(&mut self) -> Result<KeyValue, Error> {
         loop {
             let found = self.client.range(oldest(&self.prefix)).await.map_err(Error::of_queue)?;
             let seen = found.header.map_or(0, |header| header.revision);
             let Some(first) = found.kvs.into_iter().next() else {
-                self.client.appeared(&self.prefix, seen).await?;
+                self.client.wait_for_put(&self.prefix, seen).await?;
                 continue;
             };
             let now = Some((first.create_revision, first.mod_revision));
-            if self.told != now {
-                self.told = now;
+            if self.last_reported != now {
+                self.last_reported = now;
                 return Ok(first);
             }
-            self.client.changed(first.key, seen, |_| true).await?;
+            self.client.wait_for_change(first.key, seen, |_| true).await?;
         }
     }
 }
 
 impl Client {
-    /// Watches who is first in the queue for `name`. Nothing is sent before the first [`Leaders::next`].
+    /// Observes the leaders of the election `name`. Nothing is sent before the first [`Leaders::next`].
     #[must_use]
     pub fn leaders(&self, name: &[u8]) -> Leaders {
-        Leaders { client: self.clone(), prefix: prefix(name), told: None }
+        Leaders { client: self.clone(), prefix: prefix(name), last_reported: None }
     }
 
-    /// Returns when such a change has happened to a key since `seen`, or when nobody knows that any more.
-    async fn changed(
+    /// Waits for a `wanted` event on `key` after revision `seen`. Also returns if that history is compacted.
+    async fn wait_for_change(
         &self,
         key: Bytes,
         seen: i64,
         wanted: impl Fn(EventType) -> bool,
     ) -> Result<(), Error> {
         let start_revision = seen + 1;
-        self.happened(WatchCreateRequest { key, start_revision, ..Default::default() }, wanted)
+        self.wait_for_event(WatchCreateRequest { key, start_revision, ..Default::default() }, wanted)
             .await
     }
 
-    /// The same for the first key that begins so.
-    async fn appeared(&self, prefix: &[u8], seen: i64) -> Result<(), Error> {
+    /// Waits for a put under `prefix` after revision `seen`. Also returns if that history is compacted.
+    async fn wait_for_put(&self, prefix: &[u8], seen: i64) -> Result<(), Error> {
         let RangeRequest { key, range_end, .. } = oldest(prefix);
         let start_revision = seen + 1;
         let all = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
-        self.happened(all, |change| change == EventType::Put).await
+        self.wait_for_event(all, |change| change == EventType::Put).await
     }
 
-    async fn happened(
+    async fn wait_for_event(
         &self,
         request: WatchCreateRequest,
         wanted: impl Fn(EventType) -> bool,
@@ -151,11 +150,11 @@ impl Client {
         let mut watch = self.watch(request);
         loop {
             match watch.next().await {
-                Ok(answer) if answer.events.iter().any(|event| wanted(event.r#type())) => {
+                Ok(response) if response.events.iter().any(|event| wanted(event.r#type())) => {
                     return Ok(());
                 }
                 Ok(_) => {}
-                // Whoever asked looks again.
+                // The caller reads the state again.
                 Err(Error::Compacted { .. }) => return Ok(()),
                 Err(error) => return Err(error),
             }
@@ -167,10 +166,10 @@ fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
-/// The key under this prefix that has been there for longest.
+/// A request for the oldest key under `prefix`.
 fn oldest(prefix: &[u8]) -> RangeRequest {
     let mut end = prefix.to_vec();
-    // It ends with a slash, and what comes after that is no slash.
+    // The prefix ends with a slash, so the increment cannot overflow.
     if let Some(last) = end.last_mut() {
         *last += 1;
     }
@@ -184,8 +183,8 @@ fn oldest(prefix: &[u8]) -> RangeRequest {
     }
 }
 
-/// The one that came last.
-fn youngest(prefix: &[u8]) -> RangeRequest {
+/// A request for the newest key under `prefix`.
+fn newest(prefix: &[u8]) -> RangeRequest {
     RangeRequest { sort_order: SortOrder::Descend as i32, ..oldest(prefix) }
 }
 
@@ -197,6 +196,6 @@ mod tests {
     fn a_queue_is_what_lies_below_its_name() {
         let queue = oldest(&prefix(b"backup"));
         assert_eq!((&queue.key[..], &queue.range_end[..]), (&b"backup/"[..], &b"backup0"[..]));
-        assert_eq!(youngest(b"a/").sort_order, SortOrder::Descend as i32);
+        assert_eq!(newest(b"a/").sort_order, SortOrder::Descend as i32);
     }
 }

@@ -1,5 +1,5 @@
-//! Opens the connections of the gRPC library, with or without TLS, and remembers why a member ended one that was
-//! not accepted: the library forgets it.
+//! Opens plain or TLS connections for the gRPC library, and records why a member rejected one, because the library
+//! discards the reason.
 
 use hyper_util::rt::TokioIo;
 use socket2::{SockRef, TcpKeepalive};
@@ -8,22 +8,21 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tls::{Fault, Security, Stream};
+use tls::{TlsFailure, Security, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::Uri;
 use tower_service::Service;
 
-/// How members are reached.
+/// The TLS settings for connections to members.
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
-    /// The certificates for those whose URL says `https://`. Without them the authorities count that this machine
-    /// trusts.
+    /// The certificates for `https://` endpoints. `None` uses the system's trusted CAs.
     pub security: Option<Arc<Security>>,
-    /// Whether addresses that say neither `http://` nor `https://` mean the latter.
+    /// Whether addresses without a scheme use `https://`.
     pub secure: bool,
 }
 
-/// The kernel asks a silent member after this time, so often, with these pauses.
+/// TCP keepalive settings: idle time, probe interval and probe count.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probes {
     pub(crate) after: Duration,
@@ -37,15 +36,15 @@ pub(crate) struct Connector {
     pub(crate) url: String,
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) probes: Probes,
-    pub(crate) refusal: Refusal,
+    pub(crate) rejection: RejectionReason,
 }
 
-/// Why the last connection was ended before anything was said over it, if the reason is known.
+/// Why the last connection was closed before its first response, if known.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Refusal(Arc<Mutex<Option<String>>>);
+pub(crate) struct RejectionReason(Arc<Mutex<Option<String>>>);
 
-impl Refusal {
-    /// The reason, told once. What was sent over that connection was not looked at.
+impl RejectionReason {
+    /// Takes the reason. The member processed nothing that was sent over that connection.
     pub(crate) fn take(&self) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -56,7 +55,7 @@ impl Refusal {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Watched>;
+    type Response = TokioIo<MonitoredStream>;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
 
@@ -65,7 +64,7 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let Self { url, security, probes, refusal } = self.clone();
+        let Self { url, security, probes, rejection } = self.clone();
         Box::pin(async move {
             let stream = tls::dial(security.as_deref(), &url).await?;
             let keepalive = TcpKeepalive::new()
@@ -73,20 +72,20 @@ impl Service<Uri> for Connector {
                 .with_interval(probes.pause)
                 .with_retries(probes.count);
             SockRef::from(stream.socket()).set_tcp_keepalive(&keepalive)?;
-            Ok(TokioIo::new(Watched { stream, refusal: Some(refusal) }))
+            Ok(TokioIo::new(MonitoredStream { stream, rejection: Some(rejection) }))
         })
     }
 }
 
-/// A connection whose first answer may be a refusal.
+/// A connection whose first read is checked for a rejection.
 #[derive(Debug)]
-pub(crate) struct Watched {
+pub(crate) struct MonitoredStream {
     stream: Stream,
-    /// Where it is noted; nothing once the member has answered.
-    refusal: Option<Refusal>,
+    /// Records the rejection; `None` after the first read.
+    rejection: Option<RejectionReason>,
 }
 
-impl AsyncRead for Watched {
+impl AsyncRead for MonitoredStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -95,17 +94,17 @@ impl AsyncRead for Watched {
         let before = buffer.filled().len();
         let outcome = Pin::new(&mut self.stream).poll_read(context, buffer);
         if let Poll::Ready(outcome) = &outcome
-            && let Some(refusal) = self.refusal.take()
+            && let Some(rejection) = self.rejection.take()
         {
-            let heard = buffer.filled().get(before..).unwrap_or_default();
+            let received = buffer.filled().get(before..).unwrap_or_default();
             match outcome {
                 Err(why) => {
-                    if let Some(fault) = Fault::of(why) {
-                        refusal.set(fault.to_string());
+                    if let Some(fault) = TlsFailure::of(why) {
+                        rejection.set(fault.to_string());
                     }
                 }
-                Ok(()) if !self.stream.is_secure() && tls::needs_tls(heard) => {
-                    refusal.set("it needs TLS: write https://".to_owned());
+                Ok(()) if !self.stream.is_secure() && tls::needs_tls(received) => {
+                    rejection.set("it needs TLS: write https://".to_owned());
                 }
                 Ok(()) => {}
             }
@@ -114,7 +113,7 @@ impl AsyncRead for Watched {
     }
 }
 
-impl AsyncWrite for Watched {
+impl AsyncWrite for MonitoredStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

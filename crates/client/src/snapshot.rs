@@ -1,6 +1,6 @@
-//! The backup of a cluster, part by part, and whether it is whole.
+//! Streams a backup from a member and verifies its checksum.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
 use crate::stub::maintenance_client::MaintenanceClient;
 use api::etcd::wire::etcdserverpb::{SnapshotRequest, SnapshotResponse};
@@ -10,14 +10,14 @@ use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Streaming};
 
-/// What stands before the sum is a multiple of this.
+/// The length before the checksum is a multiple of this.
 const ALIGN_BYTES: u64 = 512;
 
-/// A backup that is being received. It may take as long as it takes.
+/// A backup that is being received. It has no timeout.
 #[derive(Debug)]
 pub struct Snapshot {
-    answers: Streaming<SnapshotResponse>,
-    check: Check,
+    responses: Streaming<SnapshotResponse>,
+    verifier: ChecksumVerifier,
 }
 
 /// A part of a backup.
@@ -25,14 +25,13 @@ pub struct Snapshot {
 pub struct SnapshotPart {
     /// The next bytes of the file.
     pub bytes: bytes::Bytes,
-    /// How many are to come, without the sum.
+    /// The remaining bytes, excluding the checksum.
     pub remaining: u64,
 }
 
 impl Client {
-    /// Begins the backup of a group by the member that calls go to: 0 is the directory, 1 the
-    /// keyspace `default`. If no majority can be reached from there and that will do (`partial`),
-    /// it is of what that member has, and its head says so.
+    /// Starts a backup of a group from the preferred member: 0 is the metadata group, 1 the keyspace `default`. With
+    /// `partial`, a member that cannot reach a quorum sends its local state and records that in the file header.
     pub async fn snapshot(&self, group: u64, partial: bool) -> Result<Snapshot, Error> {
         let number = self.endpoints.preferred();
         let unreachable = |tried: String| Error::Unreachable { tried };
@@ -51,39 +50,39 @@ impl Client {
         if partial {
             request.metadata_mut().insert(PARTIAL, MetadataValue::from_static("yes"));
         }
-        self.about.said.log_in(&channel).await?;
-        let answers = MaintenanceClient::new(self.about.said.on(channel)).snapshot(request).await?;
-        Ok(Snapshot { answers: answers.into_inner(), check: Check::default() })
+        self.context.metadata.log_in(&channel).await?;
+        let responses = MaintenanceClient::new(self.context.metadata.on(channel)).snapshot(request).await?;
+        Ok(Snapshot { responses: responses.into_inner(), verifier: ChecksumVerifier::default() })
     }
 }
 
 impl Snapshot {
-    /// The next part; nothing once the file is whole, which is certain then.
+    /// Returns the next part; `None` once the file is complete and verified.
     pub async fn next(&mut self) -> Result<Option<SnapshotPart>, Error> {
-        match self.answers.message().await? {
-            Some(answer) => {
-                self.check.add(&answer.blob);
-                let remaining = answer.remaining_bytes;
-                Ok(Some(SnapshotPart { bytes: answer.blob, remaining }))
+        match self.responses.message().await? {
+            Some(response) => {
+                self.verifier.add(&response.blob);
+                let remaining = response.remaining_bytes;
+                Ok(Some(SnapshotPart { bytes: response.blob, remaining }))
             }
             None => {
-                let check = std::mem::take(&mut self.check);
-                check.finish().map(|()| None).map_err(|text| Error::Unavailable { text })
+                let verifier = std::mem::take(&mut self.verifier);
+                verifier.finish().map(|()| None).map_err(|text| Error::Unavailable { text })
             }
         }
     }
 }
 
-/// Whether a file ends with the SHA-256 of everything before.
+/// Verifies that a file ends with the SHA-256 of the preceding bytes.
 #[derive(Debug, Default)]
-struct Check {
+struct ChecksumVerifier {
     sum: Sha256,
     /// The last bytes so far: they may be the sum.
     last: Vec<u8>,
     before: u64,
 }
 
-impl Check {
+impl ChecksumVerifier {
     fn add(&mut self, blob: &[u8]) {
         self.last.extend_from_slice(blob);
         let more = self.last.len().saturating_sub(SHA256_BYTES);
@@ -107,13 +106,13 @@ impl Check {
 
 #[cfg(test)]
 mod tests {
-    use super::Check;
+    use super::ChecksumVerifier;
     use base::sha256::Sha256;
 
     fn checked(file: &[u8], part: usize) -> Result<(), String> {
-        let mut check = Check::default();
-        file.chunks(part).for_each(|blob| check.add(blob));
-        check.finish()
+        let mut verifier = ChecksumVerifier::default();
+        file.chunks(part).for_each(|blob| verifier.add(blob));
+        verifier.finish()
     }
 
     #[test]
@@ -130,6 +129,6 @@ mod tests {
             let short = checked(&file[..file.len() - 1], part);
             assert!(short.is_err_and(|why| why.contains("ends without")));
         }
-        assert!(Check::default().finish().is_err());
+        assert!(ChecksumVerifier::default().finish().is_err());
     }
 }

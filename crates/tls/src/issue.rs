@@ -1,4 +1,4 @@
-//! Makes certificates, for clusters that have no authority of their own and for tests.
+//! Issues certificates, for clusters without a certificate authority and for tests.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
@@ -10,13 +10,13 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use time::{Duration, OffsetDateTime};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-/// Clocks differ: what was made a moment ago is valid on a machine that is behind.
-const CLOCKS_DIFFER: Duration = Duration::hours(1);
+/// The allowance for clock skew, so that a new certificate is valid on a machine whose clock is behind.
+const CLOCK_SKEW: Duration = Duration::hours(1);
 
-/// A list of revoked certificates has no end here: it counts until it is replaced.
-const LIST_DAYS: i64 = 3650;
+/// The validity of a CRL, long enough that it applies until it is replaced.
+const CRL_DAYS: i64 = 3650;
 
-/// From when until when a certificate is valid, in days from now.
+/// A validity period, in days from now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Days {
     /// The first; 0 is today.
@@ -37,9 +37,9 @@ pub struct Issued {
 /// What may be done with a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose<'a> {
-    /// A node accepts and dials, at these hosts.
+    /// Server and client authentication for a node at these hosts.
     Node(&'a [String]),
-    /// A client dials. No host is in its certificate, so that it opens no peer port.
+    /// Client authentication. The certificate names no host, so peer ports reject it.
     Client,
 }
 
@@ -47,14 +47,14 @@ pub enum Purpose<'a> {
 /// P-384, and 116 with this one.
 const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
 
-/// An authority: a certificate that signs others.
+/// A certificate authority (CA).
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    /// A new one. Its key signs everything: keep it in a safe place.
+    /// Creates a self-signed CA. Its key signs all certificates, so store it safely.
     pub fn create(name: &str, days: Days) -> Result<Issued, String> {
         let mut params = params(name, &[], days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -62,7 +62,7 @@ impl Authority {
         self_signed(&params)
     }
 
-    /// One that was made before, here or elsewhere.
+    /// Loads an existing CA.
     pub fn load(issued: &Issued) -> Result<Self, String> {
         let key = KeyPair::from_pem(&issued.key).map_err(text)?;
         let issuer = Issuer::from_ca_cert_pem(&issued.certificate, key).map_err(text)?;
@@ -85,12 +85,12 @@ impl Authority {
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
-    /// A list that revokes nothing: nodes can be given one before there is anything to revoke.
+    /// Creates an empty CRL, so that nodes can be configured with one before anything is revoked.
     pub fn revoke_nothing(&self) -> Result<String, String> {
         self.list(&[])
     }
 
-    /// A list that revokes a certificate, and all that an older list does.
+    /// Creates a CRL with `certificate` and all entries of `older`.
     pub fn revoke(&self, certificate: &str, older: Option<&str>) -> Result<String, String> {
         let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(text)?;
         let (_, parsed) = X509Certificate::from_der(&der).map_err(text)?;
@@ -106,13 +106,13 @@ impl Authority {
         let now = OffsetDateTime::now_utc();
         let revoked = |serial: &Vec<u8>| RevokedCertParams {
             serial_number: SerialNumber::from_slice(serial),
-            revocation_time: now - CLOCKS_DIFFER,
+            revocation_time: now - CLOCK_SKEW,
             reason_code: None,
             invalidity_date: None,
         };
         let list = CertificateRevocationListParams {
-            this_update: now - CLOCKS_DIFFER,
-            next_update: now + Duration::days(LIST_DAYS),
+            this_update: now - CLOCK_SKEW,
+            next_update: now + Duration::days(CRL_DAYS),
             crl_number: SerialNumber::from(u64::try_from(now.unix_timestamp()).unwrap_or_default()),
             issuing_distribution_point: None,
             revoked_certs: serials.iter().map(revoked).collect(),
@@ -122,7 +122,7 @@ impl Authority {
     }
 }
 
-/// A certificate for these hosts that nobody but itself vouches for.
+/// Creates a self-signed server certificate for these hosts.
 pub fn for_hosts(name: &str, hosts: &[String], days: Days) -> Result<Issued, String> {
     let mut params = params(name, hosts, days)?;
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -139,14 +139,14 @@ fn self_signed(params: &CertificateParams) -> Result<Issued, String> {
 fn params(name: &str, hosts: &[String], days: Days) -> Result<CertificateParams, String> {
     let mut params = CertificateParams::new(hosts).map_err(text)?;
     let now = OffsetDateTime::now_utc();
-    params.not_before = now + Duration::days(days.from) - CLOCKS_DIFFER;
-    params.not_after = now + Duration::days(days.until) + CLOCKS_DIFFER;
+    params.not_before = now + Duration::days(days.from) - CLOCK_SKEW;
+    params.not_after = now + Duration::days(days.until) + CLOCK_SKEW;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)
 }
 
-/// The numbers of the certificates that a list revokes.
+/// The serial numbers in a CRL.
 fn serials(list: &str) -> Result<Vec<Vec<u8>>, String> {
     let der = CertificateRevocationListDer::from_pem_slice(list.as_bytes()).map_err(text)?;
     let (_, parsed) = CertificateRevocationList::from_der(&der).map_err(text)?;

@@ -1,8 +1,8 @@
-//! What one side of TLS is told, and what is made of it: the configurations of the library.
+//! Builds rustls configurations from TLS options.
 
 use crate::certificate::Certificate;
 use crate::error::Error;
-use crate::files::{Contents, Files};
+use crate::files::{FileContents, Files};
 use crate::rules::Rules;
 use crate::unverified::Unverified;
 use rustls::client::WebPkiServerVerifier;
@@ -14,14 +14,14 @@ use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
 use tracing::warn;
 
-/// What is spoken inside. Clients of gRPC offer HTTP/2 alone; those that offer both want pages, such as health and
-/// metrics, which are served over HTTP/1.
+/// The ALPN protocols, by preference. gRPC clients offer only HTTP/2. Clients that offer both want pages such as
+/// health and metrics, which are served over HTTP/1.
 const PROTOCOLS: [&[u8]; 2] = [b"http/1.1", b"h2"];
 
-/// Certificates that end sooner are warned of when they are read.
+/// Loading a certificate that expires sooner than this logs a warning.
 const DAYS_LEFT_MIN: i64 = 14;
 
-/// What one side of TLS is told.
+/// The TLS configuration of one endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options {
     /// Certificates and keys.
@@ -33,31 +33,31 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// A client that trusts whom this machine trusts.
+    /// A client that trusts the system's CAs.
     fn default() -> Self {
         let (files, rules) = (Files::default(), Rules::default());
         Self { files, rules, role: Role::Client { verify: true } }
     }
 }
 
-/// Who shows and who checks certificates.
+/// Determines which certificates are presented and verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// Accepts clients, and shows its certificate. Whether they must show one too.
+    /// Accepts clients and presents its certificate.
     Server {
-        /// They must.
+        /// Whether clients must present a certificate.
         client_certificates: bool,
     },
-    /// Accepts and dials; both sides show a certificate.
+    /// Accepts and dials, with mutual TLS.
     Peer,
-    /// Dials, and shows a certificate if it has one. Whether that of the server is checked.
+    /// Dials, and presents a certificate if it has one.
     Client {
-        /// It is.
+        /// Whether to verify the server's certificate.
         verify: bool,
     },
 }
 
-/// What is made of the files.
+/// The rustls configurations and verifiers built from the files.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
     pub(crate) accepts: Option<(Arc<ServerConfig>, Arc<dyn ClientCertVerifier>)>,
@@ -65,7 +65,7 @@ pub(crate) struct Loaded {
 }
 
 impl Options {
-    pub(crate) fn load(&self, contents: &Contents) -> Result<Loaded, Error> {
+    pub(crate) fn load(&self, contents: &FileContents) -> Result<Loaded, Error> {
         let authorities = self.files.authorities(contents)?.map(Arc::new);
         let accepts = match self.role {
             Role::Server { client_certificates: false } => {
@@ -83,7 +83,7 @@ impl Options {
             }
             Role::Peer | Role::Client { .. } => Some(self.server_verifier(contents, authorities)?),
         };
-        self.warn_of_end(contents)?;
+        self.warn_of_expiry(contents)?;
         let accepts = accepts.map(|verifier| {
             Ok::<_, Error>((self.server(contents, Arc::clone(&verifier))?, verifier))
         });
@@ -95,7 +95,7 @@ impl Options {
 
     fn client_verifier(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
         authorities: Option<Arc<RootCertStore>>,
     ) -> Result<Arc<dyn ClientCertVerifier>, Error> {
         let authorities = authorities.ok_or_else(|| {
@@ -105,29 +105,29 @@ impl Options {
             WebPkiClientVerifier::builder_with_provider(authorities, self.rules.provider());
         let revoked = self.files.revoked(contents)?;
         if !revoked.is_empty() {
-            // A list covers the certificates of its own authority.
+            // A CRL covers only the certificates of its own CA.
             builder = builder.with_crls(revoked).allow_unknown_revocation_status();
         }
-        builder.build().map_err(|why| self.list_fault(&why))
+        builder.build().map_err(|why| self.crl_error(&why))
     }
 
     fn server_verifier(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
         authorities: Option<Arc<RootCertStore>>,
     ) -> Result<Arc<dyn ServerCertVerifier>, Error> {
-        let authorities = authorities.unwrap_or_else(|| Arc::new(of_system()));
+        let authorities = authorities.unwrap_or_else(|| Arc::new(system_roots()));
         let mut builder =
             WebPkiServerVerifier::builder_with_provider(authorities, self.rules.provider());
         let revoked = self.files.revoked(contents)?;
         if !revoked.is_empty() {
             builder = builder.with_crls(revoked).allow_unknown_revocation_status();
         }
-        Ok(builder.build().map_err(|why| self.list_fault(&why))?)
+        Ok(builder.build().map_err(|why| self.crl_error(&why))?)
     }
 
-    /// Authorities were checked before; what is left is the list of revoked certificates.
-    fn list_fault(&self, why: &rustls::server::VerifierBuilderError) -> Error {
+    /// The CAs were validated earlier, so the error concerns the CRL if there is one.
+    fn crl_error(&self, why: &rustls::server::VerifierBuilderError) -> Error {
         match &self.files.revoked {
             Some(path) => Error::content(path, why),
             None => Error::Options(format!("no trusted authorities: {why}")),
@@ -136,7 +136,7 @@ impl Options {
 
     fn server(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
         verifier: Arc<dyn ClientCertVerifier>,
     ) -> Result<Arc<ServerConfig>, Error> {
         let own = self.files.own(contents)?;
@@ -150,9 +150,9 @@ impl Options {
             .map_err(|why| Error::Options(why.to_string()))?
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain, key)
-            .map_err(|why| self.own_fault(&why))?;
+            .map_err(|why| self.key_pair_error(&why))?;
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
-        // A session that is taken up again would not show its certificate, which may have ended.
+        // A resumed session would skip the check of its certificate, which may no longer be valid.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
@@ -160,7 +160,7 @@ impl Options {
 
     fn client(
         &self,
-        contents: &Contents,
+        contents: &FileContents,
         verifier: Arc<dyn ServerCertVerifier>,
     ) -> Result<Arc<ClientConfig>, Error> {
         let builder = ClientConfig::builder_with_provider(self.rules.provider())
@@ -170,7 +170,7 @@ impl Options {
             .with_custom_certificate_verifier(verifier);
         let mut config = match self.files.own(contents)? {
             Some((chain, key)) => {
-                builder.with_client_auth_cert(chain, key).map_err(|why| self.own_fault(&why))?
+                builder.with_client_auth_cert(chain, key).map_err(|why| self.key_pair_error(&why))?
             }
             None => builder.with_no_client_auth(),
         };
@@ -181,7 +181,7 @@ impl Options {
         Ok(Arc::new(config))
     }
 
-    fn own_fault(&self, why: &rustls::Error) -> Error {
+    fn key_pair_error(&self, why: &rustls::Error) -> Error {
         match (&self.files.own, why) {
             (Some(own), rustls::Error::InconsistentKeys(_)) => {
                 let certificate = own.certificate.display();
@@ -192,8 +192,8 @@ impl Options {
         }
     }
 
-    /// The certificate that is shown may be refused soon, or already.
-    fn warn_of_end(&self, contents: &Contents) -> Result<(), Error> {
+    /// Warns if this side's certificate has expired or expires soon.
+    fn warn_of_expiry(&self, contents: &FileContents) -> Result<(), Error> {
         let own = self.files.own(contents)?;
         let first = own.as_ref().and_then(|(chain, _)| Certificate::read(chain.first()?));
         if let (Some(files), Some(days)) = (&self.files.own, first.map(|first| first.days_left()))
@@ -207,7 +207,7 @@ impl Options {
 }
 
 impl Loaded {
-    /// Whether a certificate that was good when it was shown is revoked now.
+    /// Whether a certificate that was valid at the handshake is now revoked.
     pub(crate) fn revokes(
         &self,
         chain: &[CertificateDer<'_>],
@@ -229,7 +229,7 @@ impl Loaded {
 }
 
 /// The authorities that this machine trusts.
-fn of_system() -> RootCertStore {
+fn system_roots() -> RootCertStore {
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     store

@@ -1,8 +1,8 @@
-//! Certificates and rules in use, read again when their files change; accepting and dialling with them.
+//! Accepts and dials connections, and reloads certificates when their files change.
 
 use crate::certificate::{Certificate, server_name};
-use crate::error::{Error, Fault, explained};
-use crate::files::Contents;
+use crate::error::{Error, TlsFailure, explained};
+use crate::files::FileContents;
 use crate::options::{Loaded, Options};
 use crate::plaintext;
 use crate::stream::Stream;
@@ -14,38 +14,37 @@ use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tracing::{info, warn};
 
-/// How often the files are looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often the files are checked for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Certificates and rules in use.
+/// The active TLS configuration.
 #[derive(Debug)]
 pub struct Security {
     options: Options,
-    read: Mutex<Read>,
+    read: Mutex<ReloadState>,
     loaded: watch::Sender<Arc<Loaded>>,
 }
 
-/// What was read last, and what was wrong with it if it could not be used.
-struct Read {
-    contents: Contents,
-    complaint: String,
+/// The last usable file contents, and the last reload error.
+struct ReloadState {
+    contents: FileContents,
+    last_error: String,
 }
 
-impl std::fmt::Debug for Read {
+impl std::fmt::Debug for ReloadState {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Read").finish_non_exhaustive()
+        formatter.debug_struct("ReloadState").finish_non_exhaustive()
     }
 }
 
-/// Accepts a connection: with TLS if there is `security`, else as it is. It is for the caller to give up
-/// whoever takes too long.
+/// Accepts a connection, with TLS if `security` is given. The caller must enforce a handshake timeout.
 pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::Result<Stream> {
     let Some(security) = security else { return Ok(Stream::Plain(socket)) };
     plaintext::check(&mut socket).await?;
     let mut receiver = security.loaded.subscribe();
     let loaded = Arc::clone(&receiver.borrow_and_update());
     let Some((config, _)) = &loaded.accepts else {
-        return Err(io::Error::other(Fault("there is no certificate to accept with".into())));
+        return Err(io::Error::other(TlsFailure("there is no certificate to accept with".into())));
     };
     match TlsAcceptor::from(Arc::clone(config)).accept(socket).into_fallible().await {
         Ok(stream) => Ok(Stream::secure(TlsStream::Server(stream), None, receiver)),
@@ -61,7 +60,7 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
 pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let address = rest.split_once('/').map_or(rest, |(address, _)| address);
-    let fault = |text: &str| io::Error::other(Fault(text.into()));
+    let fault = |text: &str| io::Error::other(TlsFailure(text.into()));
     let socket = TcpStream::connect(address).await?;
     socket.set_nodelay(true)?;
     if scheme != "https" {
@@ -86,11 +85,11 @@ pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> 
 }
 
 impl Security {
-    /// Reads all files. Whatever is wrong with them is said now and not at the first connection.
+    /// Loads all files, so that errors surface now instead of at the first connection.
     pub fn new(options: Options) -> Result<Arc<Self>, Error> {
         let contents = options.files.read()?;
         let loaded = watch::Sender::new(Arc::new(options.load(&contents)?));
-        let read = Mutex::new(Read { contents, complaint: String::new() });
+        let read = Mutex::new(ReloadState { contents, last_error: String::new() });
         Ok(Arc::new(Self { options, read, loaded }))
     }
 
@@ -101,8 +100,7 @@ impl Security {
         read.contents.authorities.as_deref().map(Certificate::read_pem).unwrap_or_default()
     }
 
-    /// When the certificate that is shown expires, or the first of those that vouch for it: in seconds since
-    /// 1970.
+    /// The earliest expiry in this side's certificate chain, in seconds since 1970.
     #[must_use]
     pub fn expires(&self) -> Option<i64> {
         let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
@@ -113,14 +111,14 @@ impl Security {
     /// Reads the files again whenever they change.
     pub async fn keep_fresh(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             let security = Arc::clone(&self);
             let _ = tokio::task::spawn_blocking(move || security.refresh()).await;
         }
     }
 
-    /// Takes what is in the files now. If that cannot be used, perhaps because only one of them was replaced
-    /// yet, what was there before stays.
+    /// Reloads the files. If they are unusable, perhaps because only one has been replaced so far, the previous
+    /// configuration stays active.
     fn refresh(&self) {
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         let loaded = match self.options.files.read() {
@@ -130,14 +128,14 @@ impl Security {
         };
         match loaded {
             Ok((contents, loaded)) => {
-                *read = Read { contents, complaint: String::new() };
+                *read = ReloadState { contents, last_error: String::new() };
                 self.loaded.send_replace(Arc::new(loaded));
                 info!(role = ?self.options.role, "certificates have changed and were read again");
             }
-            Err(why) if why.to_string() == read.complaint => {}
+            Err(why) if why.to_string() == read.last_error => {}
             Err(why) => {
                 warn!(%why, "certificates have changed and cannot be used; those of before stay");
-                read.complaint = why.to_string();
+                read.last_error = why.to_string();
             }
         }
     }

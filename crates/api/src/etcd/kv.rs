@@ -1,11 +1,10 @@
-//! The KV service, inwards: etcd's requests become commands and queries.
+//! Converts requests of the KV service into commands and queries.
 //!
-//! Checks come in etcd's order. What needs a look at two operations together
-//! (duplicate keys) or at the store is left to kv; `error` has its texts.
-//! Keys and values are copied out of the receive buffer here and nowhere else.
+//! Validation follows etcd's order. Checks that involve two operations (duplicate keys) or the store are left to
+//! `kv`; `error` has their texts. Keys and values are copied out of the receive buffer only here.
 
 use crate::etcd::error::Status;
-use crate::etcd::range::{self, Place};
+use crate::etcd::range::{self, RangeContext};
 use crate::etcd::wire::etcdserverpb as wire;
 use crate::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::etcd::wire::etcdserverpb::request_op::Request;
@@ -19,21 +18,20 @@ use kv::command::{
 };
 use prost::Message;
 
-/// How deep transactions may lie inside each other. The decoder gives up at
-/// about 50; a smaller number of ours leaves room for the stack of every room
-/// that walks the tree.
+/// The maximum nesting depth of transactions. The decoder fails at about 50; this lower limit leaves stack space for
+/// every crate that walks the tree.
 pub const TXN_DEPTH_MAX: usize = 32;
 
-/// What a client asks of a keyspace.
+/// A client request to a keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ask {
-    /// To change it: goes through the log.
+    /// A write, which goes through the log.
     Write(Command),
-    /// To read it.
+    /// A read.
     Read {
         /// What to read.
         query: Query,
-        /// How fresh the answer must be.
+        /// The consistency level.
         level: Level,
     },
 }
@@ -41,7 +39,7 @@ pub enum Ask {
 /// `Range`.
 pub fn range(request: wire::RangeRequest) -> Result<Ask, Status> {
     let level = if request.serializable { Level::Serializable } else { Level::Linearizable };
-    let query = Query::Range(range_query(&request, Place::Alone)?);
+    let query = Query::Range(range_query(&request, RangeContext::Alone)?);
     Ok(Ask::Read { query, level })
 }
 
@@ -85,8 +83,8 @@ fn write(command: Command, request: &impl Message) -> Result<Ask, Status> {
     Ok(Ask::Write(command))
 }
 
-/// A transaction of serializable ranges may be answered from old state, but a
-/// comparison may not (etcd does): its outcome reads like a statement about now.
+/// A transaction of serializable ranges may read stale state. Unlike in etcd, a comparison may not, because callers
+/// take its result as current.
 fn txn_level(request: &wire::TxnRequest) -> Level {
     let old_will_do = |op: &wire::RequestOp| match &op.request {
         Some(Request::RequestRange(range)) => range.serializable,
@@ -100,7 +98,7 @@ fn txn_level(request: &wire::TxnRequest) -> Level {
     }
 }
 
-fn range_query(request: &wire::RangeRequest, place: Place) -> Result<RangeQuery, Status> {
+fn range_query(request: &wire::RangeRequest, context: RangeContext) -> Result<RangeQuery, Status> {
     let range = range::keys_given(&request.key, &request.range_end)?;
     let modified = range::bounds(request.min_mod_revision, request.max_mod_revision);
     let create = range::bounds(request.min_create_revision, request.max_create_revision);
@@ -114,7 +112,7 @@ fn range_query(request: &wire::RangeRequest, place: Place) -> Result<RangeQuery,
     let bounded = bounds != [0; 4];
     Ok(RangeQuery {
         range,
-        revision: range::revision(request.revision, place),
+        revision: range::revision(request.revision, context),
         limit: range::limit(request.limit),
         sort: range::sort(request.sort_order, request.sort_target, bounded)?,
         keys_only: request.keys_only,
@@ -148,8 +146,8 @@ fn delete_command(request: &wire::DeleteRangeRequest) -> Result<DeleteRange, Sta
     Ok(DeleteRange { range, want_previous: request.prev_kv })
 }
 
-/// A transaction of at most `ops_max` operations, counted as its longest list;
-/// what lies inside gets what is left.
+/// Converts a transaction of at most `ops_max` operations, measured by its longest list. Nested transactions get the
+/// remaining budget.
 fn txn_command(
     request: &wire::TxnRequest,
     ops_max: usize,
@@ -170,7 +168,7 @@ fn txn_command(
 
 fn txn_op(op: &wire::RequestOp, ops_max: usize, depth_max: usize) -> Result<TxnOp, Status> {
     Ok(match &op.request {
-        Some(Request::RequestRange(range)) => TxnOp::Range(range_query(range, Place::InTxn)?),
+        Some(Request::RequestRange(range)) => TxnOp::Range(range_query(range, RangeContext::InTxn)?),
         Some(Request::RequestPut(put)) => TxnOp::Put(put_command(put)?),
         Some(Request::RequestDeleteRange(delete)) => TxnOp::DeleteRange(delete_command(delete)?),
         Some(Request::RequestTxn(txn)) => TxnOp::Txn(txn_command(txn, ops_max, depth_max)?),

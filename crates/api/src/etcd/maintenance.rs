@@ -1,9 +1,9 @@
-//! The Maintenance service: how one member is, and its upkeep.
+//! Translates the Maintenance service: status, hashes, defragmentation and leadership transfer.
 
 use crate::etcd::alarm;
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, signed};
-use crate::etcd::range::{self, Place};
+use crate::etcd::range::{self, RangeContext};
 use crate::etcd::wire::etcdserverpb as wire;
 use crate::etcd::{STORAGE_VERSION, VERSION};
 use alloc::format;
@@ -14,7 +14,7 @@ use core::time::Duration;
 use kv::command::Alarm;
 
 /// What `Status` says of a disk that is full.
-const NO_ROOM: &str = "no room on the disk of this member";
+const DISK_FULL: &str = "no room on the disk of this member";
 
 const DISK_STALLED: &str = "the disk has not answered for";
 
@@ -23,14 +23,14 @@ const HEALING: &str = "this member lost part of its log and does not count until
 /// What `HashKV` shows as the last compaction before there was one.
 const NEVER_COMPACTED: i64 = -1;
 
-/// How a member is, seen from itself. Known without asking anybody.
+/// The status of a member, from its local state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeStatus {
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
     /// The term that clients see.
     pub term: u64,
-    /// The last index of the log that is known to be chosen.
+    /// The commit index.
     pub commit: Index,
     /// The last index that the state has applied.
     pub applied: Index,
@@ -42,15 +42,15 @@ pub struct NodeStatus {
     pub bytes_quota: u64,
     /// Whether it gets the log and has no vote.
     pub learner: bool,
-    /// The alarms that stand, whoever's they are.
+    /// The active alarms of all members.
     pub alarms: Vec<Alarm>,
-    /// The disk has no room for what must be written: no alarm while others have,
-    /// for it is this member's trouble alone, and ends by itself when there is room.
+    /// The disk is full. This is not an alarm while other members have space: it affects only this member, and clears
+    /// when space is freed.
     pub no_room: bool,
-    /// For how long the disk has not answered, if that is too long.
+    /// How long the disk has been stalled, if it is.
     pub disk_stalled: Option<Duration>,
-    /// What this member has lost of its log and does not have again: it neither votes
-    /// nor counts until then.
+    /// The part of the log that this member lost. Until it is repaired, the member neither votes nor counts towards a
+    /// quorum.
     pub healing: Option<String>,
 }
 
@@ -65,7 +65,7 @@ pub struct HashOfKv {
     pub revision: Revision,
 }
 
-/// The answer to `Status`.
+/// The response to `Status`.
 #[must_use]
 pub fn status(status: &NodeStatus, header: Header) -> wire::StatusResponse {
     wire::StatusResponse {
@@ -85,13 +85,13 @@ pub fn status(status: &NodeStatus, header: Header) -> wire::StatusResponse {
     }
 }
 
-/// The answer to `Defragment`, which has no header.
+/// The response to `Defragment`, which has no header.
 #[must_use]
 pub const fn defragment() -> wire::DefragmentResponse {
     wire::DefragmentResponse { header: None }
 }
 
-/// The answer to `Hash`. Clients take a hash of zero for none.
+/// The response to `Hash`. Clients take a hash of zero for none.
 #[must_use]
 pub fn hash(hash: u32, header: Header) -> wire::HashResponse {
     wire::HashResponse { header: Some(header.wire()), hash: hash.max(1) }
@@ -100,10 +100,10 @@ pub fn hash(hash: u32, header: Header) -> wire::HashResponse {
 /// The revision that `HashKV` asks for; `None` is the newest.
 #[must_use]
 pub fn hash_kv(request: wire::HashKvRequest) -> Option<Revision> {
-    range::revision(request.revision, Place::Alone)
+    range::revision(request.revision, RangeContext::Alone)
 }
 
-/// The answer to `HashKV`. The header shows the present, whatever was hashed;
+/// The response to `HashKV`. The header shows the present, whatever was hashed;
 /// a compaction is never shown as zero.
 #[must_use]
 pub fn hashed_kv(of: HashOfKv, header: Header) -> wire::HashKvResponse {
@@ -122,7 +122,7 @@ pub const fn move_leader(request: wire::MoveLeaderRequest) -> NodeId {
     NodeId(request.target_id)
 }
 
-/// The answer to `MoveLeader`, which has no header.
+/// The response to `MoveLeader`, which has no header.
 #[must_use]
 pub const fn moved_leader() -> wire::MoveLeaderResponse {
     wire::MoveLeaderResponse { header: None }
@@ -135,7 +135,7 @@ fn size(bytes: u64) -> i64 {
 
 fn errors(status: &NodeStatus) -> Vec<String> {
     let leaderless = status.leader.is_none().then(|| Status::NO_LEADER.text.to_string());
-    let no_room = status.no_room.then(|| NO_ROOM.to_string());
+    let no_room = status.no_room.then(|| DISK_FULL.to_string());
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
     let alarms = status.alarms.iter().map(alarm::text);
     let healing = status.healing.as_ref().map(|what| format!("{HEALING}: {what}"));
@@ -202,7 +202,7 @@ mod tests {
         let response = status(&ill, HEADER);
         let expected = [
             "etcdserver: no leader",
-            NO_ROOM,
+            DISK_FULL,
             "the disk has not answered for 12 s",
             "memberID:5 alarm:NOSPACE",
             "memberID:18446744073709551615 alarm:CORRUPT",

@@ -1,4 +1,4 @@
-//! The answer to `Snapshot`: a file in blobs, which ends with the SHA-256 of all before.
+//! Splits a file into `Snapshot` responses and appends its SHA-256.
 
 use crate::etcd::STORAGE_VERSION;
 use crate::etcd::wire::etcdserverpb::SnapshotResponse;
@@ -6,62 +6,62 @@ use alloc::vec::Vec;
 use base::sha256::{SHA256_BYTES, Sha256};
 use bytes::Bytes;
 
-/// What one answer carries at most (etcd's).
+/// The maximum blob size per response, as in etcd.
 const BLOB_BYTES_MAX: usize = 32 << 10;
 
 /// A file that is being cut into blobs.
 #[derive(Debug)]
 pub struct Blobs {
-    /// What is still to come, without the sum: that is how etcd counts.
+    /// The remaining bytes, excluding the checksum, as in etcd.
     remaining: u64,
     sum: Sha256,
-    /// What does not make a whole blob yet.
-    begun: Vec<u8>,
+    /// The incomplete current blob.
+    pending: Vec<u8>,
 }
 
 impl Blobs {
-    /// Of a file of so many bytes, its sum included.
+    /// Starts a file of `size` bytes, including the checksum.
     #[must_use]
     pub fn new(size: u64) -> Self {
         let remaining = size.saturating_sub(SHA256_BYTES as u64);
-        Self { remaining, sum: Sha256::new(), begun: Vec::new() }
+        Self { remaining, sum: Sha256::new(), pending: Vec::new() }
     }
 
-    /// Goes on with these bytes; says what can be sent now.
+    /// Appends bytes and returns the responses that are ready.
     pub fn add(&mut self, mut bytes: &[u8]) -> Vec<SnapshotResponse> {
         self.sum.add(bytes);
-        let mut told = Vec::new();
+        let mut responses = Vec::new();
         while !bytes.is_empty() {
-            let room = BLOB_BYTES_MAX - self.begun.len();
-            let (now, later) = bytes.split_at(room.min(bytes.len()));
-            self.begun.extend_from_slice(now);
+            let capacity = BLOB_BYTES_MAX - self.pending.len();
+            let (now, later) = bytes.split_at(capacity.min(bytes.len()));
+            self.pending.extend_from_slice(now);
             bytes = later;
-            if self.begun.len() == BLOB_BYTES_MAX {
-                told.extend(self.cut());
+            if self.pending.len() == BLOB_BYTES_MAX {
+                responses.extend(self.cut());
             }
         }
-        told
+        responses
     }
 
-    /// The last blobs, if the file had as many bytes as it was said to have.
+    /// Returns the last responses; `None` if the file did not have the announced size.
     pub fn finish(mut self) -> Option<Vec<SnapshotResponse>> {
-        let mut told: Vec<_> = self.cut().into_iter().collect();
-        told.push(answer(Bytes::copy_from_slice(&self.sum.finish()), 0));
-        (self.remaining == 0).then_some(told)
+        let mut responses: Vec<_> = self.cut().into_iter().collect();
+        responses.push(response(Bytes::copy_from_slice(&self.sum.finish()), 0));
+        (self.remaining == 0).then_some(responses)
     }
 
     fn cut(&mut self) -> Option<SnapshotResponse> {
-        let blob = core::mem::take(&mut self.begun);
+        let blob = core::mem::take(&mut self.pending);
         if blob.is_empty() {
             return None;
         }
-        // One that says too much is seen at the end: this never comes to zero.
+        // If the file is too long, this never reaches zero and `finish` fails.
         self.remaining = self.remaining.checked_sub(blob.len() as u64).unwrap_or(u64::MAX);
-        Some(answer(blob.into(), self.remaining))
+        Some(response(blob.into(), self.remaining))
     }
 }
 
-fn answer(blob: Bytes, remaining_bytes: u64) -> SnapshotResponse {
+fn response(blob: Bytes, remaining_bytes: u64) -> SnapshotResponse {
     SnapshotResponse { header: None, remaining_bytes, blob, version: STORAGE_VERSION.into() }
 }
 
@@ -74,19 +74,19 @@ mod tests {
         for size in [0, 1, BLOB_BYTES_MAX - 1, BLOB_BYTES_MAX, 3 * BLOB_BYTES_MAX + 5] {
             let file: Vec<u8> = (0..size).map(|at| at as u8).collect();
             let mut blobs = Blobs::new((size + SHA256_BYTES) as u64);
-            let mut told: Vec<_> = file.chunks(999).flat_map(|part| blobs.add(part)).collect();
-            told.extend(blobs.finish().unwrap());
-            let sum = told.pop().unwrap();
+            let mut responses: Vec<_> = file.chunks(999).flat_map(|part| blobs.add(part)).collect();
+            responses.extend(blobs.finish().unwrap());
+            let sum = responses.pop().unwrap();
             let mut expected = Sha256::new();
             expected.add(&file);
             assert_eq!((&sum.blob[..], sum.remaining_bytes), (&expected.finish()[..], 0));
             let (mut whole, mut left) = (Vec::new(), size);
-            for answer in &told {
-                assert!((1..=BLOB_BYTES_MAX).contains(&answer.blob.len()));
-                left -= answer.blob.len();
-                assert_eq!(answer.remaining_bytes, left as u64);
-                assert_eq!(answer.version, "3.5.0");
-                whole.extend_from_slice(&answer.blob);
+            for response in &responses {
+                assert!((1..=BLOB_BYTES_MAX).contains(&response.blob.len()));
+                left -= response.blob.len();
+                assert_eq!(response.remaining_bytes, left as u64);
+                assert_eq!(response.version, "3.5.0");
+                whole.extend_from_slice(&response.blob);
             }
             assert_eq!(whole, file);
         }

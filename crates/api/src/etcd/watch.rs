@@ -1,19 +1,18 @@
-//! The Watch service: one stream, many watches, in etcd's words.
+//! Translates the Watch service, which multiplexes many watches over one stream.
 //!
-//! A pure machine between a client's stream and the watches of a node. It
-//! gives out the ids that the client sees, answers what needs no node, says
-//! which watches to open and close, and turns their events into responses.
-//! Whoever holds it sends the responses in the order in which it returns them.
+//! A pure state machine between a client's stream and a node's watches. It assigns watch ids, answers requests that
+//! need no node, decides which watches to open and close, and turns events into responses. The caller must send the
+//! responses in the order returned.
 //!
-//! A bookmark says how far a client is, behind all events up to there. What one
-//! needs is asked of the node, for all watches of the stream at once; what is not
-//! answered is dropped, as etcd does while a watch lags, and clients ask again.
+//! A bookmark (progress notification) follows all events up to its revision. Progress is requested from the node for
+//! all watches of the stream at once. An unanswered request is dropped, as in etcd while a watch lags, and clients
+//! retry.
 
 use crate::etcd::error::{self, Status};
 use crate::etcd::header::{Header, signed};
 use crate::etcd::range;
-use crate::etcd::sheet::{Response, Sheets};
-use crate::etcd::watcher::{State, Watch, canceled, response};
+use crate::etcd::encoded_events::{Response, EncodedEvents};
+use crate::etcd::watcher::{WatchPhase, StreamWatch, canceled, response};
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use alloc::collections::BTreeMap;
@@ -23,11 +22,10 @@ use alloc::vec::Vec;
 use base::{Revision, WatchKey, mutant};
 use kv::command::{KeyRange, RequestError};
 
-/// The id under which a watch is refused that never came to be, and under which
-/// all watches of a stream are meant.
+/// The watch id of a rejected creation, and of a bookmark for the whole stream.
 const NO_WATCH_ID: i64 = -1;
 
-/// What a request leads to.
+/// An action that the caller must perform.
 #[derive(Clone, PartialEq, Debug)]
 pub enum StreamOut {
     /// Open this watch; its events come back by [`WatchStream::on_event`].
@@ -40,7 +38,7 @@ pub enum StreamOut {
         no_put: bool,
         /// Leave out deletions.
         no_delete: bool,
-        /// Tell the pair before each change.
+        /// Include the previous key-value pair.
         want_previous: bool,
         /// From which revision on; `None` is from the next one on.
         from: Option<Revision>,
@@ -50,20 +48,19 @@ pub enum StreamOut {
         /// Which one.
         key: WatchKey,
     },
-    /// Ask that [`WatchEvent::Progress`] be said of all these watches at once, on
-    /// the first of them.
+    /// Request one [`WatchEvent::Progress`] for all these watches, delivered on the first.
     Progress {
         /// Every open watch of the stream.
         keys: Vec<WatchKey>,
     },
-    /// Tell the client.
-    Say(WatchResponse),
+    /// Send this response to the client.
+    Send(WatchResponse),
 }
 
-/// What a node says about a watch.
+/// A node's notification about a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchEvent {
-    /// It is open; the first of its events.
+    /// The watch is open. Always the first event.
     Opened {
         /// The keyspace's revision at that moment.
         revision: Revision,
@@ -72,18 +69,17 @@ pub enum WatchEvent {
     Changes {
         /// The keyspace's revision at that moment.
         revision: Revision,
-        /// The revisions that hold something for this watch: what it filters out
-        /// is not among it.
-        sheets: Arc<Sheets>,
+        /// The events that pass this watch's filters.
+        encoded: Arc<EncodedEvents>,
     },
-    /// Every event up to here, of all these watches, was said before this.
+    /// All events of these watches up to this revision have been delivered.
     Progress {
         /// The revision.
         revision: Revision,
-        /// Those that were asked about.
+        /// The watches that the progress request covered.
         all: Vec<WatchKey>,
     },
-    /// It asked for what is no longer kept. The node has closed it.
+    /// The requested revision is compacted. The node has closed the watch.
     Compacted {
         /// The oldest revision that can be watched.
         oldest: Revision,
@@ -93,11 +89,11 @@ pub enum WatchEvent {
     Ended(Status),
 }
 
-/// With what a stream ends when a node refuses one of its watches: what concerns
-/// the whole node sends clients elsewhere, where they open all of them again.
+/// The status that ends the whole stream when the node rejects one watch, if any. Node-wide errors make clients
+/// reopen all their watches on another member.
 #[must_use]
 pub fn end_of_stream(why: RequestError) -> Option<Status> {
-    // A shard that is elsewhere, or has gone there, is watched there.
+    // A shard must be watched on a member that holds it.
     let moves_on = matches!(why, RequestError::Elsewhere | RequestError::LeaderChanged);
     let of_node = matches!(
         why,
@@ -111,17 +107,17 @@ pub fn end_of_stream(why: RequestError) -> Option<Status> {
 pub struct WatchStream {
     /// Every id that is taken, those of compacted watches included: etcd keeps
     /// them until the client cancels.
-    watches: BTreeMap<i64, Watch>,
+    watches: BTreeMap<i64, StreamWatch>,
     /// Which id a live watch has. Each value is a key of `watches`.
     ids: BTreeMap<WatchKey, i64>,
     /// The watch that was created last.
     latest: Option<WatchKey>,
     /// Where the search for the next free id begins.
     next_id: i64,
-    /// The client waits to hear how far all of its watches are: these.
-    round: Option<Vec<WatchKey>>,
-    /// The newest revision of which the client was told an event.
-    told: Revision,
+    /// The watches that the pending progress request covers.
+    pending_progress: Option<Vec<WatchKey>>,
+    /// The newest revision of any event sent to the client.
+    last_sent: Revision,
 }
 
 impl WatchStream {
@@ -136,39 +132,37 @@ impl WatchStream {
         self.ids.keys().copied()
     }
 
-    /// What the client says. `header` carries the newest revision the caller
-    /// knows of; `give_key` names a watch with a key that was never used.
+    /// Handles a client request. `header` carries the newest known revision; `new_key` returns a key that was never
+    /// used.
     #[must_use]
     pub fn on_request(
         &mut self,
         request: WatchRequest,
         header: Header,
-        give_key: impl FnMut() -> WatchKey,
+        new_key: impl FnMut() -> WatchKey,
     ) -> Vec<StreamOut> {
         match request.request_union {
-            Some(RequestUnion::CreateRequest(create)) => self.create(create, header, give_key),
+            Some(RequestUnion::CreateRequest(create)) => self.create(create, header, new_key),
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id, header),
-            Some(RequestUnion::ProgressRequest(_)) => self.ask_progress(),
+            Some(RequestUnion::ProgressRequest(_)) => self.request_progress(),
             None => Vec::new(),
         }
     }
 
-    /// The interval of progress notices has passed: the watches of which to ask
-    /// [`WatchEvent::Progress`], because their clients want a notice and have
-    /// heard no event since the last interval.
+    /// Ends a progress interval. Returns the watches that need [`WatchEvent::Progress`]: those that enabled
+    /// notifications and had no event in the interval.
     #[must_use]
     pub fn notify_due(&mut self) -> Vec<WatchKey> {
-        self.watches.values_mut().filter_map(Watch::tick).collect()
+        self.watches.values_mut().filter_map(StreamWatch::tick).collect()
     }
 
-    /// What the node says about a watch. Nothing is told about one that the
-    /// client has cancelled, even if its events were on their way.
+    /// Handles a notification from the node. Events in flight for a cancelled watch are dropped.
     #[must_use]
     pub fn on_event(&mut self, key: WatchKey, event: WatchEvent, header: Header) -> Vec<Response> {
         let Some(&id) = self.ids.get(&key) else { return Vec::new() };
-        let said = match event {
-            WatchEvent::Changes { revision, sheets } => {
-                return self.changes(id, &sheets, header.at(revision));
+        let responses = match event {
+            WatchEvent::Changes { revision, encoded } => {
+                return self.changes(id, &encoded, header.at(revision));
             }
             WatchEvent::Opened { revision } => {
                 let revision = mutant!(CreatedElsewhere, revision, header.revision);
@@ -178,23 +172,23 @@ impl WatchStream {
             WatchEvent::Compacted { oldest } => self.compacted(id, oldest, header),
             WatchEvent::Ended(why) => self.ended(id, &why.text, header),
         };
-        said.into_iter().map(Response::from).collect()
+        responses.into_iter().map(Response::from).collect()
     }
 
-    fn changes(&mut self, id: i64, sheets: &Sheets, header: Header) -> Vec<Response> {
+    fn changes(&mut self, id: i64, encoded: &EncodedEvents, header: Header) -> Vec<Response> {
         let Some(watch) = self.watches.get_mut(&id) else { return Vec::new() };
-        let said = watch.changes(id, sheets, header);
-        if !said.is_empty() {
-            self.told = self.told.max(watch.told);
+        let responses = watch.changes(id, encoded, header);
+        if !responses.is_empty() {
+            self.last_sent = self.last_sent.max(watch.last_sent);
         }
-        said
+        responses
     }
 
     fn create(
         &mut self,
         create: WatchCreateRequest,
         header: Header,
-        mut give_key: impl FnMut() -> WatchKey,
+        mut new_key: impl FnMut() -> WatchKey,
     ) -> Vec<StreamOut> {
         // etcd reads a missing key as the smallest one there can be.
         let first = if create.key.is_empty() { &b"\0"[..] } else { &create.key };
@@ -213,10 +207,10 @@ impl WatchStream {
         let Some(id) = self.pick_id(create.watch_id) else {
             return self.refuse(error::WATCH_DUPLICATE_ID, header);
         };
-        // A bookmark of the whole stream would speak for this one too.
-        self.round = None;
-        let key = give_key();
-        let watch = Watch::new(key, &create, from);
+        // The pending bookmark would wrongly cover the new watch too.
+        self.pending_progress = None;
+        let key = new_key();
+        let watch = StreamWatch::new(key, &create, from);
         let (no_put, no_delete, want_previous) =
             (watch.no_put, watch.no_delete, watch.want_previous);
         self.watches.insert(id, watch);
@@ -225,10 +219,10 @@ impl WatchStream {
         vec![StreamOut::Open { key, range, no_put, no_delete, want_previous, from }]
     }
 
-    /// The id to use: the wished one unless it is taken, or the next free one.
-    fn pick_id(&mut self, wish: i64) -> Option<i64> {
-        if wish != 0 {
-            return (!self.watches.contains_key(&wish)).then_some(wish);
+    /// The requested id unless it is taken, or the next free id if none was requested.
+    fn pick_id(&mut self, requested: i64) -> Option<i64> {
+        if requested != 0 {
+            return (!self.watches.contains_key(&requested)).then_some(requested);
         }
         while self.watches.contains_key(&self.next_id) {
             self.next_id = self.next_id.checked_add(1)?;
@@ -244,35 +238,34 @@ impl WatchStream {
         let refusal = WatchResponse { created: true, ..canceled(NO_WATCH_ID, reason, header) };
         let latest = self.latest.and_then(|key| self.ids.get(&key));
         match latest.and_then(|id| self.watches.get_mut(id)).map(|watch| &mut watch.state) {
-            Some(State::Opening { behind }) => {
-                behind.push(refusal);
+            Some(WatchPhase::Opening { queued }) => {
+                queued.push(refusal);
                 Vec::new()
             }
-            _ => vec![StreamOut::Say(refusal)],
+            _ => vec![StreamOut::Send(refusal)],
         }
     }
 
-    /// Without watches there is nothing to tell, and it is not told.
-    fn ask_progress(&mut self) -> Vec<StreamOut> {
+    /// A stream without watches gets no response.
+    fn request_progress(&mut self) -> Vec<StreamOut> {
         let keys: Vec<WatchKey> = self.keys().collect();
-        self.round = (!keys.is_empty()).then(|| keys.clone());
+        self.pending_progress = (!keys.is_empty()).then(|| keys.clone());
         if keys.is_empty() { Vec::new() } else { vec![StreamOut::Progress { keys }] }
     }
 
-    /// These watches are as far as the header says: that may be due to the client
-    /// of the first, and be the bookmark of the whole stream. An answer about
-    /// other watches than there are now is none about the stream.
+    /// Handles progress up to the header's revision. It may yield a notification for watch `id`, and a bookmark for
+    /// the stream if `all` matches the pending request.
     fn progress(&mut self, id: i64, all: &[WatchKey], header: Header) -> Vec<WatchResponse> {
         let watch = self.watches.get_mut(&id);
         let due = watch.is_some_and(|watch| watch.is_due(header.revision));
-        let mut said: Vec<_> = due.then(|| response(id, header)).into_iter().collect();
-        if self.round.as_ref().is_some_and(|round| round == all) {
-            self.round = None;
-            // It never steps back behind an event of another watch.
-            let ahead = header.revision >= self.told;
-            said.extend(ahead.then(|| response(NO_WATCH_ID, header)));
+        let mut responses: Vec<_> = due.then(|| response(id, header)).into_iter().collect();
+        if self.pending_progress.as_ref().is_some_and(|pending_progress| pending_progress == all) {
+            self.pending_progress = None;
+            // A bookmark must not be older than an event already sent on another watch.
+            let ahead = header.revision >= self.last_sent;
+            responses.extend(ahead.then(|| response(NO_WATCH_ID, header)));
         }
-        said
+        responses
     }
 
     /// An id that is unknown is not answered.
@@ -280,11 +273,11 @@ impl WatchStream {
         let Some(watch) = self.watches.remove(&id) else { return Vec::new() };
         let mut out = Vec::new();
         if self.ids.remove(&watch.key).is_some() {
-            self.round = None;
+            self.pending_progress = None;
             out.push(StreamOut::Close { key: watch.key });
         }
-        let said = watch.state.created(id, header).into_iter();
-        out.extend(said.chain([canceled(id, "", header)]).map(StreamOut::Say));
+        let responses = watch.state.created(id, header).into_iter();
+        out.extend(responses.chain([canceled(id, "", header)]).map(StreamOut::Send));
         out
     }
 
@@ -294,7 +287,7 @@ impl WatchStream {
         if watch.next == Revision::ZERO {
             watch.next = present;
         }
-        let now = if watch.next < present { State::Behind } else { State::Live };
+        let now = if watch.next < present { WatchPhase::Behind } else { WatchPhase::Live };
         core::mem::replace(&mut watch.state, now).created(id, header)
     }
 
@@ -303,26 +296,26 @@ impl WatchStream {
     fn compacted(&mut self, id: i64, oldest: Revision, header: Header) -> Vec<WatchResponse> {
         let Some(watch) = self.watches.get_mut(&id) else { return Vec::new() };
         self.ids.remove(&watch.key);
-        self.round = None;
-        let before = core::mem::replace(&mut watch.state, State::Closed);
-        let mut said = before.created(id, header);
-        said.push(WatchResponse {
+        self.pending_progress = None;
+        let before = core::mem::replace(&mut watch.state, WatchPhase::Closed);
+        let mut responses = before.created(id, header);
+        responses.push(WatchResponse {
             compact_revision: signed(oldest.0),
             ..canceled(id, "", header.at(Revision::ZERO))
         });
-        said
+        responses
     }
 
     fn ended(&mut self, id: i64, reason: &str, header: Header) -> Vec<WatchResponse> {
         let Some(watch) = self.watches.remove(&id) else { return Vec::new() };
         self.ids.remove(&watch.key);
-        self.round = None;
+        self.pending_progress = None;
         match watch.state {
-            State::Opening { behind } => {
+            WatchPhase::Opening { queued } => {
                 let refusal = canceled(NO_WATCH_ID, reason, header);
-                let mut said = vec![WatchResponse { created: true, ..refusal }];
-                said.extend(behind);
-                said
+                let mut responses = vec![WatchResponse { created: true, ..refusal }];
+                responses.extend(queued);
+                responses
             }
             _ => vec![canceled(id, reason, header)],
         }

@@ -1,6 +1,4 @@
-//! What watches are told, as it goes over the wire: the events of a revision are
-//! encoded once for all watches that are told the same, and only the few bytes
-//! before them are made for each.
+//! Encodes watch events once for all watches that receive them. Only the short response prefix is encoded per watch.
 
 use crate::etcd::fragment;
 use crate::etcd::header::{pair, signed};
@@ -19,27 +17,26 @@ use prost::{DecodeError, Message, encoding};
 /// The number of the field of a response that holds its events: the highest.
 const EVENTS: u32 = 11;
 
-/// The events of some revisions, encoded one behind the other as they stand at
-/// the end of a response. What is taken of it shares its memory.
+/// The events of several revisions, encoded as the tail of a response. Slices share its memory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Sheets {
+pub struct EncodedEvents {
     bytes: Bytes,
     /// Each revision that has events, ascending, and where they end.
     ends: Box<[(Revision, usize)]>,
 }
 
-impl Sheets {
-    /// Encodes changes: those that its watches want.
+impl EncodedEvents {
+    /// Encodes changes that are already filtered for the watches.
     #[must_use]
     pub fn new(changes: &[Changes]) -> Self {
-        let told = changes.iter().filter(|changes| !changes.changes.is_empty());
+        let non_empty = changes.iter().filter(|changes| !changes.changes.is_empty());
         let (mut bytes, mut ends) = (Vec::new(), Vec::new());
-        for Changes { revision, changes } in told {
+        for Changes { revision, changes } in non_empty {
             let events = changes.iter().map(event);
             events.for_each(|event| encoding::message::encode(EVENTS, &event, &mut bytes));
             ends.push((*revision, bytes.len()));
         }
-        // Kept for as long as the slowest of many needs it: nothing is left over.
+        // The buffer lives as long as the slowest watch needs it, so release spare capacity.
         bytes.shrink_to_fit();
         Self { bytes: bytes.into(), ends: ends.into() }
     }
@@ -53,22 +50,22 @@ impl Sheets {
     /// How many revisions from this one on have events.
     #[must_use]
     pub fn count(&self, from: Revision) -> usize {
-        self.ends.len() - self.place(from)
+        self.ends.len() - self.position(from)
     }
 
     /// The events of all revisions from this one on.
     #[must_use]
     pub fn since(&self, from: Revision) -> Bytes {
-        self.bytes.slice(self.start(self.place(from))..)
+        self.bytes.slice(self.start(self.position(from))..)
     }
 
     /// The events of each revision from this one on.
-    pub fn each(&self, from: Revision) -> impl Iterator<Item = (Revision, Bytes)> + '_ {
-        let ends = self.ends.iter().enumerate().skip(self.place(from));
+    pub fn per_revision(&self, from: Revision) -> impl Iterator<Item = (Revision, Bytes)> + '_ {
+        let ends = self.ends.iter().enumerate().skip(self.position(from));
         ends.map(|(at, (revision, end))| (*revision, self.bytes.slice(self.start(at)..*end)))
     }
 
-    fn place(&self, from: Revision) -> usize {
+    fn position(&self, from: Revision) -> usize {
         self.ends.partition_point(|(revision, _)| *revision < from)
     }
 
@@ -78,7 +75,7 @@ impl Sheets {
     }
 }
 
-/// A response of a watch stream: what is its own, and events that it shares.
+/// A watch response: per-watch fields plus shared encoded events.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Response {
     /// All but the events.
@@ -88,7 +85,7 @@ pub struct Response {
 }
 
 impl Response {
-    /// The same in parts if it is large, for clients that put them together.
+    /// Splits a large response into fragments.
     pub(super) fn split(self) -> Vec<Self> {
         if self.encoded_len() <= fragment::PART_BYTES_MAX {
             return vec![self];
@@ -144,7 +141,7 @@ impl Message for Response {
     }
 }
 
-/// A change in etcd's words.
+/// Converts a change to an etcd event.
 fn event(change: &Change) -> mvccpb::Event {
     let (kind, kv) = match change.deleted {
         true => (
@@ -187,8 +184,8 @@ mod tests {
     #[test]
     fn the_bytes_are_those_of_the_whole_response() {
         let head = WatchResponse { watch_id: 300, fragment: true, ..WatchResponse::default() };
-        let sheets = Sheets::new(&[changes(7, false), changes(9, true)]);
-        let response = Response { head, events: sheets.since(Revision(0)) };
+        let encoded = EncodedEvents::new(&[changes(7, false), changes(9, true)]);
+        let response = Response { head, events: encoded.since(Revision(0)) };
         let bytes = response.encode_to_vec();
         assert_eq!(bytes.len(), response.encoded_len());
         let whole = WatchResponse::decode(&bytes[..]).unwrap();
@@ -201,22 +198,22 @@ mod tests {
     #[test]
     fn what_is_taken_begins_and_ends_with_whole_revisions() {
         let nothing = Changes { revision: Revision(8), changes: Vec::new().into() };
-        let sheets = Sheets::new(&[changes(7, false), nothing, changes(9, true)]);
-        assert_eq!(sheets.last(), Some(Revision(9)));
+        let encoded = EncodedEvents::new(&[changes(7, false), nothing, changes(9, true)]);
+        assert_eq!(encoded.last(), Some(Revision(9)));
         let table: [(u64, &[i64]); 5] =
             [(0, &[7, 9]), (7, &[7, 9]), (8, &[9]), (9, &[9]), (10, &[])];
         for (from, wanted) in table {
             let from = Revision(from);
-            assert_eq!(sheets.count(from), wanted.len(), "{from:?}");
-            assert_eq!(revisions(sheets.since(from)), wanted, "{from:?}");
-            let each = sheets.each(from).flat_map(|(_, events)| revisions(events));
-            assert_eq!(each.collect::<Vec<_>>(), wanted, "{from:?}");
+            assert_eq!(encoded.count(from), wanted.len(), "{from:?}");
+            assert_eq!(revisions(encoded.since(from)), wanted, "{from:?}");
+            let per_revision = encoded.per_revision(from).flat_map(|(_, events)| revisions(events));
+            assert_eq!(per_revision.collect::<Vec<_>>(), wanted, "{from:?}");
         }
     }
 
     #[test]
     fn nothing_takes_no_bytes() {
         let none = Changes { revision: Revision(3), changes: Vec::new().into() };
-        assert_eq!(Sheets::new(&[none]), Sheets::default());
+        assert_eq!(EncodedEvents::new(&[none]), EncodedEvents::default());
     }
 }

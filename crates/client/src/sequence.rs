@@ -1,13 +1,12 @@
-//! Numbers for writes: one that is sent twice takes effect once.
+//! Assigns sequence numbers to writes, so that a retried write takes effect once.
 //!
-//! A cluster remembers what each *writer* wrote last in a shard, and what it was told. So a write
-//! may be sent again, to any member, until it is answered. A writer has one write under way; a client
-//! with many has as many writers, which it keeps for the next ones.
+//! The cluster remembers each *writer's* last write and response per shard, so a write can be retried on any member.
+//! A writer has one write in flight. A client uses one writer per concurrent write and pools them.
 
-use crate::caller::Client;
+use crate::client::Client;
 use crate::error::Error;
-use crate::kv::{led, stub};
-use crate::map::Way;
+use crate::kv::{require_leader, stub};
+use crate::shard_map::KeyRoute;
 use crate::writers::Writer;
 use api::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use api::etcd::wire::etcdserverpb::request_op::Request as Op;
@@ -19,57 +18,56 @@ use tokio::time::Instant;
 use tonic::{Code, Response};
 
 impl Client {
-    /// Somebody who may write in the shard that has this key; nobody if the cluster does not
-    /// count writes.
+    /// Returns a writer for the shard of `key`; `None` if deduplication is unavailable.
     pub(crate) async fn writer(
         &self,
-        way: &Way,
+        route: &KeyRoute,
         key: &[u8],
         deadline: Instant,
     ) -> Result<Option<Writer>, Error> {
-        let writers = &self.about.writers;
-        if self.plain || writers.counted.get() == Some(&false) {
+        let writers = &self.context.writers;
+        if self.plain || writers.deduplicates.get() == Some(&false) {
             return Ok(None);
         }
-        match writers.take(way.shard) {
+        match writers.take(route.shard) {
             Some(writer) => Ok(Some(writer)),
-            None => self.new_writer(way.clone(), key, deadline).await,
+            None => self.new_writer(route.clone(), key, deadline).await,
         }
     }
 
-    /// A writer begins with a write that changes nothing. The cluster forgets who was silent for
-    /// longest: of all the numbers only the first could so count twice.
+    /// Registers a writer with a no-op write. The cluster evicts the longest-idle writers, and after an eviction only
+    /// the first sequence number could be applied twice.
     async fn new_writer(
         &self,
-        way: Way,
+        route: KeyRoute,
         key: &[u8],
         deadline: Instant,
     ) -> Result<Option<Writer>, Error> {
         let mut writer = Writer(Number { client: random(), sequence: 0 });
-        let said = self.about.said.numbered(writer.next());
-        let request = nothing(key);
-        let begin = |line| {
-            let request = led(request.clone());
+        let metadata = self.context.metadata.numbered(writer.next());
+        let request = no_op_write(key);
+        let begin = |connection| {
+            let request = require_leader(request.clone());
             async move {
-                let answer = stub(line).txn(request).await?;
-                Ok(Response::new(answer.metadata().contains_key(NUMBER)))
+                let response = stub(connection).txn(request).await?;
+                Ok(Response::new(response.metadata().contains_key(NUMBER)))
             }
         };
-        // Nothing that was asked for has been sent yet.
-        let counted = match self.repeat(way, deadline, &said, &begin).await {
-            Ok(counted) => counted,
-            // Who may write and not read begins no writer: what it writes is sent once.
+        // The caller's write has not been sent yet, so its outcome cannot be unknown.
+        let deduplicates = match self.repeat(route, deadline, &metadata, &begin).await {
+            Ok(deduplicates) => deduplicates,
+            // A user with write-only permission cannot register a writer, so its writes are sent once.
             Err(Error::Rejected { code: Code::PermissionDenied, .. }) => return Ok(None),
             Err(Error::UnknownOutcome { text, .. }) => return Err(Error::Unavailable { text }),
             Err(other) => return Err(other),
         };
-        let _ = self.about.writers.counted.set(counted);
-        Ok(counted.then_some(writer))
+        let _ = self.context.writers.deduplicates.set(deduplicates);
+        Ok(deduplicates.then_some(writer))
     }
 }
 
 /// A write that changes nothing: no key has a version below 0.
-fn nothing(key: &[u8]) -> TxnRequest {
+fn no_op_write(key: &[u8]) -> TxnRequest {
     let compare = Compare {
         result: CompareResult::Less.into(),
         target: CompareTarget::Version.into(),
@@ -82,7 +80,7 @@ fn nothing(key: &[u8]) -> TxnRequest {
     TxnRequest { compare: vec![compare], success: vec![delete], failure: Vec::new() }
 }
 
-/// Every state of the standard library's hasher is another one.
+/// Each `RandomState` has different keys.
 fn random() -> u64 {
     RandomState::new().hash_one(std::process::id())
 }

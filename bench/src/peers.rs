@@ -58,16 +58,29 @@ pub(crate) fn run(words: &[&str]) -> Outcome {
     let options = Options::parse(words)?;
     let place = prepare(&options)?;
     let (mut figures, begun) = (Figures::default(), Instant::now());
+    let mut baseline = Figures::default();
     for pair in 1..=options.pairs {
-        // Whoever is first finds a cooler machine: it is not always the same one.
-        let order = if pair % 2 == 1 { [Make::Ours, Make::Etcd] } else { [Make::Etcd, Make::Ours] };
-        for make in order {
-            println!("bench peers: pair {pair} of {}: {}", options.pairs, make.name());
-            one(&place, &options, make, &mut figures)?;
+        let mut order = vec![(Make::Ours, None), (Make::Etcd, None)];
+        order.extend(options.baseline.as_ref().map(|it| (Make::Ours, Some(Path::new(it)))));
+        // The first run finds a cooler machine, so the programs take turns.
+        let first = (pair - 1) % order.len();
+        order.rotate_left(first);
+        for (make, older) in order {
+            let name = older.map_or(make.name(), |_| "baseline");
+            println!("bench peers: pair {pair} of {}: {name}", options.pairs);
+            let tables: &mut [_] = match (make, older) {
+                (Make::Etcd, _) => &mut [&mut figures, &mut baseline],
+                (_, Some(_)) => &mut [&mut baseline],
+                (_, None) => &mut [&mut figures],
+            };
+            one(&place, &options, make, older.unwrap_or(place.program(make)), tables)?;
         }
         println!("bench peers: {}", rest(begun.elapsed(), pair, options.pairs));
     }
     print!("\n{}\n{}", figures.table(), bars::table(&figures));
+    if let Some(program) = &options.baseline {
+        print!("\nthe baseline, {program}:\n{}", baseline.table());
+    }
     let file = place.dir.join("peers.json");
     fs::write(&file, figures.json(&options.words()))
         .map_err(|why| format!("{}: {why}", file.display()))?;
@@ -103,11 +116,11 @@ pub(crate) fn prepare(options: &Options) -> Result<Place, String> {
 }
 
 /// All loads on one fresh cluster, which is gone afterwards.
-fn one(place: &Place, options: &Options, make: Make, figures: &mut Figures) -> Outcome {
+fn one(place: &Place, options: &Options, make: Make, program: &Path, tables: &mut [&mut Figures]) -> Outcome {
     let dir = place.dir.join("run");
-    let cluster = Cluster::start(make, place.program(make), &dir)?;
+    let cluster = Cluster::start(make, program, &dir)?;
     cluster.wait_until_it_serves(&place.trimaran)?;
-    for (load, more) in LOADS {
+    for (load, more) in LOADS.iter().take(options.loads) {
         let (endpoints, pids) = (cluster.endpoints(), cluster.pids());
         let own =
             [load.verb, "--to", load.to, "--json", "--endpoints", &endpoints, "--pids", &pids];
@@ -117,8 +130,8 @@ fn one(place: &Place, options: &Options, make: Make, figures: &mut Figures) -> O
         let words = own.iter().chain(&more).map(|word| (*word).to_string());
         let line = bench(words.chain(options.load(&more)).collect())
             .map_err(|why| format!("{why}\n{}", cluster.last_words()))?;
-        figures.add(make, *load, &line)?;
-        println!("  {}", figures.last_line());
+        tables.iter_mut().try_for_each(|table| table.add(make, *load, &line))?;
+        println!("  {}", tables.first().map(|table| table.last_line()).unwrap_or_default());
     }
     drop(cluster);
     fs::remove_dir_all(&dir).map_err(|why| format!("{}: {why}", dir.display()))

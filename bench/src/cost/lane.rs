@@ -12,7 +12,7 @@ const BUILD: Program = Program {
     words: &[
         "cargo",
         "build",
-        "--release",
+        "--profile=dist",
         "--manifest-path",
         "bench/Cargo.toml",
         "--bin",
@@ -52,7 +52,7 @@ pub(super) fn run(reference: Reference) -> Outcome {
     }
     println!("{}", BUILD.line());
     BUILD.run()?;
-    let program = shell::root().join("bench/target/release/lane_cost");
+    let program = shell::root().join("bench/target/dist/lane_cost");
     let path = shell::root().join(REFERENCE);
     let before = fs::read_to_string(&path).unwrap_or_default();
     let (mut kept, mut table) = (String::new(), String::new());

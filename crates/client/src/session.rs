@@ -6,7 +6,7 @@ use api::etcd::wire::etcdserverpb::{LeaseGrantRequest, LeaseRevokeResponse};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// Renewals per TTL. All but one may be lost.
 const RENEWALS: u32 = 3;
@@ -84,7 +84,7 @@ impl LeaseValidity {
 async fn keep_alive(client: Client, lease: i64, mut validity: LeaseValidity) {
     let mut pause = validity.length / RENEWALS;
     loop {
-        sleep(pause).await;
+        sleep_until(validity.until.min(Instant::now() + pause)).await;
         let requested_at = Instant::now();
         match timeout_at(validity.until, client.lease_keep_alive(lease)).await {
             Ok(Ok(response)) if response.ttl > 0 => {

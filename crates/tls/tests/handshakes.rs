@@ -266,3 +266,26 @@ async fn one_side_writes_without_waiting_and_everything_arrives() {
     far.shutdown().await.unwrap();
     assert_eq!(receiving.end().await.kind(), std::io::ErrorKind::UnexpectedEof);
 }
+
+/// The server closed the socket at once, so the client's first request failed with a broken pipe and the alert
+/// was never read.
+#[tokio::test]
+async fn a_rejected_client_can_send_its_request_and_then_read_the_reason() {
+    let home = Home::new("reason");
+    let server = security(&home.node("server", LOCAL, YEAR));
+    let client = security(&home.node("expired", LOCAL, Days { from: -9, until: -2 }));
+    let listener = TcpListener::bind((LOCAL, 0)).await.unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    let near = async {
+        let mut stream = dial(Some(&client), &url).await.unwrap();
+        stream.socket().peek(&mut [0]).await.unwrap();
+        for _ in 0..10 {
+            stream.write_all(b"request").await.expect("the connection is still open");
+        }
+        stream.read_u8().await.unwrap_err()
+    };
+    let far = async { accept(Some(&server), listener.accept().await.unwrap().0).await };
+    let (why, accepted) = timeout(LONG, async { tokio::join!(near, far) }).await.unwrap();
+    assert!(accepted.is_err());
+    assert!(TlsFailure::of(&why).unwrap().to_string().contains("expired"), "{why}");
+}

@@ -6,12 +6,12 @@ use std::process::Command;
 /// The programs that a `cargo test --no-run` builds that tells them to a machine, each with the file
 /// that it was made of.
 pub(crate) fn programs(words: &str) -> Result<Vec<(String, String)>, String> {
-    let told = output(&words.split_whitespace().collect::<Vec<_>>())?;
-    Ok(told.lines().filter_map(built).collect())
+    let json = output(&words.split_whitespace().collect::<Vec<_>>())?;
+    Ok(json.lines().filter_map(built).collect())
 }
 
 /// Runs like cargo runs the tests of a room: in its folder, `crates/ROOM`.
-pub(crate) fn in_room(mut command: Command, folder: &str) -> Command {
+pub(crate) fn in_crate_dir(mut command: Command, folder: &str) -> Command {
     command.current_dir(root().join(folder));
     command
 }

@@ -28,7 +28,7 @@ const BUILD: &str = r#"cargo() { command cargo "${@/#--profile=dist/--profile=de
 
 /// A command and what it must print.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Shown {
+struct Example {
     line: usize,
     /// Where it is typed; nothing is the machine that this runs on.
     machine: Option<String>,
@@ -42,11 +42,11 @@ const PAGES: &[&str] = &["docs/simulator.md", "docs/protocols.md", "docs/placeme
 /// Runs the named files, or README.md, every guide and the pages above.
 pub(crate) fn run(files: &[&str]) -> Outcome {
     let root = shell::root();
-    let chosen =
+    let selected =
         if files.is_empty() { pages(&root) } else { files.iter().map(PathBuf::from).collect() };
     let logs = Path::new(&metadata::read()?.target).join("xtask-docs");
     fs::create_dir_all(&logs).map_err(|why| format!("{}: {why}", logs.display()))?;
-    for page in chosen {
+    for page in selected {
         let text = fs::read_to_string(root.join(&page));
         let text = text.map_err(|why| format!("{}: {why}", page.display()))?;
         let shown = extract(&text);
@@ -72,10 +72,10 @@ fn pages(root: &Path) -> Vec<PathBuf> {
 }
 
 /// The commands of a page, in order.
-fn extract(text: &str) -> Vec<Shown> {
-    let mut shown: Vec<Shown> = Vec::new();
+fn extract(text: &str) -> Vec<Example> {
+    let mut shown: Vec<Example> = Vec::new();
     // The words behind the fence, and what stands in the block.
-    let mut inside: Option<(Vec<&str>, Vec<Shown>)> = None;
+    let mut inside: Option<(Vec<&str>, Vec<Example>)> = None;
     for (number, line) in text.lines().enumerate() {
         let fence = line.trim_start().strip_prefix("```");
         match (&mut inside, fence) {
@@ -89,7 +89,7 @@ fn extract(text: &str) -> Vec<Shown> {
                         let at = |machine: &&str| {
                             let machine = Some((*machine).to_string());
                             let typed =
-                                |one: &Shown| Shown { machine: machine.clone(), ..one.clone() };
+                                |one: &Example| Example { machine: machine.clone(), ..one.clone() };
                             block.iter().map(typed).collect::<Vec<_>>()
                         };
                         shown.extend(machines.iter().flat_map(at));
@@ -103,10 +103,10 @@ fn extract(text: &str) -> Vec<Shown> {
     shown
 }
 
-fn add(shown: &mut Vec<Shown>, line: usize, text: &str) {
+fn add(shown: &mut Vec<Example>, line: usize, text: &str) {
     if let Some(command) = text.strip_prefix("$ ") {
         let command = command.to_string();
-        shown.push(Shown { line, machine: None, command, output: Vec::new() });
+        shown.push(Example { line, machine: None, command, output: Vec::new() });
     } else if let Some(last) = shown.last_mut() {
         let more = text.strip_prefix("> ").or((text == ">").then_some(""));
         match more.filter(|_| last.output.is_empty()) {
@@ -117,7 +117,7 @@ fn add(shown: &mut Vec<Shown>, line: usize, text: &str) {
 }
 
 /// Runs a page's commands and compares what they print.
-fn play(root: &Path, page: &Path, shown: &[Shown], logs: &Path) -> Outcome {
+fn play(root: &Path, page: &Path, shown: &[Example], logs: &Path) -> Outcome {
     let name = page.display().to_string();
     let log = logs.join(format!("{}.log", name.replace('/', "-")));
     let mut bash = Command::new("bash");
@@ -132,7 +132,7 @@ fn play(root: &Path, page: &Path, shown: &[Shown], logs: &Path) -> Outcome {
     let printed = fs::read_to_string(&log).map_err(|why| format!("{}: {why}", log.display()))?;
     let parts: Vec<&str> = printed.split(MARK).skip(1).collect();
     for (one, part) in shown.iter().zip(&parts) {
-        compare(&one.output, part).map_err(|why| told(&name, one, &why, part))?;
+        compare(&one.output, part).map_err(|why| failure_message(&name, one, &why, part))?;
     }
     let Some(last) = parts.len().checked_sub(1).and_then(|at| shown.get(at)) else {
         return Err(format!("{name}: no command was run:\n{}", printed.trim()));
@@ -140,18 +140,18 @@ fn play(root: &Path, page: &Path, shown: &[Shown], logs: &Path) -> Outcome {
     let part = parts.last().copied().unwrap_or_default();
     match ended {
         Some(status) if status.success() => Ok(()),
-        Some(status) => Err(told(&name, last, &format!("it ended with {status}"), part)),
-        None => Err(told(&name, last, &format!("no end after {} s", LIMIT.as_secs()), part)),
+        Some(status) => Err(failure_message(&name, last, &format!("it ended with {status}"), part)),
+        None => Err(failure_message(&name, last, &format!("no end after {} s", LIMIT.as_secs()), part)),
     }
 }
 
-fn told(name: &str, shown: &Shown, why: &str, printed: &str) -> String {
-    let Shown { line, command, .. } = shown;
+fn failure_message(name: &str, shown: &Example, why: &str, printed: &str) -> String {
+    let Example { line, command, .. } = shown;
     format!("{name}:{line}: `{command}`: {why}\nit printed:\n{}", printed.trim())
 }
 
-fn script(shown: &[Shown]) -> String {
-    let one = |shown: &Shown| {
+fn script(shown: &[Example]) -> String {
+    let one = |shown: &Example| {
         let command = match &shown.machine {
             None => shown.command.clone(),
             Some(machine) => {
@@ -233,7 +233,7 @@ fn fits(line: &str, pieces: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Shown, compare, extract, perform, play, script};
+    use super::{Example, compare, extract, perform, play, script};
     use std::path::Path;
     use std::process::Command;
     use std::time::Duration;
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn only_console_blocks_are_taken() {
-        let shown = |line, command: &str, output: &[&str]| Shown {
+        let shown = |line, command: &str, output: &[&str]| Example {
             line,
             machine: None,
             command: command.to_string(),

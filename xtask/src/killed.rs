@@ -38,7 +38,7 @@ pub(crate) struct Killed {
     /// The list of all.
     source: String,
     /// The lines of those that are dead.
-    told: String,
+    kills: String,
     /// In which world each died last, of those that worlds show.
     worlds: String,
 }
@@ -49,7 +49,7 @@ impl Killed {
         let read = |name: &str| {
             fs::read_to_string(root().join(name)).map_err(|why| format!("{name}: {why}"))
         };
-        Ok(Self { source: read(SOURCE)?, told: read(FILE)?, worlds: read(WORLDS)? })
+        Ok(Self { source: read(SOURCE)?, kills: read(FILE)?, worlds: read(WORLDS)? })
     }
 
     /// Refuses a name that no bug has.
@@ -64,7 +64,7 @@ impl Killed {
     /// Those that worlds have to show, of those that are named or of all: whoever died in
     /// one before, and whoever is alive.
     pub(crate) fn for_worlds(&self, names: &[&str]) -> Vec<&str> {
-        let is_dead = |name: &str| self.told.lines().any(|line| is_of(line, name));
+        let is_dead = |name: &str| self.kills.lines().any(|line| is_of(line, name));
         let dies = |name: &str| self.worlds.lines().any(|line| is_of(line, name));
         let mut all = mutants(&self.source);
         all.retain(|name| names.is_empty() || names.contains(name));
@@ -81,7 +81,7 @@ impl Killed {
         let head =
             self.worlds.lines().filter(|line| line.starts_with('#')).map(ToString::to_string);
         let all = mutants(&self.source).into_iter().filter_map(|name| {
-            let now = self.told.lines().filter(|line| is_of(line, name));
+            let now = self.kills.lines().filter(|line| is_of(line, name));
             let now =
                 now.filter_map(|line| line.split_once('\t')?.1.strip_prefix(WORLD)).next_back();
             let before = self.worlds.lines().find(|line| is_of(line, name));
@@ -94,7 +94,7 @@ impl Killed {
     /// survived is an error.
     pub(crate) fn sum(&self, names: &[&str]) -> Outcome {
         let all = if names.is_empty() { mutants(&self.source) } else { names.to_vec() };
-        let table = table(&all, &self.told);
+        let table = table(&all, &self.kills);
         println!("{}", table.text);
         println!("mutants: {} of {} killed", all.len() - table.survived.len(), all.len());
         if table.survived.is_empty() {
@@ -123,9 +123,9 @@ struct Table<'a> {
     survived: Vec<&'a str>,
 }
 
-fn table<'a>(all: &[&'a str], told: &str) -> Table<'a> {
+fn table<'a>(all: &[&'a str], kills: &str) -> Table<'a> {
     let mut killed: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (name, by) in told.lines().filter_map(|line| line.split_once('\t')) {
+    for (name, by) in kills.lines().filter_map(|line| line.split_once('\t')) {
         killed.entry(name).or_default().push(by);
     }
     let line = |name: &&str| {
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn a_name_that_no_bug_has_is_refused() {
         let source = "\nmutants! {\n    One,\n    Two,\n}\n".into();
-        let killed = Killed { source, told: String::new(), worlds: String::new() };
+        let killed = Killed { source, kills: String::new(), worlds: String::new() };
         assert_eq!(killed.know(&["Two", "One"]), Ok(()));
         assert!(killed.know(&["One", "Three"]).is_err_and(|why| why.contains("`Three`")));
     }
@@ -163,9 +163,9 @@ mod tests {
     #[test]
     fn the_hunt_begins_where_each_died_last() {
         let source = "\nmutants! {\n    One,\n    Two,\n    Three,\n}\n".into();
-        let told = "One\tthe world one-read\nTwo\tseed raft/mixed/7: linear\n".into();
+        let kills = "One\tthe world one-read\nTwo\tseed raft/mixed/7: linear\n".into();
         let worlds = "# Head.\nOne raft/mixed/1: live\nTwo zab/mixed/2: live\n".into();
-        let killed = Killed { source, told, worlds };
+        let killed = Killed { source, kills, worlds };
         let all = "# Head.\nOne raft/mixed/1: live\nTwo raft/mixed/7: linear\n";
         assert_eq!(killed.new_worlds(), all);
         assert_eq!(killed.for_worlds(&[]), ["One", "Two", "Three"]);

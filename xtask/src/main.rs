@@ -100,7 +100,7 @@ fn run(words: &[&str]) -> Outcome {
         ["docs", files @ ..] => docs::run(files),
         ["mutants", names @ ..] => mutants::run(names),
         ["traces"] => traces::run(),
-        ["protocols", rooms @ ..] => protocols::run(rooms),
+        ["protocols", crates @ ..] => protocols::run(crates),
         ["explore", worlds @ ..] => explore::run(worlds),
         ["partitions", words @ ..] => partitions::run(words),
         ["interop"] => interop::run(),

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// Every package of the build graph, ours and others'.
 #[derive(Debug, Default)]
-pub(crate) struct Metadata {
+pub(crate) struct CargoMetadata {
     /// The packages, in cargo's order.
     pub(crate) packages: Vec<Package>,
     /// Where cargo builds.
@@ -30,7 +30,7 @@ pub(crate) struct Package {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dependency {
     pub(crate) name: String,
-    pub(crate) kind: Kind,
+    pub(crate) kind: DependencyKind,
     /// The features it asks for.
     pub(crate) features: Vec<String>,
     /// Whether it is a crate of this repository.
@@ -39,7 +39,7 @@ pub(crate) struct Dependency {
 
 /// In which table a dependency stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum DependencyKind {
     /// `[dependencies]`
     #[default]
     Normal,
@@ -50,16 +50,16 @@ pub(crate) enum Kind {
 }
 
 /// Asks cargo. The lock file is taken as it is: looking must not change it.
-pub(crate) fn read() -> Result<Metadata, String> {
+pub(crate) fn read() -> Result<CargoMetadata, String> {
     let text = shell::output(&["cargo", "metadata", "--format-version", "1", "--locked"])?;
     parse(&text)
 }
 
-fn parse(text: &str) -> Result<Metadata, String> {
+fn parse(text: &str) -> Result<CargoMetadata, String> {
     let all: Value = serde_json::from_str(text).map_err(|why| format!("cargo metadata: {why}"))?;
     let members = strings(all.get("workspace_members"));
     let packages = list(all.get("packages")).iter().map(|one| package(one, &members)).collect();
-    Ok(Metadata { packages, target: string(all.get("target_directory")) })
+    Ok(CargoMetadata { packages, target: string(all.get("target_directory")) })
 }
 
 fn package(value: &Value, members: &[String]) -> Package {
@@ -80,9 +80,9 @@ fn dependency(value: &Value) -> Dependency {
     Dependency {
         name: string(value.get("name")),
         kind: match value.get("kind").and_then(Value::as_str) {
-            Some("build") => Kind::Build,
-            Some("dev") => Kind::Dev,
-            _ => Kind::Normal,
+            Some("build") => DependencyKind::Build,
+            Some("dev") => DependencyKind::Dev,
+            _ => DependencyKind::Normal,
         },
         features: strings(value.get("features")),
         ours: value.get("path").is_some_and(Value::is_string),
@@ -103,7 +103,7 @@ fn strings(value: Option<&Value>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Kind, parse};
+    use super::{DependencyKind, parse};
 
     #[test]
     fn reads_what_cargo_says() {
@@ -119,8 +119,8 @@ mod tests {
         assert!(kv.member && !x.member);
         assert_eq!(kv.licence.as_deref(), Some("MIT"));
         assert_eq!(kv.features, [("default".to_string(), vec!["a".to_string()])]);
-        assert!(kv.dependencies[0].ours && kv.dependencies[0].kind == Kind::Normal);
-        assert!(!kv.dependencies[1].ours && kv.dependencies[1].kind == Kind::Dev);
+        assert!(kv.dependencies[0].ours && kv.dependencies[0].kind == DependencyKind::Normal);
+        assert!(!kv.dependencies[1].ours && kv.dependencies[1].kind == DependencyKind::Dev);
         assert_eq!(x.licence, None);
     }
 }

@@ -1,12 +1,12 @@
 //! Can the checkers see? The deliberate bugs, built in and let loose.
 
 mod built;
-mod room;
+mod targeted;
 
 use crate::Outcome;
 use crate::killed::{self, Killed};
-use built::{NAMED, Tests};
-use room::Room;
+use built::{NAMED, TestBinaries};
+use targeted::TargetedMutant;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
@@ -23,10 +23,10 @@ pub(crate) fn run(words: &[&str]) -> Outcome {
     let names: Vec<&str> = words.iter().copied().filter(|word| *word != "--write").collect();
     killed::begin()?;
     Killed::read()?.know(&names)?;
-    let rooms = room::ROOMS.iter().filter(|room| names.is_empty() || names.contains(&room.name));
+    let targeted = targeted::MUTANTS.iter().filter(|mutant| names.is_empty() || names.contains(&mutant.name));
     let tests =
-        Tests::build([WORLDS, STATES].into_iter().chain(rooms.clone().map(|room| room.test)))?;
-    let hunted = hunt(&tests, &names, rooms);
+        TestBinaries::build([WORLDS, STATES].into_iter().chain(targeted.clone().map(|mutant| mutant.test)))?;
+    let hunted = hunt(&tests, &names, targeted);
     let killed = Killed::read()?;
     if words.contains(&"--write") {
         killed.write_worlds()?;
@@ -36,18 +36,18 @@ pub(crate) fn run(words: &[&str]) -> Outcome {
 }
 
 fn hunt(
-    tests: &Tests,
+    tests: &TestBinaries,
     names: &[&str],
-    rooms: impl Iterator<Item = &'static Room> + Send,
+    targeted: impl Iterator<Item = &'static TargetedMutant> + Send,
 ) -> Outcome {
-    let jobs = [Job::States].into_iter().chain(rooms.map(Job::Room));
-    let elsewhere = at_once(jobs, |job| match job {
-        Job::States => {
+    let jobs = [MutantJob::States].into_iter().chain(targeted.map(MutantJob::Targeted));
+    let elsewhere = run_parallel(jobs, |job| match job {
+        MutantJob::States => {
             let named = names.join(",");
             let env = Some((NAMED, named.as_str())).filter(|_| !names.is_empty());
             tests.passes(STATES, env)
         }
-        Job::Room(room) => room.catch(tests),
+        MutantJob::Targeted(mutant) => mutant.catch(tests),
     });
     // Worlds are tried with all that they are known to show, and with what nobody has seen.
     let killed = Killed::read()?;
@@ -57,13 +57,13 @@ fn hunt(
     elsewhere.and(worlds)
 }
 
-enum Job {
+enum MutantJob {
     States,
-    Room(&'static Room),
+    Targeted(&'static TargetedMutant),
 }
 
 /// Does all jobs, as many at a time as there are processors; tells what was wrong with any.
-fn at_once<T: Send>(
+fn run_parallel<T: Send>(
     jobs: impl Iterator<Item = T> + Send,
     does: impl Fn(T) -> Outcome + Sync,
 ) -> Outcome {
@@ -88,8 +88,8 @@ mod tests {
     #[test]
     fn all_jobs_are_done_whatever_is_wrong_with_some() {
         let odd = |job: u32| if job % 2 == 1 { Err(job.to_string()) } else { Ok(()) };
-        let wrong = at_once(0..5, odd).unwrap_err();
+        let wrong = run_parallel(0..5, odd).unwrap_err();
         assert!(wrong == "1\n3" || wrong == "3\n1", "{wrong}");
-        assert_eq!(at_once([0, 2].into_iter(), odd), Ok(()));
+        assert_eq!(run_parallel([0, 2].into_iter(), odd), Ok(()));
     }
 }

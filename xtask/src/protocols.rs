@@ -1,7 +1,7 @@
 //! The tests of the rooms where a protocol runs, once more under each of the others.
 
 use crate::Outcome;
-use crate::built::{in_room, programs};
+use crate::built::{in_crate_dir, programs};
 use std::process::Command;
 
 /// How every cluster that a test starts hears what to speak.
@@ -10,7 +10,7 @@ pub(crate) const PROTOCOL: &str = "TRIMARAN_SOAK_PROTOCOL";
 /// `cargo test` speaks Raft.
 const OTHERS: [&str; 2] = ["paxos", "zab"];
 
-const ROOMS: [&str; 3] = ["node", "server", "cli"];
+const CRATES: [&str; 3] = ["node", "server", "cli"];
 
 /// The build of `cargo test --workspace`: one of a room alone would be another one, with other
 /// features of the libraries, and take as long again.
@@ -18,19 +18,19 @@ const BUILD: &str = "cargo test --locked --workspace --tests --no-run \
      --message-format json-render-diagnostics";
 
 pub(crate) fn run(words: &[&str]) -> Outcome {
-    if let Some(room) = words.iter().find(|word| !ROOMS.contains(word)) {
-        return Err(format!("`{room}` speaks no protocol; there are {}", ROOMS.join(", ")));
+    if let Some(crate_name) = words.iter().find(|word| !CRATES.contains(word)) {
+        return Err(format!("`{crate_name}` speaks no protocol; there are {}", CRATES.join(", ")));
     }
-    let rooms = if words.is_empty() { &ROOMS[..] } else { words };
+    let crates = if words.is_empty() { &CRATES[..] } else { words };
     let programs = programs(BUILD)?;
     for protocol in OTHERS {
         println!("protocols: {protocol}");
-        for room in rooms {
-            let folder = format!("crates/{room}");
-            let of_room = |source: &str| source.contains(&format!("/{folder}/"));
-            for (source, program) in programs.iter().filter(|(source, _)| of_room(source)) {
+        for crate_name in crates {
+            let folder = format!("crates/{crate_name}");
+            let is_in_crate = |source: &str| source.contains(&format!("/{folder}/"));
+            for (source, program) in programs.iter().filter(|(source, _)| is_in_crate(source)) {
                 println!("     Running {source} under {protocol}");
-                let mut command = in_room(Command::new(program), &folder);
+                let mut command = in_crate_dir(Command::new(program), &folder);
                 let status = command.env(PROTOCOL, protocol).status();
                 let status = status.map_err(|why| format!("{source} does not start: {why}"))?;
                 if !status.success() {

@@ -50,8 +50,8 @@ pub(crate) fn output(words: &[&str]) -> Result<String, String> {
         .output()
         .map_err(|why| format!("{name} does not start: {why}"))?;
     if !done.status.success() {
-        let said = String::from_utf8_lossy(&done.stderr);
-        return Err(format!("`{}` ended with {}:\n{said}", words.join(" "), done.status));
+        let stderr = String::from_utf8_lossy(&done.stderr);
+        return Err(format!("`{}` ended with {}:\n{stderr}", words.join(" "), done.status));
     }
     String::from_utf8(done.stdout).map_err(|_| format!("`{}` prints no text", words.join(" ")))
 }

@@ -7,7 +7,7 @@
 /// A licence that comes `WITH` an exception is asked for as one name.
 pub(crate) fn satisfied(text: &str, allowed: &dyn Fn(&str) -> bool) -> Result<bool, String> {
     let words = words(text);
-    let mut reader = Reader { words: &words, allowed };
+    let mut reader = ExpressionParser { words: &words, allowed };
     let answer = reader.either()?;
     match reader.words.first() {
         None => Ok(answer),
@@ -20,12 +20,12 @@ fn words(text: &str) -> Vec<String> {
     spaced.split_whitespace().map(ToString::to_string).collect()
 }
 
-struct Reader<'a> {
+struct ExpressionParser<'a> {
     words: &'a [String],
     allowed: &'a dyn Fn(&str) -> bool,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ExpressionParser<'a> {
     fn either(&mut self) -> Result<bool, String> {
         let mut answer = self.both()?;
         while self.take("OR") {

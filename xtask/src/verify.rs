@@ -18,21 +18,21 @@ enum Work {
     Here { job: fn() -> Outcome, repeat: &'static str },
 }
 
-struct Step {
+struct VerifyStep {
     name: &'static str,
     work: Work,
 }
 
-const fn program(name: &'static str, words: &'static [&'static str]) -> Step {
-    Step { name, work: Work::Program(Program { env: &[], words }) }
+const fn program(name: &'static str, words: &'static [&'static str]) -> VerifyStep {
+    VerifyStep { name, work: Work::Program(Program { env: &[], words }) }
 }
 
-const fn here(name: &'static str, job: fn() -> Outcome, repeat: &'static str) -> Step {
-    Step { name, work: Work::Here { job, repeat } }
+const fn here(name: &'static str, job: fn() -> Outcome, repeat: &'static str) -> VerifyStep {
+    VerifyStep { name, work: Work::Here { job, repeat } }
 }
 
 /// Cheapest first, so that a slip is told early.
-const STEPS: &[Step] = &[
+const STEPS: &[VerifyStep] = &[
     program("format", &["cargo", "fmt", "--all", "--check"]),
     here("tidy", tidy::run, "cargo xtask tidy"),
     here("licences", licences::run, "cargo xtask licences"),
@@ -42,14 +42,14 @@ const STEPS: &[Step] = &[
         &["cargo", "clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"],
     ),
     // Workspaces of their own, which nothing else here would build: they must go with the program.
-    Step {
+    VerifyStep {
         name: "bench",
         work: Work::Program(Program {
             env: &[("CARGO_TARGET_DIR", "target/bench")],
             words: &["cargo", "check", "--locked", "--manifest-path", "bench/Cargo.toml"],
         }),
     },
-    Step {
+    VerifyStep {
         name: "cores",
         work: Work::Program(Program {
             env: &[("CARGO_TARGET_DIR", "target/cores")],
@@ -78,7 +78,7 @@ pub(crate) fn run(tests: Tests) -> Outcome {
     Ok(())
 }
 
-impl Step {
+impl VerifyStep {
     fn take(&self) -> Outcome {
         println!("{:<9} {}", self.name, self.repeat());
         let begun = Instant::now();

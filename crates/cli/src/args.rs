@@ -4,7 +4,7 @@ mod claim;
 mod keyspace;
 mod snapshot;
 mod tls;
-mod upkeep;
+mod maintenance;
 mod users;
 
 pub(crate) use claim::{ElectArgs, LockArgs};
@@ -15,7 +15,7 @@ pub(crate) use keyspace::{
 pub(crate) use snapshot::{RestoreArgs, SnapshotVerb};
 use std::ffi::OsString;
 pub(crate) use tls::TlsArgs;
-pub(crate) use upkeep::{
+pub(crate) use maintenance::{
     AlarmVerb, BenchArgs, BenchVerb, CheckPerfArgs, CheckVerb, ClusterStatusArgs, CompactionArgs,
     DefragArgs, DoctorArgs, EndpointArgs, EndpointVerb, Ignored, KeepAliveArgs, LeaseVerb,
     MemberAddArgs, MemberUpdateArgs, MemberVerb, MoveLeaderArgs, TimeToLiveArgs,
@@ -43,7 +43,7 @@ pub(crate) use users::{
 )]
 pub(crate) struct Root {
     #[command(flatten)]
-    pub(crate) caller: CallerArgs,
+    pub(crate) caller: ClientArgs,
     #[command(subcommand)]
     pub(crate) verb: Verb,
 }
@@ -51,7 +51,7 @@ pub(crate) struct Root {
 /// Whom to call, and how to print.
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Client options")]
-pub(crate) struct CallerArgs {
+pub(crate) struct ClientArgs {
     /// Members of the cluster, separated by commas [default: 127.0.0.1:2379]
     // Given twice, all count, as with etcdctl; of every other option the last one does.
     #[arg(long, global = true, value_name = "HOST:PORT,…")]
@@ -229,27 +229,27 @@ pub(crate) enum Verb {
     Version(Ignored),
     /// Run one node [`trimaran server --help`]
     #[command(disable_help_flag = true)]
-    Server(Elsewhere),
+    Server(DelegatedArgs),
     /// Run a local cluster and break it [`trimaran dev --help`]
     #[command(disable_help_flag = true)]
-    Dev(Elsewhere),
+    Dev(DelegatedArgs),
     /// Run the cluster in a world made from a seed [`trimaran sim --help`]
     #[command(disable_help_flag = true)]
-    Sim(Elsewhere),
+    Sim(DelegatedArgs),
     /// Make certificates for nodes and clients [`trimaran certs --help`]
     #[command(disable_help_flag = true)]
-    Certs(Elsewhere),
+    Certs(DelegatedArgs),
     /// Plan where shards would be, and what moves when nodes come or go [`trimaran ring --help`]
     #[command(disable_help_flag = true)]
-    Ring(Elsewhere),
+    Ring(DelegatedArgs),
     /// Go on with what a lost majority has left [`trimaran unsafe-recover --help`]
     #[command(disable_help_flag = true)]
-    UnsafeRecover(Elsewhere),
+    UnsafeRecover(DelegatedArgs),
 }
 
 /// Words that another parser has read, if they stood first.
 #[derive(Args, Debug)]
-pub(crate) struct Elsewhere {
+pub(crate) struct DelegatedArgs {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
     pub(crate) words: Vec<OsString>,
 }

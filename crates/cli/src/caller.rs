@@ -1,8 +1,8 @@
 //! Whom the client verbs call and how they print, resolved once.
 
-use crate::args::CallerArgs;
+use crate::args::ClientArgs;
 use crate::duration;
-use crate::env::{Environment, strongest, variable};
+use crate::env::{Environment, resolve_option, variable};
 use crate::failure::Failure;
 use crate::password;
 use crate::print::{Format, Printer};
@@ -17,7 +17,7 @@ use tls::Security;
 const NOT_YET: &[&str] = &["discovery-srv", "discovery-srv-name"];
 
 /// A client and how it prints.
-pub(crate) struct Caller {
+pub(crate) struct ClientContext {
     pub(crate) client: Client,
     pub(crate) endpoints: Vec<String>,
     /// The keyspace, if one was named.
@@ -30,33 +30,33 @@ pub(crate) struct Caller {
     hex: bool,
 }
 
-impl Caller {
+impl ClientContext {
     /// flag > `TRIMARAN_…` > `ETCDCTL_…` > default.
     pub(crate) fn resolve(
-        args: &CallerArgs,
+        args: &ClientArgs,
         environment: &dyn Environment,
     ) -> Result<Self, Failure> {
         refuse_not_yet(environment)?;
-        let strongest =
-            |flag: &Option<String>, name| strongest(flag.as_deref(), name, "ETCDCTL_", environment);
+        let resolve_option =
+            |flag: &Option<String>, name| resolve_option(flag.as_deref(), name, "ETCDCTL_", environment);
         let endpoints = (!args.endpoints.is_empty()).then(|| args.endpoints.join(","));
         let endpoints =
-            strongest(&endpoints, "endpoints").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
+            resolve_option(&endpoints, "endpoints").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
         let defaults = Timeouts::default();
         let timeouts = Timeouts {
-            dial: wait(strongest(&args.dial_timeout, "dial-timeout"), defaults.dial)?,
-            command: wait(strongest(&args.command_timeout, "command-timeout"), defaults.command)?,
+            dial: wait(resolve_option(&args.dial_timeout, "dial-timeout"), defaults.dial)?,
+            command: wait(resolve_option(&args.command_timeout, "command-timeout"), defaults.command)?,
         };
         let hex = args.hex.then(|| "true".to_owned());
-        let hex = strongest(&hex, "hex").is_some_and(|value| value == "true");
-        let format = strongest(&args.write_out, "write-out");
+        let hex = resolve_option(&hex, "hex").is_some_and(|value| value == "true");
+        let format = resolve_option(&args.write_out, "write-out");
         let format = Format::parse(format.as_deref())?;
         let endpoints: Vec<String> = endpoints.split(',').map(str::to_owned).collect();
         let transport = transport::resolve(&args.tls, environment)?;
         let client = Client::connect_with(&endpoints, timeouts, transport.clone())?;
-        let user = user(strongest(&args.user, "user"), strongest(&args.password, "password"))?;
+        let user = user(resolve_option(&args.user, "user"), resolve_option(&args.password, "password"))?;
         let client = as_user(client, user.as_ref());
-        let keyspace = strongest(&args.keyspace, "keyspace");
+        let keyspace = resolve_option(&args.keyspace, "keyspace");
         let client = match &keyspace {
             Some(name) => client.in_keyspace(name)?,
             None => client,
@@ -130,7 +130,7 @@ mod tests {
     #[tokio::test]
     async fn a_variable_we_cannot_honour_is_refused_by_name() {
         let made = Made::of(&[("ETCDCTL_DISCOVERY_SRV", "x")]);
-        let failure = Caller::resolve(&CallerArgs::default(), &made).err();
+        let failure = ClientContext::resolve(&ClientArgs::default(), &made).err();
         let words = failure.map(|failure| failure.words()).unwrap_or_default();
         assert!(words.contains("ETCDCTL_DISCOVERY_SRV is set"), "{words}");
     }
@@ -138,7 +138,7 @@ mod tests {
     #[tokio::test]
     async fn endpoints_may_come_from_etcdctls_variable() {
         let made = Made::of(&[("ETCDCTL_ENDPOINTS", "ftp://a:1")]);
-        let failure = Caller::resolve(&CallerArgs::default(), &made).err();
+        let failure = ClientContext::resolve(&ClientArgs::default(), &made).err();
         let words = failure.map(|failure| failure.words()).unwrap_or_default();
         assert!(words.contains("ftp://a:1"), "{words}");
     }

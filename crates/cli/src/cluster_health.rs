@@ -1,19 +1,19 @@
 //! Whether a cluster is well, and how much it still bears, from what its members say.
 
 mod node;
-mod served;
+mod keyspace;
 
 use crate::cluster_status::ClusterStatus;
 use crate::server::urls::is_loopback;
-pub(crate) use node::Node;
+pub(crate) use node::NodeHealth;
 use node::leader;
-pub(crate) use served::{Served, State};
-use served::{default, served};
+pub(crate) use keyspace::{KeyspaceHealth, HealthState};
+use keyspace::{default, served};
 use std::collections::BTreeMap;
 
 /// What there is to say of a cluster.
 pub(crate) struct ClusterHealth {
-    pub(crate) state: State,
+    pub(crate) state: HealthState,
     /// So many nodes can be lost, whichever they are, and everything can still be written.
     pub(crate) spare: usize,
     /// What is wrong, the worst first.
@@ -22,8 +22,8 @@ pub(crate) struct ClusterHealth {
     pub(crate) hint: Option<String>,
     /// Whether authentication is enabled, if somebody said so.
     pub(crate) has_users: Option<bool>,
-    pub(crate) nodes: Vec<Node>,
-    pub(crate) keyspaces: Vec<Served>,
+    pub(crate) nodes: Vec<NodeHealth>,
+    pub(crate) keyspaces: Vec<KeyspaceHealth>,
     /// How shards are; nothing while nobody can say it.
     pub(crate) cluster_status: Option<ClusterStatus>,
 }
@@ -31,7 +31,7 @@ pub(crate) struct ClusterHealth {
 impl ClusterHealth {
     /// `protocol` is what `default` speaks.
     pub(crate) fn new(
-        nodes: Vec<Node>,
+        nodes: Vec<NodeHealth>,
         protocol: &str,
         cluster_status: Option<ClusterStatus>,
     ) -> Self {
@@ -40,18 +40,18 @@ impl ClusterHealth {
             cluster_status.keyspaces.iter().map(|keyspace| served(keyspace, cluster_status, &nodes))
         });
         keyspaces.extend(others);
-        let mut problems: Vec<String> = keyspaces.iter().flat_map(Served::problems).collect();
-        problems.extend(nodes.iter().filter_map(Node::trouble));
+        let mut problems: Vec<String> = keyspaces.iter().flat_map(KeyspaceHealth::problems).collect();
+        problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
         problems.extend(errors(&nodes));
         if cluster_status.is_none() {
             problems.push("it is unknown how other keyspaces are".into());
         }
         let least = match (&cluster_status, problems.as_slice()) {
-            (None, _) => State::Unknown,
-            (_, []) => State::Healthy,
-            _ => State::Degraded,
+            (None, _) => HealthState::Unknown,
+            (_, []) => HealthState::Healthy,
+            _ => HealthState::Degraded,
         };
-        let state = keyspaces.iter().map(Served::state).fold(least, State::max);
+        let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
         let spare = keyspaces.iter().map(|it| it.spare).min().unwrap_or_default();
         let hint = hint(state, &nodes);
         Self { state, spare, problems, hint, has_users: None, nodes, keyspaces, cluster_status }
@@ -61,8 +61,8 @@ impl ClusterHealth {
     /// everybody on the way.
     pub(crate) fn exposure(&self) -> Option<String> {
         let plain = |url: &String| url.starts_with("http://") && !is_loopback(url);
-        let there = self.nodes.iter().filter(|node| node.output.is_some());
-        let plain = there.filter(|node| node.member.client_urls.iter().any(plain)).map(Node::name);
+        let there = self.nodes.iter().filter(|node| node.status.is_some());
+        let plain = there.filter(|node| node.member.client_urls.iter().any(plain)).map(NodeHealth::name);
         let names = plain.collect::<Vec<String>>().join(", ");
         let what = if self.has_users? {
             format!("clients of {names} send passwords and data without TLS")
@@ -80,17 +80,17 @@ impl ClusterHealth {
 
 /// What to do first. Nothing that costs data: a way back from a loss for good is for those who
 /// know that it is one.
-fn hint(state: State, nodes: &[Node]) -> Option<String> {
-    let silent = |node: &&Node| node.output.is_none() && !node.cannot_be_asked();
-    let silent: Vec<&Node> = nodes.iter().filter(silent).collect();
+fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
+    let silent = |node: &&NodeHealth| node.status.is_none() && !node.has_no_usable_url();
+    let silent: Vec<&NodeHealth> = nodes.iter().filter(silent).collect();
     let names: Vec<String> = silent.iter().map(|node| node.name()).collect();
-    let way_back = nodes.iter().find_map(Node::way_back);
+    let misrouting_hint = nodes.iter().find_map(NodeHealth::misrouting_hint);
     Some(match (state, silent.as_slice()) {
-        (State::Healthy, _) => return None,
-        (State::Unknown | State::Degraded, []) if way_back.is_some() => return way_back,
-        (State::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
-        (State::NoLeader | State::Unknown, _) => "trimaran status --wait".into(),
-        (State::Degraded, [one, ..]) => format!(
+        (HealthState::Healthy, _) => return None,
+        (HealthState::Unknown | HealthState::Degraded, []) if misrouting_hint.is_some() => return misrouting_hint,
+        (HealthState::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
+        (HealthState::NoLeader | HealthState::Unknown, _) => "trimaran status --wait".into(),
+        (HealthState::Degraded, [one, ..]) => format!(
             "start {}; if it is gone for good: trimaran member remove {:x}",
             one.name(),
             one.member.id
@@ -100,15 +100,15 @@ fn hint(state: State, nodes: &[Node]) -> Option<String> {
 }
 
 /// Whether a majority of those who vote may be there.
-pub(crate) fn may_have_majority(nodes: &[Node]) -> bool {
+pub(crate) fn may_have_majority(nodes: &[NodeHealth]) -> bool {
     default(nodes, "", None).lost == 0
 }
 
 /// What members say is wrong with them, each thing once: `n1, n2: …`.
-fn errors(nodes: &[Node]) -> Vec<String> {
+fn errors(nodes: &[NodeHealth]) -> Vec<String> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in nodes {
-        for error in node.output.iter().flat_map(|output| &output.errors) {
+        for error in node.status.iter().flat_map(|status| &status.errors) {
             let named = nodes.iter().fold(error.clone(), |text, it| {
                 text.replace(&format!("memberID:{} ", it.member.id), &format!("{} ", it.name()))
             });
@@ -123,19 +123,19 @@ mod tests {
     use super::*;
     use client::own::{Held, Keyspace, Shard};
     use client::wire::{Member, StatusResponse};
-    use served::DEFAULT;
+    use keyspace::DEFAULT;
 
     /// So many members, of which the first answer; n1 leads.
-    fn nodes(count: u64, up: u64) -> Vec<Node> {
-        let node = |id: u64| Node {
+    fn nodes(count: u64, up: u64) -> Vec<NodeHealth> {
+        let node = |id: u64| NodeHealth {
             member: Member {
                 id,
                 name: format!("n{id}"),
                 client_urls: vec![format!("http://n{id}:2379")],
                 ..Member::default()
             },
-            output: (id <= up).then(|| StatusResponse { leader: 1, ..StatusResponse::default() }),
-            astray: None,
+            status: (id <= up).then(|| StatusResponse { leader: 1, ..StatusResponse::default() }),
+            misrouted_url: None,
         };
         (1..=count).map(node).collect()
     }
@@ -165,9 +165,9 @@ mod tests {
     }
 
     fn judged(
-        nodes: Vec<Node>,
+        nodes: Vec<NodeHealth>,
         cluster_status: Option<ClusterStatus>,
-    ) -> (State, usize, Vec<String>) {
+    ) -> (HealthState, usize, Vec<String>) {
         let cluster_health = ClusterHealth::new(nodes, "raft", cluster_status);
         (cluster_health.state, cluster_health.spare, cluster_health.problems)
     }
@@ -177,7 +177,7 @@ mod tests {
         for (count, spare) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)] {
             let all: Vec<u64> = (1..=count).collect();
             let judged = judged(nodes(count, count), Some(cluster_status(&all)));
-            assert_eq!(judged, (State::Healthy, spare, Vec::new()), "{count}");
+            assert_eq!(judged, (HealthState::Healthy, spare, Vec::new()), "{count}");
         }
         // Each shard counts, not only `default`.
         assert_eq!(judged(nodes(5, 5), Some(cluster_status(&[1, 2, 3]))).1, 1);
@@ -195,21 +195,21 @@ mod tests {
             status.add(vec![held(reached)], Some(id));
         }
         let (state, spare, problems) = judged(nodes(3, 3), Some(status));
-        assert_eq!((state, spare, problems.len()), (State::Degraded, 0, 1), "{problems:?}");
+        assert_eq!((state, spare, problems.len()), (HealthState::Degraded, 0, 1), "{problems:?}");
     }
 
     #[test]
     fn who_misses_a_node_is_degraded_until_a_majority_is_gone() {
         let (state, spare, problems) = judged(nodes(5, 4), Some(cluster_status(&[1, 2, 5])));
-        assert_eq!((state, spare), (State::Degraded, 0));
+        assert_eq!((state, spare), (HealthState::Degraded, 0));
         let expected =
             ["default: a replica is missing", "orders: a replica is missing", "n5 does not answer"];
         assert_eq!(problems, expected);
         let (state, _, problems) = judged(nodes(3, 1), None);
-        assert_eq!(state, State::NoQuorum);
+        assert_eq!(state, HealthState::NoQuorum);
         assert_eq!(problems[0], "default: no majority answers");
         // The shard is lost, though most members are there.
-        assert_eq!(judged(nodes(5, 3), Some(cluster_status(&[3, 4, 5]))).0, State::NoQuorum);
+        assert_eq!(judged(nodes(5, 3), Some(cluster_status(&[3, 4, 5]))).0, HealthState::NoQuorum);
     }
 
     /// Two nodes that joined were to hold a shard of which they had nothing yet: "no quorum".
@@ -217,13 +217,13 @@ mod tests {
     fn a_shard_that_moves_is_judged_by_those_who_have_it() {
         let mut cluster_status = planned(&[1, 4, 5]);
         cluster_status.add(vec![led(2, &[1, 2, 3], &[1, 2, 3])], Some(1));
-        assert_eq!(judged(nodes(5, 5), Some(cluster_status)), (State::Healthy, 1, Vec::new()));
+        assert_eq!(judged(nodes(5, 5), Some(cluster_status)), (HealthState::Healthy, 1, Vec::new()));
         // Who was let in and has not started has no vote yet.
         let mut joining = nodes(5, 3);
         joining[3..].iter_mut().for_each(|node| node.member.name.clear());
         joining[3..].iter_mut().for_each(|node| node.member.client_urls.clear());
         let (state, spare, problems) = judged(joining, Some(self::cluster_status(&[1, 2, 3])));
-        assert_eq!((state, spare, problems.len()), (State::Degraded, 1, 2), "{problems:?}");
+        assert_eq!((state, spare, problems.len()), (HealthState::Degraded, 1, 2), "{problems:?}");
     }
 
     /// Members that had not said yet where they serve counted as lost.
@@ -232,11 +232,11 @@ mod tests {
         let mut young = nodes(3, 1);
         young[1..].iter_mut().for_each(|node| node.member.client_urls.clear());
         assert!(may_have_majority(&young) && !may_have_majority(&nodes(3, 1)));
-        assert_eq!(judged(young.clone(), None).0, State::Unknown);
+        assert_eq!(judged(young.clone(), None).0, HealthState::Unknown);
         let mut cluster_status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
         cluster_status.add(vec![led(DEFAULT, &[1, 2, 3], &[2, 1, 3])], Some(1));
         let (state, spare, problems) = judged(young, Some(cluster_status));
-        assert_eq!((state, spare), (State::Degraded, 1));
+        assert_eq!((state, spare), (HealthState::Degraded, 1));
         assert_eq!(problems[0], "n2 has not said yet where it serves");
     }
 
@@ -247,7 +247,7 @@ mod tests {
         cluster_status.add(vec![non_voting(false)], Some(1));
         cluster_status.add(vec![non_voting(true)], Some(3));
         let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
-        assert_eq!((state, spare), (State::Degraded, 0));
+        assert_eq!((state, spare), (HealthState::Degraded, 0));
         assert_eq!(problems, ["orders: a replica is missing"]);
     }
 
@@ -261,20 +261,20 @@ mod tests {
             cluster_status.add(vec![held(DEFAULT), held(2)], Some(1));
             let mut nodes = nodes(3, 3);
             for id in stalled {
-                let output = nodes[*id as usize - 1].output.as_mut().expect("it answers");
-                output.errors = vec!["the disk has not answered for 12 s".into()];
+                let status = nodes[*id as usize - 1].status.as_mut().expect("it answers");
+                status.errors = vec!["the disk has not answered for 12 s".into()];
             }
             judged(nodes, Some(cluster_status))
         };
-        let output = "the disk has not answered for 12 s";
-        assert_eq!(with(&[3]), (State::Degraded, 0, vec![format!("n3: {output}")]));
+        let status = "the disk has not answered for 12 s";
+        assert_eq!(with(&[3]), (HealthState::Degraded, 0, vec![format!("n3: {status}")]));
         // The others do without the disk of a leader.
-        assert_eq!(with(&[1]), (State::Degraded, 0, vec![format!("n1: {output}")]));
+        assert_eq!(with(&[1]), (HealthState::Degraded, 0, vec![format!("n1: {status}")]));
         let (state, _, problems) = with(&[2, 3]);
         let stalled =
             ["default", "orders"].map(|name| format!("{name}: too few disks answer for a write"));
-        assert_eq!((state, &problems[..2]), (State::NoQuorum, &stalled[..]));
-        assert_eq!(problems[2..], [format!("n2, n3: {output}")]);
+        assert_eq!((state, &problems[..2]), (HealthState::NoQuorum, &stalled[..]));
+        assert_eq!(problems[2..], [format!("n2, n3: {status}")]);
     }
 
     /// One member had 42 writes of 100 kB to get over a link of 50 kB/s, and counted as a spare.
@@ -284,7 +284,7 @@ mod tests {
         let held = Held { behind: vec![3], ..led(2, &[1, 2, 3], &[1, 2, 3]) };
         cluster_status.add(vec![held], Some(1));
         let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
-        assert_eq!((state, spare), (State::Degraded, 0));
+        assert_eq!((state, spare), (HealthState::Degraded, 0));
         assert_eq!(problems, ["orders: a replica lacks recent writes"]);
     }
 
@@ -295,16 +295,16 @@ mod tests {
         let held = Held { full: vec![3], behind: vec![3], ..led(2, &[1, 2, 3], &[1, 2, 3]) };
         cluster_status.add(vec![held], Some(1));
         let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
-        assert_eq!((state, spare), (State::Degraded, 0));
+        assert_eq!((state, spare), (HealthState::Degraded, 0));
         assert_eq!(problems, ["orders: a replica has no disk space"]);
     }
 
     #[test]
     fn a_leader_that_does_not_answer_leads_nobody() {
         let mut nodes = nodes(3, 3);
-        nodes[0].output = None;
+        nodes[0].status = None;
         let (state, _, problems) = judged(nodes, Some(cluster_status(&[1, 2, 3])));
-        assert_eq!(state, State::NoLeader);
+        assert_eq!(state, HealthState::NoLeader);
         assert_eq!(problems[0], "default: nobody leads");
         assert!(problems.contains(&"orders: nobody leads".into()), "{problems:?}");
     }
@@ -316,7 +316,7 @@ mod tests {
         cluster_status.add(vec![full], Some(1));
         let (state, _, problems) = judged(nodes(3, 3), Some(cluster_status));
         let expected = vec!["orders: writes that need space are refused".to_owned()];
-        assert_eq!((state, problems), (State::ReadOnly, expected));
+        assert_eq!((state, problems), (HealthState::ReadOnly, expected));
     }
 
     #[test]
@@ -333,12 +333,12 @@ mod tests {
     fn a_member_whose_address_leads_elsewhere_is_unknown() {
         let mut nodes = nodes(3, 1);
         for node in &mut nodes[1..] {
-            node.astray = Some("http://localhost:2379".into());
+            node.misrouted_url = Some("http://localhost:2379".into());
         }
         let cluster_health = ClusterHealth::new(nodes, "raft", None);
-        assert_eq!(cluster_health.state, State::Unknown);
-        let output = "n3 cannot be asked: from here, http://localhost:2379 leads to another member";
-        assert!(cluster_health.problems.contains(&output.into()), "{:?}", cluster_health.problems);
+        assert_eq!(cluster_health.state, HealthState::Unknown);
+        let status = "n3 cannot be asked: from here, http://localhost:2379 leads to another member";
+        assert!(cluster_health.problems.contains(&status.into()), "{:?}", cluster_health.problems);
         let hint = cluster_health.hint.unwrap_or_default();
         assert!(hint.starts_with("start n2 with --advertise-client-urls"), "{hint}");
     }
@@ -347,10 +347,10 @@ mod tests {
     fn what_several_members_say_is_output_once() {
         let mut nodes = nodes(3, 3);
         for node in &mut nodes[..2] {
-            let output = node.output.as_mut().expect("it answers");
-            output.errors = vec!["memberID:3 alarm:NOSPACE".into()];
+            let status = node.status.as_mut().expect("it answers");
+            status.errors = vec!["memberID:3 alarm:NOSPACE".into()];
         }
         let (state, _, problems) = judged(nodes, Some(cluster_status(&[1])));
-        assert_eq!((state, problems), (State::Degraded, vec!["n1, n2: n3 alarm:NOSPACE".into()]));
+        assert_eq!((state, problems), (HealthState::Degraded, vec!["n1, n2: n3 alarm:NOSPACE".into()]));
     }
 }

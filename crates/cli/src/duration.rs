@@ -14,8 +14,8 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         let digits = rest.find(|sign: char| !sign.is_ascii_digit()).ok_or_else(bad)?;
         let (number, tail) = rest.split_at(digits);
         let number: u64 = number.parse().map_err(|_| bad())?;
-        let messages = tail.find(|sign: char| sign.is_ascii_digit()).unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(messages);
+        let unit_len = tail.find(|sign: char| sign.is_ascii_digit()).unwrap_or(tail.len());
+        let (unit, tail) = tail.split_at(unit_len);
         let milliseconds = number.checked_mul(unit_ms(unit).ok_or_else(bad)?).ok_or_else(bad)?;
         sum = sum.checked_add(Duration::from_millis(milliseconds)).ok_or_else(bad)?;
         rest = tail;

@@ -10,9 +10,9 @@ pub(crate) trait Environment {
 }
 
 /// The environment of this process.
-pub(crate) struct Process;
+pub(crate) struct ProcessEnv;
 
-impl Environment for Process {
+impl Environment for ProcessEnv {
     fn get(&self, name: &str) -> Option<String> {
         std::env::var(name).ok().filter(|value| !value.is_empty())
     }
@@ -25,7 +25,7 @@ impl Environment for Process {
 
 /// What was said about one option, strongest first: flag, `TRIMARAN_…`, then
 /// etcd's variable.
-pub(crate) fn strongest(
+pub(crate) fn resolve_option(
     flag: Option<&str>,
     option: &str,
     theirs: &str,
@@ -70,7 +70,7 @@ pub(crate) mod tests {
     fn a_flag_beats_our_variable_beats_theirs() {
         let both = Made::of(&[("TRIMARAN_DATA_DIR", "ours"), ("ETCD_DATA_DIR", "theirs")]);
         let theirs = Made::of(&[("ETCD_DATA_DIR", "theirs")]);
-        let ask = |flag, made| strongest(flag, "data-dir", "ETCD_", made);
+        let ask = |flag, made| resolve_option(flag, "data-dir", "ETCD_", made);
         assert_eq!(ask(Some("flag"), &both).as_deref(), Some("flag"));
         assert_eq!(ask(None, &both).as_deref(), Some("ours"));
         assert_eq!(ask(None, &theirs).as_deref(), Some("theirs"));

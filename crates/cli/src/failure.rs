@@ -7,22 +7,22 @@ use std::process::ExitCode;
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) code: u8,
-    pub(crate) text: Text,
+    pub(crate) text: FailureText,
 }
 
 #[derive(Debug)]
-pub(crate) enum Text {
+pub(crate) enum FailureText {
     /// Written as `Error: …`, as etcdctl does.
     Plain(String),
     /// clap's own words, which may also be a help page.
     Clap(clap::Error),
     /// Everything was said already.
-    Output,
+    Reported,
 }
 
 impl Failure {
     fn new(code: u8, text: impl Into<String>) -> Self {
-        Self { code, text: Text::Plain(text.into()) }
+        Self { code, text: FailureText::Plain(text.into()) }
     }
 
     /// Something went wrong.
@@ -36,8 +36,8 @@ impl Failure {
     }
 
     /// Something went wrong, and it was said where it happened.
-    pub(crate) fn output() -> Self {
-        Self { code: 1, text: Text::Output }
+    pub(crate) fn reported() -> Self {
+        Self { code: 1, text: FailureText::Reported }
     }
 
     /// Nobody could be reached.
@@ -57,7 +57,7 @@ impl Failure {
 
     /// The cluster does not serve, and that was said already.
     pub(crate) fn unhealthy() -> Self {
-        Self { code: 5, text: Text::Output }
+        Self { code: 5, text: FailureText::Reported }
     }
 
     /// The server ended what was to go on.
@@ -78,7 +78,7 @@ impl Failure {
     /// The same, and at what it happened.
     pub(crate) fn while_doing(self, what: &str) -> Self {
         match self.text {
-            Text::Plain(text) => Self::new(self.code, format!("failed to {what} ({text})")),
+            FailureText::Plain(text) => Self::new(self.code, format!("failed to {what} ({text})")),
             text => Self { code: self.code, text },
         }
     }
@@ -86,19 +86,19 @@ impl Failure {
     /// The words, for a prompt that goes on.
     pub(crate) fn words(&self) -> String {
         match &self.text {
-            Text::Plain(text) => format!("Error: {text}"),
-            Text::Clap(error) => error.render().to_string().trim_end().to_owned(),
-            Text::Output => String::new(),
+            FailureText::Plain(text) => format!("Error: {text}"),
+            FailureText::Clap(error) => error.render().to_string().trim_end().to_owned(),
+            FailureText::Reported => String::new(),
         }
     }
 
     /// Says it and turns into the exit code of the process.
     pub(crate) fn report(self) -> ExitCode {
         match &self.text {
-            Text::Plain(text) => note!("Error: {text}"),
+            FailureText::Plain(text) => note!("Error: {text}"),
             // A help page goes to stdout, and a closed pipe is nobody's fault.
-            Text::Clap(error) => drop(error.print()),
-            Text::Output => (),
+            FailureText::Clap(error) => drop(error.print()),
+            FailureText::Reported => (),
         }
         ExitCode::from(self.code)
     }
@@ -106,7 +106,7 @@ impl Failure {
 
 impl From<clap::Error> for Failure {
     fn from(error: clap::Error) -> Self {
-        Self { code: u8::from(error.use_stderr()), text: Text::Clap(error) }
+        Self { code: u8::from(error.use_stderr()), text: FailureText::Clap(error) }
     }
 }
 

@@ -13,24 +13,24 @@ pub(crate) struct KeyRange {
 
 /// How a key becomes a range.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Reach {
+pub(crate) struct RangeFlags {
     pub(crate) prefix: bool,
     pub(crate) from_key: bool,
 }
 
 impl KeyRange {
     /// Refuses what etcdctl refuses, in its words.
-    pub(crate) fn of(words: &[OsString], reach: Reach, verb: &str) -> Result<Self, Failure> {
+    pub(crate) fn of(words: &[OsString], reach: RangeFlags, verb: &str) -> Result<Self, Failure> {
         let (key, end) = match words {
             [key] => (key.as_bytes().to_vec(), None),
             [key, end] => (key.as_bytes().to_vec(), Some(end.as_bytes().to_vec())),
             _ => return Err(Failure::arguments(count_text(verb))),
         };
         match (reach, end) {
-            (Reach { prefix: true, from_key: true }, _) => Err(Failure::arguments(
+            (RangeFlags { prefix: true, from_key: true }, _) => Err(Failure::arguments(
                 "`--prefix` and `--from-key` cannot be set at the same time, choose one",
             )),
-            (Reach { prefix: false, from_key: false }, end) => {
+            (RangeFlags { prefix: false, from_key: false }, end) => {
                 Ok(Self { key, end: end.unwrap_or_default() })
             }
             (_, Some(_)) if verb == "watch" => {
@@ -39,8 +39,8 @@ impl KeyRange {
             (_, Some(_)) => Err(Failure::arguments(
                 "too many arguments, only accept one argument when `--prefix` or `--from-key` is set",
             )),
-            (Reach { prefix: true, .. }, None) => Ok(Self::prefix(key)),
-            (Reach { .. }, None) => Ok(Self::from_key(key)),
+            (RangeFlags { prefix: true, .. }, None) => Ok(Self::prefix(key)),
+            (RangeFlags { .. }, None) => Ok(Self::from_key(key)),
         }
     }
 
@@ -81,7 +81,7 @@ mod tests {
 
     fn range(words: &[&str], prefix: bool, from_key: bool) -> Option<(Vec<u8>, Vec<u8>)> {
         let words: Vec<OsString> = words.iter().map(OsString::from).collect();
-        let range = KeyRange::of(&words, Reach { prefix, from_key }, "get").ok()?;
+        let range = KeyRange::of(&words, RangeFlags { prefix, from_key }, "get").ok()?;
         Some((range.key, range.end))
     }
 

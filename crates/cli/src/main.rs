@@ -63,7 +63,7 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
 fn verb(words: &[OsString]) -> Result<(), Failure> {
     let words = std::iter::once(OsString::from("trimaran")).chain(words.iter().cloned());
     let args = args::Root::try_parse_from(words)?;
-    let caller = caller::Caller::resolve(&args.caller, &env::Process)?;
+    let caller = caller::ClientContext::resolve(&args.caller, &env::ProcessEnv)?;
     let mut stdout = std::io::stdout();
     async_run(command::run(&args.verb, &caller, &mut stdout, command::Stdin::Readable))
 }

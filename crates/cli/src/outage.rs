@@ -9,7 +9,7 @@ use tokio::time::{MissedTickBehavior, interval};
 /// a node may hold one back until it knows its leader, or lose it with him.
 pub(crate) const TRY_EVERY: Duration = Duration::from_millis(10);
 /// How long one try may take.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 /// When to stop looking.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 

@@ -1,7 +1,7 @@
 //! With which certificates servers are called.
 
 use crate::args::TlsArgs;
-use crate::env::{Environment, strongest};
+use crate::env::{Environment, resolve_option};
 use crate::failure::Failure;
 use client::Transport;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use tls::{Files, KeyPair, Options, Role, Rules, Security};
 pub(crate) fn resolve(args: &TlsArgs, environment: &dyn Environment) -> Result<Transport, Failure> {
     // An empty flag takes back what a variable says.
     let of = |flag: &Option<String>, name| {
-        let value = strongest(flag.as_deref(), name, "ETCDCTL_", environment);
+        let value = resolve_option(flag.as_deref(), name, "ETCDCTL_", environment);
         value.filter(|value| !value.is_empty())
     };
     let is_set = |flag: &Option<String>, name, default: bool| match of(flag, name).as_deref() {
@@ -38,11 +38,11 @@ pub(crate) fn resolve(args: &TlsArgs, environment: &dyn Environment) -> Result<T
         return Ok(Transport { security: None, secure: !plain });
     }
     let files = Files { own, authorities, revoked: None };
-    made_of(files, verify).map(|transport| Transport { secure: given || !plain, ..transport })
+    from_files(files, verify).map(|transport| Transport { secure: given || !plain, ..transport })
 }
 
 /// What shows such a certificate and trusts such authorities; also for addresses that say no scheme.
-pub(crate) fn made_of(files: Files, verify: bool) -> Result<Transport, Failure> {
+pub(crate) fn from_files(files: Files, verify: bool) -> Result<Transport, Failure> {
     let options = Options { files, rules: Rules::default(), role: Role::Client { verify } };
     let security = Security::new(options).map_err(|why| Failure::arguments(why.to_string()))?;
     Ok(Transport { security: Some(security), secure: true })

@@ -8,13 +8,13 @@ use consensus::protocol::ProtocolKind;
 
 /// What a node has on stable storage.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Disk {
+pub struct DurableState {
     /// The newest promise.
     pub vote: Option<(Ballot, Bytes)>,
     /// The newest checkpoint; the one before every entry if there is none.
     pub checkpoint: Place,
     /// The entries of the log that are not void, below the checkpoint too, in order.
-    pub log: Vec<Slot>,
+    pub log: Vec<LogSlot>,
     /// Everything up to here is known to be chosen, with the entries that are here.
     pub chosen: Index,
 }
@@ -22,14 +22,14 @@ pub struct Disk {
 /// An entry and the ballot under which it was accepted last: its own, unless the
 /// protocol accepts an entry more than once.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Slot {
+pub struct LogSlot {
     /// Under which ballot.
     pub accepted: Ballot,
     /// What.
     pub entry: Entry,
 }
 
-impl Disk {
+impl DurableState {
     /// A write is synced.
     pub fn put(&mut self, write: &Write) {
         match write {
@@ -38,18 +38,18 @@ impl Disk {
             // replica that knows less after a start can do all that one does that knows more.
             Write::Entry { entry, .. } => {
                 self.cut(entry.index);
-                self.log.push(Slot { accepted: entry.ballot, entry: entry.clone() });
+                self.log.push(LogSlot { accepted: entry.ballot, entry: entry.clone() });
             }
             Write::Cut { from } => self.cut(*from),
             Write::Slot { entry, accepted, chosen } => {
                 let at = self.log.partition_point(|slot| slot.entry.index < entry.index);
                 let again = self.slot(entry.index).is_some();
-                let slot = Slot { accepted: *accepted, entry: entry.clone() };
+                let slot = LogSlot { accepted: *accepted, entry: entry.clone() };
                 self.log.splice(at..at + usize::from(again), [slot]);
                 self.chosen = self.chosen.max(*chosen);
             }
             Write::Again { first, last, accepted, chosen } => {
-                let row = |slot: &&mut Slot| (*first..=*last).contains(&slot.entry.index);
+                let row = |slot: &&mut LogSlot| (*first..=*last).contains(&slot.entry.index);
                 self.log.iter_mut().filter(row).for_each(|slot| slot.accepted = *accepted);
                 self.chosen = self.chosen.max(*chosen);
             }
@@ -97,7 +97,7 @@ impl Disk {
 
     /// What stands at `index`.
     #[must_use]
-    pub fn slot(&self, index: Index) -> Option<&Slot> {
+    pub fn slot(&self, index: Index) -> Option<&LogSlot> {
         let at = self.log.partition_point(|slot| slot.entry.index < index);
         self.log.get(at).filter(|slot| slot.entry.index == index)
     }
@@ -105,7 +105,7 @@ impl Disk {
     /// Whether it holds this entry, in its log or in its checkpoint.
     #[must_use]
     pub fn holds(&self, entry: &Entry) -> bool {
-        let here = |slot: &Slot| slot.entry == *entry;
+        let here = |slot: &LogSlot| slot.entry == *entry;
         entry.index <= self.checkpoint.index || self.slot(entry.index).is_some_and(here)
     }
 }

@@ -8,9 +8,9 @@ use consensus::entry::Entry;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Ghost {
     /// The chosen log: what any node has told as committed.
-    pub chosen: Vec<Entry>,
+    pub committed: Vec<Entry>,
     /// In which term each of these was chosen: not always that of the entry.
-    pub chosen_in: Vec<u64>,
+    pub committed_in: Vec<u64>,
     /// Who led each term that was led, in order.
     pub leaders: Vec<(u64, NodeId)>,
     /// Reads that wait for an answer, and how much was chosen when each began.

@@ -2,8 +2,8 @@
 
 use crate::action::Action;
 use crate::intern::{Interner, Map};
-use crate::net::Flight;
-use crate::node::{Node, Turn};
+use crate::net::SentMessage;
+use crate::node::{ModelNode, TurnEffects};
 use crate::rules;
 use crate::scope::Scope;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,11 +11,11 @@ use std::rc::Rc;
 
 /// What a cue makes of a node.
 #[derive(Debug)]
-pub struct Outcome {
+pub struct Transition {
     /// The node that comes of it, by number.
     pub node: u32,
     /// What else.
-    pub turn: Turn,
+    pub turn: TurnEffects,
     /// Whether what a recovery would find changed.
     pub disk: bool,
     /// Whether the observer must hear of it.
@@ -28,15 +28,15 @@ pub struct Outcome {
 #[derive(Debug, Default)]
 pub struct Kernel {
     /// The nodes.
-    pub nodes: Interner<Node>,
+    pub nodes: Interner<ModelNode>,
     /// The messages.
-    pub messages: Interner<Flight>,
-    outcomes: Map<(u32, Action), Rc<Outcome>>,
+    pub messages: Interner<SentMessage>,
+    outcomes: Map<(u32, Action), Rc<Transition>>,
 }
 
 impl Kernel {
     /// What `action` makes of the node.
-    pub fn outcome(&mut self, node: u32, action: Action, scope: &Scope) -> Rc<Outcome> {
+    pub fn outcome(&mut self, node: u32, action: Action, scope: &Scope) -> Rc<Transition> {
         if let Some(outcome) = self.outcomes.get(&(node, action)) {
             return Rc::clone(outcome);
         }
@@ -51,7 +51,7 @@ impl Kernel {
         self.outcomes.len()
     }
 
-    fn run(&mut self, number: u32, action: Action, scope: &Scope) -> Outcome {
+    fn run(&mut self, number: u32, action: Action, scope: &Scope) -> Transition {
         let before = Rc::clone(self.nodes.get(number));
         let messages = &mut self.messages;
         let act = AssertUnwindSafe(|| {
@@ -63,8 +63,8 @@ impl Kernel {
             Ok(done) => done,
             Err(panic) => {
                 let fault = text(panic.as_ref());
-                let turn = Turn::broken(fault);
-                return Outcome { node: number, turn, disk: false, news: false, leads: false };
+                let turn = TurnEffects::broken(fault);
+                return Transition { node: number, turn, disk: false, news: false, leads: false };
             }
         };
         let asked = match action {
@@ -79,7 +79,7 @@ impl Kernel {
         let news = !turn.committed.is_empty() || turn.restored.is_some();
         let news = leads || serves || news || !turn.answers.is_empty();
         let disk = before.disk != after.disk || before.lost != after.lost;
-        Outcome { node: self.nodes.number(after), turn, disk, news, leads }
+        Transition { node: self.nodes.number(after), turn, disk, news, leads }
     }
 }
 

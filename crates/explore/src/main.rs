@@ -3,8 +3,8 @@
 use consensus::protocol::ProtocolKind;
 use explore::rules::{self, RULES};
 use explore::scope::Scope;
-use explore::search::{Report, Search};
-use explore::{story, worlds};
+use explore::search::{SearchReport, Search};
+use explore::{trace, worlds};
 use std::io::Write as _;
 use std::process::ExitCode;
 
@@ -12,7 +12,7 @@ use std::process::ExitCode;
 const STATES_MAX: usize = 16_000_000;
 
 /// Where the way to a broken rule is written.
-const STORY: &str = "target/explore.txt";
+const TRACE_FILE: &str = "target/explore.txt";
 
 const ABSTRACTED: &str = "\
 Left out: clocks and chance (a timer may be over at any time; every leader that was
@@ -26,17 +26,17 @@ fn main() -> ExitCode {
     let unknown = names.iter().find(|name| !worlds::whole().any(|it| worlds::is(it, name)));
     if let Some(name) = unknown {
         let known: Vec<String> = worlds::whole().map(Scope::full_name).collect();
-        content(&format!("no world is called `{name}`; there are {}", known.join(", ")));
+        print_line(&format!("no world is called `{name}`; there are {}", known.join(", ")));
         return ExitCode::FAILURE;
     }
     let named = |scope: &&Scope| names.is_empty() || names.iter().any(|it| worlds::is(scope, it));
     let wanted: Vec<&Scope> = worlds::whole().filter(named).collect();
-    content(ABSTRACTED);
-    content("Asked in every state and of every step:");
+    print_line(ABSTRACTED);
+    print_line("Asked in every state and of every step:");
     list(RULES);
     for kind in ProtocolKind::ALL {
         if wanted.iter().any(|scope| scope.protocol == *kind) {
-            content(&format!("and where {} is spoken:", kind.name()));
+            print_line(&format!("and where {} is spoken:", kind.name()));
             list(rules::of(*kind));
         }
     }
@@ -45,33 +45,33 @@ fn main() -> ExitCode {
 }
 
 fn list(rules: &[&str]) {
-    rules.iter().for_each(|rule| content(&format!("  - {rule}")));
+    rules.iter().for_each(|rule| print_line(&format!("  - {rule}")));
 }
 
 /// Whether no rule breaks and no state is left.
 fn explore(scope: &Scope) -> bool {
-    content(&format!("{}: {}\n  {:?}", scope.full_name(), scope.about, scope.budget));
+    print_line(&format!("{}: {}\n  {:?}", scope.full_name(), scope.about, scope.budget));
     let mut search = Search::new(scope);
     let report = search.run(STATES_MAX);
-    content(&report.line(scope));
-    tell(&mut search, &report);
+    print_line(&report.line(scope));
+    report_violation(&mut search, &report);
     if !report.exhausted && report.violation.is_none() {
-        content(&format!("  NOT EXHAUSTED: more than {STATES_MAX} states"));
+        print_line(&format!("  NOT EXHAUSTED: more than {STATES_MAX} states"));
     }
     report.exhausted && report.violation.is_none()
 }
 
-fn tell(search: &mut Search<'_>, report: &Report) {
+fn report_violation(search: &mut Search<'_>, report: &SearchReport) {
     let Some(violation) = &report.violation else { return };
-    let text = story::tell(search, &violation.steps, &violation.what);
-    content(&text);
-    match std::fs::write(STORY, text) {
-        Ok(()) => content(&format!("written to {STORY}")),
-        Err(why) => content(&format!("{STORY} cannot be written: {why}")),
+    let text = trace::render(search, &violation.steps, &violation.what);
+    print_line(&text);
+    match std::fs::write(TRACE_FILE, text) {
+        Ok(()) => print_line(&format!("written to {TRACE_FILE}")),
+        Err(why) => print_line(&format!("{TRACE_FILE} cannot be written: {why}")),
     }
 }
 
-fn content(line: &str) {
+fn print_line(line: &str) {
     // Nobody listens any more: there is nothing else to do about it.
     let _ = writeln!(std::io::stdout(), "{line}");
 }

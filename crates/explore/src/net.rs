@@ -10,7 +10,7 @@ use consensus::message::ProtocolMessage;
 
 /// A message on its way.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Flight {
+pub struct SentMessage {
     /// Who sent it.
     pub from: NodeId,
     /// To whom.
@@ -21,9 +21,9 @@ pub struct Flight {
 
 /// Messages by number.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Net(Vec<u64>);
+pub struct MessageSet(Vec<u64>);
 
-impl Net {
+impl MessageSet {
     /// Adds a message.
     pub fn add(&mut self, message: u32) {
         let (word, bit) = place(message);
@@ -68,18 +68,18 @@ const fn place(message: u32) -> (usize, u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::Net;
+    use super::MessageSet;
 
     #[test]
     fn a_net_is_a_set() {
-        let (mut a, mut b) = (Net::default(), Net::default());
+        let (mut a, mut b) = (MessageSet::default(), MessageSet::default());
         for message in [3, 64, 200] {
             a.add(message);
             b.add(message);
         }
         assert_eq!(a, b);
         b.add(5);
-        assert!(a.within(&b) && !b.within(&a) && Net::default().within(&a));
+        assert!(a.within(&b) && !b.within(&a) && MessageSet::default().within(&a));
         assert_eq!(b.messages().collect::<Vec<_>>(), [3, 5, 64, 200]);
         assert!(b.has(64) && !b.has(63) && !b.has(1000));
     }

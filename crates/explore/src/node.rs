@@ -1,12 +1,12 @@
 //! One node: a replica of `consensus`, its disk, and what waits for the disk.
 
 use crate::action::Action;
-use crate::disk::Disk;
+use crate::disk::DurableState;
 use crate::intern::Interner;
-use crate::net::Flight;
-use crate::part::Part;
+use crate::net::SentMessage;
+use crate::class::MessageClass;
 use crate::scope::Scope;
-use crate::{raft, spoken};
+use crate::{raft, dispatch};
 use base::{Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::{Answer, Input, Outbox, Parcel, Retention, Setup, Stable, Timing, Write};
@@ -24,13 +24,13 @@ pub const NOW: Time = Time(10_000_000_000);
 
 /// One node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Node {
+pub struct ModelNode {
     /// Its number.
     pub id: NodeId,
     /// The production code.
     pub replica: Protocol,
     /// What a crash leaves.
-    pub disk: Disk,
+    pub disk: DurableState,
     /// Written and not synced, in order.
     pub pending: Vec<Write>,
     /// Messages by number that wait for the k-th of these.
@@ -38,14 +38,14 @@ pub struct Node {
     /// Up to where it has told what is committed.
     pub applied: Index,
     /// Which life this is.
-    pub process: u8,
+    pub incarnation: u8,
     /// What was on the disk that it lost.
-    pub lost: Option<Disk>,
+    pub lost: Option<DurableState>,
 }
 
 /// What one turn of a node does to the world.
 #[derive(Debug, Default)]
-pub struct Turn {
+pub struct TurnEffects {
     /// Messages that leave, by number.
     pub messages: Vec<u32>,
     /// What it wants written.
@@ -66,7 +66,7 @@ pub struct Turn {
     question: Option<(NodeId, ProtocolMessage)>,
 }
 
-impl Turn {
+impl TurnEffects {
     /// A turn that broke a rule before it ended.
     #[must_use]
     pub fn broken(fault: String) -> Self {
@@ -74,7 +74,7 @@ impl Turn {
     }
 }
 
-impl Node {
+impl ModelNode {
     /// A node on an empty disk.
     #[must_use]
     pub fn new(scope: &Scope, id: u64) -> Self {
@@ -87,18 +87,18 @@ impl Node {
         Self {
             id,
             replica,
-            disk: Disk::default(),
+            disk: DurableState::default(),
             pending: Vec::new(),
             gated: Vec::new(),
             applied: Index::ZERO,
-            process: 0,
+            incarnation: 0,
             lost: None,
         }
     }
 
     /// What happens to it, to the end of its turn.
-    pub fn act(&mut self, action: &Action, scope: &Scope, messages: &mut Interner<Flight>) -> Turn {
-        let mut turn = Turn::default();
+    pub fn act(&mut self, action: &Action, scope: &Scope, messages: &mut Interner<SentMessage>) -> TurnEffects {
+        let mut turn = TurnEffects::default();
         self.begin(action, scope, messages, &mut turn);
         self.feed(NOW, Input::Flush, scope, messages, &mut turn);
         while !scope.slow.contains(&self.id.0) && !self.pending.is_empty() {
@@ -122,12 +122,12 @@ impl Node {
         &mut self,
         action: &Action,
         scope: &Scope,
-        messages: &mut Interner<Flight>,
-        turn: &mut Turn,
+        messages: &mut Interner<SentMessage>,
+        turn: &mut TurnEffects,
     ) {
         let (now, input) = match *action {
             Action::ProtocolMessage { message, late } => {
-                let Flight { from, message, .. } = messages.get(message).as_ref().clone();
+                let SentMessage { from, message, .. } = messages.get(message).as_ref().clone();
                 let now = if late { NOW + TIMING.election } else { NOW };
                 (now, Input::ProtocolMessage { from, message })
             }
@@ -174,8 +174,8 @@ impl Node {
         now: Time,
         input: Input,
         scope: &Scope,
-        messages: &mut Interner<Flight>,
-        turn: &mut Turn,
+        messages: &mut Interner<SentMessage>,
+        turn: &mut TurnEffects,
     ) {
         let lsn = Lsn(turn.synced + self.pending.len() as u64);
         let mut out = Outbox { lsn, ..Outbox::default() };
@@ -185,14 +185,14 @@ impl Node {
         turn.dropped = turn.dropped.or(out.dropped);
         turn.answers.append(&mut out.answers);
         if let Some(commit) = out.commit {
-            self.tell(commit, turn);
+            self.record_commits(commit, turn);
         }
         for parcel in out.parcels {
-            self.post(parcel, scope, messages, turn);
+            self.send_when_durable(parcel, scope, messages, turn);
         }
     }
 
-    fn tell(&mut self, commit: Index, turn: &mut Turn) {
+    fn record_commits(&mut self, commit: Index, turn: &mut TurnEffects) {
         let entries = (self.applied.0 + 1..=commit.0).map(Index);
         for index in entries {
             match self.replica.entry(index) {
@@ -203,41 +203,41 @@ impl Node {
         self.applied = commit;
     }
 
-    fn post(
+    fn send_when_durable(
         &mut self,
         parcel: Parcel,
         scope: &Scope,
-        messages: &mut Interner<Flight>,
-        turn: &mut Turn,
+        messages: &mut Interner<SentMessage>,
+        turn: &mut TurnEffects,
     ) {
         let after = parcel.after();
         let Ok((to, message)) = parcel.release(Lsn(u64::MAX)) else { return };
-        match spoken::part(&message) {
-            Part::Question if !scope.pre_votes => {
+        match dispatch::class(&message) {
+            MessageClass::PreVote if !scope.pre_votes => {
                 turn.question.get_or_insert((to, message));
                 return;
             }
-            Part::Consent if !scope.pre_votes => return,
+            MessageClass::PreVoteResponse if !scope.pre_votes => return,
             _ => {}
         }
-        let flight = Flight { from: self.id, to, message };
+        let sent = SentMessage { from: self.id, to, message };
         if after.0 > turn.synced {
-            self.gated.push((after, messages.number(flight)));
+            self.gated.push((after, messages.number(sent)));
         } else {
-            self.leave(flight, messages, turn);
+            self.send(sent, messages, turn);
         }
     }
 
-    fn leave(&self, flight: Flight, messages: &mut Interner<Flight>, turn: &mut Turn) {
-        let chosen = self.replica.status().commit;
-        let fault = spoken::unfounded(&flight, &self.disk, chosen);
+    fn send(&self, sent: SentMessage, messages: &mut Interner<SentMessage>, turn: &mut TurnEffects) {
+        let committed = self.replica.status().commit;
+        let fault = dispatch::check_durability(&sent, &self.disk, committed);
         turn.fault = turn.fault.take().or(fault);
-        turn.messages.push(messages.number(flight));
+        turn.messages.push(messages.number(sent));
     }
 
     /// The writes reach the disk one by one, and messages leave as soon as theirs
     /// is there; then the replica is told.
-    fn sync(&mut self, count: u8, scope: &Scope, messages: &mut Interner<Flight>, turn: &mut Turn) {
+    fn sync(&mut self, count: u8, scope: &Scope, messages: &mut Interner<SentMessage>, turn: &mut TurnEffects) {
         for _ in 0..usize::from(count).min(self.pending.len()) {
             let write = self.pending.remove(0);
             self.disk.put(&write);
@@ -247,8 +247,8 @@ impl Node {
             let leaving: Vec<u32> = self.gated.iter().copied().filter_map(free).collect();
             self.gated.retain(|(after, _)| after.0 > lsn);
             for message in leaving {
-                let flight = messages.get(message).as_ref().clone();
-                self.leave(flight, messages, turn);
+                let sent = messages.get(message).as_ref().clone();
+                self.send(sent, messages, turn);
             }
         }
         self.feed(NOW, Input::Durable(Lsn(turn.synced)), scope, messages, turn);
@@ -260,12 +260,12 @@ impl Node {
         &mut self,
         named: u64,
         scope: &Scope,
-        messages: &mut Interner<Flight>,
-        turn: &mut Turn,
+        messages: &mut Interner<SentMessage>,
+        turn: &mut TurnEffects,
     ) {
         self.feed(NOW, Input::Timeout, scope, messages, turn);
         if let Some((from, question)) = turn.question.take() {
-            let message = spoken::consent(&question, named);
+            let message = dispatch::grant_pre_vote(&question, named);
             self.feed(NOW, Input::ProtocolMessage { from, message }, scope, messages, turn);
         }
     }
@@ -275,8 +275,8 @@ impl Node {
         &mut self,
         from: NodeId,
         scope: &Scope,
-        messages: &mut Interner<Flight>,
-        turn: &mut Turn,
+        messages: &mut Interner<SentMessage>,
+        turn: &mut TurnEffects,
     ) {
         self.feed(NOW, Input::Claim, scope, messages, turn);
         if turn.dropped.is_some() {
@@ -288,24 +288,24 @@ impl Node {
         self.feed(NOW + TIMING.election, Input::Timeout, scope, messages, turn);
     }
 
-    fn crash(&mut self, keep: u8, scope: &Scope, turn: &mut Turn) {
+    fn crash(&mut self, keep: u8, scope: &Scope, turn: &mut TurnEffects) {
         for write in self.pending.drain(..).take(usize::from(keep)).collect::<Vec<_>>() {
             self.disk.put(&write);
         }
         self.restart(scope, turn);
     }
 
-    fn lose_disk(&mut self, scope: &Scope, turn: &mut Turn) {
+    fn lose_disk(&mut self, scope: &Scope, turn: &mut TurnEffects) {
         let disk = std::mem::take(&mut self.disk);
         // What a non-voting replica wrote never counted.
         self.lost.get_or_insert(disk);
         self.restart(scope, turn);
     }
 
-    fn restart(&mut self, scope: &Scope, turn: &mut Turn) {
+    fn restart(&mut self, scope: &Scope, turn: &mut TurnEffects) {
         self.pending.clear();
         self.gated.clear();
-        self.process += 1;
+        self.incarnation += 1;
         let stable = self.disk.stable(scope.protocol);
         self.applied = stable.base.index;
         match open(scope, self.id, self.seed(), self.lost.is_some(), stable) {
@@ -316,7 +316,7 @@ impl Node {
 
     /// Every life has a chance of its own: it stands for the moment of the start.
     fn seed(&self) -> u64 {
-        u64::from(self.process) * 16 + self.id.0
+        u64::from(self.incarnation) * 16 + self.id.0
     }
 
     /// Whether its promises are lost.

@@ -1,12 +1,12 @@
 //! What must be true in every state and of every step: here what all protocols
 //! have in common, and the match that leads to the rules of each.
 
-use crate::disk::Disk;
+use crate::disk::DurableState;
 use crate::ghost::Ghost;
-use crate::net::Flight;
-use crate::node::{Node, Turn};
-use crate::part::Part;
-use crate::{paxos, raft, spoken, zab};
+use crate::net::SentMessage;
+use crate::node::{ModelNode, TurnEffects};
+use crate::class::MessageClass;
+use crate::{paxos, raft, dispatch, zab};
 use base::{Ballot, Index, NodeId};
 use consensus::contract::{Answer, Write};
 use consensus::entry::Entry;
@@ -35,11 +35,11 @@ pub const fn of(kind: ProtocolKind) -> &'static [&'static str] {
 
 /// What must be true of one step of one node, whatever the others do.
 #[must_use]
-pub fn of_step(before: &Node, after: &Node, asked: Option<&Flight>, turn: &Turn) -> Option<String> {
+pub fn of_step(before: &ModelNode, after: &ModelNode, asked: Option<&SentMessage>, turn: &TurnEffects) -> Option<String> {
     led(before, after).or_else(|| questioned(after.id, asked, turn))
 }
 
-fn led(before: &Node, after: &Node) -> Option<String> {
+fn led(before: &ModelNode, after: &ModelNode) -> Option<String> {
     let (old, new) = (before.replica.status(), after.replica.status());
     if !after.leads() {
         return None;
@@ -47,16 +47,16 @@ fn led(before: &Node, after: &Node) -> Option<String> {
     if !before.leads() || old.ballot != new.ballot {
         let vote = after.disk.vote.as_ref().map(|(ballot, _)| *ballot);
         let counted = vote == Some(new.ballot);
-        let content = || format!("{} leads {}, its own vote not on its disk", after.id, new.ballot);
-        return (!counted).then(content);
+        let describe = || format!("{} leads {}, its own vote not on its disk", after.id, new.ballot);
+        return (!counted).then(describe);
     }
     let kept = before.log().filter(|entry| entry.index >= new.first);
     let kept = kept.eq(after.log().take_while(|entry| entry.index <= old.last));
     (!kept).then(|| format!("the leader {} changed its log", after.id))
 }
 
-fn questioned(id: NodeId, asked: Option<&Flight>, turn: &Turn) -> Option<String> {
-    let question = spoken::part(&asked?.message) == Part::Question;
+fn questioned(id: NodeId, asked: Option<&SentMessage>, turn: &TurnEffects) -> Option<String> {
+    let question = dispatch::class(&asked?.message) == MessageClass::PreVote;
     let promised = turn.writes.iter().any(|write| matches!(write, Write::Vote { .. }));
     let broken = question && promised;
     broken.then(|| format!("{id} writes a promise because of a question"))
@@ -65,20 +65,20 @@ fn questioned(id: NodeId, asked: Option<&Flight>, turn: &Turn) -> Option<String>
 /// No other message on its way says the contrary of what was promised in this one.
 #[must_use]
 pub fn contradicted<'a>(
-    flight: &Flight,
-    mut others: impl Iterator<Item = &'a Flight>,
+    sent: &SentMessage,
+    mut others: impl Iterator<Item = &'a SentMessage>,
 ) -> Option<String> {
-    let contradict = match &flight.message {
+    let contradict = match &sent.message {
         ProtocolMessage::Raft(_) => raft::rules::contradict,
-        ProtocolMessage::Paxos(_) => |a: &Flight, b: &Flight| {
+        ProtocolMessage::Paxos(_) => |a: &SentMessage, b: &SentMessage| {
             propose_two(paxos::rules::proposed(a), paxos::rules::proposed(b))
         },
         ProtocolMessage::Zab(_) => {
-            |a: &Flight, b: &Flight| propose_two(zab::rules::proposed(a), zab::rules::proposed(b))
+            |a: &SentMessage, b: &SentMessage| propose_two(zab::rules::proposed(a), zab::rules::proposed(b))
         }
     };
-    let other = others.find(|other| contradict(flight, other))?;
-    let (from, to) = (flight.from, flight.to);
+    let other = others.find(|other| contradict(sent, other))?;
+    let (from, to) = (sent.from, sent.to);
     Some(format!("{from} says to {to} what it must not, having said the other to {}", other.to))
 }
 
@@ -95,9 +95,9 @@ pub fn note(
     kind: ProtocolKind,
     enough: &[Vec<usize>],
     ghost: &mut Ghost,
-    nodes: [&Node; 3],
-    node: &Node,
-    turn: &Turn,
+    nodes: [&ModelNode; 3],
+    node: &ModelNode,
+    turn: &TurnEffects,
 ) -> Option<String> {
     commits(enough, ghost, nodes, node, turn)
         .or_else(|| restores(ghost, node, turn))
@@ -114,17 +114,17 @@ pub fn note(
 fn commits(
     enough: &[Vec<usize>],
     ghost: &mut Ghost,
-    nodes: [&Node; 3],
-    node: &Node,
-    turn: &Turn,
+    nodes: [&ModelNode; 3],
+    node: &ModelNode,
+    turn: &TurnEffects,
 ) -> Option<String> {
     for entry in &turn.committed {
         let at = usize::try_from(entry.index.prev().0).unwrap_or(usize::MAX);
-        match ghost.chosen.get(at) {
-            Some(chosen) if chosen == entry => {}
-            Some(chosen) => {
+        match ghost.committed.get(at) {
+            Some(committed) if committed == entry => {}
+            Some(committed) => {
                 let (id, index) = (node.id, entry.index);
-                let (new, old) = (entry.ballot, chosen.ballot);
+                let (new, old) = (entry.ballot, committed.ballot);
                 return Some(format!("{id} commits {index}={new}, and {index}={old} was chosen"));
             }
             None => {
@@ -135,9 +135,9 @@ fn commits(
                     let copies = held.iter().filter(|held| **held).count();
                     return Some(format!("{id} commits {index}, which is on {copies} disks"));
                 }
-                ghost.chosen.push(entry.clone());
+                ghost.committed.push(entry.clone());
                 // The leader tells it first.
-                ghost.chosen_in.push(node.replica.status().ballot.round);
+                ghost.committed_in.push(node.replica.status().ballot.round);
             }
         }
     }
@@ -145,22 +145,22 @@ fn commits(
 }
 
 /// Whether a disk of the node holds it, or one that counted before it was lost.
-fn has(node: &Node, entry: &Entry) -> bool {
+fn has(node: &ModelNode, entry: &Entry) -> bool {
     node.lost.as_ref().unwrap_or(&node.disk).holds(entry)
 }
 
-fn restores(ghost: &Ghost, node: &Node, turn: &Turn) -> Option<String> {
+fn restores(ghost: &Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<String> {
     let place = turn.restored?;
     let mut before = Ballot::ZERO;
-    let chosen = ghost.chosen.iter().any(|entry| {
+    let committed = ghost.committed.iter().any(|entry| {
         let stands = entry.place(before);
         before = stands.ballot;
         stands == place
     });
-    (!chosen).then(|| format!("{} takes over a checkpoint of what is not chosen", node.id))
+    (!committed).then(|| format!("{} takes over a checkpoint of what is not chosen", node.id))
 }
 
-fn leads(ghost: &mut Ghost, node: &Node) -> Option<String> {
+fn leads(ghost: &mut Ghost, node: &ModelNode) -> Option<String> {
     let status = node.replica.status();
     if !node.leads() {
         return None;
@@ -177,7 +177,7 @@ fn leads(ghost: &mut Ghost, node: &Node) -> Option<String> {
     }
 }
 
-fn answers(ghost: &mut Ghost, node: &Node, turn: &Turn) -> Option<String> {
+fn answers(ghost: &mut Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<String> {
     for answer in &turn.answers {
         let (id, index) = match answer {
             Answer::ReadAt { id, index } => (id.0, Some(*index)),
@@ -197,7 +197,7 @@ fn answers(ghost: &mut Ghost, node: &Node, turn: &Turn) -> Option<String> {
 
 /// What two nodes have of the log fits together.
 #[must_use]
-pub fn matching(kind: ProtocolKind, a: &Node, b: &Node) -> Option<String> {
+pub fn matching(kind: ProtocolKind, a: &ModelNode, b: &ModelNode) -> Option<String> {
     if kind.has_gaps() {
         let parted = paxos::rules::parted(&a.disk, &b.disk)?;
         let (a, b, index, ballot) = (a.id, b.id, parted.entry.index, parted.accepted);
@@ -207,7 +207,7 @@ pub fn matching(kind: ProtocolKind, a: &Node, b: &Node) -> Option<String> {
 }
 
 /// Two logs that hold the same entry at an index agree in all before it.
-fn agreeing(a: &Node, b: &Node) -> Option<String> {
+fn agreeing(a: &ModelNode, b: &ModelNode) -> Option<String> {
     let mut agreed = true;
     let (left, right): (Vec<&Entry>, Vec<&Entry>) = (a.log().collect(), b.log().collect());
     for entry in &left {
@@ -224,13 +224,13 @@ fn agreeing(a: &Node, b: &Node) -> Option<String> {
 
 /// The leader has everything that was chosen before its term. One that hears late
 /// of its votes may lead an earlier term than the one in which more was chosen.
-fn complete(node: &Node, ghost: &Ghost) -> Option<String> {
+fn complete(node: &ModelNode, ghost: &Ghost) -> Option<String> {
     let status = node.replica.status();
     if !node.leads() {
         return None;
     }
-    let chosen = ghost.chosen.iter().zip(&ghost.chosen_in);
-    let mut old = chosen.filter(|(_, term)| **term < status.ballot.round);
+    let committed = ghost.committed.iter().zip(&ghost.committed_in);
+    let mut old = committed.filter(|(_, term)| **term < status.ballot.round);
     let (lacks, _) = old.find(|(entry, _)| {
         entry.index >= status.first && node.replica.entry(entry.index) != Some(*entry)
     })?;
@@ -244,8 +244,8 @@ fn complete(node: &Node, ghost: &Ghost) -> Option<String> {
 pub fn inherits(
     kind: ProtocolKind,
     commits: &[Vec<usize>],
-    nodes: &[Rc<Node>; 3],
-    leader: &Node,
+    nodes: &[Rc<ModelNode>; 3],
+    leader: &ModelNode,
 ) -> Option<String> {
     let settled = match kind {
         ProtocolKind::Raft => return None,
@@ -254,7 +254,7 @@ pub fn inherits(
     };
     let status = leader.replica.status();
     let disks = nodes.each_ref().map(|node| node.lost.as_ref().unwrap_or(&node.disk));
-    let quorums = commits.iter().map(|set| those_at(set, &disks));
+    let quorums = commits.iter().map(|set| select(set, &disks));
     let mut all = quorums.flat_map(|disks| settled(&disks, status.ballot));
     let lacks = all.find(|entry| {
         entry.index >= status.first && leader.replica.entry(entry.index) != Some(*entry)
@@ -264,7 +264,7 @@ pub fn inherits(
 }
 
 /// What stands at these places.
-fn those_at<T: Copy>(set: &[usize], all: &[T; 3]) -> Vec<T> {
+fn select<T: Copy>(set: &[usize], all: &[T; 3]) -> Vec<T> {
     set.iter().filter_map(|at| all.get(*at).copied()).collect()
 }
 
@@ -274,7 +274,7 @@ fn those_at<T: Copy>(set: &[usize], all: &[T; 3]) -> Vec<T> {
 pub fn survives(
     kind: ProtocolKind,
     claims: &[Vec<usize>],
-    nodes: [&Node; 3],
+    nodes: [&ModelNode; 3],
     ghost: &Ghost,
 ) -> Option<String> {
     let survives = match kind {
@@ -282,12 +282,12 @@ pub fn survives(
         ProtocolKind::Paxos => paxos::rules::survives,
         ProtocolKind::Zab => zab::rules::survives,
     };
-    for nodes in claims.iter().map(|set| those_at(set, &nodes)) {
+    for nodes in claims.iter().map(|set| select(set, &nodes)) {
         if nodes.iter().any(|node| node.non_voting()) {
             continue;
         }
-        let disks: Vec<&Disk> = nodes.iter().map(|node| &node.disk).collect();
-        if let Some(entry) = ghost.chosen.iter().find(|entry| !survives(entry, &disks)) {
+        let disks: Vec<&DurableState> = nodes.iter().map(|node| &node.disk).collect();
+        if let Some(entry) = ghost.committed.iter().find(|entry| !survives(entry, &disks)) {
             let who: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
             let (who, index, ballot) = (who.join(" and "), entry.index, entry.ballot);
             return Some(format!(

@@ -69,11 +69,11 @@ pub struct Scope {
     /// What may happen.
     pub budget: Budget,
     /// Who may stand for leader when its timer says so.
-    pub those_at: &'static [u64],
+    pub candidates: &'static [u64],
     /// Where clients may read.
     pub reading: &'static [u64],
     /// Who may lose its power or its disk.
-    pub frail: &'static [u64],
+    pub may_fail: &'static [u64],
     /// Whether pre-votes are asked by messages. If not, the first that is asked
     /// for is granted, whoever asks: that is more than any real voter grants.
     pub pre_votes: bool,
@@ -102,9 +102,9 @@ pub const QUIET: Scope = Scope {
     quorums: MAJORITIES,
     start: Start::Led,
     budget: NOTHING,
-    those_at: &[2, 3],
+    candidates: &[2, 3],
     reading: &[1, 2],
-    frail: &[1, 2, 3],
+    may_fail: &[1, 2, 3],
     pre_votes: false,
     slow: &[1, 2, 3],
     sync: Sync::Whole,

@@ -7,9 +7,9 @@ mod moves;
 use crate::action::Action;
 use crate::ghost::Ghost;
 use crate::intern::{Interner, Map, Set};
-use crate::kernel::{Kernel, Outcome};
-use crate::net::{Flight, Net};
-use crate::node::Node;
+use crate::kernel::{Kernel, Transition};
+use crate::net::{SentMessage, MessageSet};
+use crate::node::ModelNode;
 use crate::rules;
 use crate::scope::Scope;
 use consensus::protocol::ProtocolKind;
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 /// A state of the world, by the numbers of its parts. Equal states have equal numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct State {
+pub struct GlobalState {
     nodes: [u32; 3],
     net: u32,
     ghost: u32,
@@ -36,7 +36,7 @@ pub struct Move {
 
 /// A way from the start to a broken rule.
 #[derive(Debug)]
-pub struct Violation {
+pub struct Counterexample {
     /// The rule's own words.
     pub what: String,
     /// The steps, the last of which breaks it.
@@ -45,7 +45,7 @@ pub struct Violation {
 
 /// What an exploration came to.
 #[derive(Debug)]
-pub struct Report {
+pub struct SearchReport {
     /// Distinct states.
     pub states: usize,
     /// Steps that were looked at.
@@ -59,10 +59,10 @@ pub struct Report {
     /// Whether no state is left whose steps were not looked at.
     pub exhausted: bool,
     /// The first broken rule.
-    pub violation: Option<Violation>,
+    pub violation: Option<Counterexample>,
 }
 
-impl Report {
+impl SearchReport {
     /// The figures in one line.
     #[must_use]
     pub fn line(&self, scope: &Scope) -> String {
@@ -86,11 +86,11 @@ pub struct Search<'a> {
     claims: Vec<Vec<usize>>,
     commits: Vec<Vec<usize>>,
     kernel: Kernel,
-    nets: Interner<Net>,
+    nets: Interner<MessageSet>,
     ghosts: Interner<Ghost>,
-    states: Vec<State>,
+    states: Vec<GlobalState>,
     /// How each state was reached first.
-    ways: Vec<(u32, Move, u32)>,
+    parents: Vec<(u32, Move, u32)>,
     /// The nets that were met with these nodes and this memory, but for those
     /// that are within another.
     seen: Map<([u32; 3], u32), Vec<u32>>,
@@ -99,7 +99,7 @@ pub struct Search<'a> {
     transitions: u64,
     expanded: usize,
     /// What broke before the start was reached.
-    broken: Option<Violation>,
+    broken: Option<Counterexample>,
 }
 
 impl<'a> Search<'a> {
@@ -114,7 +114,7 @@ impl<'a> Search<'a> {
             nets: Interner::default(),
             ghosts: Interner::default(),
             states: Vec::new(),
-            ways: Vec::new(),
+            parents: Vec::new(),
             seen: Map::default(),
             matched: Set::default(),
             joined: Map::default(),
@@ -128,25 +128,25 @@ impl<'a> Search<'a> {
             Ok(start) => search.push(start, 0, Move { at: 0, action: Action::Tick }),
             Err(what) => {
                 search.push(cold, 0, Move { at: 0, action: Action::Tick });
-                search.broken = Some(Violation { what, steps });
+                search.broken = Some(Counterexample { what, steps });
             }
         }
         search
     }
 
     /// Looks at everything, up to `states_max` states.
-    pub fn run(&mut self, states_max: usize) -> Report {
+    pub fn run(&mut self, states_max: usize) -> SearchReport {
         let begun = Instant::now();
         let mut violation = self.broken.take();
         let mut at = 0;
         while violation.is_none() && at < self.states.len() && self.states.len() <= states_max {
             if let Err((what, last)) = self.expand(at) {
-                violation = Some(Violation { what, steps: self.way(at, last) });
+                violation = Some(Counterexample { what, steps: self.path_to(at, last) });
             }
             at += 1;
         }
-        let depth = self.ways.last().map(|(.., depth)| *depth);
-        Report {
+        let depth = self.parents.last().map(|(.., depth)| *depth);
+        SearchReport {
             states: self.expanded,
             transitions: self.transitions,
             depth: depth.unwrap_or(0),
@@ -165,19 +165,19 @@ impl<'a> Search<'a> {
 
     /// The message with this number.
     #[must_use]
-    pub fn message(&self, number: u32) -> Flight {
+    pub fn message(&self, number: u32) -> SentMessage {
         self.kernel.messages.get(number).as_ref().clone()
     }
 
     /// Takes the steps again from the start, and says what each node did; with
     /// answers to messages that changed nothing, where a later step needs them.
-    pub fn replay(&mut self, steps: &[Move]) -> Vec<(Move, Rc<Outcome>)> {
+    pub fn replay(&mut self, steps: &[Move]) -> Vec<(Move, Rc<Transition>)> {
         let mut outcomes = Vec::new();
         let Some(mut state) = self.states.first().copied() else { return Vec::new() };
         for step in steps {
-            if let Ok((spoken, moves)) = self.saturate(state) {
+            if let Ok((saturated, moves)) = self.saturate(state) {
                 outcomes.extend(moves.into_iter().map(|it| self.outcomes(state, it, true)));
-                state = spoken;
+                state = saturated;
             }
             outcomes.push(self.outcomes(state, *step, false));
             state = self.step(state, *step).unwrap_or(state);
@@ -185,15 +185,15 @@ impl<'a> Search<'a> {
         needed(outcomes)
     }
 
-    fn outcomes(&mut self, state: State, step: Move, beside: bool) -> (Move, Rc<Outcome>, bool) {
+    fn outcomes(&mut self, state: GlobalState, step: Move, beside: bool) -> (Move, Rc<Transition>, bool) {
         let node = state.nodes.get(step.at).copied().unwrap_or_default();
         (step, self.kernel.outcome(node, step.action, self.scope), beside)
     }
 
-    fn way(&self, mut at: usize, last: Move) -> Vec<Move> {
+    fn path_to(&self, mut at: usize, last: Move) -> Vec<Move> {
         let mut steps = vec![last];
         while at != 0 {
-            let Some((from, step, _)) = self.ways.get(at) else { break };
+            let Some((from, step, _)) = self.parents.get(at) else { break };
             steps.push(*step);
             at = *from as usize;
         }
@@ -207,35 +207,35 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         let (state, _) = self.saturate(state)?;
-        if !self.is_greatest(state) && !self.is_news(state) {
+        if !self.is_greatest(state) && !self.insert_if_new(state) {
             return Ok(());
         }
         self.expanded += 1;
         for step in self.moves(state) {
             self.transitions += 1;
             let next = self.step(state, step).map_err(|what| (what, step))?;
-            if next != state && self.is_news(next) {
+            if next != state && self.insert_if_new(next) {
                 self.push(next, at, step);
             }
         }
         Ok(())
     }
 
-    fn push(&mut self, state: State, from: usize, step: Move) {
+    fn push(&mut self, state: GlobalState, from: usize, step: Move) {
         self.states.push(state);
-        let depth = self.ways.get(from).map_or(0, |(.., depth)| depth + 1);
-        self.ways.push((u32::try_from(from).unwrap_or(u32::MAX), step, depth));
-        self.is_news(state);
+        let depth = self.parents.get(from).map_or(0, |(.., depth)| depth + 1);
+        self.parents.push((u32::try_from(from).unwrap_or(u32::MAX), step, depth));
+        self.insert_if_new(state);
     }
 
     /// Whether no state that was met has all its messages and more.
-    fn is_greatest(&self, state: State) -> bool {
+    fn is_greatest(&self, state: GlobalState) -> bool {
         let nets = self.seen.get(&(state.nodes, state.ghost));
         nets.is_some_and(|nets| nets.contains(&state.net))
     }
 
     /// Notes the state, unless one that was met has all its messages.
-    fn is_news(&mut self, state: State) -> bool {
+    fn insert_if_new(&mut self, state: GlobalState) -> bool {
         let nets = self.seen.entry((state.nodes, state.ghost)).or_default();
         let net = self.nets.get(state.net);
         if nets.iter().any(|old| net.within(self.nets.get(*old))) {
@@ -248,8 +248,8 @@ impl<'a> Search<'a> {
 
     /// Messages that change nothing where they come but are answered: the
     /// answers may as well be on their way.
-    fn saturate(&mut self, mut state: State) -> Result<(State, Vec<Move>), (String, Move)> {
-        let mut spoken = Vec::new();
+    fn saturate(&mut self, mut state: GlobalState) -> Result<(GlobalState, Vec<Move>), (String, Move)> {
+        let mut saturated = Vec::new();
         loop {
             let before = state.net;
             for step in self.moves(state) {
@@ -259,17 +259,17 @@ impl<'a> Search<'a> {
                 let next = self.step(state, step).map_err(|what| (what, step))?;
                 if next.nodes == state.nodes && next.ghost == state.ghost && next.net != state.net {
                     state = next;
-                    spoken.push(step);
+                    saturated.push(step);
                 }
             }
             if state.net == before {
-                return Ok((state, spoken));
+                return Ok((state, saturated));
             }
         }
     }
 
     /// Where a step leads, if it breaks no rule.
-    fn step(&mut self, state: State, step: Move) -> Result<State, String> {
+    fn step(&mut self, state: GlobalState, step: Move) -> Result<GlobalState, String> {
         let Move { at, action } = step;
         let before = state.nodes.get(at).copied().unwrap_or_default();
         let outcome = self.kernel.outcome(before, action, self.scope);
@@ -320,10 +320,10 @@ impl<'a> Search<'a> {
     /// What the observer makes of a step.
     fn observe(
         &mut self,
-        next: &State,
+        next: &GlobalState,
         at: usize,
         action: Action,
-        outcome: &Outcome,
+        outcome: &Transition,
     ) -> Result<u32, String> {
         let free =
             matches!(action, Action::ProtocolMessage { .. } | Action::Sync(_) | Action::QuorumLost);
@@ -332,14 +332,14 @@ impl<'a> Search<'a> {
         }
         let old = Rc::clone(self.ghosts.get(next.ghost));
         let mut ghost = old.as_ref().clone();
-        pay(&mut ghost, action);
+        spend_budget(&mut ghost, action);
         if let Action::Read(number) = action {
-            let least = ghost.chosen.len() as u64;
+            let least = ghost.committed.len() as u64;
             ghost.reads.push((crate::node::read_id(number).0, least));
         }
         let all = next.nodes.map(|node| Rc::clone(self.kernel.nodes.get(node)));
         let [a, b, c] = &all;
-        let nodes: [&Node; 3] = [a, b, c];
+        let nodes: [&ModelNode; 3] = [a, b, c];
         if outcome.news {
             let Some(node) = nodes.get(at) else { return Ok(next.ghost) };
             let kind = self.scope.protocol;
@@ -347,14 +347,14 @@ impl<'a> Search<'a> {
             let fault = rules::note(kind, enough, &mut ghost, nodes, node, &outcome.turn);
             fault.map_or(Ok(()), Err)?;
         }
-        if outcome.disk || ghost.chosen.len() > old.chosen.len() {
+        if outcome.disk || ghost.committed.len() > old.committed.len() {
             let kind = self.scope.protocol;
             rules::survives(kind, &self.claims, nodes, &ghost).map_or(Ok(()), Err)?;
         }
         Ok(if ghost == *old { next.ghost } else { self.ghosts.number(ghost) })
     }
 
-    fn match_logs(&mut self, next: &State, at: usize) -> Result<(), String> {
+    fn match_logs(&mut self, next: &GlobalState, at: usize) -> Result<(), String> {
         let changed = next.nodes.get(at).copied().unwrap_or_default();
         for other in next.nodes {
             let pair = (changed.min(other), changed.max(other));
@@ -368,7 +368,7 @@ impl<'a> Search<'a> {
 }
 
 /// What happened beside the way counts only if a message of it came later.
-fn needed(outcomes: Vec<(Move, Rc<Outcome>, bool)>) -> Vec<(Move, Rc<Outcome>)> {
+fn needed(outcomes: Vec<(Move, Rc<Transition>, bool)>) -> Vec<(Move, Rc<Transition>)> {
     let mut came: Set<u32> = Set::default();
     let mut kept = Vec::new();
     for (step, outcome, beside) in outcomes.into_iter().rev() {
@@ -385,7 +385,7 @@ fn needed(outcomes: Vec<(Move, Rc<Outcome>, bool)>) -> Vec<(Move, Rc<Outcome>)> 
 }
 
 /// What happens is taken from what may happen.
-const fn pay(ghost: &mut Ghost, action: Action) {
+const fn spend_budget(ghost: &mut Ghost, action: Action) {
     let left = &mut ghost.left;
     let spent = match action {
         Action::Timer { .. } => &mut left.stands,

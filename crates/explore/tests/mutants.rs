@@ -7,8 +7,8 @@
 
 use base::mutant::Mutant;
 use explore::scope::Scope;
-use explore::search::{Report, Search};
-use explore::{story, worlds};
+use explore::search::{SearchReport, Search};
+use explore::{trace, worlds};
 use std::io::Write;
 
 /// Each bug and the world in which it is hunted.
@@ -76,10 +76,10 @@ const HUNTS: &[(Mutant, &str)] = &[
 /// States that a bug may survive.
 const STATES_MAX: usize = 300_000;
 
-fn explore(scope: &Scope) -> (Report, String) {
+fn explore(scope: &Scope) -> (SearchReport, String) {
     let mut search = Search::new(scope);
     let report = search.run(STATES_MAX);
-    let told = report.violation.as_ref().map(|it| story::tell(&mut search, &it.steps, &it.what));
+    let told = report.violation.as_ref().map(|it| trace::render(&mut search, &it.steps, &it.what));
     (report, told.unwrap_or_default())
 }
 

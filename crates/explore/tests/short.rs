@@ -2,7 +2,7 @@
 
 use consensus::protocol::ProtocolKind;
 use explore::search::Search;
-use explore::{story, worlds};
+use explore::{trace, worlds};
 
 /// Far more than any of them has.
 const STATES_MAX: usize = 500_000;
@@ -14,7 +14,7 @@ fn no_rule_breaks(protocol: ProtocolKind) {
         println!("{}", report.line(scope));
         let name = scope.full_name();
         if let Some(violation) = &report.violation {
-            let told = story::tell(&mut search, &violation.steps, &violation.what);
+            let told = trace::render(&mut search, &violation.steps, &violation.what);
             panic!("{name}\n{told}");
         }
         assert!(report.exhausted, "{name}: more than {STATES_MAX} states");

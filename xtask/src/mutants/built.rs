@@ -1,7 +1,7 @@
 //! The one build in which the deliberate bugs are, and its programs.
 
 use crate::Outcome;
-use crate::built::{in_room, programs};
+use crate::built::{in_crate_dir, programs};
 use std::collections::BTreeSet;
 use std::process::Command;
 
@@ -19,9 +19,9 @@ pub(super) const NAMED: &str = "TRIMARAN_MUTANT";
 const BOUNDS: &str = "ulimit -v 6000000; ulimit -t 1800; exec \"$0\" \"$@\"";
 
 /// The programs that were built, each with the file that it was made of.
-pub(super) struct Tests(Vec<(String, String)>);
+pub(super) struct TestBinaries(Vec<(String, String)>);
 
-impl Tests {
+impl TestBinaries {
     /// Builds these files, and others that are called the same.
     pub(super) fn build(files: impl Iterator<Item = &'static str>) -> Result<Self, String> {
         let names: BTreeSet<&str> = files.map(name).collect();
@@ -38,8 +38,8 @@ impl Tests {
         let mut command = Command::new("sh");
         command.args(["-c", BOUNDS, program]);
         command.env_remove(NAMED);
-        let room = file.split_once("/tests/").map_or("", |(room, _)| room);
-        Ok(in_room(command, room))
+        let folder = file.split_once("/tests/").map_or("", |(folder, _)| folder);
+        Ok(in_crate_dir(command, folder))
     }
 
     /// Runs a test with its output passed through.

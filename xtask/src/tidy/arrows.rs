@@ -1,11 +1,11 @@
 //! Which room may import which: a crate is right only if it makes some import impossible.
 
-use super::tree::{Source, Tree};
-use super::{Finding, paths};
-use crate::metadata::{Kind, Metadata, Package};
+use super::tree::{SourceFile, RepoTree};
+use super::{Diagnostic, paths};
+use crate::metadata::{DependencyKind, CargoMetadata, Package};
 
 /// Every arrow there is. What is not here is refused.
-const ARROWS: &[(&str, &[&str])] = &[
+const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("consensus", &["base"]),
     ("kv", &["base"]),
@@ -24,7 +24,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Arrows for tests alone: from, to, reason.
-const TEST_ARROWS: &[(&str, &str, &str)] =
+const TEST_DEPENDENCIES: &[(&str, &str, &str)] =
     &[("node", "kv", "its tests send commands of etcd's data model")];
 
 /// Arrows that lead to one part of a room: from, to, the part, reason.
@@ -77,66 +77,66 @@ const OUTSIDE: &[(&str, &[&str])] = &[
 ];
 
 /// Looks at the dependency tables of the manifests.
-pub(super) fn manifests(metadata: &Metadata) -> Vec<Finding> {
+pub(super) fn manifests(metadata: &CargoMetadata) -> Vec<Diagnostic> {
     metadata.packages.iter().filter(|package| package.member).flat_map(manifest).collect()
 }
 
-fn manifest(package: &Package) -> Vec<Finding> {
+fn manifest(package: &Package) -> Vec<Diagnostic> {
     let from = package.name.as_str();
     let path = format!("{}/Cargo.toml", home(from));
-    let fault = |say| Finding::fault(&path, 1, "arrows", say);
-    let Some(allowed) = row(ARROWS, from) else {
-        let say =
+    let fault = |message| Diagnostic::fault(&path, 1, "arrows", message);
+    let Some(allowed) = row(DEPENDENCIES, from) else {
+        let message =
             "a new room needs its arrows in xtask/src/tidy/arrows.rs and a paper in docs/decisions";
-        return vec![fault(format!("`{from}`: {say}"))];
+        return vec![fault(format!("`{from}`: {message}"))];
     };
     let refused = package.dependencies.iter().filter_map(|dependency| {
         let to = dependency.name.as_str();
         if dependency.ours {
-            let excused = dependency.kind == Kind::Dev
-                && TEST_ARROWS.iter().any(|(f, t, _)| (*f, *t) == (from, to));
-            let say =
+            let excused = dependency.kind == DependencyKind::Dev
+                && TEST_DEPENDENCIES.iter().any(|(f, t, _)| (*f, *t) == (from, to));
+            let message =
                 || format!("`{from}` may not import `{to}`: the arrows are in ARCHITECTURE.md");
-            return (!allowed.contains(&to) && !excused).then(say);
+            return (!allowed.contains(&to) && !excused).then(message);
         }
-        let say =
+        let message =
             || format!("`{from}` may not link `{to}`: a room like this has few outside crates");
-        (!may_link(from, to, dependency.kind)).then(say)
+        (!may_link(from, to, dependency.kind)).then(message)
     });
     refused.map(fault).collect()
 }
 
-fn may_link(from: &str, to: &str, kind: Kind) -> bool {
+fn may_link(from: &str, to: &str, kind: DependencyKind) -> bool {
     let Some(linked) = row(OUTSIDE, from) else { return true };
     match kind {
-        Kind::Normal => linked.contains(&to),
-        Kind::Build => false,
-        Kind::Dev => true,
+        DependencyKind::Normal => linked.contains(&to),
+        DependencyKind::Build => false,
+        DependencyKind::Dev => true,
     }
 }
 
 /// Looks at the paths that the sources name.
-pub(super) fn imports(tree: &Tree) -> Vec<Finding> {
+pub(super) fn imports(tree: &RepoTree) -> Vec<Diagnostic> {
     let sources = tree.sources();
     sources.flat_map(|source| [narrow(&source), sideways(&source)].concat()).collect()
 }
 
-fn narrow(source: &Source<'_>) -> Vec<Finding> {
-    let rows: Vec<_> = NARROW.iter().filter(|(from, ..)| *from == source.room).collect();
+fn narrow(source: &SourceFile<'_>) -> Vec<Diagnostic> {
+    let rows: Vec<_> = NARROW.iter().filter(|(from, ..)| *from == source.crate_name).collect();
     let mut found = Vec::new();
     for named in paths::named(&source.file.code) {
-        let Some((room, inside)) = named.parts.split_first() else { continue };
+        let Some((crate_name, inside)) = named.parts.split_first() else { continue };
         let inside = inside.join("::");
-        let row = rows.iter().find(|(_, to, ..)| to == room);
+        let row = rows.iter().find(|(_, to, ..)| to == crate_name);
         if let Some((from, to, parts, why)) = row
             && !parts.iter().any(|part| begins(&inside, part))
         {
             let all = parts.iter().map(|part| format!("`{to}::{part}`")).collect::<Vec<_>>();
-            let say = format!(
+            let message = format!(
                 "`{from}` names `{to}::{inside}`, but may name only {}: {why}",
                 all.join(", ")
             );
-            found.push(Finding::fault(&source.file.path, named.line, "arrows", say));
+            found.push(Diagnostic::fault(&source.file.path, named.line, "arrows", message));
         }
     }
     found
@@ -146,16 +146,16 @@ fn begins(path: &str, part: &str) -> bool {
     path.strip_prefix(part).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
-fn sideways(source: &Source<'_>) -> Vec<Finding> {
+fn sideways(source: &SourceFile<'_>) -> Vec<Diagnostic> {
     let home = source.module.first().copied().unwrap_or_default();
     let row =
-        SIDEWAYS.iter().find(|(room, folders, _)| *room == source.room && folders.contains(&home));
+        SIDEWAYS.iter().find(|(crate_name, folders, _)| *crate_name == source.crate_name && folders.contains(&home));
     let Some((_, folders, why)) = row else { return Vec::new() };
     let names = paths::named(&source.file.code).into_iter().filter_map(|named| {
         let full = paths::resolve(&source.module, &named.parts)?;
         let to = full.first().filter(|to| **to != home && folders.contains(&to.as_str()))?;
-        let say = format!("`{home}` looks into `{to}`: {why}");
-        Some(Finding::fault(&source.file.path, named.line, "arrows", say))
+        let message = format!("`{home}` looks into `{to}`: {why}");
+        Some(Diagnostic::fault(&source.file.path, named.line, "arrows", message))
     });
     names.collect()
 }
@@ -164,17 +164,17 @@ fn row<'a>(table: &[(&str, &'a [&'a str])], name: &str) -> Option<&'a [&'a str]>
     table.iter().find(|(key, _)| *key == name).map(|(_, value)| *value)
 }
 
-fn home(room: &str) -> String {
-    if room == "xtask" { room.to_string() } else { format!("crates/{room}") }
+fn home(crate_name: &str) -> String {
+    if crate_name == "xtask" { crate_name.to_string() } else { format!("crates/{crate_name}") }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::tree::tree;
-    use super::{Kind, Metadata, Package, imports, manifests};
+    use super::{DependencyKind, CargoMetadata, Package, imports, manifests};
     use crate::metadata::Dependency;
 
-    fn refused(from: &str, to: &str, kind: Kind, ours: bool) -> bool {
+    fn refused(from: &str, to: &str, kind: DependencyKind, ours: bool) -> bool {
         let dependency = Dependency { name: to.into(), kind, ours, ..Dependency::default() };
         let package = Package {
             name: from.into(),
@@ -182,31 +182,31 @@ mod tests {
             dependencies: vec![dependency],
             ..Package::default()
         };
-        !manifests(&Metadata { packages: vec![package], ..Metadata::default() }).is_empty()
+        !manifests(&CargoMetadata { packages: vec![package], ..CargoMetadata::default() }).is_empty()
     }
 
     #[test]
     fn arrows_point_down() {
-        assert!(!refused("node", "consensus", Kind::Normal, true));
-        assert!(refused("consensus", "journal", Kind::Normal, true));
-        assert!(refused("consensus", "journal", Kind::Dev, true));
-        assert!(refused("server", "sim", Kind::Dev, true));
-        assert!(refused("sim", "server", Kind::Normal, true));
-        assert!(refused("cupboard", "base", Kind::Normal, true));
+        assert!(!refused("node", "consensus", DependencyKind::Normal, true));
+        assert!(refused("consensus", "journal", DependencyKind::Normal, true));
+        assert!(refused("consensus", "journal", DependencyKind::Dev, true));
+        assert!(refused("server", "sim", DependencyKind::Dev, true));
+        assert!(refused("sim", "server", DependencyKind::Normal, true));
+        assert!(refused("cupboard", "base", DependencyKind::Normal, true));
     }
 
     #[test]
     fn pure_rooms_link_little() {
-        assert!(refused("kv", "imbl", Kind::Normal, false));
-        assert!(refused("kv", "tokio", Kind::Normal, false));
-        assert!(!refused("kv", "proptest", Kind::Dev, false));
-        assert!(refused("api", "protox", Kind::Build, false));
-        assert!(refused("sim", "tokio", Kind::Normal, false));
-        assert!(!refused("server", "tokio", Kind::Normal, false));
+        assert!(refused("kv", "imbl", DependencyKind::Normal, false));
+        assert!(refused("kv", "tokio", DependencyKind::Normal, false));
+        assert!(!refused("kv", "proptest", DependencyKind::Dev, false));
+        assert!(refused("api", "protox", DependencyKind::Build, false));
+        assert!(refused("sim", "tokio", DependencyKind::Normal, false));
+        assert!(!refused("server", "tokio", DependencyKind::Normal, false));
     }
 
     fn says(path: &str, text: &str) -> Vec<String> {
-        imports(&tree(&[(path, text)])).into_iter().map(|found| found.say).collect()
+        imports(&tree(&[(path, text)])).into_iter().map(|found| found.message).collect()
     }
 
     #[test]

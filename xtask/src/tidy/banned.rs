@@ -1,8 +1,8 @@
 //! What must not be reached, and from where.
 
-use super::tree::{Source, Tree};
-use super::{Finding, PURE_ROOMS};
-use crate::metadata::Metadata;
+use super::tree::{SourceFile, RepoTree};
+use super::{Diagnostic, PURE_CRATES};
+use crate::metadata::CargoMetadata;
 
 /// Refused in the pure crates, tests apart: the name, the reason.
 const PURE: &[(&str, &str)] = &[
@@ -43,59 +43,59 @@ const IGNORED: &str = "#[ignore";
 const HEAD: &str = "#![cfg_attr(not(test), no_std)]";
 
 /// Reads the sources for banned names and the crate heads for their fence.
-pub(super) fn check(tree: &Tree) -> Vec<Finding> {
-    let mut found: Vec<Finding> = tree.sources().flat_map(|source| calls(&source)).collect();
+pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
+    let mut found: Vec<Diagnostic> = tree.sources().flat_map(|source| calls(&source)).collect();
     found.extend(tree.sources().filter_map(|source| head(&source)));
     found.extend(tree.files.iter().flat_map(|file| ignored(&file.path, &file.text)));
     found.extend(tree.files.iter().filter_map(|file| lints(&file.path, &file.text)));
     found
 }
 
-fn calls(source: &Source<'_>) -> Vec<Finding> {
+fn calls(source: &SourceFile<'_>) -> Vec<Diagnostic> {
     let mut bans: Vec<&(&str, &str)> = EVERYWHERE.iter().collect();
-    if PURE_ROOMS.contains(&source.room) {
+    if PURE_CRATES.contains(&source.crate_name) {
         bans.extend(PURE);
     }
-    if !TOOLS.contains(&source.room) {
+    if !TOOLS.contains(&source.crate_name) {
         bans.extend(PRINTS);
     }
     let mut found = Vec::new();
     for (number, line) in source.file.code.lines().enumerate() {
         for (name, why) in bans.iter().filter(|(name, _)| has_word(line, name)) {
-            let say = format!("`{name}` is banned here: {why}");
-            found.push(Finding::fault(&source.file.path, number + 1, "banned", say));
+            let message = format!("`{name}` is banned here: {why}");
+            found.push(Diagnostic::fault(&source.file.path, number + 1, "banned", message));
         }
     }
     found
 }
 
-fn head(source: &Source<'_>) -> Option<Finding> {
-    let crate_head = source.module.is_empty() && PURE_ROOMS.contains(&source.room);
-    let say = || format!("the head of a pure room says `{HEAD}`");
+fn head(source: &SourceFile<'_>) -> Option<Diagnostic> {
+    let crate_head = source.module.is_empty() && PURE_CRATES.contains(&source.crate_name);
+    let message = || format!("the head of a pure room says `{HEAD}`");
     (crate_head && !source.file.text.lines().any(|line| line == HEAD))
-        .then(|| Finding::fault(&source.file.path, 1, "banned", say()))
+        .then(|| Diagnostic::fault(&source.file.path, 1, "banned", message()))
 }
 
-fn ignored(path: &str, text: &str) -> Vec<Finding> {
+fn ignored(path: &str, text: &str) -> Vec<Diagnostic> {
     if !path.ends_with(".rs") {
         return Vec::new();
     }
     let masked = super::mask::code(text);
     let lines = masked.lines().enumerate().filter(|(_, line)| line.contains(IGNORED));
-    let say = "a test runs or is removed: no ignored tests";
-    lines.map(|(at, _)| Finding::fault(path, at + 1, "banned", say.to_string())).collect()
+    let message = "a test runs or is removed: no ignored tests";
+    lines.map(|(at, _)| Diagnostic::fault(path, at + 1, "banned", message.to_string())).collect()
 }
 
 /// Every crate takes the lints of the workspace, `unsafe_code = "forbid"` among them.
-fn lints(path: &str, text: &str) -> Option<Finding> {
+fn lints(path: &str, text: &str) -> Option<Diagnostic> {
     let manifest = path.ends_with("/Cargo.toml") && text.contains("[package]");
-    let say = || "`[lints] workspace = true` is missing: no crate is outside the fence".to_string();
+    let message = || "`[lints] workspace = true` is missing: no crate is outside the fence".to_string();
     (manifest && !text.contains("[lints]\nworkspace = true"))
-        .then(|| Finding::fault(path, 1, "banned", say()))
+        .then(|| Diagnostic::fault(path, 1, "banned", message()))
 }
 
 /// No manifest may build the deliberate bugs in.
-pub(super) fn features(metadata: &Metadata) -> Vec<Finding> {
+pub(super) fn features(metadata: &CargoMetadata) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for package in metadata.packages.iter().filter(|package| package.member) {
         let asked = package.dependencies.iter().flat_map(|dependency| &dependency.features);
@@ -104,9 +104,9 @@ pub(super) fn features(metadata: &Metadata) -> Vec<Finding> {
             .chain(given.flat_map(|(_, on)| on))
             .any(|feature| feature == MUTANTS || feature.ends_with(&format!("/{MUTANTS}")));
         if turned_on {
-            let say = format!("the feature `{MUTANTS}` is for `cargo xtask {MUTANTS}` alone");
+            let message = format!("the feature `{MUTANTS}` is for `cargo xtask {MUTANTS}` alone");
             let path = format!("crates/{}/Cargo.toml", package.name);
-            found.push(Finding::fault(&path, 1, "banned", say));
+            found.push(Diagnostic::fault(&path, 1, "banned", message));
         }
     }
     found
@@ -129,7 +129,7 @@ fn has_word(line: &str, word: &str) -> bool {
 mod tests {
     use super::super::tree::tree;
     use super::{HEAD, check, features};
-    use crate::metadata::{Dependency, Metadata, Package};
+    use crate::metadata::{Dependency, CargoMetadata, Package};
 
     fn count(path: &str, text: &str) -> usize {
         check(&tree(&[(path, text)])).len()
@@ -195,11 +195,11 @@ mod tests {
                 features: vec![(own.0.to_string(), owned(own.1))],
                 ..Package::default()
             };
-            super::features(&Metadata { packages: vec![package], ..Metadata::default() }).len()
+            super::features(&CargoMetadata { packages: vec![package], ..CargoMetadata::default() }).len()
         };
         assert_eq!(asks(&["mutants"], ("a", &[])), 1);
         assert_eq!(asks(&[], ("default", &["base/mutants"])), 1);
         assert_eq!(asks(&["std"], ("mutants", &["base/mutants"])), 0);
-        assert!(features(&Metadata::default()).is_empty());
+        assert!(features(&CargoMetadata::default()).is_empty());
     }
 }

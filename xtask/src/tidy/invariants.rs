@@ -1,10 +1,10 @@
 //! Every numbered promise stands in the book, and every line of the book in the code.
 
-use super::Finding;
-use super::tree::Tree;
+use super::Diagnostic;
+use super::tree::RepoTree;
 use std::collections::BTreeMap;
 
-const BOOK: &str = "docs/invariants.md";
+const CATALOG: &str = "docs/invariants.md";
 
 /// One row of the book: `| I7 | what holds | files that check it | its test |`.
 struct Row {
@@ -18,31 +18,31 @@ struct Row {
 }
 
 /// Compares the book with the sources, both ways.
-pub(super) fn check(tree: &Tree) -> Vec<Finding> {
+pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let uses = uses(tree);
-    let Some(book) = tree.file(BOOK) else {
-        let say = format!("{BOOK} is missing, but the code names invariants");
-        return uses.values().take(1).map(|(path, line)| fault(path, *line, &say)).collect();
+    let Some(catalog) = tree.file(CATALOG) else {
+        let message = format!("{CATALOG} is missing, but the code names invariants");
+        return uses.values().take(1).map(|(path, line)| fault(path, *line, &message)).collect();
     };
-    let rows = rows(&book.text);
+    let rows = rows(&catalog.text);
     let unwritten = uses.iter().filter(|(name, _)| !rows.contains_key(*name));
-    let mut found: Vec<Finding> = unwritten
+    let mut found: Vec<Diagnostic> = unwritten
         .map(|(name, (path, line))| {
-            fault(path, *line, &format!("{name} has no row in {BOOK}: write down what it promises"))
+            fault(path, *line, &format!("{name} has no row in {CATALOG}: write down what it promises"))
         })
         .collect();
     found.extend(rows.iter().flat_map(|(name, row)| unkept(tree, name, row)));
     found
 }
 
-fn fault(path: &str, line: usize, say: &str) -> Finding {
-    Finding::fault(path, line, "invariants", say.to_string())
+fn fault(path: &str, line: usize, message: &str) -> Diagnostic {
+    Diagnostic::fault(path, line, "invariants", message.to_string())
 }
 
 /// Where each invariant is first named in the sources.
-fn uses(tree: &Tree) -> BTreeMap<String, (&str, usize)> {
+fn uses(tree: &RepoTree) -> BTreeMap<String, (&str, usize)> {
     let mut uses = BTreeMap::new();
-    for source in tree.sources().filter(|source| source.room != "xtask") {
+    for source in tree.sources().filter(|source| source.crate_name != "xtask") {
         let code = source.file.code.as_str();
         for (at, call) in code.match_indices("invariant!(") {
             let rest = code.get(at + call.len()..).unwrap_or_default();
@@ -95,28 +95,28 @@ fn functions(column: &str) -> Vec<String> {
 }
 
 /// What a row says that is not so.
-fn unkept(tree: &Tree, name: &str, row: &Row) -> Vec<Finding> {
+fn unkept(tree: &RepoTree, name: &str, row: &Row) -> Vec<Diagnostic> {
     let all = row.checkers.iter().chain(&row.testers);
     let missing = all.filter(|path| tree.file(path).is_none());
-    let mut says: Vec<String> =
+    let mut messages: Vec<String> =
         missing.map(|path| format!("{name} names `{path}`, which does not exist")).collect();
-    let said = |path: &String| tree.file(path).is_some_and(|file| has_name(&file.text, name));
-    if !row.checkers.iter().any(said) {
-        says.push(format!(
+    let mentions = |path: &String| tree.file(path).is_some_and(|file| has_name(&file.text, name));
+    if !row.checkers.iter().any(mentions) {
+        messages.push(format!(
             "{name} is in none of the files that should check it: name the right one"
         ));
     }
     if row.testers.is_empty() {
-        says.push(format!("{name} has no test: name the file and the function"));
+        messages.push(format!("{name} has no test: name the file and the function"));
     }
     for test in &row.tests {
         let head = format!("fn {test}(");
         let mut testers = row.testers.iter().filter_map(|path| tree.file(path));
         if !testers.any(|file| file.text.contains(&head)) {
-            says.push(format!("{name} names the test `{test}`, which is not in its file"));
+            messages.push(format!("{name} names the test `{test}`, which is not in its file"));
         }
     }
-    says.iter().map(|say| fault(BOOK, row.line, say)).collect()
+    messages.iter().map(|message| fault(CATALOG, row.line, message)).collect()
 }
 
 fn has_name(text: &str, name: &str) -> bool {
@@ -130,10 +130,10 @@ fn has_name(text: &str, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::super::tree::tree;
-    use super::{BOOK, check};
+    use super::{CATALOG, check};
 
-    fn says(code: &str, book: &str) -> Vec<String> {
-        let tree = tree(&[("crates/kv/src/a.rs", code), (BOOK, book)]);
+    fn messages(code: &str, catalog: &str) -> Vec<String> {
+        let tree = tree(&[("crates/kv/src/a.rs", code), (CATALOG, catalog)]);
         check(&tree).into_iter().map(|found| found.to_string()).collect()
     }
 
@@ -146,14 +146,14 @@ mod tests {
 
     #[test]
     fn book_and_code_agree() {
-        assert_eq!(says(&code("I7"), ROW), Vec::<String>::new());
+        assert_eq!(messages(&code("I7"), ROW), Vec::<String>::new());
         let quoted = ROW.replacen("crates/kv/src/a.rs", "`crates/kv/src/a.rs` (`step`)", 1);
-        assert_eq!(says(&code("I7"), &quoted), Vec::<String>::new());
+        assert_eq!(messages(&code("I7"), &quoted), Vec::<String>::new());
     }
 
     #[test]
     fn an_unwritten_invariant_is_told() {
-        let found = says(&format!("\ninvariant!(I8, a);{}", code("I7")), ROW);
+        let found = messages(&format!("\ninvariant!(I8, a);{}", code("I7")), ROW);
         assert_eq!(found.len(), 1);
         assert!(found[0].starts_with("crates/kv/src/a.rs:2: invariants: I8 has no row"));
     }
@@ -161,13 +161,13 @@ mod tests {
     #[test]
     fn an_unkept_row_is_told() {
         let both = format!("{ROW}{}", ROW.replace("I7", "I70"));
-        assert!(says(&code("I70"), &both)[0].contains("I7 is in none of the files"));
+        assert!(messages(&code("I70"), &both)[0].contains("I7 is in none of the files"));
         let gone = ROW.replace("kv/src/a.rs |", "kv/src/gone.rs |");
-        assert!(says(&code("I7"), &gone)[0].contains("gone.rs`, which does not exist"));
+        assert!(messages(&code("I7"), &gone)[0].contains("gone.rs`, which does not exist"));
         let other = ROW.replace("they_grow", "they_shrink");
-        assert!(says(&code("I7"), &other)[0].contains("the test `they_shrink`"));
+        assert!(messages(&code("I7"), &other)[0].contains("the test `they_shrink`"));
         let none = "| I7 | revisions grow | crates/kv/src/a.rs | |\n";
-        assert!(says(&code("I7"), none)[0].contains("has no test"));
+        assert!(messages(&code("I7"), none)[0].contains("has no test"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 mod arrows;
 mod banned;
-mod circles;
+mod cycles;
 mod invariants;
 mod mask;
 mod paths;
@@ -15,51 +15,51 @@ use crate::{Outcome, metadata};
 use std::fmt;
 
 /// The crates without clock, socket, file, thread, environment or luck.
-const PURE_ROOMS: &[&str] = &["base", "consensus", "kv", "cluster", "journal", "node", "api"];
+const PURE_CRATES: &[&str] = &["base", "consensus", "kv", "cluster", "journal", "node", "api"];
 
 /// Something that a rule found.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Finding {
+struct Diagnostic {
     path: String,
     line: usize,
     rule: &'static str,
     /// What is wrong and what to do.
-    say: String,
-    weight: Weight,
+    message: String,
+    severity: Severity,
 }
 
 /// Whether a finding fails the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Weight {
+enum Severity {
     Fault,
     Warning,
 }
 
-impl Finding {
-    fn fault(path: &str, line: usize, rule: &'static str, say: String) -> Self {
-        Self { path: path.to_string(), line, rule, say, weight: Weight::Fault }
+impl Diagnostic {
+    fn fault(path: &str, line: usize, rule: &'static str, message: String) -> Self {
+        Self { path: path.to_string(), line, rule, message, severity: Severity::Fault }
     }
 
-    fn warning(path: &str, line: usize, rule: &'static str, say: String) -> Self {
-        Self { weight: Weight::Warning, ..Self::fault(path, line, rule, say) }
+    fn warning(path: &str, line: usize, rule: &'static str, message: String) -> Self {
+        Self { severity: Severity::Warning, ..Self::fault(path, line, rule, message) }
     }
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mark = if self.weight == Weight::Warning { "warning: " } else { "" };
-        write!(f, "{}:{}: {mark}{}: {}", self.path, self.line, self.rule, self.say)
+        let mark = if self.severity == Severity::Warning { "warning: " } else { "" };
+        write!(f, "{}:{}: {mark}{}: {}", self.path, self.line, self.rule, self.message)
     }
 }
 
 /// Reads the tree once and asks every rule.
 pub(crate) fn run() -> Outcome {
-    let tree = tree::Tree::read()?;
+    let tree = tree::RepoTree::read()?;
     let metadata = metadata::read()?;
     let mut found = Vec::new();
     found.extend(arrows::manifests(&metadata));
     found.extend(arrows::imports(&tree));
-    found.extend(circles::check(&tree));
+    found.extend(cycles::check(&tree));
     found.extend(sizes::check(&tree));
     found.extend(banned::check(&tree));
     found.extend(banned::features(&metadata));
@@ -69,7 +69,7 @@ pub(crate) fn run() -> Outcome {
     found.sort();
     found.dedup();
     found.iter().for_each(|finding| println!("{finding}"));
-    let faults = found.iter().filter(|finding| finding.weight == Weight::Fault).count();
+    let faults = found.iter().filter(|finding| finding.severity == Severity::Fault).count();
     println!(
         "tidy: {} files, {faults} faults, {} warnings",
         tree.files.len(),
@@ -80,14 +80,14 @@ pub(crate) fn run() -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use super::{Finding, Weight};
+    use super::{Diagnostic, Severity};
 
     #[test]
     fn a_finding_says_where_what_and_why() {
-        let fault = Finding::fault("a.rs", 3, "sizes", "too long".into());
+        let fault = Diagnostic::fault("a.rs", 3, "sizes", "too long".into());
         assert_eq!(fault.to_string(), "a.rs:3: sizes: too long");
-        let warning = Finding::warning("a.rs", 3, "sizes", "long".into());
+        let warning = Diagnostic::warning("a.rs", 3, "sizes", "long".into());
         assert_eq!(warning.to_string(), "a.rs:3: warning: sizes: long");
-        assert_eq!(warning.weight, Weight::Warning);
+        assert_eq!(warning.severity, Severity::Warning);
     }
 }

@@ -2,7 +2,7 @@
 
 /// One path with the line it stands on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Named {
+pub(super) struct PathRef {
     pub(super) line: usize,
     /// Its parts; `*` for everything.
     pub(super) parts: Vec<String>,
@@ -11,9 +11,9 @@ pub(super) struct Named {
 }
 
 /// Every path of two parts or more in masked code, and every `use`.
-pub(super) fn named(code: &str) -> Vec<Named> {
+pub(super) fn named(code: &str) -> Vec<PathRef> {
     let tokens = tokens(code);
-    let mut reader = Reader { tokens: &tokens, at: 0, found: Vec::new() };
+    let mut reader = PathParser { tokens: &tokens, at: 0, found: Vec::new() };
     while let Some(here) = reader.tokens.get(reader.at) {
         reader.one(here);
     }
@@ -42,19 +42,19 @@ pub(super) fn resolve(module: &[&str], parts: &[String]) -> Option<Vec<String>> 
 }
 
 #[derive(Debug)]
-struct Token {
+struct SourceToken {
     line: usize,
     text: String,
 }
 
-fn tokens(code: &str) -> Vec<Token> {
+fn tokens(code: &str) -> Vec<SourceToken> {
     let mut all = Vec::new();
     for (number, line) in code.lines().enumerate() {
         let mut rest = line.trim_start();
         while let Some(first) = rest.chars().next() {
             let length = token_length(rest, first);
             let (text, after) = rest.split_at(length);
-            all.push(Token { line: number + 1, text: text.to_string() });
+            all.push(SourceToken { line: number + 1, text: text.to_string() });
             rest = after.trim_start();
         }
     }
@@ -69,18 +69,18 @@ fn token_length(rest: &str, first: char) -> usize {
     if name > 0 { name } else { first.len_utf8() }
 }
 
-struct Reader<'a> {
-    tokens: &'a [Token],
+struct PathParser<'a> {
+    tokens: &'a [SourceToken],
     at: usize,
-    found: Vec<Named>,
+    found: Vec<PathRef>,
 }
 
-impl Reader<'_> {
+impl PathParser<'_> {
     fn text(&self, at: usize) -> &str {
         self.tokens.get(at).map_or("", |token| token.text.as_str())
     }
 
-    fn one(&mut self, here: &Token) {
+    fn one(&mut self, here: &SourceToken) {
         if here.text == "use" {
             self.at += 1;
             self.tree(&[]);
@@ -101,7 +101,7 @@ impl Reader<'_> {
     fn inline(&mut self, line: usize) {
         let parts = self.parts();
         if parts.len() > 1 {
-            self.found.push(Named { line, parts, used: false });
+            self.found.push(PathRef { line, parts, used: false });
         }
     }
 
@@ -138,7 +138,7 @@ impl Reader<'_> {
             "as" => self.at += 2,
             _ => {}
         }
-        self.found.push(Named { line, parts, used: true });
+        self.found.push(PathRef { line, parts, used: true });
     }
 
     fn branches(&mut self, before: &[String]) {

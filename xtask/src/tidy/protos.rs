@@ -3,8 +3,8 @@
 //! The generator takes a minute to compile, so nothing here runs it: a checksum of what it read and wrote says
 //! whether either has changed since.
 
-use super::Finding;
-use super::tree::{File, Tree};
+use super::Diagnostic;
+use super::tree::{RepoFile, RepoTree};
 use crate::Outcome;
 use crate::shell::{Program, root};
 use std::fs;
@@ -21,19 +21,19 @@ const GENERATOR: Program = Program {
 /// Generates the code anew.
 pub(crate) fn generate() -> Outcome {
     GENERATOR.run()?;
-    let checksum = checksum(&Tree::read()?);
+    let checksum = checksum(&RepoTree::read()?);
     fs::write(root().join(CHECKSUM), checksum).map_err(|why| format!("{CHECKSUM}: {why}"))
 }
 
-pub(super) fn check(tree: &Tree) -> Option<Finding> {
+pub(super) fn check(tree: &RepoTree) -> Option<Diagnostic> {
     let written = tree.file(CHECKSUM).map(|file| file.text.as_str()).unwrap_or_default();
-    let say = "not what the .proto files generate now; run `cargo xtask protos`".to_string();
-    (written != checksum(tree)).then(|| Finding::fault(CHECKSUM, 1, "protos", say))
+    let message = "not what the .proto files generate now; run `cargo xtask protos`".to_string();
+    (written != checksum(tree)).then(|| Diagnostic::fault(CHECKSUM, 1, "protos", message))
 }
 
 /// FNV-1a of the paths and texts, which the tree has in order.
-fn checksum(tree: &Tree) -> String {
-    let counts = |file: &&File| {
+fn checksum(tree: &RepoTree) -> String {
+    let counts = |file: &&RepoFile| {
         file.path != CHECKSUM && PATHS.iter().any(|path| file.path.starts_with(path))
     };
     let files = tree.files.iter().filter(counts);

@@ -1,7 +1,7 @@
 //! No room may eat the others.
 
-use super::tree::{Source, Tree};
-use super::{Finding, mask};
+use super::tree::{SourceFile, RepoTree};
+use super::{Diagnostic, mask};
 
 /// Lines of a file, tests apart.
 const FILE_MAX: usize = 800;
@@ -17,37 +17,37 @@ const BYTES_MAX: u64 = 1 << 20;
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[];
 
 /// Counts the lines of every source file and function, and weighs all files.
-pub(super) fn check(tree: &Tree) -> Vec<Finding> {
+pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let sources = tree.sources().flat_map(|source| file(&source).into_iter().chain(long(&source)));
     sources.chain(heavy(tree)).collect()
 }
 
-fn heavy(tree: &Tree) -> impl Iterator<Item = Finding> {
-    tree.weights.iter().filter(|(_, bytes)| *bytes > BYTES_MAX).map(|(path, bytes)| {
-        let say = format!("{bytes} bytes, at most {BYTES_MAX}: what a program makes stays out");
-        Finding::fault(path, 1, "sizes", say)
+fn heavy(tree: &RepoTree) -> impl Iterator<Item = Diagnostic> {
+    tree.sizes.iter().filter(|(_, bytes)| *bytes > BYTES_MAX).map(|(path, bytes)| {
+        let message = format!("{bytes} bytes, at most {BYTES_MAX}: what a program makes stays out");
+        Diagnostic::fault(path, 1, "sizes", message)
     })
 }
 
-fn file(source: &Source<'_>) -> Option<Finding> {
+fn file(source: &SourceFile<'_>) -> Option<Diagnostic> {
     let path = &source.file.path;
     let lines = lines_without_tests(source);
     if lines > FILE_MAX {
-        let say =
+        let message =
             format!("{lines} lines without tests, at most {FILE_MAX}: give a job its own file");
-        return Some(Finding::fault(path, 1, "sizes", say));
+        return Some(Diagnostic::fault(path, 1, "sizes", message));
     }
-    let say = || format!("{lines} lines without tests: does it do two jobs?");
-    (lines > FILE_LOOK).then(|| Finding::warning(path, 1, "sizes", say()))
+    let message = || format!("{lines} lines without tests: does it do two jobs?");
+    (lines > FILE_LOOK).then(|| Diagnostic::warning(path, 1, "sizes", message()))
 }
 
 /// Comments count, for they are read too.
-fn lines_without_tests(source: &Source<'_>) -> usize {
+fn lines_without_tests(source: &SourceFile<'_>) -> usize {
     let text = &source.file.text;
     text.lines().count() - mask::test_lines(&mask::code(text))
 }
 
-fn long<'a>(source: &Source<'a>) -> impl Iterator<Item = Finding> + use<'a> {
+fn long<'a>(source: &SourceFile<'a>) -> impl Iterator<Item = Diagnostic> + use<'a> {
     let path = source.file.path.as_str();
     functions(&source.file.code)
         .into_iter()
@@ -58,8 +58,8 @@ fn long<'a>(source: &Source<'a>) -> impl Iterator<Item = Finding> + use<'a> {
             function.lines > FUNCTION_MAX && !exempt
         })
         .map(move |Function { name, line, lines }| {
-            let say = format!("`{name}` has {lines} lines, at most {FUNCTION_MAX}: name its parts");
-            Finding::fault(path, line, "sizes", say)
+            let message = format!("`{name}` has {lines} lines, at most {FUNCTION_MAX}: name its parts");
+            Diagnostic::fault(path, line, "sizes", message)
         })
 }
 
@@ -115,28 +115,28 @@ fn body_end(from: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Weight;
+    use super::super::Severity;
     use super::super::tree::tree;
     use super::{check, functions};
 
-    fn weights(text: &str) -> Vec<Weight> {
+    fn sizes(text: &str) -> Vec<Severity> {
         check(&tree(&[("crates/kv/src/a.rs", text)]))
             .into_iter()
-            .map(|found| found.weight)
+            .map(|found| found.severity)
             .collect()
     }
 
     #[test]
     fn long_files_are_told() {
-        assert_eq!(weights(&"const A: u8 = 1;\n".repeat(450)), []);
-        assert_eq!(weights(&"const A: u8 = 1;\n".repeat(451)), [Weight::Warning]);
-        assert_eq!(weights(&"// why\n".repeat(801)), [Weight::Fault]);
+        assert_eq!(sizes(&"const A: u8 = 1;\n".repeat(450)), []);
+        assert_eq!(sizes(&"const A: u8 = 1;\n".repeat(451)), [Severity::Warning]);
+        assert_eq!(sizes(&"// why\n".repeat(801)), [Severity::Fault]);
     }
 
     #[test]
     fn heavy_files_are_told() {
         let mut tree = tree(&[]);
-        tree.weights = vec![("small.svg".into(), 1 << 20), ("run.log".into(), (1 << 20) + 1)];
+        tree.sizes = vec![("small.svg".into(), 1 << 20), ("run.log".into(), (1 << 20) + 1)];
         let paths: Vec<String> = check(&tree).into_iter().map(|found| found.path).collect();
         assert_eq!(paths, ["run.log"]);
     }
@@ -144,14 +144,14 @@ mod tests {
     #[test]
     fn tests_do_not_count() {
         let tests = format!("#[cfg(test)]\nmod tests {{\n{}}}\n", "fn a() {}\n".repeat(900));
-        assert_eq!(weights(&tests), []);
+        assert_eq!(sizes(&tests), []);
     }
 
     #[test]
     fn long_functions_are_told() {
         let body = |lines: usize| format!("fn a() {{\n{}}}\n", "b();\n".repeat(lines));
-        assert_eq!(weights(&body(68)), []);
-        assert_eq!(weights(&body(69)), [Weight::Fault]);
+        assert_eq!(sizes(&body(68)), []);
+        assert_eq!(sizes(&body(69)), [Severity::Fault]);
     }
 
     #[test]

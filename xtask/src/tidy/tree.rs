@@ -6,15 +6,15 @@ use std::collections::BTreeSet;
 
 /// The text files of the repository.
 #[derive(Debug, Default)]
-pub(super) struct Tree {
-    pub(super) files: Vec<File>,
+pub(super) struct RepoTree {
+    pub(super) files: Vec<RepoFile>,
     /// What every file takes, text or not, in bytes.
-    pub(super) weights: Vec<(String, u64)>,
+    pub(super) sizes: Vec<(String, u64)>,
 }
 
 /// One text file.
 #[derive(Debug)]
-pub(super) struct File {
+pub(super) struct RepoFile {
     /// Its path from the root, with `/`.
     pub(super) path: String,
     /// All of it.
@@ -25,7 +25,7 @@ pub(super) struct File {
     pub(super) test: bool,
 }
 
-impl Tree {
+impl RepoTree {
     /// Reads every file that is tracked, or new and not ignored.
     pub(super) fn read() -> Result<Self, String> {
         let list = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"];
@@ -36,14 +36,14 @@ impl Tree {
         let read =
             |path: &str| Some((path.to_string(), std::fs::read_to_string(root.join(path)).ok()?));
         let weigh = |path: &&str| Some((path.to_string(), root.join(path).metadata().ok()?.len()));
-        let weights = paths.iter().filter_map(weigh).collect();
-        Ok(Self { weights, ..Self::new(paths.into_iter().filter_map(read).collect()) })
+        let sizes = paths.iter().filter_map(weigh).collect();
+        Ok(Self { sizes, ..Self::new(paths.into_iter().filter_map(read).collect()) })
     }
 
     /// A tree of these paths and texts.
     pub(super) fn new(texts: Vec<(String, String)>) -> Self {
         let declared: BTreeSet<String> = texts.iter().flat_map(|(p, t)| test_files(p, t)).collect();
-        let file = |(path, text): (String, String)| File {
+        let file = |(path, text): (String, String)| RepoFile {
             code: if path.ends_with(".rs") {
                 mask::without_tests(&mask::code(&text))
             } else {
@@ -53,40 +53,40 @@ impl Tree {
             path,
             text,
         };
-        Self { files: texts.into_iter().map(file).collect(), weights: Vec::new() }
+        Self { files: texts.into_iter().map(file).collect(), sizes: Vec::new() }
     }
 
     /// The sources that are compiled into a program or library.
-    pub(super) fn sources(&self) -> impl Iterator<Item = Source<'_>> {
-        self.files.iter().filter(|file| !file.test).filter_map(Source::of)
+    pub(super) fn sources(&self) -> impl Iterator<Item = SourceFile<'_>> {
+        self.files.iter().filter(|file| !file.test).filter_map(SourceFile::of)
     }
 
     /// The file at this path.
-    pub(super) fn file(&self, path: &str) -> Option<&File> {
+    pub(super) fn file(&self, path: &str) -> Option<&RepoFile> {
         self.files.iter().find(|file| file.path == path)
     }
 }
 
 /// A file under some crate's `src/`.
 #[derive(Clone, Debug)]
-pub(super) struct Source<'a> {
-    pub(super) file: &'a File,
+pub(super) struct SourceFile<'a> {
+    pub(super) file: &'a RepoFile,
     /// The crate it belongs to.
-    pub(super) room: &'a str,
+    pub(super) crate_name: &'a str,
     /// Where its module stands in the crate; the root is empty.
     pub(super) module: Vec<&'a str>,
 }
 
-impl<'a> Source<'a> {
-    fn of(file: &'a File) -> Option<Self> {
+impl<'a> SourceFile<'a> {
+    fn of(file: &'a RepoFile) -> Option<Self> {
         let (home, inside) = file.path.split_once("/src/")?;
-        let room = home.rsplit('/').next()?;
+        let crate_name = home.rsplit('/').next()?;
         let stem = inside.strip_suffix(".rs")?;
         let mut module: Vec<&str> = stem.split('/').collect();
         if matches!(module.last(), Some(&"mod")) || matches!(stem, "lib" | "main") {
             module.pop();
         }
-        Some(Self { file, room, module })
+        Some(Self { file, crate_name, module })
     }
 }
 
@@ -108,8 +108,8 @@ fn test_files(path: &str, text: &str) -> Vec<String> {
 
 /// A tree for tests of rules.
 #[cfg(test)]
-pub(super) fn tree(texts: &[(&str, &str)]) -> Tree {
-    Tree::new(texts.iter().map(|(path, text)| (path.to_string(), text.to_string())).collect())
+pub(super) fn tree(texts: &[(&str, &str)]) -> RepoTree {
+    RepoTree::new(texts.iter().map(|(path, text)| (path.to_string(), text.to_string())).collect())
 }
 
 #[cfg(test)]
@@ -127,7 +127,7 @@ mod tests {
             ("crates/consensus/src/raft/elect.rs", ""),
             ("README.md", ""),
         ]);
-        let found: Vec<_> = tree.sources().map(|source| (source.room, source.module)).collect();
+        let found: Vec<_> = tree.sources().map(|source| (source.crate_name, source.module)).collect();
         assert_eq!(
             found,
             [("kv", vec![]), ("consensus", vec!["raft"]), ("consensus", vec!["raft", "elect"]),]

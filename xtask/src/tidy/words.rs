@@ -1,7 +1,7 @@
 //! The project speaks of itself only, and every file says what it is for.
 
-use super::Finding;
-use super::tree::{File, Tree};
+use super::Diagnostic;
+use super::tree::{RepoFile, RepoTree};
 
 /// Words that belong to somebody's machine or afternoon. They are written in
 /// two halves here, so that this file passes its own rule.
@@ -22,26 +22,26 @@ const FOREIGN: &[(&str, &str, &str)] = &[
 const REGISTRY: &str = "registry+https://github.com/rust-lang/crates.io-index";
 
 /// Reads every text file.
-pub(super) fn check(tree: &Tree) -> Vec<Finding> {
+pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     tree.files.iter().flat_map(file).collect()
 }
 
-fn file(file: &File) -> Vec<Finding> {
+fn file(file: &RepoFile) -> Vec<Diagnostic> {
     let mut found = foreign(file);
     found.extend(opening(file));
     found.extend(registries(file));
     found
 }
 
-fn foreign(file: &File) -> Vec<Finding> {
+fn foreign(file: &RepoFile) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for (number, line) in file.text.lines().enumerate() {
         let lower = line.to_lowercase();
         for (head, tail, why) in FOREIGN {
             let word = format!("{head}{tail}");
             if lower.contains(&word) {
-                let say = format!("`{word}`: {why}");
-                found.push(Finding::fault(&file.path, number + 1, "words", say));
+                let message = format!("`{word}`: {why}");
+                found.push(Diagnostic::fault(&file.path, number + 1, "words", message));
             }
         }
     }
@@ -49,16 +49,16 @@ fn foreign(file: &File) -> Vec<Finding> {
 }
 
 /// A Rust file's first words say what it is for, if a person wrote it.
-fn opening(file: &File) -> Option<Finding> {
+fn opening(file: &RepoFile) -> Option<Diagnostic> {
     let written = file.path.ends_with(".rs") && !file.path.contains("/generated/");
     let first = file.text.lines().next().unwrap_or_default();
-    let says = first.strip_prefix("//! ").is_some_and(|rest| rest.trim().len() > 3);
-    let say = "a file begins with `//!` and a sentence that says what it is for".to_string();
-    (written && !says).then(|| Finding::fault(&file.path, 1, "words", say))
+    let has_header = first.strip_prefix("//! ").is_some_and(|rest| rest.trim().len() > 3);
+    let message = "a file begins with `//!` and a sentence that says what it is for".to_string();
+    (written && !has_header).then(|| Diagnostic::fault(&file.path, 1, "words", message))
 }
 
 /// Nobody's private registry may be needed to build this.
-fn registries(file: &File) -> Vec<Finding> {
+fn registries(file: &RepoFile) -> Vec<Diagnostic> {
     let lock = file.path.ends_with("Cargo.lock");
     let config = file.path.ends_with(".cargo/config.toml");
     let wrong = |line: &str| {
@@ -67,8 +67,8 @@ fn registries(file: &File) -> Vec<Finding> {
             || (config && (line.starts_with("[source") || line.starts_with("[registr")))
     };
     let lines = file.text.lines().enumerate().filter(|(_, line)| wrong(line));
-    let say = "crates come from crates.io and nowhere else";
-    lines.map(|(at, _)| Finding::fault(&file.path, at + 1, "words", say.to_string())).collect()
+    let message = "crates come from crates.io and nowhere else";
+    lines.map(|(at, _)| Diagnostic::fault(&file.path, at + 1, "words", message.to_string())).collect()
 }
 
 #[cfg(test)]

@@ -11,11 +11,11 @@ pub(crate) enum SnapshotVerb {
   trimaran snapshot save backup.snap
   trimaran snapshot save orders.snap --keyspace orders
   trimaran --endpoints 10.0.0.2:2379 snapshot save backup.snap")]
-    Save(File),
+    Save(FileArgs),
     /// Check a file, and say what it holds
     #[command(before_help = "Examples:
   trimaran snapshot status backup.snap -w table")]
-    Status(File),
+    Status(FileArgs),
     /// Make the data directory of a member of a new cluster from a file
     #[command(before_help = "Examples:
   trimaran snapshot restore backup.snap --data-dir new --initial-cluster-token new
@@ -28,7 +28,7 @@ pub(crate) enum SnapshotVerb {
 
 /// One file. Counted by the verb itself, in etcdctl's words.
 #[derive(Args, Debug)]
-pub(crate) struct File {
+pub(crate) struct FileArgs {
     #[arg(value_name = "FILE")]
     pub(crate) words: Vec<OsString>,
 }

@@ -36,7 +36,7 @@ pub(crate) enum CertsVerb {
         #[arg(long)]
         name: Option<String>,
         #[command(flatten)]
-        making: Making,
+        making: IssueArgs,
     },
     /// Create a node's certificate, for its client port and its peer port
     Node {
@@ -46,14 +46,14 @@ pub(crate) enum CertsVerb {
         #[arg(value_name = "HOST", required = true)]
         hosts: Vec<String>,
         #[command(flatten)]
-        making: Making,
+        making: IssueArgs,
     },
     /// Create a client's certificate; the peer port does not accept it
     Client {
         /// The name of its user; its files are called by it
         name: String,
         #[command(flatten)]
-        making: Making,
+        making: IssueArgs,
     },
     /// List all certificates, with the days until they expire
     Ls,
@@ -66,7 +66,7 @@ pub(crate) enum CertsVerb {
 
 /// How certificates are made.
 #[derive(Args, Debug)]
-pub(crate) struct Making {
+pub(crate) struct IssueArgs {
     /// How many days it lasts [default: 3650 for a CA, else 365]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) days: Option<u16>,

@@ -9,7 +9,7 @@ use clap::Parser;
 use std::ffi::OsString;
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
-pub(crate) use store::Store;
+pub(crate) use store::CertStore;
 use tls::Certificate;
 
 /// How long an authority lasts, and what it signs.
@@ -19,7 +19,7 @@ pub(crate) const DAYS: u16 = 365;
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let words = std::iter::once(OsString::from("trimaran certs")).chain(words.iter().cloned());
     let args = CertsArgs::try_parse_from(words)?;
-    let store = Store { dir: args.dir };
+    let store = CertStore { dir: args.dir };
     let text = match args.verb {
         CertsVerb::Init { name, making } => {
             let name = name.unwrap_or_else(new_name);
@@ -54,7 +54,7 @@ pub(crate) fn new_name() -> String {
     format!("trimaran authority {:x}", since.as_millis())
 }
 
-fn made(store: &Store, name: &str) -> String {
+fn made(store: &CertStore, name: &str) -> String {
     let dir = store.dir.display();
     format!("{dir}/{name}.crt\n{dir}/{name}.key\n")
 }

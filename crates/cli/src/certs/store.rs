@@ -18,11 +18,11 @@ const HERE: [&str; 2] = ["localhost", "127.0.0.1"];
 
 /// Such a directory.
 #[derive(Clone, Debug)]
-pub(crate) struct Store {
+pub(crate) struct CertStore {
     pub(crate) dir: PathBuf,
 }
 
-impl Store {
+impl CertStore {
     /// A new authority.
     pub(crate) fn init(&self, name: &str, days: u16, force: bool) -> Result<(), Failure> {
         DirBuilder::new()

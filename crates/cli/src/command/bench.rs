@@ -1,9 +1,9 @@
 //! `bench`: how many puts or gets a cluster answers, and how fast.
 
-use super::load::{Load, Seen};
+use super::load::{Workload, LoadStats};
 use super::write;
 use crate::args::{BenchArgs, BenchVerb};
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::note::note;
 use crate::print::{Format, Lines};
@@ -22,7 +22,7 @@ const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), 
 
 pub(super) async fn run(
     verb: &BenchVerb,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let (name, args) = match verb {
@@ -42,8 +42,8 @@ pub(super) async fn run(
         }
     };
     let time = Duration::from_secs(args.seconds);
-    let load = Load { clients: args.clients, rate: args.rate, time };
-    let seen = match verb {
+    let load = Workload { clients: args.clients, rate: args.rate, time };
+    let stats = match verb {
         BenchVerb::Put(_) => load.run(put).await?,
         BenchVerb::Get { serializable, .. } => {
             note!("writing {keys} keys to read");
@@ -59,13 +59,13 @@ pub(super) async fn run(
         }
     };
     let text = if caller.format == Format::Lines(Lines::Json) {
-        json(name, &seen, time)
+        json(name, &stats, time)
     } else {
-        text(name, &seen, time)
+        text(name, &stats, time)
     };
     write(out, text.as_bytes())?;
-    match seen.failed.keys().next() {
-        Some(why) if seen.took.is_empty() => {
+    match stats.failed.keys().next() {
+        Some(why) if stats.took.is_empty() => {
             Err(Failure::error(format!("no request succeeded: {why}")))
         }
         _ => Ok(()),
@@ -97,7 +97,7 @@ where
 }
 
 /// Each has connections of its own, to one member after another.
-fn clients(args: &BenchArgs, caller: &Caller) -> Result<Arc<[Client]>, Failure> {
+fn clients(args: &BenchArgs, caller: &ClientContext) -> Result<Arc<[Client]>, Failure> {
     let endpoints = caller.endpoints.iter().cycle();
     let count = usize::try_from(args.clients.min(CONNECTIONS)).unwrap_or(1);
     let client = |endpoint: &String| {
@@ -119,39 +119,39 @@ fn key(number: u64) -> bytes::Bytes {
     format!("bench/{number:010}").into()
 }
 
-fn per_second(seen: &Seen, time: Duration) -> f64 {
-    seen.took.len() as f64 / time.as_secs_f64()
+fn per_second(stats: &LoadStats, time: Duration) -> f64 {
+    stats.took.len() as f64 / time.as_secs_f64()
 }
 
-fn text(name: &str, seen: &Seen, time: Duration) -> String {
+fn text(name: &str, stats: &LoadStats, time: Duration) -> String {
     let quantile = |(name, at): (&str, f64)| {
-        format!("{name} {:.2} ms", seen.took.value_at_quantile(at) as f64 / 1e6)
+        format!("{name} {:.2} ms", stats.took.value_at_quantile(at) as f64 / 1e6)
     };
     let latency = QUANTILES.map(quantile).join(", ");
     let mut text = format!(
         "{name} for {} s\n  throughput  {:.0} a second\n  latency     {latency}\n  errors      {}\n",
         time.as_secs(),
-        per_second(seen, time),
-        seen.errors()
+        per_second(stats, time),
+        stats.errors()
     );
-    for (why, count) in &seen.failed {
+    for (why, count) in &stats.failed {
         text.push_str(&format!("    {count} x {why}\n"));
     }
     text
 }
 
-fn json(name: &str, seen: &Seen, time: Duration) -> String {
+fn json(name: &str, stats: &LoadStats, time: Duration) -> String {
     let quantile = |(name, at): (&str, f64)| {
-        (name.to_owned(), json!(seen.took.value_at_quantile(at) as f64 / 1e3))
+        (name.to_owned(), json!(stats.took.value_at_quantile(at) as f64 / 1e3))
     };
     let latency: serde_json::Map<_, _> = QUANTILES.map(quantile).into_iter().collect();
     let object = json!({
         "bench": name,
         "seconds": time.as_secs(),
-        "operations": seen.took.len(),
-        "per_second": per_second(seen, time),
+        "operations": stats.took.len(),
+        "per_second": per_second(stats, time),
         "latency_us": latency,
-        "errors": seen.errors(),
+        "errors": stats.errors(),
     });
     format!("{object}\n")
 }

@@ -1,10 +1,10 @@
 //! `check perf`: whether the cluster bears a steady load of puts.
 
 use super::endpoint::endpoints;
-use super::load::{Load, Seen};
+use super::load::{Workload, LoadStats};
 use super::write;
 use crate::args::{CheckPerfArgs, CheckVerb};
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::key_range::KeyRange;
 use client::wire::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
@@ -19,14 +19,14 @@ const SPREAD: f64 = 0.1;
 
 pub(super) async fn run(
     verb: &CheckVerb,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let CheckVerb::Perf(args) = verb;
     let (rate, clients) = load(&args.load)?;
     let range = KeyRange::prefix(args.prefix.clone().into_bytes());
     refuse_if_taken(&range, args, caller).await?;
-    let load = Load { clients, rate: Some(rate), time: Duration::from_secs(args.seconds) };
+    let load = Workload { clients, rate: Some(rate), time: Duration::from_secs(args.seconds) };
     let (client, prefix) = (caller.client.clone().plain(), args.prefix.clone());
     let put = move |number| {
         let (key, value) =
@@ -35,11 +35,11 @@ pub(super) async fn run(
             (client.clone(), PutRequest { key, value, ..PutRequest::default() });
         async move { client.put(request).await.map(drop) }
     };
-    let seen = load.run(put).await?;
-    let (text, passed) = judge(&seen, rate, args.seconds);
+    let stats = load.run(put).await?;
+    let (text, passed) = judge(&stats, rate, args.seconds);
     tidy_up(range, args, caller, out).await?;
     write(out, text.as_bytes())?;
-    if passed { Ok(()) } else { Err(Failure::output()) }
+    if passed { Ok(()) } else { Err(Failure::reported()) }
 }
 
 /// So many puts a second, by so many clients.
@@ -56,7 +56,7 @@ fn load(name: &str) -> Result<(u64, u64), Failure> {
 async fn refuse_if_taken(
     range: &KeyRange,
     args: &CheckPerfArgs,
-    caller: &Caller,
+    caller: &ClientContext,
 ) -> Result<(), Failure> {
     let request = RangeRequest {
         key: range.key.clone().into(),
@@ -74,32 +74,32 @@ async fn refuse_if_taken(
 }
 
 /// The verdict in etcdctl's words.
-fn judge(seen: &Seen, rate: u64, seconds: u64) -> (String, bool) {
-    let per_second = seen.took.len() as f64 / seconds.max(1) as f64;
-    let (slowest, spread) = (seen.took.max() as f64 / 1e9, seen.took.stdev() / 1e9);
+fn judge(stats: &LoadStats, rate: u64, seconds: u64) -> (String, bool) {
+    let per_second = stats.took.len() as f64 / seconds.max(1) as f64;
+    let (slowest, spread) = (stats.took.max() as f64 / 1e9, stats.took.stdev() / 1e9);
     let mut out = String::new();
-    let mut passed = seen.failed.is_empty();
+    let mut passed = stats.failed.is_empty();
     if !passed {
         out.push_str("FAIL: too many errors\n");
     }
-    for (error, count) in &seen.failed {
+    for (error, count) in &stats.failed {
         out.push_str(&format!("FAIL: ERROR({error}) -> {count}\n"));
     }
-    let mut say = |holds: bool, well: String, badly: String| {
+    let mut record = |holds: bool, well: String, badly: String| {
         passed &= holds;
         out.push_str(&if holds { format!("PASS: {well}\n") } else { format!("FAIL: {badly}\n") });
     };
-    say(
+    record(
         per_second > rate as f64 * RATE_SHARE,
         format!("Throughput is {per_second:.0} writes/s"),
         format!("Throughput too low: {per_second:.0} writes/s"),
     );
-    say(
+    record(
         slowest <= SLOWEST,
         format!("Slowest request took {slowest:.6}s"),
         format!("Slowest request took too long: {slowest:.6}s"),
     );
-    say(
+    record(
         spread <= SPREAD,
         format!("Stddev is {spread:.6}s"),
         format!("Stddev too high: {spread:.6}s"),
@@ -111,7 +111,7 @@ fn judge(seen: &Seen, rate: u64, seconds: u64) -> (String, bool) {
 async fn tidy_up(
     range: KeyRange,
     args: &CheckPerfArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let request =
@@ -137,12 +137,12 @@ mod tests {
 
     #[test]
     fn a_steady_load_passes_and_a_halting_one_does_not() {
-        let seen = |took: &[u64]| {
-            let mut seen = Seen::default();
-            took.iter().for_each(|ms| seen.add(Duration::from_millis(*ms), Ok(())));
-            seen
+        let stats = |took: &[u64]| {
+            let mut stats = LoadStats::default();
+            took.iter().for_each(|ms| stats.add(Duration::from_millis(*ms), Ok(())));
+            stats
         };
-        let steady = seen(&[1; 300]);
+        let steady = stats(&[1; 300]);
         let (text, passed) = judge(&steady, 150, 2);
         assert_eq!(
             text,
@@ -150,7 +150,7 @@ mod tests {
              PASS: Stddev is 0.000000s\nPASS\n"
         );
         assert!(passed);
-        let halting = Seen { failed: [("no".into(), 1)].into(), ..seen(&[1, 900]) };
+        let halting = LoadStats { failed: [("no".into(), 1)].into(), ..stats(&[1, 900]) };
         let (text, passed) = judge(&halting, 150, 2);
         assert!(text.contains("FAIL: Throughput too low: 1 writes/s\n"), "{text}");
         assert!(text.contains("FAIL: Slowest request took too long: 0.900"), "{text}");

@@ -1,7 +1,7 @@
 //! What `lock` and `elect` have in common: to be the first in a queue, and to stay so.
 
 use super::write;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::stop::Stop;
 use client::wire::RangeRequest;
@@ -14,7 +14,7 @@ use std::os::unix::ffi::OsStrExt;
 pub(super) async fn claim(
     ttl: i64,
     (name, value): (&OsStr, &OsStr),
-    caller: &Caller,
+    caller: &ClientContext,
     stop: &mut Stop,
 ) -> Result<(Session, Claim), Failure> {
     let session = caller.client.session(ttl).await?;
@@ -37,7 +37,7 @@ pub(super) async fn claim(
 pub(super) async fn stay(
     session: &Session,
     claim: &Claim,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
     stop: &mut Stop,
 ) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! Asking everybody how the shards are that he holds.
 
-use super::everybody::{Reached, everybody};
-use crate::caller::Caller;
+use super::fan_out::{Reached, query_members};
+use crate::caller::ClientContext;
 use crate::cluster_status::ClusterStatus;
 use crate::failure::Failure;
 use client::own::KeyspacesResponse;
@@ -9,17 +9,17 @@ use client::wire::Member;
 use tokio::time::timeout;
 
 /// Asks every member what it holds. One that does not answer is left out.
-pub(super) async fn cluster_status(caller: &Caller) -> Result<ClusterStatus, Failure> {
+pub(super) async fn cluster_status(caller: &ClientContext) -> Result<ClusterStatus, Failure> {
     of(caller, caller.client.members().await?.members).await
 }
 
 /// The same of these members. A member without a leader cannot list the keyspaces; any other one can.
-pub(super) async fn of(caller: &Caller, members: Vec<Member>) -> Result<ClusterStatus, Failure> {
+pub(super) async fn of(caller: &ClientContext, members: Vec<Member>) -> Result<ClusterStatus, Failure> {
     // Whoever has no leader would wait for one, and all others with it.
-    let patience = caller.timeouts.dial;
-    let ask =
-        move |it: Reached| async move { timeout(patience, it.client.keyspaces()).await.ok()?.ok() };
-    let answers = everybody(caller, &members, ask).await;
+    let time_limit = caller.timeouts.dial;
+    let query =
+        move |it: Reached| async move { timeout(time_limit, it.client.keyspaces()).await.ok()?.ok() };
+    let answers = query_members(caller, &members, query).await;
     let listed = match answers.iter().flatten().next() {
         Some(answer) => answer.clone(),
         None => caller.client.keyspaces().await?,

@@ -2,14 +2,14 @@
 
 use super::{number, write};
 use crate::args::CompactionArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use client::wire::CompactionRequest;
 use std::io::Write;
 
 pub(super) async fn run(
     args: &CompactionArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let [revision] = args.words.as_slice() else {

@@ -2,15 +2,15 @@
 
 use super::write;
 use crate::args::DelArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
-use crate::key_range::{KeyRange, Reach};
+use crate::key_range::{KeyRange, RangeFlags};
 use client::wire::DeleteRangeRequest;
 use std::io::Write;
 
 pub(super) async fn run(
     args: &DelArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let printer = caller.printer()?;
@@ -20,7 +20,7 @@ pub(super) async fn run(
 
 /// What is asked for.
 pub(super) fn request(args: &DelArgs) -> Result<DeleteRangeRequest, Failure> {
-    let reach = Reach { prefix: args.prefix, from_key: args.from_key };
+    let reach = RangeFlags { prefix: args.prefix, from_key: args.from_key };
     let range = KeyRange::of(&args.words, reach, "del")?;
     Ok(DeleteRangeRequest {
         key: range.key.into(),

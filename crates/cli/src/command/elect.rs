@@ -3,7 +3,7 @@
 use super::claim::{claim, stay};
 use super::write;
 use crate::args::ElectArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::stop::Stop;
 use client::wire::RangeResponse;
@@ -16,7 +16,7 @@ const TTL: i64 = 60;
 
 pub(super) async fn run(
     args: &ElectArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     match (&args.words[..], args.listen) {
@@ -32,7 +32,7 @@ pub(super) async fn run(
 
 async fn campaign(
     words: (&OsStr, &OsStr),
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let mut stop = Stop::listen()?;
@@ -45,7 +45,7 @@ async fn campaign(
 
 async fn listen(
     name: &OsStr,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let (printer, mut stop) = (caller.printer()?, Stop::listen()?);

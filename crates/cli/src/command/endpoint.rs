@@ -1,12 +1,12 @@
 //! `endpoint status`, `health` and `hashkv`: how single members are.
 
-use super::everybody::{reach, together};
+use super::fan_out::{reach, join_all};
 use super::write;
 use crate::args::{EndpointArgs, EndpointVerb};
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::note::note;
-use crate::print::{self, Format, Hash, Health, Lines, Status};
+use crate::print::{self, Format, Hash, Health, Lines, EndpointStatus};
 use client::wire::RangeRequest;
 use client::{Client, Error};
 use std::io::Write;
@@ -14,7 +14,7 @@ use std::time::Instant;
 
 pub(super) async fn run(
     args: &EndpointArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let endpoints = endpoints(caller, args.cluster).await?;
@@ -27,12 +27,12 @@ pub(super) async fn run(
 
 /// Those that were named, or where every member says that it can be called. Who asks for all members
 /// is not told of some: a member whose address leads to another one is an error.
-pub(super) async fn endpoints(caller: &Caller, cluster: bool) -> Result<Vec<String>, Failure> {
+pub(super) async fn endpoints(caller: &ClientContext, cluster: bool) -> Result<Vec<String>, Failure> {
     if !cluster {
         return Ok(caller.endpoints.clone());
     }
     let members = caller.client.members().await?.members;
-    let answers = together(members.iter().map(|member| reach(caller, member))).await;
+    let answers = join_all(members.iter().map(|member| reach(caller, member))).await;
     for (member, answer) in members.iter().zip(answers) {
         if let Some(Err(Some(url))) = answer {
             let (name, id) = (&member.name, member.id);
@@ -47,10 +47,10 @@ pub(super) async fn endpoints(caller: &Caller, cluster: bool) -> Result<Vec<Stri
 
 /// Asks every endpoint at the same time: a silent one must not keep the others
 /// waiting. The answers come in the order of the endpoints.
-pub(super) async fn each<T, F>(
-    caller: &Caller,
+pub(super) async fn query_endpoints<T, F>(
+    caller: &ClientContext,
     endpoints: &[String],
-    ask: impl Fn(Client) -> F,
+    query: impl Fn(Client) -> F,
 ) -> Result<Vec<(String, T)>, Failure>
 where
     F: Future<Output = T> + Send + 'static,
@@ -58,7 +58,7 @@ where
 {
     let mut asked = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
-        asked.push((endpoint.clone(), tokio::spawn(ask(caller.of(endpoint)?))));
+        asked.push((endpoint.clone(), tokio::spawn(query(caller.of(endpoint)?))));
     }
     let mut answers = Vec::with_capacity(asked.len());
     for (endpoint, answer) in asked {
@@ -70,19 +70,19 @@ where
 
 async fn status(
     protocol: bool,
-    caller: &Caller,
+    caller: &ClientContext,
     endpoints: &[String],
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
-    let ask = |client: Client| async move { client.status_and_protocol().await };
-    let answers = each(caller, endpoints, ask).await?;
+    let query = |client: Client| async move { client.status_and_protocol().await };
+    let answers = query_endpoints(caller, endpoints, query).await?;
     let mut failed = false;
     let mut statuses = Vec::new();
     for (endpoint, answer) in answers {
         match answer {
-            Ok((answer, spoken)) => {
-                let spoken = protocol.then(|| spoken.unwrap_or_else(|| "unknown".into()));
-                statuses.push(Status { endpoint, answer, protocol: spoken });
+            Ok((answer, reported)) => {
+                let reported = protocol.then(|| reported.unwrap_or_else(|| "unknown".into()));
+                statuses.push(EndpointStatus { endpoint, answer, protocol: reported });
             }
             Err(error) => {
                 note!("Failed to get the status of endpoint {endpoint} ({error})");
@@ -91,19 +91,19 @@ async fn status(
         }
     }
     write(out, &print::statuses(caller.format, &statuses))?;
-    if failed { Err(Failure::output()) } else { Ok(()) }
+    if failed { Err(Failure::reported()) } else { Ok(()) }
 }
 
 async fn hash_kv(
     revision: i64,
-    caller: &Caller,
+    caller: &ClientContext,
     endpoints: &[String],
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
-    let ask = move |client: Client| async move { client.hash_kv(revision).await };
+    let query = move |client: Client| async move { client.hash_kv(revision).await };
     let mut last = None;
     let mut hashes = Vec::new();
-    for (endpoint, answer) in each(caller, endpoints, ask).await? {
+    for (endpoint, answer) in query_endpoints(caller, endpoints, query).await? {
         match answer {
             Ok(answer) => hashes.push(Hash { endpoint, answer }),
             Err(error) => {
@@ -117,11 +117,11 @@ async fn hash_kv(
 }
 
 async fn health(
-    caller: &Caller,
+    caller: &ClientContext,
     endpoints: &[String],
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
-    let answers = each(caller, endpoints, |client| async move {
+    let answers = query_endpoints(caller, endpoints, |client| async move {
         let began = Instant::now();
         let error = trouble(&client).await;
         (began.elapsed(), error)

@@ -1,31 +1,31 @@
 //! `events`: what happened in the cluster lately, as all members tell it.
 
-use super::everybody::{Reached, everybody};
+use super::fan_out::{Reached, query_members};
 use super::write;
 use crate::args::EventsArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
-use crate::print::{self, Happened};
+use crate::print::{self, MemberEvent};
 use client::wire::Member;
 use std::io::Write;
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// Between two looks with `--follow`.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(
     args: &EventsArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
-    let mut told: Vec<Happened> = Vec::new();
+    let mut printed: Vec<MemberEvent> = Vec::new();
     loop {
         let all = events(caller).await?;
-        let news = all.iter().filter(|event| !told.contains(event));
-        let wanted = |event: &&Happened| args.code.as_ref().is_none_or(|code| *code == event.code);
-        let mut news: Vec<Happened> = news.filter(wanted).cloned().collect();
-        if told.is_empty() && args.limit > 0 {
+        let news = all.iter().filter(|event| !printed.contains(event));
+        let wanted = |event: &&MemberEvent| args.code.as_ref().is_none_or(|code| *code == event.code);
+        let mut news: Vec<MemberEvent> = news.filter(wanted).cloned().collect();
+        if printed.is_empty() && args.limit > 0 {
             let more = news.len().saturating_sub(args.limit);
             news.drain(..more);
         }
@@ -33,21 +33,21 @@ pub(super) async fn run(
         if !args.follow {
             return Ok(());
         }
-        told = all;
-        sleep(LOOK_EVERY).await;
+        printed = all;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Everything that members remember, in the order of their clocks. One that does not answer is
 /// left out.
-async fn events(caller: &Caller) -> Result<Vec<Happened>, Failure> {
+async fn events(caller: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
     let members = caller.client.members().await?.members;
-    let ask = |it: Reached| async move { it.client.events().await.ok() };
-    let answers = everybody(caller, &members, ask).await;
+    let query = |it: Reached| async move { it.client.events().await.ok() };
+    let answers = query_members(caller, &members, query).await;
     let mut all = Vec::new();
     for (member, events) in members.iter().zip(answers) {
         let events = events.unwrap_or_default();
-        all.extend(events.into_iter().map(|event| Happened {
+        all.extend(events.into_iter().map(|event| MemberEvent {
             at_ms: event.at_ms,
             node: member.name.clone(),
             code: event.code,

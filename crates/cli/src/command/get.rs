@@ -2,9 +2,9 @@
 
 use super::write;
 use crate::args::GetArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
-use crate::key_range::{KeyRange, Reach};
+use crate::key_range::{KeyRange, RangeFlags};
 use crate::print::Lines;
 use client::wire::RangeRequest;
 use client::wire::range_request::{SortOrder, SortTarget};
@@ -12,7 +12,7 @@ use std::io::Write;
 
 pub(super) async fn run(
     args: &GetArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let (request, printer) = (request(args)?, caller.printer()?);
@@ -33,7 +33,7 @@ pub(super) async fn run(
 
 /// What is asked for.
 pub(super) fn request(args: &GetArgs) -> Result<RangeRequest, Failure> {
-    let reach = Reach { prefix: args.prefix, from_key: args.from_key };
+    let reach = RangeFlags { prefix: args.prefix, from_key: args.from_key };
     let range = KeyRange::of(&args.words, reach, "get")?;
     let (sort_order, sort_target) = sorting(&args.order, &args.sort_by)?;
     Ok(RangeRequest {

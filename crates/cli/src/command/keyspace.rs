@@ -3,10 +3,10 @@
 use super::cluster_status::cluster_status;
 use super::member::member;
 use super::rebalance;
-use super::settle::{Far, LOOK_EVERY, settle, shards_left};
+use super::settle::{Progress, POLL_INTERVAL, settle, shards_left};
 use super::write;
 use crate::args::{KeyspaceCreateArgs, KeyspaceRmArgs, KeyspaceVerb, NodeVerb, ShardVerb};
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::cluster_status::ClusterStatus;
 use crate::failure::Failure;
 use crate::print;
@@ -16,11 +16,11 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 /// How long a new keyspace may wait for the next of its shards to have a leader; they are there all the same.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Out<'a> = &'a mut (dyn Write + Send);
 
-pub(super) async fn run(verb: &KeyspaceVerb, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn run(verb: &KeyspaceVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     match verb {
         KeyspaceVerb::Create(args) => create(args, caller, out).await,
         KeyspaceVerb::Ls => {
@@ -45,13 +45,13 @@ pub(super) async fn run(verb: &KeyspaceVerb, caller: &Caller, out: Out<'_>) -> R
                 let now = cluster_status.keyspace(name).map(|keyspace| keyspace.replicas);
                 now.filter(|now| ![0, *replicas].contains(now))
             };
-            let far = |cluster_status: &ClusterStatus| match called_off(cluster_status) {
+            let progress = |cluster_status: &ClusterStatus| match called_off(cluster_status) {
                 Some(now) => {
                     Err(Failure::error(format!("called off: {name} is to have {now} replicas now")))
                 }
-                None => Far::there(name, there(cluster_status)),
+                None => Progress::there(name, there(cluster_status)),
             };
-            settle(caller, out, far).await
+            settle(caller, out, progress).await
         }
     }
 }
@@ -67,7 +67,7 @@ fn only(mut cluster_status: ClusterStatus, name: &str) -> Result<ClusterStatus, 
     Ok(cluster_status)
 }
 
-async fn create(args: &KeyspaceCreateArgs, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+async fn create(args: &KeyspaceCreateArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let begun = Instant::now();
     let partition = args.partition.as_deref().map(partition).transpose()?;
     let KeyspaceCreateArgs { name, shards, replicas, protocol, .. } = args;
@@ -99,7 +99,7 @@ async fn create(args: &KeyspaceCreateArgs, caller: &Caller, out: Out<'_>) -> Res
                  try: trimaran shard ls {name}"
             )));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -108,10 +108,10 @@ fn is_stuck(last: &mut (usize, Instant), led: usize, now: Instant) -> bool {
     if led > last.0 {
         *last = (led, now);
     }
-    now - last.1 > PATIENCE
+    now - last.1 > STALL_TIMEOUT
 }
 
-async fn remove(args: &KeyspaceRmArgs, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+async fn remove(args: &KeyspaceRmArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let cluster_status = cluster_status(caller).await?;
     let keys =
         cluster_status.keyspace(&args.name).map_or(0, |keyspace| cluster_status.keys(keyspace));
@@ -127,7 +127,7 @@ async fn remove(args: &KeyspaceRmArgs, caller: &Caller, out: Out<'_>) -> Result<
 }
 
 /// `shard`.
-pub(super) async fn shard(verb: &ShardVerb, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn shard(verb: &ShardVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let all = cluster_status(caller).await?;
     match verb {
         ShardVerb::Ls { keyspace: None } => write(out, &print::shards(caller.format, &all)),
@@ -139,7 +139,7 @@ pub(super) async fn shard(verb: &ShardVerb, caller: &Caller, out: Out<'_>) -> Re
             for it in without {
                 drained.push(member(std::slice::from_ref(it), caller).await?);
             }
-            write(out, rebalance::told(&all, &drained)?.as_bytes())
+            write(out, rebalance::describe_plan(&all, &drained)?.as_bytes())
         }
         ShardVerb::Move { keyspace: name, shard: number, members } => {
             let cluster_status = only(all, name)?;
@@ -164,19 +164,19 @@ pub(super) async fn shard(verb: &ShardVerb, caller: &Caller, out: Out<'_>) -> Re
                 let shard = cluster_status.keyspace(name)?.shards.get(*number)?;
                 Some(to.iter().all(|id| shard.nodes.contains(id)))
             };
-            let far = |cluster_status: &ClusterStatus| match wanted(cluster_status) {
+            let progress = |cluster_status: &ClusterStatus| match wanted(cluster_status) {
                 Some(false) => {
                     Err(Failure::error(format!("called off: {what} is to be elsewhere now")))
                 }
-                _ => Far::there(&what, there(cluster_status)),
+                _ => Progress::there(&what, there(cluster_status)),
             };
-            settle(caller, out, far).await
+            settle(caller, out, progress).await
         }
     }
 }
 
 /// `node`.
-pub(super) async fn node(verb: &NodeVerb, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn node(verb: &NodeVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     match verb {
         NodeVerb::Ls => {
             let cluster_status = cluster_status(caller).await?;
@@ -196,13 +196,13 @@ pub(super) async fn node(verb: &NodeVerb, caller: &Caller, out: Out<'_>) -> Resu
 }
 
 /// How far a member is that is to hold no shards.
-fn drained(name: &str, id: u64, cluster_status: &ClusterStatus) -> Result<Far, Failure> {
+fn drained(name: &str, id: u64, cluster_status: &ClusterStatus) -> Result<Progress, Failure> {
     let (line, done) = (shards_left(name, id, cluster_status), cluster_status.shards_at(id) == 0);
     let stays = cluster_status.members.iter().any(|member| member.id == id);
     if stays && !cluster_status.drained.contains(&id) {
         return Err(Failure::error(format!("called off: {name} may hold shards again")));
     }
-    Ok(Far { line, done })
+    Ok(Progress { line, done })
 }
 
 /// `/` or `/:2`.
@@ -234,10 +234,10 @@ mod tests {
         let begun = Instant::now();
         let mut last = (0, begun);
         for more in 1..10 {
-            assert!(!is_stuck(&mut last, more, begun + PATIENCE * more as u32), "{more}");
+            assert!(!is_stuck(&mut last, more, begun + STALL_TIMEOUT * more as u32), "{more}");
         }
-        assert!(!is_stuck(&mut last, 9, begun + PATIENCE * 10));
-        assert!(is_stuck(&mut last, 9, begun + PATIENCE * 11));
+        assert!(!is_stuck(&mut last, 9, begun + STALL_TIMEOUT * 10));
+        assert!(is_stuck(&mut last, 9, begun + STALL_TIMEOUT * 11));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::{number, write};
 use crate::args::{KeepAliveArgs, LeaseVerb, TimeToLiveArgs};
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use client::wire::{LeaseGrantRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest};
 use std::io::Write;
@@ -10,12 +10,12 @@ use std::time::Duration;
 
 /// etcd's client keeps a lease three times in its life, so that two renewals may
 /// be lost; and no more than twice a second.
-const RENEWALS_PER_LIFE: u32 = 3;
+const RENEWALS_PER_TTL: u32 = 3;
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(
     verb: &LeaseVerb,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     match verb {
@@ -33,7 +33,7 @@ pub(super) async fn run(
 
 async fn grant(
     words: &[String],
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let [ttl] = words else {
@@ -49,7 +49,7 @@ async fn grant(
 
 async fn revoke(
     words: &[String],
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let id = id_of(words, "lease revoke command needs 1 argument")?;
@@ -61,7 +61,7 @@ async fn revoke(
 
 async fn time_to_live(
     args: &TimeToLiveArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let id = id_of(&args.words, "lease timetolive command needs lease ID as argument")?;
@@ -74,7 +74,7 @@ async fn time_to_live(
 /// The code of a refusal is the odd one of etcdctl.
 async fn keep_alive_once(
     args: &KeepAliveArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let id = keep_alive_id(args)?;
@@ -88,7 +88,7 @@ async fn keep_alive_once(
 
 async fn keep_alive(
     args: &KeepAliveArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let id = keep_alive_id(args)?;
@@ -104,8 +104,8 @@ async fn keep_alive(
 }
 
 fn pause(answer: &LeaseKeepAliveResponse) -> Duration {
-    let life = Duration::from_secs(u64::try_from(answer.ttl).unwrap_or_default());
-    (life / RENEWALS_PER_LIFE).max(RENEWAL_PAUSE_MIN)
+    let ttl = Duration::from_secs(u64::try_from(answer.ttl).unwrap_or_default());
+    (ttl / RENEWALS_PER_TTL).max(RENEWAL_PAUSE_MIN)
 }
 
 fn keep_alive_id(args: &KeepAliveArgs) -> Result<i64, Failure> {

@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 const DIGITS: u8 = 4;
 
 /// Between two lines that tell how far it is.
-const TOLD_EVERY: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How many requests, and for how long.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Load {
+pub(super) struct Workload {
     /// Requests that are under way at once, at most.
     pub(super) clients: u64,
     /// Requests a second; nothing: as many as are answered.
@@ -26,21 +26,21 @@ pub(super) struct Load {
 }
 
 /// What became of the requests.
-pub(super) struct Seen {
+pub(super) struct LoadStats {
     /// Nanoseconds from when each was due until its answer: a cluster that stands still cannot hide it.
     pub(super) took: Histogram<u64>,
     /// How many failed, by what was said.
     pub(super) failed: BTreeMap<String, u64>,
 }
 
-impl Default for Seen {
+impl Default for LoadStats {
     fn default() -> Self {
         let took = Histogram::new(DIGITS).expect("so many digits can be kept");
         Self { took, failed: BTreeMap::new() }
     }
 }
 
-impl Seen {
+impl LoadStats {
     pub(super) fn add(&mut self, took: Duration, outcome: Result<(), client::Error>) {
         match outcome {
             Ok(()) => self.took += u64::try_from(took.as_nanos()).unwrap_or(u64::MAX),
@@ -60,12 +60,12 @@ impl Seen {
     }
 }
 
-impl Load {
+impl Workload {
     /// Makes requests, each with a number of its own, until the time is over.
     pub(super) async fn run<F>(
         self,
         request: impl Fn(u64) -> F + Clone + Send + 'static,
-    ) -> Result<Seen, Failure>
+    ) -> Result<LoadStats, Failure>
     where
         F: Future<Output = Result<(), client::Error>> + Send,
     {
@@ -73,22 +73,22 @@ impl Load {
         let client = |_| {
             let (request, next) = (request.clone(), Arc::clone(&next));
             tokio::spawn(async move {
-                let mut seen = Seen::default();
+                let mut stats = LoadStats::default();
                 while let Some((number, due)) = self.next(began, &next) {
                     tokio::time::sleep_until(due.into()).await;
                     let outcome = request(number).await;
-                    seen.add(due.elapsed(), outcome);
+                    stats.add(due.elapsed(), outcome);
                 }
-                seen
+                stats
             })
         };
         let clients: Vec<_> = (0..self.clients).map(client).collect();
-        let telling = tokio::spawn(self.tell(began, Arc::clone(&next)));
-        let mut all = Seen::default();
+        let reporter = tokio::spawn(self.report_progress(began, Arc::clone(&next)));
+        let mut all = LoadStats::default();
         for client in clients {
             all.join(client.await.map_err(|error| Failure::error(error.to_string()))?);
         }
-        telling.abort();
+        reporter.abort();
         Ok(all)
     }
 
@@ -106,9 +106,9 @@ impl Load {
     }
 
     /// Tells somebody who looks on how far it is.
-    async fn tell(self, began: Instant, next: Arc<AtomicU64>) {
+    async fn report_progress(self, began: Instant, next: Arc<AtomicU64>) {
         while std::io::stderr().is_terminal() {
-            tokio::time::sleep(TOLD_EVERY).await;
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
             let left = self.time.saturating_sub(began.elapsed()).as_secs();
             note!("{} requests, {left} s left", next.load(Ordering::Relaxed));
         }
@@ -121,8 +121,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_rate_is_kept_to_the_last_request() {
-        let load = Load { clients: 7, rate: Some(123), time: Duration::from_millis(100) };
-        let seen = load.run(|_| std::future::ready(Ok(()))).await.expect("it runs");
-        assert_eq!((seen.took.len(), seen.errors()), (13, 0));
+        let load = Workload { clients: 7, rate: Some(123), time: Duration::from_millis(100) };
+        let stats = load.run(|_| std::future::ready(Ok(()))).await.expect("it runs");
+        assert_eq!((stats.took.len(), stats.errors()), (13, 0));
     }
 }

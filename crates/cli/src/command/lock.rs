@@ -2,7 +2,7 @@
 
 use super::claim::{claim, stay};
 use crate::args::LockArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::note::note;
 use crate::stop::Stop;
@@ -16,7 +16,7 @@ use std::process::{Child, Command, ExitStatus};
 
 pub(super) async fn run(
     args: &LockArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let Some(name) = &args.name else {

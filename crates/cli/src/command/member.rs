@@ -1,17 +1,17 @@
 //! `member`: who belongs to the cluster, and who comes and goes.
 
-use super::removal::{Without, remove};
+use super::removal::{Removed, remove};
 use super::{number, write};
 use crate::args::{MemberAddArgs, MemberUpdateArgs, MemberVerb};
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
-use crate::print::{self, Change};
+use crate::print::{self, MemberChange};
 use client::wire::{Member, MemberAddRequest, MemberUpdateRequest};
 use std::io::Write;
 
 pub(super) async fn run(
     verb: &MemberVerb,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     match verb {
@@ -23,15 +23,15 @@ pub(super) async fn run(
         MemberVerb::Remove(args) => {
             let id = member(&args.words, caller).await?;
             let name = args.words.join(" ");
-            let Without { header, members } = remove((id, &name), caller, out).await?;
-            let change = Change { verb: "removed from", id };
+            let Removed { header, members } = remove((id, &name), caller, out).await?;
+            let change = MemberChange { verb: "removed from", id };
             write(out, &print::changed(caller.format, change, header, members))
         }
         MemberVerb::Update(args) => update(args, caller, out).await,
         MemberVerb::Promote(args) => {
             let id = member(&args.words, caller).await?;
             let answer = caller.client.promote_member(id).await?;
-            let change = Change { verb: "promoted in", id };
+            let change = MemberChange { verb: "promoted in", id };
             write(out, &print::changed(caller.format, change, answer.header, answer.members))
         }
     }
@@ -39,7 +39,7 @@ pub(super) async fn run(
 
 async fn add(
     args: &MemberAddArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let [name] = args.words.as_slice() else {
@@ -55,7 +55,7 @@ async fn add(
 
 async fn update(
     args: &MemberUpdateArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     if args.peer_urls.is_empty() {
@@ -64,12 +64,12 @@ async fn update(
     let id = member(&args.words, caller).await?;
     let request = MemberUpdateRequest { id, peer_urls: args.peer_urls.clone() };
     let answer = caller.client.update_member(request).await?;
-    let change = Change { verb: "updated in", id };
+    let change = MemberChange { verb: "updated in", id };
     write(out, &print::changed(caller.format, change, answer.header, answer.members))
 }
 
 /// The member that is meant: by its id, as etcdctl takes it, or by its name.
-pub(super) async fn member(words: &[String], caller: &Caller) -> Result<u64, Failure> {
+pub(super) async fn member(words: &[String], caller: &ClientContext) -> Result<u64, Failure> {
     let [word] = words else { return Err(Failure::arguments("member ID is not provided")) };
     find(word, &caller.client.members().await?.members)
 }

@@ -10,7 +10,7 @@ mod doctor;
 mod elect;
 mod endpoint;
 mod events;
-mod everybody;
+mod fan_out;
 mod get;
 mod keyspace;
 mod lease;
@@ -25,12 +25,12 @@ mod settle;
 mod snapshot;
 mod status;
 mod txn;
-mod upkeep;
+mod maintenance;
 mod users;
 mod watch;
 
 use crate::args::Verb;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use std::io::Write;
 
@@ -50,7 +50,7 @@ pub(crate) enum Stdin {
 /// Does what a verb says and prints the answer.
 pub(crate) async fn run(
     verb: &Verb,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
     stdin: Stdin,
 ) -> Result<(), Failure> {
@@ -64,9 +64,9 @@ pub(crate) async fn run(
         Verb::Lock(args) => lock::run(args, caller, out).await,
         Verb::Elect(args) => elect::run(args, caller, out).await,
         Verb::Compaction(args) => compaction::run(args, caller, out).await,
-        Verb::Alarm(verb) => upkeep::alarm(verb, caller, out).await,
-        Verb::MoveLeader(args) => upkeep::move_leader(args, caller, out).await,
-        Verb::Defrag(args) => upkeep::defrag(args, caller, out).await,
+        Verb::Alarm(verb) => maintenance::alarm(verb, caller, out).await,
+        Verb::MoveLeader(args) => maintenance::move_leader(args, caller, out).await,
+        Verb::Defrag(args) => maintenance::defrag(args, caller, out).await,
         Verb::Status(args) => status::run(args, caller, out).await,
         Verb::Doctor(args) => doctor::run(args, caller, out).await,
         Verb::Endpoint(args) => endpoint::run(args, caller, out).await,

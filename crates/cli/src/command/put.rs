@@ -2,7 +2,7 @@
 
 use super::{Stdin, number, write};
 use crate::args::PutArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use client::wire::PutRequest;
 use std::ffi::OsString;
@@ -11,7 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 
 pub(super) async fn run(
     args: &PutArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
     stdin: Stdin,
 ) -> Result<(), Failure> {

@@ -13,7 +13,7 @@ type Named<'a> = (String, &'a Shard);
 
 /// Every shard that would go elsewhere, and how many replicas would be copied, if these members
 /// held none.
-pub(super) fn told(cluster_status: &ClusterStatus, drained: &[u64]) -> Result<String, Failure> {
+pub(super) fn describe_plan(cluster_status: &ClusterStatus, drained: &[u64]) -> Result<String, Failure> {
     let node = |(domain, id): (u32, u64)| Node {
         id: NodeId(id),
         weight: 1,
@@ -66,7 +66,7 @@ fn names(cluster_status: &ClusterStatus, ids: &[u64]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::told;
+    use super::describe_plan;
     use crate::cluster_status::ClusterStatus;
     use client::own::{Keyspace, Shard};
     use client::wire::Member;
@@ -87,10 +87,10 @@ mod tests {
     #[test]
     fn a_plan_is_told_shard_by_shard() {
         let even = cluster_status(&[&[1, 2], &[2, 3], &[3, 4], &[4, 1]]);
-        assert_eq!(told(&even, &[]).ok().as_deref(), Some("everything is where it should be\n"));
-        let without = told(&even, &[4]).ok().unwrap_or_default();
+        assert_eq!(describe_plan(&even, &[]).ok().as_deref(), Some("everything is where it should be\n"));
+        let without = describe_plan(&even, &[4]).ok().unwrap_or_default();
         assert!(without.contains("orders 2: n3 n4 -> n"), "{without}");
         assert!(without.ends_with("same: 0\n") && without.contains("copy: 2"), "{without}");
-        assert!(told(&even, &[2, 3, 4]).is_err(), "one node for two replicas");
+        assert!(describe_plan(&even, &[2, 3, 4]).is_err(), "one node for two replicas");
     }
 }

@@ -1,8 +1,8 @@
 //! A member leaves for good. One that holds shards gives them up first, which may take a while.
 
-use super::settle::{Far, LOOK_EVERY, settle, shards_left};
+use super::settle::{Progress, POLL_INTERVAL, settle, shards_left};
 use super::write;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::print::{Format, Lines};
 use client::Error;
@@ -13,7 +13,7 @@ use std::io::Write;
 use tokio::time::sleep;
 
 /// The cluster without the member.
-pub(crate) struct Without {
+pub(crate) struct Removed {
     pub(crate) header: Option<ResponseHeader>,
     pub(crate) members: Vec<Member>,
 }
@@ -22,9 +22,9 @@ pub(crate) struct Without {
 /// stays one that holds less and less.
 pub(crate) async fn remove(
     (id, name): (u64, &str),
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
-) -> Result<Without, Failure> {
+) -> Result<Removed, Failure> {
     let before = holders(caller.client.keyspaces().await?.keyspaces);
     let for_people = caller.format == Format::Lines(Lines::Simple);
     if !for_people || !before.values().any(|nodes| nodes.contains(&id)) {
@@ -33,7 +33,7 @@ pub(crate) async fn remove(
     let without = tokio::select! {
         biased;
         without = ask_until_gone(id, caller) => without?,
-        Err(why) = tell(id, name, caller, out) => return Err(why),
+        Err(why) = report_progress(id, name, caller, out) => return Err(why),
     };
     let after = holders(caller.client.keyspaces().await?.keyspaces);
     let fewer = |(group, nodes): &(&u64, &Vec<u64>)| {
@@ -54,19 +54,19 @@ pub(crate) async fn remove(
 
 /// Says how many shards are still to go, from when the cluster has agreed that they go: a member may
 /// also be refused, or removed at once because it is dead.
-async fn tell(
+async fn report_progress(
     id: u64,
     name: &str,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     while !caller.client.keyspaces().await?.drained.contains(&id) {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     let hint = format!("to call it off: trimaran node undrain {name}");
     write(out, format!("{name} gives up its shards first; {hint}\n").as_bytes())?;
     let left =
-        |cluster_status: &_| Ok(Far { line: shards_left(name, id, cluster_status), done: false });
+        |cluster_status: &_| Ok(Progress { line: shards_left(name, id, cluster_status), done: false });
     settle(caller, out, left).await
 }
 
@@ -76,16 +76,16 @@ fn holders(keyspaces: Vec<Keyspace>) -> BTreeMap<u64, Vec<u64>> {
     shards.map(|Shard { group, nodes, .. }| (group, nodes)).collect()
 }
 
-async fn ask_until_gone(id: u64, caller: &Caller) -> Result<Without, Failure> {
+async fn ask_until_gone(id: u64, caller: &ClientContext) -> Result<Removed, Failure> {
     loop {
         match caller.client.remove_member(id).await {
-            Ok(answer) => return Ok(Without { header: answer.header, members: answer.members }),
+            Ok(answer) => return Ok(Removed { header: answer.header, members: answer.members }),
             Err(why) if why.holds_shards() => {}
             // It may have happened: then the members say so.
             Err(Error::UnknownOutcome { .. }) => {
                 let now = caller.client.members().await?;
                 if now.members.iter().all(|member| member.id != id) {
-                    return Ok(Without { header: now.header, members: now.members });
+                    return Ok(Removed { header: now.header, members: now.members });
                 }
             }
             Err(why) => return Err(why.into()),

@@ -2,7 +2,7 @@
 
 use super::cluster_status::cluster_status;
 use super::write;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::cluster_status::ClusterStatus;
 use crate::failure::Failure;
 use std::io::Write;
@@ -10,19 +10,19 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 /// Between two looks.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After so long without a change it is said why, as far as that can be seen.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How far something is.
-pub(super) struct Far {
+pub(super) struct Progress {
     /// For people; it is written whenever it changes.
     pub(super) line: String,
     /// Whether there is nothing more to wait for.
     pub(super) done: bool,
 }
 
-impl Far {
+impl Progress {
     /// So many of so many are there, or what they belong to is gone.
     pub(super) fn there(what: &str, there: Option<(usize, usize)>) -> Result<Self, Failure> {
         let (some, all) =
@@ -43,31 +43,31 @@ pub(super) fn shards_left(name: &str, id: u64, cluster_status: &ClusterStatus) -
 /// Looks until it is done, however long that takes: whoever has enough of it ends the command, and
 /// the cluster goes on.
 pub(super) async fn settle(
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
-    far: impl Fn(&ClusterStatus) -> Result<Far, Failure>,
+    progress: impl Fn(&ClusterStatus) -> Result<Progress, Failure>,
 ) -> Result<(), Failure> {
-    let (mut told, mut since) = (String::new(), Some(Instant::now()));
+    let (mut printed, mut since) = (String::new(), Some(Instant::now()));
     loop {
         let cluster_status = cluster_status(caller).await?;
-        let Far { line, done } = far(&cluster_status)?;
-        if line != told {
+        let Progress { line, done } = progress(&cluster_status)?;
+        if line != printed {
             write(out, format!("{line}\n").as_bytes())?;
-            (told, since) = (line, Some(Instant::now()));
-        } else if since.is_some_and(|since| since.elapsed() > PATIENCE) {
+            (printed, since) = (line, Some(Instant::now()));
+        } else if since.is_some_and(|since| since.elapsed() > STALL_TIMEOUT) {
             write(out, stuck(&cluster_status.leaderless()).as_bytes())?;
             since = None;
         }
         if done {
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Nothing has changed for long; `leaderless` are the shards that nobody leads.
 fn stuck(leaderless: &[String]) -> String {
-    let seconds = PATIENCE.as_secs();
+    let seconds = STALL_TIMEOUT.as_secs();
     let (why, hint) = match leaderless {
         [] => (String::new(), "trimaran events"),
         [one] => (format!(": {one} has no leader"), "trimaran shard ls"),
@@ -78,7 +78,7 @@ fn stuck(leaderless: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Far, stuck};
+    use super::{Progress, stuck};
 
     #[test]
     fn who_waits_for_long_is_told_why() {
@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn what_is_gone_is_not_waited_for() {
-        assert!(Far::there("orders", None).is_err());
-        let far = Far::there("orders", Some((2, 2))).expect("it is there");
-        assert_eq!((far.line.as_str(), far.done), ("orders: 2 of 2 there", true));
+        assert!(Progress::there("orders", None).is_err());
+        let progress = Progress::there("orders", Some((2, 2))).expect("it is there");
+        assert_eq!((progress.line.as_str(), progress.done), ("orders: 2 of 2 there", true));
     }
 }

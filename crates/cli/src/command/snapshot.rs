@@ -4,7 +4,7 @@ mod save;
 
 use super::write;
 use crate::args::{RestoreArgs, SnapshotVerb};
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::env;
 use crate::failure::Failure;
 use crate::note::note;
@@ -17,7 +17,7 @@ use std::path::Path;
 
 pub(super) async fn run(
     verb: &SnapshotVerb,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     match verb {
@@ -29,7 +29,7 @@ pub(super) async fn run(
 
 async fn save(
     words: &[OsString],
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let [path] = words else {
@@ -52,19 +52,19 @@ async fn save(
 
 fn status(
     words: &[OsString],
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let [path] = words else {
         return Err(Failure::arguments("snapshot status requires exactly one argument"));
     };
     let backup = backup::look(Path::new(path)).map_err(failure)?;
-    let parts: Vec<SnapshotStatus> = backup.parts.iter().map(told).collect();
+    let parts: Vec<SnapshotStatus> = backup.parts.iter().map(part_status).collect();
     write(out, &print::snapshot_status(caller.format, &parts, backup.size))
 }
 
 /// The hash is the beginning of the sum that the file, or the part of it, ends with.
-fn told(part: &Part) -> SnapshotStatus {
+fn part_status(part: &Part) -> SnapshotStatus {
     let [a, b, c, d, ..] = part.totals.sum;
     SnapshotStatus {
         keyspace: part.keyspace.clone(),
@@ -80,14 +80,14 @@ fn told(part: &Part) -> SnapshotStatus {
 
 fn restore(
     args: &RestoreArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let [path] = args.words.as_slice() else {
         return Err(Failure::arguments("snapshot restore requires exactly one argument"));
     };
     refuse_unknown(args)?;
-    let config = node::restored(args, &env::Process)?;
+    let config = node::restored(args, &env::ProcessEnv)?;
     let only = caller.keyspace.as_deref();
     let wanted = (only, !args.without_users);
     let restored = backup::restore(Path::new(path), wanted, &config).map_err(failure)?;
@@ -95,7 +95,7 @@ fn restore(
     parts.retain(|part| only.is_none_or(|only| part.keyspace == only));
     let text = format!(
         "Restored {} to {}, of member {} in the new cluster {cluster}\n",
-        print::restored(&parts.iter().map(told).collect::<Vec<_>>()),
+        print::restored(&parts.iter().map(part_status).collect::<Vec<_>>()),
         config.data_dir.display(),
         config.name,
     );

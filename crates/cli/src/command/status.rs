@@ -1,11 +1,11 @@
 //! `status`: the whole cluster on one screen.
 
-use super::everybody::{Reached, reach, together};
-use super::settle::LOOK_EVERY;
+use super::fan_out::{Reached, reach, join_all};
+use super::settle::POLL_INTERVAL;
 use super::{cluster_status, write};
 use crate::args::ClusterStatusArgs;
-use crate::caller::Caller;
-use crate::cluster_health::{ClusterHealth, Node, State, may_have_majority};
+use crate::caller::ClientContext;
+use crate::cluster_health::{ClusterHealth, NodeHealth, HealthState, may_have_majority};
 use crate::failure::Failure;
 use crate::note::note;
 use crate::print;
@@ -16,54 +16,54 @@ use tokio::time::{sleep, timeout};
 
 pub(super) async fn run(
     args: &ClusterStatusArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
-    let cluster_health = if args.wait { healthy(caller).await } else { look(caller).await? };
+    let cluster_health = if args.wait { healthy(caller).await } else { collect_facts(caller).await? };
     write(out, &print::cluster_health(caller.format, &cluster_health))?;
-    if cluster_health.state > State::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
+    if cluster_health.state > HealthState::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
 /// Looks until all is well, however long that takes, and says what it waits for.
-async fn healthy(caller: &Caller) -> ClusterHealth {
-    let mut told = String::new();
+async fn healthy(caller: &ClientContext) -> ClusterHealth {
+    let mut printed = String::new();
     loop {
-        let heard = match look(caller).await {
-            Ok(cluster_health) if cluster_health.state == State::Healthy => return cluster_health,
+        let heard = match collect_facts(caller).await {
+            Ok(cluster_health) if cluster_health.state == HealthState::Healthy => return cluster_health,
             Ok(cluster_health) => print::headline(&cluster_health),
             Err(failure) => failure.words(),
         };
-        if heard != told {
+        if heard != printed {
             note!("{}", heard.trim_end());
-            told = heard;
+            printed = heard;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Asks every member how it is. One that does not answer in the time of a connection is silent.
-pub(super) async fn look(caller: &Caller) -> Result<ClusterHealth, Failure> {
+pub(super) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealth, Failure> {
     let mut members = caller.client.known_members().await?.members;
     members.sort_by(|a, b| a.name.cmp(&b.name));
-    let patience = caller.timeouts.dial;
-    let answers = together(members.iter().map(|member| reach(caller, member))).await;
+    let time_limit = caller.timeouts.dial;
+    let answers = join_all(members.iter().map(|member| reach(caller, member))).await;
     let (mut nodes, mut protocol) = (Vec::with_capacity(members.len()), None);
     for (member, answer) in members.into_iter().zip(answers) {
-        let (output, astray) = match answer {
-            Some(Ok(Reached { output, protocol: spoken, .. })) => {
-                protocol = protocol.or(spoken);
-                (Some(output), None)
+        let (status, misrouted_url) = match answer {
+            Some(Ok(Reached { status, protocol: reported, .. })) => {
+                protocol = protocol.or(reported);
+                (Some(status), None)
             }
             silent => (None, silent.and_then(Result::err).flatten()),
         };
-        nodes.push(Node { member, output, astray });
+        nodes.push(NodeHealth { member, status, misrouted_url });
     }
     // Where keyspaces are is known to a majority alone; without one the question would only wait.
     let cluster_status = if may_have_majority(&nodes) {
-        let there = nodes.iter().filter(|node| node.output.is_some());
+        let there = nodes.iter().filter(|node| node.status.is_some());
         let there = there.map(|node| node.member.clone()).collect();
         // Each member has its time to be reached, and to answer.
-        timeout(patience * 3, cluster_status::of(caller, there)).await.ok().and_then(Result::ok)
+        timeout(time_limit * 3, cluster_status::of(caller, there)).await.ok().and_then(Result::ok)
     } else {
         None
     };

@@ -5,11 +5,11 @@ use crate::args::{
     AuthVerb, GrantPermissionArgs, RevokePermissionArgs, RoleVerb, UserAddArgs, UserGetArgs,
     UserVerb,
 };
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
-use crate::key_range::{KeyRange, Reach};
+use crate::key_range::{KeyRange, RangeFlags};
 use crate::password;
-use crate::print::users::{self as print, Named};
+use crate::print::users::{self as print, NameList};
 use client::Error;
 use client::authpb::{Permission, UserAddOptions, permission::Type};
 use client::wire::{
@@ -26,7 +26,7 @@ type Out<'a> = &'a mut (dyn Write + Send);
 
 const ROOT: &str = "root";
 
-pub(super) async fn auth(verb: &AuthVerb, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn auth(verb: &AuthVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let client = &caller.client;
     match verb {
         AuthVerb::Enable => {
@@ -34,7 +34,7 @@ pub(super) async fn auth(verb: &AuthVerb, caller: &Caller, out: Out<'_>) -> Resu
                 match client.auth_enable(AuthEnableRequest {}).await {
                     Ok(answer) => break answer.header,
                     // The last thing that is missing, as a rule.
-                    Err(error) if says(&error, "root user does not have root role") => {
+                    Err(error) if is_rejected_with(&error, "root user does not have root role") => {
                         make_root(caller).await?;
                     }
                     Err(error) => return Err(error.into()),
@@ -54,14 +54,14 @@ pub(super) async fn auth(verb: &AuthVerb, caller: &Caller, out: Out<'_>) -> Resu
 }
 
 /// Whether the server has refused with this text.
-fn says(error: &Error, text: &str) -> bool {
-    matches!(error, Error::Rejected { text: said, .. } if said.ends_with(text))
+fn is_rejected_with(error: &Error, text: &str) -> bool {
+    matches!(error, Error::Rejected { text: message, .. } if message.ends_with(text))
 }
 
-async fn make_root(caller: &Caller) -> Result<(), Failure> {
+async fn make_root(caller: &ClientContext) -> Result<(), Failure> {
     let made = caller.client.role_add(AuthRoleAddRequest { name: ROOT.into() }).await;
     if let Err(error) = made
-        && !says(&error, "role name already exists")
+        && !is_rejected_with(&error, "role name already exists")
     {
         return Err(error.into());
     }
@@ -70,7 +70,7 @@ async fn make_root(caller: &Caller) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn user(verb: &UserVerb, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn user(verb: &UserVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let client = &caller.client;
     match verb {
         UserVerb::Add(args) => add(args, caller, out).await,
@@ -78,7 +78,7 @@ pub(super) async fn user(verb: &UserVerb, caller: &Caller, out: Out<'_>) -> Resu
         UserVerb::List => {
             let answer = client.user_list(AuthUserListRequest {}).await?;
             let names =
-                Named { name: "users", field: "User", header: answer.header, names: answer.users };
+                NameList { name: "users", field: "User", header: answer.header, names: answer.users };
             write(out, &names.lines(caller.format.lines()?))
         }
         UserVerb::Delete(args) => {
@@ -98,23 +98,23 @@ pub(super) async fn user(verb: &UserVerb, caller: &Caller, out: Out<'_>) -> Resu
         UserVerb::GrantRole(args) => {
             let why = "user grant command requires user name and role name as its argument";
             let [user, role] = two(&args.words, why)?;
-            let said = format!("Role {role} is granted to user {user}");
+            let message = format!("Role {role} is granted to user {user}");
             let header =
                 client.user_grant_role(AuthUserGrantRoleRequest { user, role }).await?.header;
-            done(caller, out, header, said)
+            done(caller, out, header, message)
         }
         UserVerb::RevokeRole(args) => {
             let why = "user revoke-role requires user name and role name as its argument";
             let [name, role] = two(&args.words, why)?;
-            let said = format!("Role {role} is revoked from user {name}");
+            let message = format!("Role {role} is revoked from user {name}");
             let header =
                 client.user_revoke_role(AuthUserRevokeRoleRequest { name, role }).await?.header;
-            done(caller, out, header, said)
+            done(caller, out, header, message)
         }
     }
 }
 
-async fn add(args: &UserAddArgs, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+async fn add(args: &UserAddArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let word = one(&args.words, "user add command requires user name as its argument")?;
     let (name, password) = match word.split_once(':') {
         _ if args.no_password => (word, String::new()),
@@ -129,13 +129,13 @@ async fn add(args: &UserAddArgs, caller: &Caller, out: Out<'_>) -> Result<(), Fa
         }
     };
     let options = Some(UserAddOptions { no_password: args.no_password });
-    let said = format!("User {name} created");
+    let message = format!("User {name} created");
     let request = AuthUserAddRequest { name, password, options, hashed_password: String::new() };
     let header = caller.client.user_add(request).await?.header;
-    done(caller, out, header, said)
+    done(caller, out, header, message)
 }
 
-async fn get(args: &UserGetArgs, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+async fn get(args: &UserGetArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let name = one(&args.words, "user get command requires user name as its argument")?;
     let answer = caller.client.user_get(AuthUserGetRequest { name: name.clone() }).await?;
     if !args.detail {
@@ -163,7 +163,7 @@ fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
     Ok(password)
 }
 
-pub(super) async fn role(verb: &RoleVerb, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn role(verb: &RoleVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let client = &caller.client;
     match verb {
         RoleVerb::Add(args) => {
@@ -179,7 +179,7 @@ pub(super) async fn role(verb: &RoleVerb, caller: &Caller, out: Out<'_>) -> Resu
         RoleVerb::List => {
             let answer = client.role_list(AuthRoleListRequest {}).await?;
             let names =
-                Named { name: "roles", field: "Role", header: answer.header, names: answer.roles };
+                NameList { name: "roles", field: "Role", header: answer.header, names: answer.roles };
             write(out, &names.lines(caller.format.lines()?))
         }
         RoleVerb::Delete(args) => {
@@ -193,7 +193,7 @@ pub(super) async fn role(verb: &RoleVerb, caller: &Caller, out: Out<'_>) -> Resu
     }
 }
 
-async fn grant(args: &GrantPermissionArgs, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+async fn grant(args: &GrantPermissionArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let (Some([name, access]), keys @ [_, ..]) = split::<2>(&args.words) else {
         return Err(Failure::arguments(
             "role grant command requires role name, permission type, and key [endkey] as its argument",
@@ -207,13 +207,13 @@ async fn grant(args: &GrantPermissionArgs, caller: &Caller, out: Out<'_>) -> Res
     let range = range(keys, (args.prefix, args.from_key), "role grant-permission")?;
     let (key, range_end) = (range.key.into(), range.end.into());
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
-    let said = format!("Role {name} updated");
+    let message = format!("Role {name} updated");
     let request = AuthRoleGrantPermissionRequest { name, perm };
     let header = caller.client.role_grant_permission(request).await?.header;
-    done(caller, out, header, said)
+    done(caller, out, header, message)
 }
 
-async fn revoke(args: &RevokePermissionArgs, caller: &Caller, out: Out<'_>) -> Result<(), Failure> {
+async fn revoke(args: &RevokePermissionArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let (Some([role]), keys @ [_, ..]) = split::<1>(&args.words) else {
         return Err(Failure::arguments(
             "role revoke-permission command requires role name and key [endkey] as its argument",
@@ -228,11 +228,11 @@ async fn revoke(args: &RevokePermissionArgs, caller: &Caller, out: Out<'_>) -> R
         [0] => format!("range [{}, <open ended>", shown(&key)),
         end => format!("range [{}, {})", shown(&key), shown(end)),
     };
-    let said = format!("Permission of {what} is revoked from role {role}");
+    let message = format!("Permission of {what} is revoked from role {role}");
     let (key, range_end) = (key.into(), end.into());
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
     let header = caller.client.role_revoke_permission(request).await?.header;
-    done(caller, out, header, said)
+    done(caller, out, header, message)
 }
 
 /// The first words, and the keys behind them.
@@ -248,7 +248,7 @@ fn range(
     (prefix, from_key): (bool, bool),
     verb: &str,
 ) -> Result<KeyRange, Failure> {
-    KeyRange::of(keys, Reach { prefix, from_key }, verb)
+    KeyRange::of(keys, RangeFlags { prefix, from_key }, verb)
 }
 
 fn text(word: &OsString) -> String {
@@ -268,7 +268,7 @@ fn two(words: &[String], why: &str) -> Result<[String; 2], Failure> {
 
 /// Something is done: a sentence, or the header of the answer.
 fn done(
-    caller: &Caller,
+    caller: &ClientContext,
     out: Out<'_>,
     header: Option<ResponseHeader>,
     sentence: String,

@@ -2,7 +2,7 @@
 //! soon.
 
 use super::node::CLIENT;
-use crate::certs::{DAYS, Store};
+use crate::certs::{DAYS, CertStore};
 use crate::failure::Failure;
 use crate::key_file;
 use std::path::Path;
@@ -14,7 +14,7 @@ pub(super) const PASSWORD: &str = "root.password";
 const DAYS_LEFT_MIN: i64 = 7;
 
 /// Sees to it that there is an authority, a client and this node.
-pub(super) fn prepare(store: &Store, node: &str) -> Result<(), Failure> {
+pub(super) fn prepare(store: &CertStore, node: &str) -> Result<(), Failure> {
     let all = if store.dir.exists() { store.all()? } else { Vec::new() };
     let lasts =
         |name: &str| all.iter().any(|(known, it)| known == name && it.days_left() >= DAYS_LEFT_MIN);

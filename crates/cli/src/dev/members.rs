@@ -1,9 +1,9 @@
 //! Nodes that come to a running dev cluster, and nodes that leave it for good.
 
-use super::act::{caller, print, removed, running};
-use super::gap::stamp;
-use super::node::Node;
-use super::state::{Home, Member, State};
+use super::actions::{caller, print, removed, running};
+use super::downtime::stamp;
+use super::node::DevNode;
+use super::state::{ClusterDir, DevMember, DevState};
 use super::{plan, ports, ready, spawn, stop};
 use crate::command::removal;
 use crate::failure::Failure;
@@ -14,28 +14,28 @@ use std::time::{Duration, Instant};
 type Out<'a> = &'a mut (dyn Write + Send);
 
 /// How long a node that was removed may take to hear of it and to end by itself.
-const FAREWELL: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Another node joins, and this returns once it serves.
-pub(super) async fn join(home: &Home, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn join(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
     let begun = Instant::now();
     let member = start_another(home)?;
-    let Node { name, .. } = &member.node;
+    let DevNode { name, .. } = &member.node;
     print(out, &format!("{} {name} joins\n", stamp(Duration::ZERO)))?;
     if let Err(failure) = ready::wait(home, std::slice::from_ref(&member)).await {
         // Half a member would count in quorums.
-        let _ = remove(&home.need()?, &member.node, out).await;
+        let _ = remove(&home.load_existing()?, &member.node, out).await;
         forget(home, name)?;
         return Err(failure);
     }
-    let state = home.need()?;
+    let state = home.load_existing()?;
     let (took, count) = (stamp(begun.elapsed()), state.nodes.len() - removed(&state).await.len());
     print(out, &format!("{took} {name} serves at {}; {count} nodes now\n", member.node.client()))
 }
 
-fn start_another(home: &Home) -> Result<Member, Failure> {
+fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
     let lock = home.lock()?;
-    let mut state = home.need()?;
+    let mut state = home.load_existing()?;
     if running(&state).is_empty() {
         return Err(Failure::error(format!(
             "no node runs that could let another one in\n  try: `{}` first",
@@ -46,22 +46,22 @@ fn start_another(home: &Home) -> Result<Member, Failure> {
     ports::check_free(std::slice::from_ref(&node))?;
     state.changed = true;
     let process = Some(spawn::node(home, &state, &node)?);
-    let member = Member { node, process };
+    let member = DevMember { node, process };
     state.nodes.push(member.clone());
     home.store(&lock, &state)?;
     Ok(member)
 }
 
 /// A node leaves the cluster for good: it ends, and its data and log are deleted.
-pub(super) async fn leave(home: &Home, name: &str, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn leave(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
     let begun = Instant::now();
-    let state = home.need()?;
+    let state = home.load_existing()?;
     let leaving = state.member(name)?;
     remove(&state, &leaving.node, out).await?;
     if let Some(process) = leaving.alive() {
         // A paused one hears nothing until it goes on.
         process.signal(Signal::CONT);
-        process.wait_gone(FAREWELL);
+        process.wait_gone(EXIT_TIMEOUT);
     }
     forget(home, name)?;
     let others = removed(&state).await.into_iter().filter(|node| node.name != name).count();
@@ -73,7 +73,7 @@ pub(super) async fn leave(home: &Home, name: &str, out: Out<'_>) -> Result<(), F
 }
 
 /// The others let a node go, if it is known to them.
-async fn remove(state: &State, node: &Node, out: Out<'_>) -> Result<(), Failure> {
+async fn remove(state: &DevState, node: &DevNode, out: Out<'_>) -> Result<(), Failure> {
     let mut nodes = running(state);
     // Those who stay are asked first.
     nodes.sort_by_key(|it| it == node);
@@ -89,13 +89,13 @@ async fn remove(state: &State, node: &Node, out: Out<'_>) -> Result<(), Failure>
 }
 
 /// Its process ends, if it has not yet, and what it wrote is deleted.
-fn forget(home: &Home, name: &str) -> Result<(), Failure> {
+fn forget(home: &ClusterDir, name: &str) -> Result<(), Failure> {
     let lock = home.lock()?;
-    let mut state = home.need()?;
+    let mut state = home.load_existing()?;
     let member = state.member(name)?.clone();
     if let Some(process) = member.alive() {
         process.signal(Signal::KILL);
-        process.wait_gone(FAREWELL);
+        process.wait_gone(EXIT_TIMEOUT);
     }
     state.changed = true;
     state.nodes.retain(|it| it.node.name != name);

@@ -1,13 +1,13 @@
 //! `dev`: a local cluster of real processes, and the means to break it.
 
-mod act;
+mod actions;
 mod args;
-mod block;
+mod banner;
 mod certificates;
-mod gap;
+mod downtime;
 mod members;
 mod node;
-mod nodes;
+mod probe;
 mod plan;
 mod ports;
 pub(crate) mod process;
@@ -21,14 +21,14 @@ mod up;
 use crate::failure::Failure;
 use args::{DevArgs, DevVerb};
 use clap::Parser;
-use state::Home;
+use state::ClusterDir;
 use std::ffi::OsString;
 use std::io::stdout;
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let words = std::iter::once(OsString::from("trimaran dev")).chain(words.iter().cloned());
     let args = DevArgs::try_parse_from(words)?;
-    let home = Home::new(args.dir.as_deref())?;
+    let home = ClusterDir::new(args.dir.as_deref())?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -39,13 +39,13 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     };
     let mut out = stdout();
     match verb {
-        DevVerb::Ps => runtime.block_on(act::ps(&home, &mut out)),
+        DevVerb::Ps => runtime.block_on(actions::ps(&home, &mut out)),
         DevVerb::Stop => stop::from_elsewhere(&home, &mut out),
         DevVerb::Rm => stop::remove(&home, &mut out),
-        DevVerb::Kill { node } => runtime.block_on(act::kill(&home, node, &mut out)),
-        DevVerb::Start { node } => runtime.block_on(act::start(&home, node, &mut out)),
-        DevVerb::Pause { node } => runtime.block_on(act::pause(&home, node, &mut out)),
-        DevVerb::Resume { node } => runtime.block_on(act::resume(&home, node, &mut out)),
+        DevVerb::Kill { node } => runtime.block_on(actions::kill(&home, node, &mut out)),
+        DevVerb::Start { node } => runtime.block_on(actions::start(&home, node, &mut out)),
+        DevVerb::Pause { node } => runtime.block_on(actions::pause(&home, node, &mut out)),
+        DevVerb::Resume { node } => runtime.block_on(actions::resume(&home, node, &mut out)),
         DevVerb::Join => runtime.block_on(members::join(&home, &mut out)),
         DevVerb::Leave { node } => runtime.block_on(members::leave(&home, node, &mut out)),
     }

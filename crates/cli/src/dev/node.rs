@@ -13,7 +13,7 @@ pub(super) const CLIENT: &str = "root";
 
 /// A node as it is meant to be.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Node {
+pub(crate) struct DevNode {
     pub(crate) name: String,
     pub(crate) client_port: u16,
     pub(crate) peer_port: u16,
@@ -21,7 +21,7 @@ pub(crate) struct Node {
     pub(crate) certificates: Option<PathBuf>,
 }
 
-impl Node {
+impl DevNode {
     /// `127.0.0.1:2379`.
     pub(crate) fn client(&self) -> String {
         format!("127.0.0.1:{}", self.client_port)
@@ -42,7 +42,7 @@ impl Node {
         let Some(dir) = &self.certificates else { return Ok(Transport::default()) };
         let own = Some(transport::pair_in(dir, CLIENT));
         let files = Files { own, authorities: Some(dir.join("ca.crt")), revoked: None };
-        transport::made_of(files, true)
+        transport::from_files(files, true)
     }
 
     /// Whether this member of the cluster is the node.

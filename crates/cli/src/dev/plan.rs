@@ -1,6 +1,6 @@
 //! The nodes of a dev cluster: names and ports.
 
-use super::node::Node;
+use super::node::DevNode;
 use super::ports;
 use crate::failure::Failure;
 
@@ -8,7 +8,7 @@ use crate::failure::Failure;
 const NODES_MAX: usize = 7;
 
 /// The nodes that were asked for, on etcd's ports unless told otherwise.
-pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<Node>, Failure> {
+pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Failure> {
     if !(1..=NODES_MAX).contains(&count) {
         return Err(Failure::arguments(format!(
             "-n {count}: a cluster has 1 to {NODES_MAX} nodes; 3 survive one loss, 5 two"
@@ -20,7 +20,7 @@ pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<Node>, Failu
         Some(list) => ports::read(count, list)?,
     };
     let numbered = ports.into_iter().zip(1..);
-    let node = |((client_port, peer_port), number)| Node {
+    let node = |((client_port, peer_port), number)| DevNode {
         name: format!("n{number}"),
         client_port,
         peer_port,
@@ -30,8 +30,8 @@ pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<Node>, Failu
 }
 
 /// A node beside these: a name that none of them has, and the next ports.
-pub(super) fn another(nodes: &[Node]) -> Result<Node, Failure> {
-    let number = |node: &Node| node.name.strip_prefix('n')?.parse::<usize>().ok();
+pub(super) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
+    let number = |node: &DevNode| node.name.strip_prefix('n')?.parse::<usize>().ok();
     let number = nodes.iter().filter_map(number).max().unwrap_or_default() + 1;
     let taken: Vec<u16> = nodes.iter().map(|node| node.client_port).collect();
     let usual = ports::usual(NODES_MAX);
@@ -41,29 +41,29 @@ pub(super) fn another(nodes: &[Node]) -> Result<Node, Failure> {
         next.map_or_else(|| ports::free(1).map(|free| free.first().copied()), |it| Ok(Some(it)));
     let (client_port, peer_port) = next?.ok_or_else(|| Failure::error("no port is free"))?;
     let certificates = nodes.first().and_then(|node| node.certificates.clone());
-    Ok(Node { name: format!("n{number}"), client_port, peer_port, certificates })
+    Ok(DevNode { name: format!("n{number}"), client_port, peer_port, certificates })
 }
 
 /// The endpoints as clients want them.
-pub(crate) fn endpoints(nodes: &[Node]) -> String {
-    nodes.iter().map(Node::client).collect::<Vec<_>>().join(",")
+pub(crate) fn endpoints(nodes: &[DevNode]) -> String {
+    nodes.iter().map(DevNode::client).collect::<Vec<_>>().join(",")
 }
 
 /// How many nodes are enough.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Enough {
+pub(crate) struct QuorumSizes {
     /// To elect a leader.
     pub(crate) elect: usize,
     /// To write as long as it leads.
     pub(crate) commit: usize,
 }
 
-impl Enough {
+impl QuorumSizes {
     /// A majority, unless the nodes were told `quorums=ELECT/COMMIT`. Whose votes weigh
     /// differently is not known here.
     pub(crate) fn of(nodes: usize, flags: &[String]) -> Self {
-        let told = flags.iter().rev().find_map(|flag| flag.strip_prefix("quorums="));
-        let both = told.and_then(|told| told.split_once('/'));
+        let value = flags.iter().rev().find_map(|flag| flag.strip_prefix("quorums="));
+        let both = value.and_then(|value| value.split_once('/'));
         let both = both.and_then(|(elect, commit)| {
             Some(Self { elect: elect.parse().ok()?, commit: commit.parse().ok()? })
         });
@@ -80,7 +80,7 @@ mod tests {
     fn three_nodes_stand_on_the_ports_of_etcds_local_cluster() {
         let nodes = make(3, None).expect("a plan");
         assert_eq!(endpoints(&nodes), "127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379");
-        let peers: Vec<String> = nodes.iter().map(Node::peer).collect();
+        let peers: Vec<String> = nodes.iter().map(DevNode::peer).collect();
         assert_eq!(peers, ["127.0.0.1:2380", "127.0.0.1:22380", "127.0.0.1:32380"]);
         assert_eq!(make(5, None).expect("a plan").last().map(|node| node.client_port), Some(52379));
     }
@@ -105,8 +105,8 @@ mod tests {
 
     #[test]
     fn more_than_half_decide() {
-        assert_eq!([1, 2, 3, 4, 5].map(|nodes| Enough::of(nodes, &[]).elect), [1, 2, 2, 3, 3]);
+        assert_eq!([1, 2, 3, 4, 5].map(|nodes| QuorumSizes::of(nodes, &[]).elect), [1, 2, 2, 3, 3]);
         let flexible = ["protocol=paxos".to_owned(), "quorums=4/2".to_owned()];
-        assert_eq!(Enough::of(5, &flexible), Enough { elect: 4, commit: 2 });
+        assert_eq!(QuorumSizes::of(5, &flexible), QuorumSizes { elect: 4, commit: 2 });
     }
 }

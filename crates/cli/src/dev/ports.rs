@@ -1,6 +1,6 @@
 //! Which ports a dev cluster stands on, and whether they are free.
 
-use super::node::Node;
+use super::node::DevNode;
 use crate::failure::Failure;
 use std::net::{Ipv4Addr, TcpListener};
 
@@ -56,7 +56,7 @@ pub(super) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
 }
 
 /// Names the first port that somebody else listens on.
-pub(super) fn check_free(nodes: &[Node]) -> Result<(), Failure> {
+pub(super) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
     for node in nodes {
         for (port, what) in [(node.client_port, "clients"), (node.peer_port, "peers")] {
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
@@ -90,7 +90,7 @@ mod tests {
         let holder = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let taken = holder.local_addr().expect("its number").port();
         let (_, peer_port) = free(1).expect("ports").remove(0);
-        let node = Node { name: "n1".into(), client_port: taken, peer_port, certificates: None };
+        let node = DevNode { name: "n1".into(), client_port: taken, peer_port, certificates: None };
         let output = check_free(&[node]).expect_err("it is taken").words();
         assert!(
             output.contains(&format!("port {taken}, where n1 would listen for clients")),

@@ -31,7 +31,7 @@ impl Process {
 
     /// The process that has this number now.
     pub(crate) fn of(pid: u32) -> Option<Self> {
-        let Seen { started_at, .. } = look(pid)?;
+        let ProcStat { started_at, .. } = read_stat(pid)?;
         Some(Self { pid, started_at })
     }
 
@@ -48,13 +48,13 @@ impl Process {
     /// A zombie is gone when its last other thread is: it only waits for its
     /// parent to look. Until then it may still hold files and ports.
     pub(crate) fn condition(self) -> Condition {
-        match look(self.pid) {
+        match read_stat(self.pid) {
             Some(seen) if seen.started_at != self.started_at => Condition::Gone,
             None
-            | Some(Seen { state: 'X' | 'x', .. } | Seen { state: 'Z', threads: 0..=1, .. }) => {
+            | Some(ProcStat { state: 'X' | 'x', .. } | ProcStat { state: 'Z', threads: 0..=1, .. }) => {
                 Condition::Gone
             }
-            Some(Seen { state: 'T' | 't', .. }) => Condition::Paused,
+            Some(ProcStat { state: 'T' | 't', .. }) => Condition::Paused,
             Some(_) => Condition::Running,
         }
     }
@@ -89,13 +89,13 @@ impl fmt::Display for Process {
 }
 
 /// What the kernel says of a process: fields 3, 20 and 22 of proc(5) stat.
-struct Seen {
+struct ProcStat {
     state: char,
     threads: u64,
     started_at: u64,
 }
 
-fn look(pid: u32) -> Option<Seen> {
+fn read_stat(pid: u32) -> Option<ProcStat> {
     let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);
     // The name, field 2, may hold anything: fields are counted from where it ends.
@@ -104,7 +104,7 @@ fn look(pid: u32) -> Option<Seen> {
     let state = fields.next()?.chars().next()?;
     let threads = fields.nth(16)?.parse().ok()?;
     let started_at = fields.nth(1)?.parse().ok()?;
-    Some(Seen { state, threads, started_at })
+    Some(ProcStat { state, threads, started_at })
 }
 
 #[cfg(test)]

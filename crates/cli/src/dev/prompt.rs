@@ -1,9 +1,9 @@
 //! The prompt of a dev cluster: client verbs, and the verbs that break things.
 
-use super::state::Home;
-use super::{act, members, stop};
+use super::state::ClusterDir;
+use super::{actions, members, stop};
 use crate::args::Root;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::command::{self, Stdin};
 use crate::env;
 use crate::failure::Failure;
@@ -59,10 +59,10 @@ const VERBS: &[&str] = &[
 static WATCHING: AtomicBool = AtomicBool::new(false);
 /// Ctrl-C for that verb. One listener decides whose it is: with two, the verb
 /// could end first and the other take the same signal for its own.
-static ENOUGH: Notify = Notify::const_new();
+static INTERRUPT: Notify = Notify::const_new();
 
 /// From here on Ctrl-C and SIGTERM stop every node, then this process.
-pub(super) fn stop_on_signals(home: Home, runtime: &Runtime) -> Result<(), Failure> {
+pub(super) fn stop_on_signals(home: ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     let _inside = runtime.enter();
     // Taken now, before the prompt changes it.
     let terminal = tcgetattr(std::io::stdin()).ok();
@@ -72,7 +72,7 @@ pub(super) fn stop_on_signals(home: Home, runtime: &Runtime) -> Result<(), Failu
         runtime.spawn(async move {
             while signals.recv().await.is_some() {
                 if kind == SignalKind::interrupt() && WATCHING.load(Ordering::Relaxed) {
-                    ENOUGH.notify_waiters();
+                    INTERRUPT.notify_waiters();
                     continue;
                 }
                 if let Some(terminal) = &terminal {
@@ -87,21 +87,21 @@ pub(super) fn stop_on_signals(home: Home, runtime: &Runtime) -> Result<(), Failu
 }
 
 /// Reads and does what is said, to the end of the input or to `stop`.
-pub(super) fn run(home: &Home, runtime: &Runtime) -> Result<(), Failure> {
+pub(super) fn run(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     match std::io::stdin().is_terminal() {
         true => from_terminal(home, runtime),
         false => from_pipe(home, runtime),
     }
 }
 
-fn from_terminal(home: &Home, runtime: &Runtime) -> Result<(), Failure> {
+fn from_terminal(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     let fault = |error| Failure::error(format!("cannot use the terminal: {error}"));
     let mut editor = rustyline::DefaultEditor::new().map_err(fault)?;
     loop {
         match editor.readline(PROMPT) {
             Ok(line) => {
                 let _ = editor.add_history_entry(&line);
-                if !obey(&line, home, runtime) {
+                if !execute_line(&line, home, runtime) {
                     return Ok(());
                 }
             }
@@ -112,10 +112,10 @@ fn from_terminal(home: &Home, runtime: &Runtime) -> Result<(), Failure> {
 }
 
 /// Without a terminal there is no prompt to see; lines are commands all the same.
-fn from_pipe(home: &Home, runtime: &Runtime) -> Result<(), Failure> {
+fn from_pipe(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     for line in std::io::stdin().lock().lines() {
         let line = line.map_err(|error| Failure::io("read commands", &error))?;
-        if !obey(&line, home, runtime) {
+        if !execute_line(&line, home, runtime) {
             break;
         }
     }
@@ -123,7 +123,7 @@ fn from_pipe(home: &Home, runtime: &Runtime) -> Result<(), Failure> {
 }
 
 /// Does one line. False if it was the last.
-fn obey(line: &str, home: &Home, runtime: &Runtime) -> bool {
+fn execute_line(line: &str, home: &ClusterDir, runtime: &Runtime) -> bool {
     let words = match split(line) {
         Ok(words) => words,
         Err(why) => {
@@ -141,16 +141,16 @@ fn obey(line: &str, home: &Home, runtime: &Runtime) -> bool {
     true
 }
 
-async fn act_on(words: &[&str], home: &Home) -> Result<(), Failure> {
+async fn act_on(words: &[&str], home: &ClusterDir) -> Result<(), Failure> {
     let mut out = std::io::stdout();
     match words {
         [] => Ok(()),
-        ["help" | "?"] => act::print(&mut out, HELP),
-        ["ps"] => act::ps(home, &mut out).await,
-        ["kill", node] => act::kill(home, node, &mut out).await,
-        ["start", node] => act::start(home, node, &mut out).await,
-        ["pause", node] => act::pause(home, node, &mut out).await,
-        ["resume", node] => act::resume(home, node, &mut out).await,
+        ["help" | "?"] => actions::print(&mut out, HELP),
+        ["ps"] => actions::ps(home, &mut out).await,
+        ["kill", node] => actions::kill(home, node, &mut out).await,
+        ["start", node] => actions::start(home, node, &mut out).await,
+        ["pause", node] => actions::pause(home, node, &mut out).await,
+        ["resume", node] => actions::resume(home, node, &mut out).await,
         ["join"] => members::join(home, &mut out).await,
         ["leave", node] => members::leave(home, node, &mut out).await,
         ["kill" | "start" | "pause" | "resume" | "leave", ..] => {
@@ -164,21 +164,21 @@ async fn act_on(words: &[&str], home: &Home) -> Result<(), Failure> {
 }
 
 /// A client verb, at the nodes of this cluster.
-async fn verb(words: &[&str], home: &Home, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+async fn verb(words: &[&str], home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
     let mut args = Root::try_parse_from(std::iter::once("trimaran").chain(words.iter().copied()))?;
-    let state = home.need()?;
-    let running = act::running(&state);
+    let state = home.load_existing()?;
+    let running = actions::running(&state);
     // A paused node would take the connection and never answer.
     let nodes = if running.is_empty() { state.plan() } else { running };
     if args.caller.endpoints.is_empty() {
-        let known = act::caller_args(&nodes);
+        let known = actions::caller_args(&nodes);
         (args.caller.endpoints, args.caller.tls) = (known.endpoints, known.tls);
     }
-    let caller = Caller::resolve(&args.caller, &env::Process)?;
+    let caller = ClientContext::resolve(&args.caller, &env::ProcessEnv)?;
     WATCHING.store(true, Ordering::Relaxed);
     let ended = tokio::select! {
         ended = command::run(&args.verb, &caller, out, Stdin::Taken) => ended,
-        () = ENOUGH.notified() => Ok(()),
+        () = INTERRUPT.notified() => Ok(()),
     };
     WATCHING.store(false, Ordering::Relaxed);
     ended

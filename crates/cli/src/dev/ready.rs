@@ -1,45 +1,45 @@
 //! When a cluster, or one node of it, serves.
 
-use super::nodes::{Leader, Nurse, leader};
-use super::state::{Home, Member};
+use super::probe::{LeaderInfo, Probe, leader};
+use super::state::{ClusterDir, DevMember};
 use crate::failure::Failure;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 /// How often to ask.
-const ASK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long one answer may take.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// When to give up. Generous: a slow machine is not an error.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Waits until each of these nodes answers a read that needs the leader, and
 /// can tell a client of all the others.
-pub(super) async fn wait(home: &Home, members: &[Member]) -> Result<Option<Leader>, Failure> {
+pub(super) async fn wait(home: &ClusterDir, members: &[DevMember]) -> Result<Option<LeaderInfo>, Failure> {
     let until = Instant::now() + LIMIT;
-    let nurses: Vec<Nurse> =
-        members.iter().map(|member| Nurse::new(&member.node, PATIENCE)).collect();
-    for (member, nurse) in members.iter().zip(&nurses) {
-        while !(nurse.reads().await && nurse.knows_all().await) {
+    let probes: Vec<Probe> =
+        members.iter().map(|member| Probe::new(&member.node, TIMEOUT)).collect();
+    for (member, probe) in members.iter().zip(&probes) {
+        while !(probe.reads().await && probe.knows_all().await) {
             if member.alive().is_none() {
                 return Err(ended(home, member));
             }
             if Instant::now() >= until {
                 return Err(silent(home, member));
             }
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
-    Ok(leader(&nurses).await)
+    Ok(leader(&probes).await)
 }
 
-fn ended(home: &Home, member: &Member) -> Failure {
+fn ended(home: &ClusterDir, member: &DevMember) -> Failure {
     let name = &member.node.name;
     let path = home.log(&member.node);
     Failure::error(format!("{name} ended; the end of {}:\n{}", path.display(), tail(&path)))
 }
 
-fn silent(home: &Home, member: &Member) -> Failure {
+fn silent(home: &ClusterDir, member: &DevMember) -> Failure {
     let path = home.log(&member.node);
     Failure::error(format!(
         "{} did not serve within {} s; the end of {}:\n{}",

@@ -1,10 +1,10 @@
 //! Starting the process of one node.
 
 use super::certificates;
-use super::node::Node;
+use super::node::DevNode;
 use super::plan;
 use super::process::Process;
-use super::state::{Home, State};
+use super::state::{ClusterDir, DevState};
 use crate::failure::Failure;
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 
 /// Starts a node. It ends with the foreground, if there is one; else it is on its
 /// own, in a session of its own.
-pub(super) fn node(home: &Home, state: &State, node: &Node) -> Result<Process, Failure> {
+pub(super) fn node(home: &ClusterDir, state: &DevState, node: &DevNode) -> Result<Process, Failure> {
     if node.certificates.is_some() {
         certificates::prepare(&home.certificates(), &node.name)?;
     }
@@ -60,11 +60,11 @@ fn without_own_variables(command: &mut Command) {
     }
 }
 
-fn words(home: &Home, state: &State, node: &Node) -> Vec<String> {
-    let member = |node: &Node| format!("{}={}://{}", node.name, node.scheme(), node.peer());
+fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
+    let member = |node: &DevNode| format!("{}={}://{}", node.name, node.scheme(), node.peer());
     let nodes = state.plan();
     // Once somebody joined or left, the first members are no news to anybody.
-    let others: Vec<Node> = nodes.iter().filter(|other| *other != node).cloned().collect();
+    let others: Vec<DevNode> = nodes.iter().filter(|other| *other != node).cloned().collect();
     let cluster = match state.changed {
         false => ("initial-cluster", nodes.iter().map(member).collect::<Vec<_>>().join(",")),
         true if others.is_empty() => ("initial-cluster-state", "existing".to_owned()),

@@ -3,10 +3,10 @@
 //! `DIR/cluster` is replaced as a whole under the lock `DIR/cluster.lock`, so
 //! that a prompt and other terminals can act on the same cluster.
 
-use super::node::Node;
-use super::plan::Enough;
+use super::node::DevNode;
+use super::plan::QuorumSizes;
 use super::process::Process;
-use crate::certs::Store;
+use crate::certs::CertStore;
 use crate::failure::Failure;
 use std::fmt::Write;
 use std::fs::{self, File, TryLockError};
@@ -20,13 +20,13 @@ const TITLE: &str = "trimaran dev 1";
 
 /// The directory of one dev cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Home {
+pub(crate) struct ClusterDir {
     pub(crate) dir: PathBuf,
 }
 
 /// The cluster as it was last known.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct DevState {
     /// The foreground that the nodes end with, if there is one.
     pub(crate) foreground: Option<Process>,
     /// Heartbeat and election, in milliseconds.
@@ -37,39 +37,39 @@ pub(crate) struct State {
     pub(crate) changed: bool,
     /// Whether TLS is spoken.
     pub(crate) secure: bool,
-    pub(crate) nodes: Vec<Member>,
+    pub(crate) nodes: Vec<DevMember>,
 }
 
 /// A node and its last process.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Member {
-    pub(crate) node: Node,
+pub(crate) struct DevMember {
+    pub(crate) node: DevNode,
     pub(crate) process: Option<Process>,
 }
 
-impl Member {
+impl DevMember {
     /// Its process, if that still lives.
     pub(crate) fn alive(&self) -> Option<Process> {
         self.process.filter(|process| process.alive())
     }
 }
 
-impl State {
+impl DevState {
     /// What the cluster was told to speak, if it was.
     pub(crate) fn protocol(&self) -> Option<&str> {
         self.more.iter().rev().find_map(|flag| flag.strip_prefix("protocol="))
     }
 
     /// How many nodes are enough.
-    pub(crate) fn enough(&self) -> Enough {
-        Enough::of(self.nodes.len(), &self.more)
+    pub(crate) fn quorums(&self) -> QuorumSizes {
+        QuorumSizes::of(self.nodes.len(), &self.more)
     }
 
     pub(crate) fn foreground(&self) -> Option<Process> {
         self.foreground.filter(|process| process.alive())
     }
 
-    pub(crate) fn plan(&self) -> Vec<Node> {
+    pub(crate) fn plan(&self) -> Vec<DevNode> {
         self.nodes.iter().map(|member| member.node.clone()).collect()
     }
 
@@ -78,7 +78,7 @@ impl State {
     }
 
     /// The member of this name.
-    pub(crate) fn member(&self, name: &str) -> Result<&Member, Failure> {
+    pub(crate) fn member(&self, name: &str) -> Result<&DevMember, Failure> {
         self.nodes.iter().find(|member| member.node.name == name).ok_or_else(|| {
             let names: Vec<&str> =
                 self.nodes.iter().map(|member| member.node.name.as_str()).collect();
@@ -102,8 +102,8 @@ impl State {
         if self.secure {
             text.push_str("secure\n");
         }
-        for Member { node, process } in &self.nodes {
-            let Node { name, client_port, peer_port, .. } = node;
+        for DevMember { node, process } in &self.nodes {
+            let DevNode { name, client_port, peer_port, .. } = node;
             let _ = writeln!(text, "node {name} {client_port} {peer_port} {}", word(*process));
         }
         text
@@ -128,8 +128,8 @@ impl State {
                 ["node", name, client, peer, process] => {
                     let (client_port, peer_port) = (client.parse().ok()?, peer.parse().ok()?);
                     let (name, certificates) = ((*name).to_owned(), None);
-                    let node = Node { name, client_port, peer_port, certificates };
-                    state.nodes.push(Member { node, process: Process::parse(process) });
+                    let node = DevNode { name, client_port, peer_port, certificates };
+                    state.nodes.push(DevMember { node, process: Process::parse(process) });
                 }
                 _ => return None,
             }
@@ -138,7 +138,7 @@ impl State {
     }
 }
 
-impl Home {
+impl ClusterDir {
     /// The directory that was named, or the one for a person's dev cluster.
     pub(crate) fn new(given: Option<&Path>) -> Result<Self, Failure> {
         let dir = given.map(Path::to_path_buf).or_else(usual_dir).ok_or_else(|| {
@@ -158,23 +158,23 @@ impl Home {
         }
     }
 
-    pub(crate) fn data(&self, node: &Node) -> PathBuf {
+    pub(crate) fn data(&self, node: &DevNode) -> PathBuf {
         self.dir.join(&node.name)
     }
 
-    pub(crate) fn log(&self, node: &Node) -> PathBuf {
+    pub(crate) fn log(&self, node: &DevNode) -> PathBuf {
         self.dir.join(format!("{}.log", node.name))
     }
 
     /// What is known, if there ever was a cluster here.
-    pub(crate) fn load(&self) -> Result<Option<State>, Failure> {
+    pub(crate) fn load(&self) -> Result<Option<DevState>, Failure> {
         let path = self.dir.join(FILE);
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Failure::io(&format!("read {}", path.display()), &error)),
         };
-        let mut state = State::parse(&text);
+        let mut state = DevState::parse(&text);
         if let Some(state) = state.as_mut().filter(|state| state.secure) {
             self.secure(&mut state.nodes);
         }
@@ -188,19 +188,19 @@ impl Home {
     }
 
     /// The certificates of a cluster with TLS.
-    pub(crate) fn certificates(&self) -> Store {
-        Store { dir: self.dir.join("certs") }
+    pub(crate) fn certificates(&self) -> CertStore {
+        CertStore { dir: self.dir.join("certs") }
     }
 
     /// These nodes speak TLS.
-    pub(super) fn secure(&self, nodes: &mut [Member]) {
+    pub(super) fn secure(&self, nodes: &mut [DevMember]) {
         for member in nodes {
             member.node.certificates = Some(self.certificates().dir);
         }
     }
 
     /// What is known about the cluster that must be here.
-    pub(crate) fn need(&self) -> Result<State, Failure> {
+    pub(crate) fn load_existing(&self) -> Result<DevState, Failure> {
         self.load()?.ok_or_else(|| {
             Failure::error(format!(
                 "there is no dev cluster in {}\n  try: `trimaran dev`, or --dir DIR",
@@ -238,7 +238,7 @@ impl Home {
     }
 
     /// Replaces the state as a whole. The lock must be held.
-    pub(crate) fn store(&self, _lock: &File, state: &State) -> Result<(), Failure> {
+    pub(crate) fn store(&self, _lock: &File, state: &DevState) -> Result<(), Failure> {
         let fresh = self.dir.join(format!("{FILE}.new"));
         fs::write(&fresh, state.text())
             .and_then(|()| fs::rename(&fresh, self.dir.join(FILE)))
@@ -272,30 +272,30 @@ mod tests {
 
     #[test]
     fn a_state_is_read_as_it_was_written() {
-        let node = |number: u16| Node {
+        let node = |number: u16| DevNode {
             name: format!("n{number}"),
             client_port: 2379 + number,
             peer_port: 3379 + number,
             certificates: None,
         };
-        let state = State {
+        let state = DevState {
             foreground: Process::parse("3:4"),
             times: (50, 500),
             more: vec!["log-level=debug".to_owned()],
             changed: true,
             secure: true,
             nodes: vec![
-                Member { node: node(1), process: Process::parse("1:2") },
-                Member { node: node(2), process: None },
+                DevMember { node: node(1), process: Process::parse("1:2") },
+                DevMember { node: node(2), process: None },
             ],
         };
-        assert_eq!(State::parse(&state.text()), Some(state));
+        assert_eq!(DevState::parse(&state.text()), Some(state));
     }
 
     #[test]
     fn what_is_no_state_is_refused() {
         for text in ["", "trimaran dev 2\n", "trimaran dev 1\nnode n1 1\n", "x\n"] {
-            assert_eq!(State::parse(text), None, "{text:?}");
+            assert_eq!(DevState::parse(text), None, "{text:?}");
         }
     }
 }

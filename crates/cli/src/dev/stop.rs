@@ -1,8 +1,8 @@
 //! Stopping a cluster so that nothing is left running, and deleting what it wrote.
 
-use super::act::print;
-use super::node::Node;
-use super::state::{Home, Member, State};
+use super::actions::print;
+use super::node::DevNode;
+use super::state::{ClusterDir, DevMember, DevState};
 use crate::failure::Failure;
 use rustix::process::Signal;
 use std::fs;
@@ -11,25 +11,25 @@ use std::path::Path;
 use std::time::Duration;
 
 /// How long nodes may take to stop in good order.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the foreground may take, its nodes included.
-const FOREGROUND_PATIENCE: Duration = Duration::from_secs(20);
+const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Stops every node: asks first, then insists.
-pub(super) fn nodes(home: &Home) -> Result<usize, Failure> {
+pub(super) fn nodes(home: &ClusterDir) -> Result<usize, Failure> {
     // With the lock held nobody starts a node behind our back.
     let lock = home.lock()?;
-    let mut state = home.need()?;
-    let live: Vec<_> = state.nodes.iter().filter_map(Member::alive).collect();
+    let mut state = home.load_existing()?;
+    let live: Vec<_> = state.nodes.iter().filter_map(DevMember::alive).collect();
     for process in &live {
         process.signal(Signal::TERM);
         // A paused one hears nothing until it goes on.
         process.signal(Signal::CONT);
     }
     for process in &live {
-        if !process.wait_gone(PATIENCE) {
+        if !process.wait_gone(TIMEOUT) {
             process.signal(Signal::KILL);
-            process.wait_gone(PATIENCE);
+            process.wait_gone(TIMEOUT);
         }
     }
     forget_processes(&mut state);
@@ -37,7 +37,7 @@ pub(super) fn nodes(home: &Home) -> Result<usize, Failure> {
     Ok(live.len())
 }
 
-fn forget_processes(state: &mut State) {
+fn forget_processes(state: &mut DevState) {
     state.foreground = None;
     for member in &mut state.nodes {
         member.process = None;
@@ -45,19 +45,19 @@ fn forget_processes(state: &mut State) {
 }
 
 /// `dev stop`: the foreground stops its own nodes; without one it is done here.
-pub(super) fn from_elsewhere(home: &Home, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
-    let state = home.need()?;
+pub(super) fn from_elsewhere(home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+    let state = home.load_existing()?;
     let running = state.nodes.iter().filter(|member| member.alive().is_some()).count();
     if let Some(foreground) = state.foreground() {
         foreground.signal(Signal::TERM);
-        foreground.wait_gone(FOREGROUND_PATIENCE);
+        foreground.wait_gone(FOREGROUND_TIMEOUT);
     }
     nodes(home)?;
-    print(out, &told(running))
+    print(out, &summary(running))
 }
 
 /// What was stopped, in words.
-pub(super) fn told(count: usize) -> String {
+pub(super) fn summary(count: usize) -> String {
     match count {
         0 => "nothing was running\n".to_owned(),
         1 => "stopped 1 node; data is kept\n".to_owned(),
@@ -66,14 +66,14 @@ pub(super) fn told(count: usize) -> String {
 }
 
 /// `dev rm`: deletes what `dev` made in the directory, and nothing else.
-pub(super) fn remove(home: &Home, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
-    let state = home.need()?;
+pub(super) fn remove(home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+    let state = home.load_existing()?;
     // Refused while a foreground has it, or nodes run in the background.
     let _up = home.lock_up()?;
     if state.any_alive() {
         return Err(home.running());
     }
-    for Member { node, .. } in &state.nodes {
+    for DevMember { node, .. } in &state.nodes {
         delete(home, node)?;
     }
     for file in home.own_files() {
@@ -86,7 +86,7 @@ pub(super) fn remove(home: &Home, out: &mut (dyn Write + Send)) -> Result<(), Fa
 }
 
 /// Deletes what one node wrote.
-pub(super) fn delete(home: &Home, node: &Node) -> Result<(), Failure> {
+pub(super) fn delete(home: &ClusterDir, node: &DevNode) -> Result<(), Failure> {
     gone(&home.data(node), |path| fs::remove_dir_all(path))?;
     gone(&home.log(node), |path| fs::remove_file(path))
 }

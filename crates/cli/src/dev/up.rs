@@ -3,8 +3,8 @@
 use super::args::DevArgs;
 use super::process::Process;
 use super::prompt;
-use super::state::{Home, Member, State};
-use super::{block, plan, ports, ready, spawn, stop};
+use super::state::{ClusterDir, DevMember, DevState};
+use super::{banner, plan, ports, ready, spawn, stop};
 use crate::failure::Failure;
 use std::fs::File;
 use std::io::Write;
@@ -14,7 +14,7 @@ use tokio::runtime::Runtime;
 /// How long nodes without a foreground may take to notice and to end.
 const ORPHANS: Duration = Duration::from_secs(10);
 
-pub(super) fn run(args: &DevArgs, home: &Home, runtime: &Runtime) -> Result<(), Failure> {
+pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     let begun = Instant::now();
     // One `dev` per directory; held to the end of this process.
     let up = home.lock_up()?;
@@ -25,7 +25,7 @@ pub(super) fn run(args: &DevArgs, home: &Home, runtime: &Runtime) -> Result<(), 
     start_all(home, state)
         .and_then(|state| {
             let leader = runtime.block_on(ready::wait(home, &state.nodes))?;
-            let text = block::ready(home, &state, leader.as_ref(), begun.elapsed(), args.detach);
+            let text = banner::ready(home, &state, leader.as_ref(), begun.elapsed(), args.detach);
             // Nobody may be there to read it; the cluster serves all the same.
             let _ = std::io::stdout().write_all(text.as_bytes());
             Ok(())
@@ -39,20 +39,20 @@ pub(super) fn run(args: &DevArgs, home: &Home, runtime: &Runtime) -> Result<(), 
     let count = stop::nodes(home)?;
     drop(up);
     // The terminal may be gone; the nodes are stopped all the same.
-    let _ = std::io::stdout().write_all(stop::told(count).as_bytes());
+    let _ = std::io::stdout().write_all(stop::summary(count).as_bytes());
     ended
 }
 
 /// The cluster that is to run: the one that is here, or a new one.
-fn planned(args: &DevArgs, home: &Home) -> Result<State, Failure> {
+fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     let known = home.load()?;
     if let Some(known) = &known {
         wait_for_orphans(known);
     }
-    if known.as_ref().is_some_and(State::any_alive) {
+    if known.as_ref().is_some_and(DevState::any_alive) {
         return Err(home.running());
     }
-    let kept = known.as_ref().and_then(State::protocol).map(ToString::to_string);
+    let kept = known.as_ref().and_then(DevState::protocol).map(ToString::to_string);
     let protocol = args.protocol.clone().or(kept);
     let changed = known.as_ref().is_some_and(|known| known.changed);
     let secure = known.as_ref().map_or(args.secure, |known| known.secure);
@@ -66,7 +66,7 @@ fn planned(args: &DevArgs, home: &Home) -> Result<State, Failure> {
     let mut nodes = match known {
         Some(known) => same(args, home, known)?,
         None => {
-            let member = |node| Member { node, process: None };
+            let member = |node| DevMember { node, process: None };
             let count = args.nodes.unwrap_or(3);
             plan::make(count, args.ports.as_deref())?.into_iter().map(member).collect()
         }
@@ -78,20 +78,20 @@ fn planned(args: &DevArgs, home: &Home) -> Result<State, Failure> {
     let times = (args.heartbeat_interval, args.election_timeout);
     let protocol = protocol.map(|name| format!("protocol={name}"));
     let more = args.more.iter().cloned().chain(protocol).collect();
-    Ok(State { foreground, times, more, changed, secure, nodes })
+    Ok(DevState { foreground, times, more, changed, secure, nodes })
 }
 
 /// Nodes whose foreground was killed are about to end by themselves.
-fn wait_for_orphans(known: &State) {
+fn wait_for_orphans(known: &DevState) {
     if known.foreground.is_some() && known.foreground().is_none() {
-        for process in known.nodes.iter().filter_map(Member::alive) {
+        for process in known.nodes.iter().filter_map(DevMember::alive) {
             process.wait_gone(ORPHANS);
         }
     }
 }
 
 /// A cluster that is there has its members and their ports.
-fn same(args: &DevArgs, home: &Home, known: State) -> Result<Vec<Member>, Failure> {
+fn same(args: &DevArgs, home: &ClusterDir, known: DevState) -> Result<Vec<DevMember>, Failure> {
     let count = known.nodes.len();
     if args.nodes.is_some_and(|asked| asked != count) {
         return Err(Failure::arguments(format!(
@@ -108,7 +108,7 @@ fn same(args: &DevArgs, home: &Home, known: State) -> Result<Vec<Member>, Failur
 }
 
 /// Starts all at once; what runs is known to other terminals from the first on.
-fn start_all(home: &Home, mut state: State) -> Result<State, Failure> {
+fn start_all(home: &ClusterDir, mut state: DevState) -> Result<DevState, Failure> {
     let lock: File = home.lock()?;
     ports::check_free(&state.plan())?;
     home.store(&lock, &state)?;

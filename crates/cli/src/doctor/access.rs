@@ -35,28 +35,28 @@ pub(super) fn without_roles(cluster: &Cluster) -> Found {
     let (names, many) = (idle.join(", "), if idle.len() == 1 { "has" } else { "have" });
     let what = format!("{names} {many} no role, and may do nothing");
     let why = "somebody may have been forgotten, or is not needed any more";
-    let cure = "trimaran user grant-role NAME ROLE, or: trimaran user delete NAME";
-    Some(vec![Finding::new(When::OneDay, what, why, cure)])
+    let remedy = "trimaran user grant-role NAME ROLE, or: trimaran user delete NAME";
+    Some(vec![Finding::new(When::OneDay, what, why, remedy)])
 }
 
 /// Certificates that clients will soon refuse, and an authority all of whose certificates they will.
 pub(super) fn certificates(cluster: &Cluster) -> Found {
-    cluster.numbered().next()?;
-    let known = cluster.numbered().filter_map(|(node, it)| Some((node.name(), it.certificate?)));
+    cluster.with_metrics().next()?;
+    let known = cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.certificate?)));
     let ends = known.filter(|(_, days)| *days < DAYS_LEFT_MIN).map(|(name, days)| {
         let what = format!("the certificate of {name} {}", end(days));
         let why =
             "then clients or other nodes refuse it; trimaran_certificate_expiry_seconds says which";
-        let cure = format!(
+        let remedy = format!(
             "trimaran certs node {name} HOST --force, and copy it there: no restart is needed"
         );
-        Finding::new(urgency(days), what, why, cure)
+        Finding::new(urgency(days), what, why, remedy)
     });
     let authority = cluster.authority.filter(|days| *days < DAYS_LEFT_MIN).map(|days| {
         let what = format!("the certificate authority {}", end(days));
         let why = "then clients refuse all certificates that it signed, also newer ones";
-        let cure = "make the next authority, and trust both until all certificates are replaced";
-        Finding::new(urgency(days), what, why, cure)
+        let remedy = "make the next authority, and trust both until all certificates are replaced";
+        Finding::new(urgency(days), what, why, remedy)
     });
     Some(authority.into_iter().chain(ends).collect())
 }
@@ -99,8 +99,8 @@ mod tests {
         assert_eq!((without_roles(&cluster), certificates(&cluster)), (None, Some(Vec::new())));
         cluster.without_roles = Some(vec!["ann".into(), "bob".into()]);
         assert!(says(without_roles(&cluster)).starts_with("ann, bob have no role"));
-        for (numbers, days) in cluster.numbers.values_mut().zip([99, 3]) {
-            numbers.certificate = Some(days);
+        for (metrics, days) in cluster.metrics.values_mut().zip([99, 3]) {
+            metrics.certificate = Some(days);
         }
         assert!(says(certificates(&cluster)).contains("n2 ends in 3 days"));
         cluster.authority = Some(-1);

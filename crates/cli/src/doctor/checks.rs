@@ -1,54 +1,54 @@
 //! All checks, in the order in which equally bad things are told.
 
 use super::facts::Cluster;
-use super::finding::{Check, Report};
-use super::machine::{self, Machine};
-use super::{access, alike, copies, disks, members, room, shards, votes};
+use super::finding::{Check, DoctorReport};
+use super::machine::{self, MachineFacts};
+use super::{access, skew, divergence, disks, members, quota, shards, votes};
 
 const CLUSTER: &[Check<Cluster>] = &[
     ("leaders", shards::leaders),
     ("members", members::silent),
     ("links", members::without_leader),
     ("troubles", members::troubles),
-    ("alarms", room::alarms),
-    ("data", copies::differ),
-    ("quota", room::quota),
-    ("history", room::history),
+    ("alarms", quota::alarms),
+    ("data", divergence::differ),
+    ("quota", quota::quota),
+    ("history", quota::history),
     ("lag", members::lag),
     ("disks", disks::syncs),
     ("space", disks::space),
     ("files", disks::files),
     ("copies", shards::copies),
-    ("homes", shards::homes),
+    ("homes", shards::hosts),
     ("machines", votes::machines),
     ("votes", votes::count),
     ("learners", votes::learners),
-    ("crowds", shards::crowds),
-    ("clocks", alike::clocks),
-    ("versions", alike::versions),
+    ("crowds", shards::leader_skew),
+    ("clocks", skew::clocks),
+    ("versions", skew::versions),
     ("certificates", access::certificates),
     ("access", access::open),
     ("roles", access::without_roles),
 ];
 
-const MACHINE: &[Check<Machine>] = &[
+const MACHINE: &[Check<MachineFacts>] = &[
     ("directory", machine::directory),
     ("holder", machine::holder),
     ("file-system", machine::file_system),
     ("syncs", machine::syncs),
-    ("room", machine::room),
+    ("room", machine::space),
     ("files", machine::files),
     ("memory", machine::memory),
     ("cpus", machine::cpus),
 ];
 
 /// What will hurt a cluster one day.
-pub(crate) fn cluster(facts: &Cluster) -> Report {
-    let maintenance = "all nodes are on this machine, which is for development";
-    Report::new(CLUSTER, facts, facts.is_for_development().then(|| maintenance.to_owned()))
+pub(crate) fn cluster(facts: &Cluster) -> DoctorReport {
+    let remark = "all nodes are on this machine, which is for development";
+    DoctorReport::new(CLUSTER, facts, facts.is_for_development().then(|| remark.to_owned()))
 }
 
 /// Whether a machine can be a node.
-pub(crate) fn machine(facts: &Machine) -> Report {
-    Report::new(MACHINE, facts, facts.pace())
+pub(crate) fn machine(facts: &MachineFacts) -> DoctorReport {
+    DoctorReport::new(MACHINE, facts, facts.sync_summary())
 }

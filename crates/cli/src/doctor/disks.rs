@@ -21,18 +21,18 @@ const SPARE_BYTES: f64 = 256.0 * 1024.0 * 1024.0;
 
 /// Members of whose syncs more than one of a hundred is slow, since they started.
 pub(super) fn syncs(cluster: &Cluster) -> Found {
-    let mut known = cluster.numbered().filter(|(_, it)| !it.syncs.is_empty()).peekable();
+    let mut known = cluster.with_metrics().filter(|(_, it)| !it.syncs.is_empty()).peekable();
     known.peek()?;
-    let findings = known.filter_map(|(node, numbers)| {
-        let seconds = hundredth(&numbers.syncs)?;
+    let findings = known.filter_map(|(node, metrics)| {
+        let seconds = hundredth(&metrics.syncs)?;
         let when = if seconds >= HALTING_SECONDS { When::Soon } else { When::OneDay };
         let name = node.name();
         let (what, why) = (
             format!("1 of 100 syncs of {name}'s log takes longer than {:.0} ms", seconds * 1e3),
             "every write waits for the disks of a majority",
         );
-        let cure = format!("give it a disk of its own, and measure that on {name}: {MEASURE}");
-        (seconds >= SLOW_SECONDS).then(|| Finding::new(when, what, why, cure))
+        let remedy = format!("give it a disk of its own, and measure that on {name}: {MEASURE}");
+        (seconds >= SLOW_SECONDS).then(|| Finding::new(when, what, why, remedy))
     });
     Some(findings.collect())
 }
@@ -48,7 +48,7 @@ fn hundredth(syncs: &[(f64, f64)]) -> Option<f64> {
 
 /// Members that have nearly all files open that they may.
 pub(super) fn files(cluster: &Cluster) -> Found {
-    let mut known = cluster.numbered().filter_map(|(node, it)| Some((node, it.files?))).peekable();
+    let mut known = cluster.with_metrics().filter_map(|(node, it)| Some((node, it.files?))).peekable();
     known.peek()?;
     let findings = known.filter(|(_, (open, most))| *open > most * FILES_SHARE);
     let findings = findings.map(|(node, (open, most))| {
@@ -62,10 +62,10 @@ pub(super) fn files(cluster: &Cluster) -> Found {
 
 /// Members whose disks will soon be full.
 pub(super) fn space(cluster: &Cluster) -> Found {
-    let known = cluster.there().filter_map(|(node, output)| {
+    let known = cluster.responding().filter_map(|(node, status)| {
         let (free, all) =
-            cluster.numbers.get(&node.member.id)?.disk.filter(|(_, all)| *all > 0.0)?;
-        Some((node.name(), free, all, output.db_size_in_use as f64))
+            cluster.metrics.get(&node.member.id)?.disk.filter(|(_, all)| *all > 0.0)?;
+        Some((node.name(), free, all, status.db_size_in_use as f64))
     });
     let mut known = known.peekable();
     known.peek()?;
@@ -76,8 +76,8 @@ pub(super) fn space(cluster: &Cluster) -> Found {
         let what = format!("{name}'s disk has {} of {} left", size(free as u64), size(all as u64));
         let why =
             "when it is full, the member stores nothing new; if two of three are, nobody can write";
-        let cure = "make space there, or move the data directory to a larger disk";
-        (free < needs || free < all * FREE_SHARE).then(|| Finding::new(when, what, why, cure))
+        let remedy = "make space there, or move the data directory to a larger disk";
+        (free < needs || free < all * FREE_SHARE).then(|| Finding::new(when, what, why, remedy))
     });
     Some(findings.collect())
 }
@@ -89,7 +89,7 @@ mod tests {
 
     fn with(syncs: &[(f64, f64)]) -> Found {
         let mut cluster = cluster(nodes(3));
-        cluster.numbers.get_mut(&2).unwrap().syncs = syncs.to_vec();
+        cluster.metrics.get_mut(&2).unwrap().syncs = syncs.to_vec();
         super::syncs(&cluster)
     }
 
@@ -111,7 +111,7 @@ mod tests {
         let mut cluster = cluster(nodes(3));
         assert_eq!(space(&cluster), None);
         let mut told = |free, all| {
-            cluster.numbers.get_mut(&1).unwrap().disk = Some((free, all));
+            cluster.metrics.get_mut(&1).unwrap().disk = Some((free, all));
             space(&cluster).unwrap().first().map(|it| (it.when, it.what.clone()))
         };
         assert_eq!(told(20e9, 100e9), None);
@@ -126,9 +126,9 @@ mod tests {
     fn who_runs_out_of_files_is_told() {
         let mut cluster = cluster(nodes(3));
         assert_eq!(files(&cluster), None);
-        cluster.numbers.get_mut(&1).unwrap().files = Some((800.0, 1000.0));
+        cluster.metrics.get_mut(&1).unwrap().files = Some((800.0, 1000.0));
         assert_eq!(files(&cluster), Some(Vec::new()));
-        cluster.numbers.get_mut(&1).unwrap().files = Some((801.0, 1000.0));
+        cluster.metrics.get_mut(&1).unwrap().files = Some((801.0, 1000.0));
         let what = &files(&cluster).unwrap()[0].what;
         assert_eq!(what, "n1 has 801 files and sockets open, and may have 1000");
     }

@@ -1,7 +1,7 @@
 //! What is known of a cluster when it is judged.
 
-use super::numbers::Numbers;
-use crate::cluster_health::{ClusterHealth, Node};
+use super::metrics::MemberMetrics;
+use crate::cluster_health::{ClusterHealth, NodeHealth};
 use crate::server::urls::{is_loopback, joining};
 use client::wire::{HashKvResponse, StatusResponse};
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// What its members say, each of itself; who is in no table did not answer.
 pub(crate) struct Cluster {
     pub(crate) cluster_health: ClusterHealth,
-    pub(crate) numbers: BTreeMap<u64, Numbers>,
+    pub(crate) metrics: BTreeMap<u64, MemberMetrics>,
     /// Over `default` up to the same revision.
     pub(crate) hashes: BTreeMap<u64, HashKvResponse>,
     /// Users without a role, if whoever asks may know.
@@ -20,59 +20,59 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Those that answer, and what they say.
-    pub(super) fn there(&self) -> impl Iterator<Item = (&Node, &StatusResponse)> {
-        self.cluster_health.nodes.iter().filter_map(|node| Some((node, node.output.as_ref()?)))
+    pub(super) fn responding(&self) -> impl Iterator<Item = (&NodeHealth, &StatusResponse)> {
+        self.cluster_health.nodes.iter().filter_map(|node| Some((node, node.status.as_ref()?)))
     }
 
-    pub(super) fn silent(&self) -> impl Iterator<Item = &Node> {
-        self.cluster_health.nodes.iter().filter(|node| node.output.is_none())
+    pub(super) fn silent(&self) -> impl Iterator<Item = &NodeHealth> {
+        self.cluster_health.nodes.iter().filter(|node| node.status.is_none())
     }
 
-    pub(super) fn voters(&self) -> impl Iterator<Item = &Node> {
+    pub(super) fn voters(&self) -> impl Iterator<Item = &NodeHealth> {
         self.cluster_health.nodes.iter().filter(|node| !node.member.is_learner)
     }
 
     /// Those that tell their numbers.
-    pub(super) fn numbered(&self) -> impl Iterator<Item = (&Node, &Numbers)> {
+    pub(super) fn with_metrics(&self) -> impl Iterator<Item = (&NodeHealth, &MemberMetrics)> {
         let nodes = self.cluster_health.nodes.iter();
-        nodes.filter_map(|node| Some((node, self.numbers.get(&node.member.id)?)))
+        nodes.filter_map(|node| Some((node, self.metrics.get(&node.member.id)?)))
     }
 
     /// What a member is called.
     pub(super) fn name(&self, id: u64) -> String {
         let node = self.cluster_health.nodes.iter().find(|node| node.member.id == id);
-        node.map_or_else(|| format!("{id:x}"), Node::name)
+        node.map_or_else(|| format!("{id:x}"), NodeHealth::name)
     }
 
     /// A member to call, as `--join` takes it.
-    pub(super) fn door(&self) -> String {
-        let url = self.there().find_map(|(node, _)| node.member.client_urls.first());
+    pub(super) fn endpoint(&self) -> String {
+        let url = self.responding().find_map(|(node, _)| node.member.client_urls.first());
         let url = url.map_or("HOST:2379", String::as_str);
         url.trim_start_matches("http://").to_owned()
     }
 
     /// How one more node joins.
     pub(super) fn join(&self) -> String {
-        let command = joining(&self.door());
+        let command = joining(&self.endpoint());
         if self.is_for_development() { command } else { format!("on another machine: {command}") }
     }
 
     /// The newest revision of `default` that somebody has.
     pub(super) fn revision(&self) -> i64 {
         let revisions =
-            self.there().filter_map(|(_, output)| Some(output.header.as_ref()?.revision));
+            self.responding().filter_map(|(_, status)| Some(status.header.as_ref()?.revision));
         revisions.max().unwrap_or_default()
     }
 
     /// Whether nobody else could reach a member: they are on one machine on purpose.
     pub(super) fn is_for_development(&self) -> bool {
-        let local = |node: &Node| node.member.peer_urls.first().is_some_and(|url| is_loopback(url));
+        let local = |node: &NodeHealth| node.member.peer_urls.first().is_some_and(|url| is_loopback(url));
         self.cluster_health.nodes.iter().all(local)
     }
 }
 
 /// The machine on which others reach a member.
-pub(super) fn host(node: &Node) -> Option<&str> {
+pub(super) fn host(node: &NodeHealth) -> Option<&str> {
     let url = node.member.peer_urls.first()?;
     let address = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
     let address = address.trim_end_matches('/');
@@ -87,8 +87,8 @@ pub(super) mod tests {
     use client::wire::{Member, ResponseHeader};
 
     /// So many members on machines of their own; all is well, and the first leads.
-    pub(in crate::doctor) fn nodes(count: u64) -> Vec<Node> {
-        let node = |id: u64| Node {
+    pub(in crate::doctor) fn nodes(count: u64) -> Vec<NodeHealth> {
+        let node = |id: u64| NodeHealth {
             member: Member {
                 id,
                 name: format!("n{id}"),
@@ -96,7 +96,7 @@ pub(super) mod tests {
                 client_urls: vec![format!("http://10.0.0.{id}:2379")],
                 ..Member::default()
             },
-            output: Some(StatusResponse {
+            status: Some(StatusResponse {
                 header: Some(ResponseHeader { revision: 500, ..ResponseHeader::default() }),
                 leader: 1,
                 raft_index: 50_000,
@@ -105,14 +105,14 @@ pub(super) mod tests {
                 db_size_quota: 1000,
                 ..StatusResponse::default()
             }),
-            astray: None,
+            misrouted_url: None,
         };
         (1..=count).map(node).collect()
     }
 
     /// The keyspace `orders`: for each shard who leads it, and who holds it.
     pub(in crate::doctor) fn cluster_status(
-        nodes: &[Node],
+        nodes: &[NodeHealth],
         shards: &[(u64, &[u64])],
     ) -> ClusterStatus {
         let shard = |(at, (leader, holders)): (usize, &(u64, &[u64]))| Shard {
@@ -126,7 +126,7 @@ pub(super) mod tests {
             Keyspace { name: "orders".into(), shards: all.clone(), ..Keyspace::default() };
         let members = nodes.iter().map(|node| node.member.clone()).collect();
         let mut cluster_status = ClusterStatus::new(vec![keyspace], members, Vec::new());
-        for node in nodes.iter().filter(|node| node.output.is_some()) {
+        for node in nodes.iter().filter(|node| node.status.is_some()) {
             let id = node.member.id;
             let held = all.iter().filter(|shard| shard.nodes.contains(&id));
             let held =
@@ -137,25 +137,25 @@ pub(super) mod tests {
     }
 
     /// These members, and one shard that the first three hold.
-    pub(in crate::doctor) fn cluster(nodes: Vec<Node>) -> Cluster {
+    pub(in crate::doctor) fn cluster(nodes: Vec<NodeHealth>) -> Cluster {
         let cluster_status = cluster_status(&nodes, &[(1, &[1, 2, 3])]);
         holding(nodes, cluster_status)
     }
 
-    pub(in crate::doctor) fn holding(nodes: Vec<Node>, cluster_status: ClusterStatus) -> Cluster {
-        let there = nodes.iter().filter(|node| node.output.is_some());
-        let numbers = there.map(|node| (node.member.id, Numbers::default())).collect();
+    pub(in crate::doctor) fn holding(nodes: Vec<NodeHealth>, cluster_status: ClusterStatus) -> Cluster {
+        let responding = nodes.iter().filter(|node| node.status.is_some());
+        let metrics = responding.map(|node| (node.member.id, MemberMetrics::default())).collect();
         let cluster_health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
         let (hashes, without_roles, authority) = Default::default();
-        Cluster { cluster_health, numbers, hashes, without_roles, authority }
+        Cluster { cluster_health, metrics, hashes, without_roles, authority }
     }
 
     #[test]
     fn a_machine_is_known_by_where_others_reach_it() {
-        let at = |url: &str| Node {
+        let at = |url: &str| NodeHealth {
             member: Member { peer_urls: vec![url.into()], ..Member::default() },
-            output: None,
-            astray: None,
+            status: None,
+            misrouted_url: None,
         };
         for (url, expected) in [
             ("http://10.0.0.1:2380", "10.0.0.1"),

@@ -20,7 +20,7 @@ pub(crate) struct Finding {
     /// Why that hurts.
     pub(crate) why: String,
     /// What to do about it; a command where there is one.
-    pub(crate) cure: String,
+    pub(crate) remedy: String,
 }
 
 impl Finding {
@@ -28,9 +28,9 @@ impl Finding {
         when: When,
         what: impl Into<String>,
         why: impl Into<String>,
-        cure: impl Into<String>,
+        remedy: impl Into<String>,
     ) -> Self {
-        Self { when, what: what.into(), why: why.into(), cure: cure.into() }
+        Self { when, what: what.into(), why: why.into(), remedy: remedy.into() }
     }
 }
 
@@ -42,7 +42,7 @@ pub(super) type Check<F> = (&'static str, fn(&F) -> Found);
 
 /// What all checks together say.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Report {
+pub(crate) struct DoctorReport {
     /// How many checks there are.
     pub(crate) checks: usize,
     /// What they found, the worst first, each with the name of its check.
@@ -50,12 +50,12 @@ pub(crate) struct Report {
     /// Those for which too little is known.
     pub(crate) unknown: Vec<&'static str>,
     /// What is to be said of everything.
-    pub(crate) maintenance: Option<String>,
+    pub(crate) remark: Option<String>,
 }
 
-impl Report {
+impl DoctorReport {
     /// Makes every check.
-    pub(super) fn new<F>(checks: &[Check<F>], facts: &F, maintenance: Option<String>) -> Self {
+    pub(super) fn new<F>(checks: &[Check<F>], facts: &F, remark: Option<String>) -> Self {
         let (mut findings, mut unknown) = (Vec::new(), Vec::new());
         for (name, judge) in checks {
             match judge(facts) {
@@ -64,7 +64,7 @@ impl Report {
             }
         }
         findings.sort_by_key(|(_, finding)| finding.when);
-        Self { checks: checks.len(), findings, unknown, maintenance }
+        Self { checks: checks.len(), findings, unknown, remark }
     }
 
     /// How many checks found something.
@@ -76,7 +76,7 @@ impl Report {
     }
 
     /// Whether something is wrong already.
-    pub(crate) fn hurts_now(&self) -> bool {
+    pub(crate) fn has_urgent_finding(&self) -> bool {
         self.findings.iter().any(|(_, finding)| finding.when == When::Now)
     }
 }
@@ -97,11 +97,11 @@ mod tests {
             ("blind", |()| None),
             ("bad", |()| Some(vec![found(When::Now)])),
         ];
-        let report = Report::new(checks, &(), None);
+        let report = DoctorReport::new(checks, &(), None);
         let order: Vec<_> = report.findings.iter().map(|(name, it)| (*name, it.when)).collect();
         assert_eq!(order, [("bad", When::Now), ("calm", When::Soon), ("calm", When::OneDay)]);
-        assert_eq!((report.checks, report.failed(), report.hurts_now()), (4, 2, true));
+        assert_eq!((report.checks, report.failed(), report.has_urgent_finding()), (4, 2, true));
         assert_eq!(report.unknown, ["blind"]);
-        assert!(!Report::new(&checks[..3], &(), None).hurts_now());
+        assert!(!DoctorReport::new(&checks[..3], &(), None).has_urgent_finding());
     }
 }

@@ -16,18 +16,18 @@ const CHECKPOINTS: u64 = 3;
 
 /// What is known of it. `None`, or nothing in a list: that could not be learnt.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Machine {
+pub(crate) struct MachineFacts {
     /// The directory, as it was named.
     pub(crate) dir: String,
     /// Why nothing can be written there.
     pub(crate) trouble: Option<String>,
     /// Who has it.
     pub(crate) holder: Option<String>,
-    pub(crate) home: Home,
+    pub(crate) home: FileSystem,
     /// What each of some small writes with its sync took, the shortest first.
     pub(crate) syncs: Vec<Duration>,
     /// Bytes that are free there or belong to the node that is there.
-    pub(crate) room: Option<u64>,
+    pub(crate) space: Option<u64>,
     pub(crate) memory: Option<u64>,
     /// Files that a process may open.
     pub(crate) files: Option<u64>,
@@ -39,7 +39,7 @@ pub(crate) struct Machine {
 
 /// What the directory is on.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) enum Home {
+pub(crate) enum FileSystem {
     /// A disk of this machine, as far as can be seen.
     #[default]
     Disk,
@@ -51,7 +51,7 @@ pub(crate) enum Home {
     Layer,
 }
 
-impl Machine {
+impl MachineFacts {
     /// The time that so many of a hundred syncs took at most.
     fn sync(&self, hundredths: usize) -> Option<Duration> {
         let at = self.syncs.len().checked_sub(1)? * hundredths / 100;
@@ -59,7 +59,7 @@ impl Machine {
     }
 
     /// How fast its disk is, for people.
-    pub(crate) fn pace(&self) -> Option<String> {
+    pub(crate) fn sync_summary(&self) -> Option<String> {
         let (half, most) = (short(self.sync(50)?), short(self.sync(99)?));
         Some(format!("a sync takes {half}, 99 of 100 at most {most}"))
     }
@@ -69,16 +69,16 @@ fn one(finding: Option<Finding>) -> Found {
     Some(finding.into_iter().collect())
 }
 
-pub(super) fn directory(machine: &Machine) -> Found {
+pub(super) fn directory(machine: &MachineFacts) -> Found {
     let dir = &machine.dir;
     one(machine.trouble.as_ref().map(|trouble| {
         let (what, why) = (format!("nothing can be written to {dir}: {trouble}"), "no node starts");
-        let cure = format!("take another, or make it: sudo install -d -m 700 -o \"$USER\" {dir}");
-        Finding::new(When::Now, what, why, cure)
+        let remedy = format!("take another, or make it: sudo install -d -m 700 -o \"$USER\" {dir}");
+        Finding::new(When::Now, what, why, remedy)
     }))
 }
 
-pub(super) fn holder(machine: &Machine) -> Found {
+pub(super) fn holder(machine: &MachineFacts) -> Found {
     one(machine.holder.as_ref().map(|holder| {
         let what = format!("{holder} has {}", machine.dir);
         let why = "a second node cannot start there";
@@ -86,30 +86,30 @@ pub(super) fn holder(machine: &Machine) -> Found {
     }))
 }
 
-pub(super) fn file_system(machine: &Machine) -> Found {
+pub(super) fn file_system(machine: &MachineFacts) -> Found {
     let dir = &machine.dir;
-    let (what, why, cure) = match machine.home {
-        Home::Disk => return Some(Vec::new()),
-        Home::Network(name) => (
+    let (what, why, remedy) = match machine.home {
+        FileSystem::Disk => return Some(Vec::new()),
+        FileSystem::Network(name) => (
             format!("{dir} is on another machine ({name})"),
             "when the network halts the node does, and its syncs may promise too much",
             "take a directory on a disk of this machine",
         ),
-        Home::Memory => (
+        FileSystem::Memory => (
             format!("{dir} is in memory"),
             "after a restart of the machine everything in it is gone",
             "take a directory on a disk",
         ),
-        Home::Layer => (
+        FileSystem::Layer => (
             format!("{dir} belongs to this container"),
             "it goes when the container does",
             "mount a volume there",
         ),
     };
-    one(Some(Finding::new(When::Soon, what, why, cure)))
+    one(Some(Finding::new(When::Soon, what, why, remedy)))
 }
 
-pub(super) fn syncs(machine: &Machine) -> Found {
+pub(super) fn syncs(machine: &MachineFacts) -> Found {
     let longest = machine.sync(99)?.as_secs_f64();
     let when = if longest >= HALTING_SECONDS { When::Soon } else { When::OneDay };
     one((longest >= SLOW_SECONDS).then(|| {
@@ -119,46 +119,46 @@ pub(super) fn syncs(machine: &Machine) -> Found {
     }))
 }
 
-pub(super) fn room(machine: &Machine) -> Found {
-    let (room, Machine { segment, quota, .. }) = (machine.room?, machine);
-    let what = format!("{} has room for {}", machine.dir, size(room));
-    if room < SEGMENTS * segment {
+pub(super) fn space(machine: &MachineFacts) -> Found {
+    let (space, MachineFacts { segment, quota, .. }) = (machine.space?, machine);
+    let what = format!("{} has room for {}", machine.dir, size(space));
+    if space < SEGMENTS * segment {
         let why = format!("the log alone wants {}", size(SEGMENTS * segment));
-        let cure = "make room, or begin the node with a smaller --segment-bytes";
-        return one(Some(Finding::new(When::Now, what, why, cure)));
+        let remedy = "make room, or begin the node with a smaller --segment-bytes";
+        return one(Some(Finding::new(When::Now, what, why, remedy)));
     }
     let wanted = CHECKPOINTS * quota + SEGMENTS * segment;
-    one((room < wanted).then(|| {
+    one((space < wanted).then(|| {
         let why = format!("data that grows to its quota wants {}", size(wanted));
-        let most = (room - SEGMENTS * segment) / CHECKPOINTS;
-        let cure = format!("start every member with --quota-backend-bytes {}", round(most));
-        Finding::new(When::OneDay, what, why, cure)
+        let most = (space - SEGMENTS * segment) / CHECKPOINTS;
+        let remedy = format!("start every member with --quota-backend-bytes {}", round(most));
+        Finding::new(When::OneDay, what, why, remedy)
     }))
 }
 
-pub(super) fn files(machine: &Machine) -> Found {
+pub(super) fn files(machine: &MachineFacts) -> Found {
     let files = machine.files?;
     one((files < FILES).then(|| {
         let what = format!("a process may open {files} files here");
         let why = "each client is one: those beyond are turned away";
-        let cure = "ulimit -n 65536 before the node starts; for systemd: LimitNOFILE=65536";
-        Finding::new(When::OneDay, what, why, cure)
+        let remedy = "ulimit -n 65536 before the node starts; for systemd: LimitNOFILE=65536";
+        Finding::new(When::OneDay, what, why, remedy)
     }))
 }
 
-pub(super) fn memory(machine: &Machine) -> Found {
+pub(super) fn memory(machine: &MachineFacts) -> Found {
     let (memory, quota) = (machine.memory?, machine.quota);
     // Besides the data there are the log's end and what is under way.
     let wanted = quota / 2 * 3;
     one((memory < wanted).then(|| {
         let what = format!("there are {} of memory", size(memory));
         let why = format!("data may grow to {}, and is held in memory", size(quota));
-        let cure = format!("start every member with --quota-backend-bytes {}", round(memory / 2));
-        Finding::new(When::OneDay, what, why, cure)
+        let remedy = format!("start every member with --quota-backend-bytes {}", round(memory / 2));
+        Finding::new(When::OneDay, what, why, remedy)
     }))
 }
 
-pub(super) fn cpus(machine: &Machine) -> Found {
+pub(super) fn cpus(machine: &MachineFacts) -> Found {
     let cpus = machine.cpus?;
     one((cpus < CPUS).then(|| {
         let (what, why) =
@@ -185,22 +185,22 @@ mod tests {
 
     const GOOD: u64 = 1 << 40;
 
-    fn good() -> Machine {
-        Machine {
+    fn good() -> MachineFacts {
+        MachineFacts {
             dir: "data".into(),
             syncs: vec![Duration::from_millis(1); 200],
-            room: Some(GOOD),
+            space: Some(GOOD),
             memory: Some(GOOD),
             files: Some(65536),
             cpus: Some(4),
             segment: 64 << 20,
             quota: 2 << 30,
-            ..Machine::default()
+            ..MachineFacts::default()
         }
     }
 
     /// What a check says of a good machine with one thing changed.
-    fn told(check: fn(&Machine) -> Found, change: impl FnOnce(&mut Machine)) -> (When, String) {
+    fn told(check: fn(&MachineFacts) -> Found, change: impl FnOnce(&mut MachineFacts)) -> (When, String) {
         let mut machine = good();
         assert_eq!(check(&machine), Some(Vec::new()));
         change(&mut machine);
@@ -219,9 +219,9 @@ mod tests {
     #[test]
     fn only_a_disk_of_ones_own_keeps_what_it_promises() {
         let on = |home| told(file_system, |it| it.home = home);
-        assert_eq!(on(Home::Network("NFS")).1, "data is on another machine (NFS)");
-        assert_eq!(on(Home::Memory).1, "data is in memory");
-        assert_eq!(on(Home::Layer).1, "data belongs to this container");
+        assert_eq!(on(FileSystem::Network("NFS")).1, "data is on another machine (NFS)");
+        assert_eq!(on(FileSystem::Memory).1, "data is in memory");
+        assert_eq!(on(FileSystem::Layer).1, "data belongs to this container");
     }
 
     #[test]
@@ -234,16 +234,16 @@ mod tests {
         let mut once = good();
         once.syncs.push(Duration::from_secs(9));
         assert_eq!(syncs(&once), Some(Vec::new()), "one is no rule");
-        assert_eq!(syncs(&Machine::default()), None);
-        let pace = good().pace().unwrap();
-        assert_eq!(pace, "a sync takes 1.0 ms, 99 of 100 at most 1.0 ms");
+        assert_eq!(syncs(&MachineFacts::default()), None);
+        let sync_summary = good().sync_summary().unwrap();
+        assert_eq!(sync_summary, "a sync takes 1.0 ms, 99 of 100 at most 1.0 ms");
         assert_eq!(short(Duration::from_nanos(90_400)), "90 µs");
     }
 
     #[test]
     fn room_must_do_for_the_log_now_and_for_checkpoints_one_day() {
-        assert_eq!(told(room, |it| it.room = Some(100 << 20)).0, When::Now);
-        let (when, what) = told(room, |it| it.room = Some(4 << 30));
+        assert_eq!(told(space, |it| it.space = Some(100 << 20)).0, When::Now);
+        let (when, what) = told(space, |it| it.space = Some(4 << 30));
         assert_eq!((when, what.as_str()), (When::OneDay, "data has room for 4.3 GB"));
     }
 
@@ -252,8 +252,8 @@ mod tests {
         assert_eq!(told(files, |it| it.files = Some(1024)).1, "a process may open 1024 files here");
         assert_eq!(told(memory, |it| it.memory = Some(1 << 30)).1, "there are 1.1 GB of memory");
         assert_eq!(told(cpus, |it| it.cpus = Some(1)).1, "there is one CPU");
-        for check in [room, files, memory, cpus] {
-            assert_eq!(check(&Machine::default()), None, "nobody knows");
+        for check in [space, files, memory, cpus] {
+            assert_eq!(check(&MachineFacts::default()), None, "nobody knows");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
-use crate::cluster_health::{Node, State};
+use crate::cluster_health::{NodeHealth, HealthState};
 
 /// So many entries behind, a member is not just about to catch up.
 const LAG: u64 = 10_000;
@@ -10,24 +10,24 @@ const LAG: u64 = 10_000;
 /// Those that do not answer.
 pub(super) fn silent(cluster: &Cluster) -> Found {
     let why = match (cluster.cluster_health.state, cluster.cluster_health.spare) {
-        (state, _) if state > State::Unknown => "not everything can be written".to_owned(),
+        (state, _) if state > HealthState::Unknown => "not everything can be written".to_owned(),
         (_, 0) => "no other node can be lost".to_owned(),
         (_, spare) => format!("only {spare} more can be lost"),
     };
-    let finding = |node: &Node| {
+    let finding = |node: &NodeHealth| {
         let (name, id) = (node.name(), node.member.id);
         if node.member.name.is_empty() {
-            let (what, door) = (format!("{name} has never started"), cluster.door());
-            let cure = format!("start it with --join {door}, or: trimaran member remove {id:x}");
-            return Finding::new(When::Now, what, why.clone(), cure);
+            let (what, endpoint) = (format!("{name} has never started"), cluster.endpoint());
+            let remedy = format!("start it with --join {endpoint}, or: trimaran member remove {id:x}");
+            return Finding::new(When::Now, what, why.clone(), remedy);
         }
         // Without a majority nobody can be let go.
-        let cure = match cluster.cluster_health.state {
-            _ if node.astray.is_some() => node.way_back().unwrap_or_default(),
-            State::NoQuorum => "start it".to_owned(),
+        let remedy = match cluster.cluster_health.state {
+            _ if node.misrouted_url.is_some() => node.misrouting_hint().unwrap_or_default(),
+            HealthState::NoQuorum => "start it".to_owned(),
             _ => format!("start it; if it is gone for good: trimaran member remove {name}"),
         };
-        Finding::new(When::Now, node.trouble().unwrap_or_default(), why.clone(), cure)
+        Finding::new(When::Now, node.trouble().unwrap_or_default(), why.clone(), remedy)
     };
     Some(cluster.silent().map(finding).collect())
 }
@@ -48,16 +48,16 @@ const NO_LEADER: &str = "no leader";
 pub(super) fn without_leader(cluster: &Cluster) -> Found {
     let nodes = &cluster.cluster_health.nodes;
     let leader = cluster.cluster_health.leader();
-    let leader = nodes.iter().find(|node| Some(node.member.id) == leader).map(Node::name);
+    let leader = nodes.iter().find(|node| Some(node.member.id) == leader).map(NodeHealth::name);
     let Some(leader) = leader else { return Some(Vec::new()) };
     let without = cluster
-        .there()
-        .filter(|(_, output)| output.errors.iter().any(|it| it.ends_with(NO_LEADER)));
+        .responding()
+        .filter(|(_, status)| status.errors.iter().any(|it| it.ends_with(NO_LEADER)));
     let findings = without.map(|(node, _)| {
         let what = format!("{} does not hear the leader, {leader}", node.name());
         let why = "writes and linearizable reads wait there, and it may be no help when another node is lost";
-        let cure = "try the network between the two, in both directions, at their peer URLs";
-        Finding::new(When::Now, what, why, cure)
+        let remedy = "try the network between the two, in both directions, at their peer URLs";
+        Finding::new(When::Now, what, why, remedy)
     });
     Some(findings.collect())
 }
@@ -65,18 +65,18 @@ pub(super) fn without_leader(cluster: &Cluster) -> Found {
 /// What members say is wrong with themselves. Alarms and leaders have checks of their own.
 pub(super) fn troubles(cluster: &Cluster) -> Found {
     let own = |error: &&String| !error.contains(" alarm:") && !error.ends_with(NO_LEADER);
-    let enough = cluster.cluster_health.state < State::NoLeader;
-    let findings = cluster.there().flat_map(|(node, output)| {
-        output.errors.iter().filter(own).map(|error| {
+    let enough = cluster.cluster_health.state < HealthState::NoLeader;
+    let findings = cluster.responding().flat_map(|(node, status)| {
+        status.errors.iter().filter(own).map(|error| {
             let what = format!("{}: {error}", node.name());
-            let (why, cure) = if error.starts_with(STALLED) {
+            let (why, remedy) = if error.starts_with(STALLED) {
                 let why = "no write can count on it, so the disks of the others have to answer";
                 (why, format!("{LOOK}{}", if enough { STOP } else { "" }))
             } else {
-                let cure = "look at its disk and at: trimaran events";
-                ("until that is over it may not count", cure.to_owned())
+                let remedy = "look at its disk and at: trimaran events";
+                ("until that is over it may not count", remedy.to_owned())
             };
-            Finding::new(When::Now, what, why, cure)
+            Finding::new(When::Now, what, why, remedy)
         })
     });
     Some(findings.collect())
@@ -84,9 +84,9 @@ pub(super) fn troubles(cluster: &Cluster) -> Found {
 
 /// Those that are far behind with what the others have done.
 pub(super) fn lag(cluster: &Cluster) -> Found {
-    let newest = cluster.there().map(|(_, output)| output.raft_index).max().unwrap_or_default();
-    let findings = cluster.there().filter_map(|(node, output)| {
-        let behind = newest.saturating_sub(output.raft_applied_index);
+    let newest = cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
+    let findings = cluster.responding().filter_map(|(node, status)| {
+        let behind = newest.saturating_sub(status.raft_applied_index);
         let what = if behind > LAG {
             format!("{} is {behind} entries behind", node.name())
         } else if cluster.cluster_health.cluster_status.as_ref()?.lags(node.member.id) {
@@ -95,8 +95,8 @@ pub(super) fn lag(cluster: &Cluster) -> Found {
             return None;
         };
         let why = "until it has caught up it is no help when another node is lost";
-        let cure = "look whether its disk and network keep up: trimaran status --wait";
-        Some(Finding::new(When::Soon, what, why, cure))
+        let remedy = "look whether its disk and network keep up: trimaran status --wait";
+        Some(Finding::new(When::Soon, what, why, remedy))
     });
     Some(findings.collect())
 }
@@ -110,57 +110,57 @@ mod tests {
     fn who_is_silent_is_told_with_what_that_means() {
         assert_eq!(silent(&cluster(nodes(3))), Some(Vec::new()));
         let mut some = nodes(3);
-        some[2].output = None;
+        some[2].status = None;
         let found = silent(&cluster(some.clone())).unwrap();
         assert_eq!((found.len(), found[0].when), (1, When::Now));
         assert_eq!(found[0].what, "n3 does not answer");
         assert_eq!(found[0].why, "no other node can be lost");
-        assert!(found[0].cure.ends_with("trimaran member remove n3"));
-        some[1].output = None;
+        assert!(found[0].remedy.ends_with("trimaran member remove n3"));
+        some[1].status = None;
         let found = silent(&cluster(some)).unwrap();
         assert_eq!(found[0].why, "not everything can be written");
-        assert_eq!(found[0].cure, "start it", "nobody is there to agree to a removal");
+        assert_eq!(found[0].remedy, "start it", "nobody is there to agree to a removal");
     }
 
     #[test]
     fn who_was_let_in_and_never_came_is_told_how_to_come() {
         let mut some = nodes(4);
-        (some[3].output, some[3].member.name) = (None, String::new());
+        (some[3].status, some[3].member.name) = (None, String::new());
         let found = silent(&cluster(some)).unwrap();
         assert_eq!(found[0].what, "the member at http://10.0.0.4:2380 has never started");
-        assert!(found[0].cure.contains("--join 10.0.0.1:2379, or: trimaran member remove 4"));
+        assert!(found[0].remedy.contains("--join 10.0.0.1:2379, or: trimaran member remove 4"));
     }
 
     #[test]
     fn what_members_complain_of_is_passed_on_once() {
         let mut some = nodes(3);
-        let output = some[1].output.as_mut().unwrap();
-        output.errors = vec!["etcdserver: no leader".into(), "memberID:2 alarm:NOSPACE".into()];
+        let status = some[1].status.as_mut().unwrap();
+        status.errors = vec!["etcdserver: no leader".into(), "memberID:2 alarm:NOSPACE".into()];
         assert_eq!(troubles(&cluster(some.clone())), Some(Vec::new()));
-        some[1].output.as_mut().unwrap().errors.push("no room on the disk".into());
+        some[1].status.as_mut().unwrap().errors.push("no room on the disk".into());
         assert_eq!(troubles(&cluster(some.clone())).unwrap()[0].what, "n2: no room on the disk");
-        let output = some[1].output.as_mut().unwrap();
-        output.errors = vec!["the disk has not answered for 12 s".into()];
+        let status = some[1].status.as_mut().unwrap();
+        status.errors = vec!["the disk has not answered for 12 s".into()];
         let found = &troubles(&cluster(some)).unwrap()[0];
         assert_eq!(found.what, "n2: the disk has not answered for 12 s");
-        assert!(found.cure.contains("stop the node"), "{found:?}");
+        assert!(found.remedy.contains("stop the node"), "{found:?}");
     }
 
     /// With two of three disks hung it was told to stop the nodes: the third cannot go on alone.
     #[test]
     fn nobody_is_told_to_stop_a_node_that_the_others_need() {
         let mut some = nodes(3);
-        (some[2].output, some[1].output) = (None, None);
-        some[0].output.as_mut().unwrap().errors = vec!["the disk has not answered for 12 s".into()];
+        (some[2].status, some[1].status) = (None, None);
+        some[0].status.as_mut().unwrap().errors = vec!["the disk has not answered for 12 s".into()];
         let found = &troubles(&cluster(some)).unwrap()[0];
-        assert!(!found.cure.contains("stop"), "{found:?}");
+        assert!(!found.remedy.contains("stop"), "{found:?}");
     }
 
     #[test]
     fn who_does_not_hear_a_leader_that_others_follow_is_told() {
         assert_eq!(without_leader(&cluster(nodes(3))), Some(Vec::new()));
         let mut some = nodes(3);
-        some[1].output.as_mut().unwrap().errors = vec!["etcdserver: no leader".into()];
+        some[1].status.as_mut().unwrap().errors = vec!["etcdserver: no leader".into()];
         let found = without_leader(&cluster(some)).unwrap();
         assert_eq!(found[0].what, "n2 does not hear the leader, n1");
     }
@@ -168,9 +168,9 @@ mod tests {
     #[test]
     fn who_is_far_behind_is_told() {
         let mut some = nodes(3);
-        some[2].output.as_mut().unwrap().raft_applied_index -= LAG;
+        some[2].status.as_mut().unwrap().raft_applied_index -= LAG;
         assert_eq!(lag(&cluster(some.clone())), Some(Vec::new()));
-        some[2].output.as_mut().unwrap().raft_applied_index -= 1;
+        some[2].status.as_mut().unwrap().raft_applied_index -= 1;
         assert_eq!(lag(&cluster(some)).unwrap()[0].what, "n3 is 10001 entries behind");
     }
 

@@ -1,15 +1,15 @@
 //! `trimaran doctor`: from facts to findings. Nothing is asked and nothing is printed here.
 
 mod access;
-mod alike;
+mod skew;
 pub(crate) mod checks;
-mod copies;
+mod divergence;
 mod disks;
 pub(crate) mod facts;
 pub(crate) mod finding;
 pub(crate) mod machine;
 mod members;
-pub(crate) mod numbers;
-mod room;
+pub(crate) mod metrics;
+mod quota;
 mod shards;
 mod votes;

@@ -2,7 +2,7 @@
 
 use super::facts::{Cluster, host};
 use super::finding::{Finding, Found, When};
-use crate::cluster_health::{Node, Served};
+use crate::cluster_health::{NodeHealth, KeyspaceHealth};
 use client::own::{Keyspace, Shard};
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ const COPIES: usize = 3;
 
 /// Shards that cannot be written: without a majority, or without a leader.
 pub(super) fn leaders(cluster: &Cluster) -> Found {
-    let of = |served: &Served| {
-        let Served { name, shards, lost, stalled, .. } = served;
+    let of = |served: &KeyspaceHealth| {
+        let KeyspaceHealth { name, shards, lost, stalled, .. } = served;
         let leaderless = served.leaderless();
         let part = |some: usize| match shards {
             1 => name.clone(),
@@ -27,8 +27,8 @@ pub(super) fn leaders(cluster: &Cluster) -> Found {
         });
         let stalled = (*stalled > 0).then(|| {
             let what = format!("too few disks answer for a write to {}", part(*stalled));
-            let cure = "wait for the disks that do not answer, or mend them: their data is there";
-            Finding::new(When::Now, what, "writes wait there", cure)
+            let remedy = "wait for the disks that do not answer, or mend them: their data is there";
+            Finding::new(When::Now, what, "writes wait there", remedy)
         });
         let leaderless = (leaderless > 0).then(|| {
             let (what, why) = (format!("nobody leads {}", part(leaderless)), "writes wait there");
@@ -40,41 +40,41 @@ pub(super) fn leaders(cluster: &Cluster) -> Found {
 }
 
 /// Members that can hold shards.
-fn able(cluster: &Cluster) -> Vec<&Node> {
+fn eligible(cluster: &Cluster) -> Vec<&NodeHealth> {
     let drained = |id| {
         cluster.cluster_health.cluster_status.as_ref().is_some_and(|it| it.drained.contains(&id))
     };
-    let nodes = cluster.there().map(|(node, _)| node);
+    let nodes = cluster.responding().map(|(node, _)| node);
     nodes.filter(|node| !node.member.is_learner && !drained(node.member.id)).collect()
 }
 
 /// Keyspaces with fewer copies than the members could hold, or that wait for one in vain.
 pub(super) fn copies(cluster: &Cluster) -> Found {
     let cluster_status = cluster.cluster_health.cluster_status.as_ref()?;
-    let able = able(cluster).len();
+    let eligible = eligible(cluster).len();
     let gone = cluster.silent().count();
     let finding = |keyspace: &Keyspace| {
         let (name, wanted) = (&keyspace.name, copies_of(keyspace)?);
         let served = cluster.cluster_health.keyspaces.iter().find(|it| it.name == *name)?;
-        if served.thin > 0 && wanted > able {
-            let what = format!("{name} wants {wanted} copies, and {able} members can hold one");
+        if served.under_replicated > 0 && wanted > eligible {
+            let what = format!("{name} wants {wanted} copies, and {eligible} members can hold one");
             let why = "what is lost now is not made again elsewhere";
-            let cure = cluster.join();
-            return Some(Finding::new(When::Soon, what, why, cure));
+            let remedy = cluster.join();
+            return Some(Finding::new(When::Soon, what, why, remedy));
         }
-        if served.thin > 0 && gone == 0 && served.moving == 0 {
-            let what = format!("a copy is missing of {} shards of {name}", served.thin);
+        if served.under_replicated > 0 && gone == 0 && served.moving == 0 {
+            let what = format!("a copy is missing of {} shards of {name}", served.under_replicated);
             let why = "though all members answer: they bear one loss less";
             return Some(Finding::new(When::Soon, what, why, format!("trimaran shard ls {name}")));
         }
-        let better = COPIES.min(able + gone);
+        let better = COPIES.min(eligible + gone);
         let what = match wanted {
             1 => format!("there is one copy of {name}"),
             _ => format!("there are {wanted} copies of {name}"),
         };
-        let cure = format!("trimaran keyspace set {name} --replicas {better}");
+        let remedy = format!("trimaran keyspace set {name} --replicas {better}");
         let why = "one node down, and part of it cannot be written";
-        (wanted < better).then(|| Finding::new(When::OneDay, what, why, cure))
+        (wanted < better).then(|| Finding::new(When::OneDay, what, why, remedy))
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
@@ -84,19 +84,19 @@ fn copies_of(keyspace: &Keyspace) -> Option<usize> {
 }
 
 /// Copies of one shard on one machine, while there are others.
-pub(super) fn homes(cluster: &Cluster) -> Found {
+pub(super) fn hosts(cluster: &Cluster) -> Found {
     let cluster_status = cluster.cluster_health.cluster_status.as_ref()?;
     let home = |id: &u64| {
         cluster.cluster_health.nodes.iter().find(|it| it.member.id == *id).and_then(host)
     };
-    let able = able(cluster);
-    let machines: BTreeSet<&str> = able.iter().filter_map(|node| host(node)).collect();
-    let together = |shard: &Shard| {
-        let homes: BTreeSet<_> = shard.nodes.iter().filter_map(home).collect();
-        homes.len() < shard.nodes.len().min(machines.len())
+    let eligible = eligible(cluster);
+    let machines: BTreeSet<&str> = eligible.iter().filter_map(|node| host(node)).collect();
+    let is_colocated = |shard: &Shard| {
+        let hosts: BTreeSet<_> = shard.nodes.iter().filter_map(home).collect();
+        hosts.len() < shard.nodes.len().min(machines.len())
     };
     let finding = |keyspace: &Keyspace| {
-        let mut bad = keyspace.shards.iter().enumerate().filter(|(_, shard)| together(shard));
+        let mut bad = keyspace.shards.iter().enumerate().filter(|(_, shard)| is_colocated(shard));
         let ((number, shard), name) = (bad.next()?, &keyspace.name);
         let what = match bad.count() {
             0 => format!("shard {number} of {name} has copies on one machine"),
@@ -104,16 +104,16 @@ pub(super) fn homes(cluster: &Cluster) -> Found {
         };
         let why = "that machine takes them together, and others have none";
         // Who holds it already first: what stays is not copied.
-        let holds = |node: &&&Node| shard.nodes.contains(&node.member.id);
-        let order = able.iter().filter(holds).chain(able.iter().filter(|node| !holds(node)));
+        let holds = |node: &&&NodeHealth| shard.nodes.contains(&node.member.id);
+        let order = eligible.iter().filter(holds).chain(eligible.iter().filter(|node| !holds(node)));
         let mut taken = BTreeSet::new();
         let apart = order.filter(|node| taken.insert(host(node))).take(shard.nodes.len());
         let apart: Vec<String> = apart.map(|node| node.name()).collect();
-        let cure = match apart.len() == shard.nodes.len() {
+        let remedy = match apart.len() == shard.nodes.len() {
             true => format!("trimaran shard move {name} {number} {}", apart.join(" ")),
             false => cluster.join(),
         };
-        Some(Finding::new(When::OneDay, what, why, cure))
+        Some(Finding::new(When::OneDay, what, why, remedy))
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
@@ -122,20 +122,20 @@ pub(super) fn homes(cluster: &Cluster) -> Found {
 const SETTLING: f64 = 60.0;
 
 /// Members that lead more than twice their share of many shards.
-pub(super) fn crowds(cluster: &Cluster) -> Found {
+pub(super) fn leader_skew(cluster: &Cluster) -> Found {
     let cluster_status = cluster.cluster_health.cluster_status.as_ref()?;
-    if cluster.numbered().any(|(_, it)| it.age.is_some_and(|age| age < SETTLING)) {
+    if cluster.with_metrics().any(|(_, it)| it.age.is_some_and(|age| age < SETTLING)) {
         return Some(Vec::new());
     }
-    let able = able(cluster);
-    let all: usize = able.iter().map(|node| cluster_status.led_by(node.member.id)).sum();
-    let most = 2 * all.div_ceil(able.len().max(1));
-    let findings = able.iter().filter_map(|node| {
+    let eligible = eligible(cluster);
+    let all: usize = eligible.iter().map(|node| cluster_status.led_by(node.member.id)).sum();
+    let most = 2 * all.div_ceil(eligible.len().max(1));
+    let findings = eligible.iter().filter_map(|node| {
         let led = cluster_status.led_by(node.member.id);
         let what = format!("{} leads {led} of {all} shards", node.name());
         let why = "it does the work of several, and its loss halts them all";
-        let cure = "this should end by itself; if it does not: trimaran events";
-        (led > most).then(|| Finding::new(When::OneDay, what, why, cure))
+        let remedy = "this should end by itself; if it does not: trimaran events";
+        (led > most).then(|| Finding::new(When::OneDay, what, why, remedy))
     });
     Some(findings.collect())
 }
@@ -145,7 +145,7 @@ mod tests {
     use super::super::facts::tests::{cluster, cluster_status, holding, nodes};
     use super::*;
 
-    fn made(nodes: Vec<Node>, shards: &[(u64, &[u64])]) -> Cluster {
+    fn made(nodes: Vec<NodeHealth>, shards: &[(u64, &[u64])]) -> Cluster {
         let cluster_status = cluster_status(&nodes, shards);
         holding(nodes, cluster_status)
     }
@@ -162,7 +162,7 @@ mod tests {
         let found = leaders(&made(nodes(3), &[(1, &[1, 2, 3]), (0, &[1, 2, 3])]));
         assert_eq!(what(found), ["nobody leads 1 of 2 shards of orders"]);
         let mut some = nodes(5);
-        (some[3].output, some[4].output) = (None, None);
+        (some[3].status, some[4].status) = (None, None);
         let found = leaders(&made(some, &[(3, &[3, 4, 5])]));
         assert_eq!(what(found), ["no majority of those who hold orders answers"]);
     }
@@ -172,14 +172,14 @@ mod tests {
         assert_eq!(what(copies(&cluster(nodes(3)))), NONE);
         let found = copies(&made(nodes(3), &[(1, &[1])])).unwrap();
         assert_eq!(found[0].what, "there is one copy of orders");
-        assert_eq!(found[0].cure, "trimaran keyspace set orders --replicas 3");
+        assert_eq!(found[0].remedy, "trimaran keyspace set orders --replicas 3");
         assert_eq!(what(copies(&made(nodes(1), &[(1, &[1])]))), NONE, "there is nobody else");
     }
 
     #[test]
     fn copies_that_find_no_new_home_are_told() {
         let mut some = nodes(4);
-        some[2].output = None;
+        some[2].status = None;
         assert_eq!(what(copies(&made(some.clone(), &[(1, &[1, 2, 3])]))), NONE, "n4 takes it");
         some.truncate(3);
         let found = copies(&made(some, &[(1, &[1, 2, 3])]));
@@ -190,23 +190,23 @@ mod tests {
     fn copies_on_one_machine_are_told_if_there_are_others() {
         let mut some = nodes(4);
         some[1].member.peer_urls = some[0].member.peer_urls.clone();
-        let found = homes(&made(some.clone(), &[(1, &[1, 2, 3])])).unwrap();
+        let found = hosts(&made(some.clone(), &[(1, &[1, 2, 3])])).unwrap();
         assert_eq!(found[0].what, "shard 0 of orders has copies on one machine");
-        assert_eq!(found[0].cure, "trimaran shard move orders 0 n1 n3 n4");
-        assert_eq!(what(homes(&made(some.clone(), &[(1, &[1, 3, 4])]))), NONE);
+        assert_eq!(found[0].remedy, "trimaran shard move orders 0 n1 n3 n4");
+        assert_eq!(what(hosts(&made(some.clone(), &[(1, &[1, 3, 4])]))), NONE);
         some.truncate(2);
-        assert_eq!(what(homes(&made(some, &[(1, &[1, 2])]))), NONE, "there is no other");
+        assert_eq!(what(hosts(&made(some, &[(1, &[1, 2])]))), NONE, "there is no other");
     }
 
     #[test]
     fn who_leads_far_more_than_others_is_told() {
         let all: &[u64] = &[1, 2, 3];
         let even: Vec<_> = (0..12).map(|at| (at % 3 + 1, all)).collect();
-        assert_eq!(what(crowds(&made(nodes(3), &even))), NONE);
-        assert_eq!(what(crowds(&made(nodes(3), &[(2, all); 12]))), ["n2 leads 12 of 12 shards"]);
-        assert_eq!(what(crowds(&made(nodes(3), &[(2, all); 2]))), NONE, "two are no crowd");
+        assert_eq!(what(leader_skew(&made(nodes(3), &even))), NONE);
+        assert_eq!(what(leader_skew(&made(nodes(3), &[(2, all); 12]))), ["n2 leads 12 of 12 shards"]);
+        assert_eq!(what(leader_skew(&made(nodes(3), &[(2, all); 2]))), NONE, "two are no crowd");
         let mut young = made(nodes(3), &[(2, all); 12]);
-        young.numbers.get_mut(&3).unwrap().age = Some(5.0);
-        assert_eq!(what(crowds(&young)), NONE, "n3 has just come back");
+        young.metrics.get_mut(&3).unwrap().age = Some(5.0);
+        assert_eq!(what(leader_skew(&young)), NONE, "n3 has just come back");
     }
 }

@@ -45,25 +45,25 @@ pub(super) fn machines(cluster: &Cluster) -> Found {
         homes.entry(host(node)?).or_default().push(node.name());
     }
     let all = cluster.voters().count();
-    let crowded = homes.into_iter().filter(|(_, names)| names.len() > 1);
-    let findings = crowded.map(|(home, names)| {
+    let shared = homes.into_iter().filter(|(_, names)| names.len() > 1);
+    let findings = shared.map(|(home, names)| {
         let what = format!("{} are all at {home}", names.join(", "));
         let (when, why) = match 2 * (all - names.len()) > all {
             true => (When::OneDay, format!("it takes {} of {all} votes with it", names.len())),
             false => (When::Soon, "if that machine is down nothing can be written".to_owned()),
         };
         let last = names.last().cloned().unwrap_or_default();
-        let cure = format!("{}; then: trimaran member remove {last}", cluster.join());
-        Finding::new(when, what, why, cure)
+        let remedy = format!("{}; then: trimaran member remove {last}", cluster.join());
+        Finding::new(when, what, why, remedy)
     });
     Some(findings.collect())
 }
 
 /// Learners that have everything and were not given a vote.
 pub(super) fn learners(cluster: &Cluster) -> Found {
-    let newest = cluster.there().map(|(_, output)| output.raft_index).max().unwrap_or_default();
-    let ready = cluster.there().filter(|(node, output)| {
-        node.member.is_learner && newest.saturating_sub(output.raft_applied_index) <= NEAR
+    let newest = cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
+    let ready = cluster.responding().filter(|(node, status)| {
+        node.member.is_learner && newest.saturating_sub(status.raft_applied_index) <= NEAR
     });
     let findings = ready.map(|(node, _)| {
         let name = node.name();
@@ -79,7 +79,7 @@ mod tests {
     use super::super::facts::tests::{cluster, nodes};
     use super::*;
 
-    fn at(nodes: &mut [crate::cluster_health::Node], hosts: &[&str]) {
+    fn at(nodes: &mut [crate::cluster_health::NodeHealth], hosts: &[&str]) {
         for (node, host) in nodes.iter_mut().zip(hosts) {
             node.member.peer_urls = vec![format!("http://{host}:2380")];
         }
@@ -120,8 +120,8 @@ mod tests {
         let mut some = nodes(4);
         some[3].member.is_learner = true;
         let found = learners(&cluster(some.clone())).unwrap();
-        assert_eq!(found[0].cure, "trimaran member promote n4");
-        some[3].output.as_mut().unwrap().raft_applied_index = 7;
+        assert_eq!(found[0].remedy, "trimaran member promote n4");
+        some[3].status.as_mut().unwrap().raft_applied_index = 7;
         assert_eq!(learners(&cluster(some)), Some(Vec::new()));
     }
 }

@@ -8,7 +8,7 @@ use client::wire::{AlarmResponse, HashKvResponse, Member, MemberListResponse, St
 use std::time::Duration;
 
 /// What one member says of itself.
-pub(crate) struct Status {
+pub(crate) struct EndpointStatus {
     pub(crate) endpoint: String,
     pub(crate) answer: StatusResponse,
     /// What it speaks, if that was asked for: etcdctl has no such word.
@@ -91,7 +91,7 @@ pub(super) fn member_fields(out: &mut String, member: &Member) {
     out.push('\n');
 }
 
-pub(crate) fn statuses(format: Format, all: &[Status]) -> Vec<u8> {
+pub(crate) fn statuses(format: Format, all: &[EndpointStatus]) -> Vec<u8> {
     const TITLES: [&str; 10] = [
         "endpoint",
         "ID",
@@ -129,7 +129,7 @@ fn and_last<T>([a, b, c, d, e, f, g, h, i, j]: [T; 10], last: T) -> [T; 11] {
     [a, b, c, d, e, f, g, h, i, j, last]
 }
 
-fn status_row(status: &Status) -> [String; 10] {
+fn status_row(status: &EndpointStatus) -> [String; 10] {
     let answer = &status.answer;
     let id = answer.header.as_ref().map_or(0, |header| header.member_id);
     [
@@ -146,7 +146,7 @@ fn status_row(status: &Status) -> [String; 10] {
     ]
 }
 
-fn status_json(status: &Status) -> String {
+fn status_json(status: &EndpointStatus) -> String {
     let answer = &status.answer;
     let mut inner = json::with_header(answer.header.as_ref());
     inner.string("version", &answer.version);
@@ -167,7 +167,7 @@ fn status_json(status: &Status) -> String {
     object.text()
 }
 
-fn status_fields(status: &Status) -> String {
+fn status_fields(status: &EndpointStatus) -> String {
     let answer = &status.answer;
     let mut out = fields::header(answer.header.as_ref());
     fields::field(&mut out, "Version", fields::quoted(answer.version.as_bytes()));
@@ -314,7 +314,7 @@ mod tests {
     fn the_protocol_is_the_last_word_and_only_if_asked_for() {
         let printed = |format, protocol: Option<&str>| {
             let (endpoint, answer) = ("h:1".into(), StatusResponse::default());
-            let one = [Status { endpoint, answer, protocol: protocol.map(String::from) }];
+            let one = [EndpointStatus { endpoint, answer, protocol: protocol.map(String::from) }];
             String::from_utf8_lossy(&statuses(format, &one)).into_owned()
         };
         for (format, part) in [
@@ -333,12 +333,12 @@ mod tests {
     fn the_errors_of_a_status_are_printed_as_etcdctl_prints_them() {
         let errors = vec!["etcdserver: no leader".into(), "memberID:5 alarm:NOSPACE".into()];
         let answer = StatusResponse { errors, ..StatusResponse::default() };
-        let one = [Status { endpoint: "h:1".into(), answer, protocol: None }];
+        let one = [EndpointStatus { endpoint: "h:1".into(), answer, protocol: None }];
         let printed = |format| String::from_utf8_lossy(&statuses(format, &one)).into_owned();
-        let together = "etcdserver: no leader, memberID:5 alarm:NOSPACE";
+        let join_all = "etcdserver: no leader, memberID:5 alarm:NOSPACE";
         for (format, part) in [
-            (Format::Lines(Lines::Simple), format!(", 0, 0, 0, {together}\n")),
-            (Format::Table, format!("| {together} |\n")),
+            (Format::Lines(Lines::Simple), format!(", 0, 0, 0, {join_all}\n")),
+            (Format::Table, format!("| {join_all} |\n")),
             (
                 Format::Lines(Lines::Fields),
                 "\"Errors\" : [etcdserver: no leader memberID:5 alarm:NOSPACE]\n".into(),

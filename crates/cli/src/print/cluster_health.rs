@@ -4,7 +4,7 @@ use super::format::{Format, Lines};
 use super::go::size;
 use super::object::{Object, escaped};
 use super::rows;
-use crate::cluster_health::{ClusterHealth, Node, Served, State};
+use crate::cluster_health::{ClusterHealth, NodeHealth, KeyspaceHealth, HealthState};
 use std::fmt::Write;
 
 const NODE_TITLES: [&str; 6] = ["Node", "Address", "State", "Shards", "Leads", "Behind"];
@@ -14,8 +14,8 @@ const KEYSPACE_TITLES: [&str; 7] =
 /// How it is in a sentence, then what is wrong, a line each.
 pub(crate) fn headline(cluster_health: &ClusterHealth) -> String {
     let mut out = match (cluster_health.state, cluster_health.spare) {
-        (State::Unknown, _) => "unknown: nobody says whether everything can be written\n".into(),
-        (state, _) if state > State::Unknown => {
+        (HealthState::Unknown, _) => "unknown: nobody says whether everything can be written\n".into(),
+        (state, _) if state > HealthState::Unknown => {
             format!("{}: not everything can be written\n", word(state))
         }
         (state, 0) => format!("{}: no node can be lost\n", word(state)),
@@ -69,23 +69,23 @@ pub(crate) fn cluster_health(format: Format, cluster_health: &ClusterHealth) -> 
     out
 }
 
-const fn word(state: State) -> &'static str {
+const fn word(state: HealthState) -> &'static str {
     match state {
-        State::Healthy => "healthy",
-        State::Degraded => "degraded",
-        State::Unknown => "unknown",
-        State::ReadOnly => "read-only",
-        State::NoLeader => "no leader",
-        State::NoQuorum => "no quorum",
+        HealthState::Healthy => "healthy",
+        HealthState::Degraded => "degraded",
+        HealthState::Unknown => "unknown",
+        HealthState::ReadOnly => "read-only",
+        HealthState::NoLeader => "no leader",
+        HealthState::NoQuorum => "no quorum",
     }
 }
 
 /// What a silent member would have to say is `-`.
-fn node_row(node: &Node, cluster_health: &ClusterHealth) -> [String; 6] {
+fn node_row(node: &NodeHealth, cluster_health: &ClusterHealth) -> [String; 6] {
     let id = node.member.id;
     let (name, address) = (node.name(), address(&node.member.client_urls));
     let none = || "-".to_owned();
-    let Some(output) = &node.output else {
+    let Some(status) = &node.status else {
         let state = node.silence().unwrap_or_default().to_owned();
         return [name, address, state, none(), none(), none()];
     };
@@ -103,7 +103,7 @@ fn node_row(node: &Node, cluster_health: &ClusterHealth) -> [String; 6] {
     };
     let count = |count: Option<usize>| count.map_or_else(none, |count| count.to_string());
     let newest =
-        cluster_health.nodes.iter().filter_map(|node| Some(node.output.as_ref()?.raft_index)).max();
+        cluster_health.nodes.iter().filter_map(|node| Some(node.status.as_ref()?.raft_index)).max();
     [
         name,
         address,
@@ -113,7 +113,7 @@ fn node_row(node: &Node, cluster_health: &ClusterHealth) -> [String; 6] {
         count(cluster_status.map(|cluster_status| {
             cluster_status.led_by(id) + usize::from(cluster_health.leader() == Some(id))
         })),
-        newest.unwrap_or_default().saturating_sub(output.raft_applied_index).to_string(),
+        newest.unwrap_or_default().saturating_sub(status.raft_applied_index).to_string(),
     ]
 }
 
@@ -123,8 +123,8 @@ fn address(urls: &[String]) -> String {
     urls.iter().map(short).collect::<Vec<_>>().join(",")
 }
 
-fn keyspace_row(served: &Served) -> [String; 7] {
-    let Served { name, protocol, shards, led, moving, spare, bytes, .. } = served;
+fn keyspace_row(served: &KeyspaceHealth) -> [String; 7] {
+    let KeyspaceHealth { name, protocol, shards, led, moving, spare, bytes, .. } = served;
     let [shards, led, moving, spare] = [shards, led, moving, spare].map(ToString::to_string);
     [name.clone(), protocol.clone(), shards, led, moving, spare, size(*bytes)]
 }
@@ -137,42 +137,42 @@ mod tests {
     use client::wire::{Member, StatusResponse};
 
     fn cluster(up: u64) -> ClusterHealth {
-        let node = |id: u64| Node {
+        let node = |id: u64| NodeHealth {
             member: Member {
                 id,
                 name: format!("n{id}"),
                 client_urls: vec![format!("http://n{id}:2379")],
                 ..Member::default()
             },
-            output: (id <= up).then(|| StatusResponse {
+            status: (id <= up).then(|| StatusResponse {
                 leader: 1,
                 raft_index: 9,
                 raft_applied_index: 10 - id,
                 ..StatusResponse::default()
             }),
-            astray: None,
+            misrouted_url: None,
         };
         ClusterHealth::new((1..=3).map(node).collect(), "zab", None)
     }
 
     #[test]
     fn the_first_line_says_it_all() {
-        let output = headline(&cluster(3));
+        let status = headline(&cluster(3));
         let unknown = "unknown: nobody says whether everything can be written\n";
-        assert!(output.starts_with(&format!("{unknown}  it is unknown how")), "{output}");
+        assert!(status.starts_with(&format!("{unknown}  it is unknown how")), "{status}");
         assert!(headline(&cluster(1)).starts_with("no quorum: not everything can be written\n"));
     }
 
     #[test]
     fn each_member_and_keyspace_has_a_line() {
-        let output = cluster_health(Format::Lines(Lines::Simple), &cluster(2));
-        let output = String::from_utf8_lossy(&output);
+        let status = cluster_health(Format::Lines(Lines::Simple), &cluster(2));
+        let status = String::from_utf8_lossy(&status);
         let rows: Vec<Vec<&str>> =
-            output.lines().map(|line| line.split_whitespace().collect()).collect();
-        assert!(rows.contains(&vec!["n2", "n2:2379", "follows", "-", "-", "1"]), "{output}");
+            status.lines().map(|line| line.split_whitespace().collect()).collect();
+        assert!(rows.contains(&vec!["n2", "n2:2379", "follows", "-", "-", "1"]), "{status}");
         let silent = ["n3", "n3:2379", "does", "not", "answer", "-", "-", "-"];
-        assert!(rows.contains(&silent.to_vec()), "{output}");
-        assert!(rows.contains(&vec!["default", "zab", "1", "1", "0", "0", "0", "B"]), "{output}");
+        assert!(rows.contains(&silent.to_vec()), "{status}");
+        assert!(rows.contains(&vec!["default", "zab", "1", "1", "0", "0", "0", "B"]), "{status}");
     }
 
     /// It was called drained from the first moment on.
@@ -183,19 +183,19 @@ mod tests {
             let keyspace = Keyspace { shards: vec![shard], ..Keyspace::default() };
             let mut cluster = cluster(3);
             cluster.cluster_status = Some(ClusterStatus::new(vec![keyspace], Vec::new(), vec![2]));
-            let output = cluster_health(Format::Lines(Lines::Simple), &cluster);
-            let output = String::from_utf8_lossy(&output);
-            assert!(output.contains(&format!("follows, {state}  ")), "{output}");
+            let status = cluster_health(Format::Lines(Lines::Simple), &cluster);
+            let status = String::from_utf8_lossy(&status);
+            assert!(status.contains(&format!("follows, {state}  ")), "{status}");
         }
     }
 
     #[test]
     fn scripts_read_one_object() {
-        let output = cluster_health(Format::Lines(Lines::Json), &cluster(1));
-        let output = String::from_utf8_lossy(&output);
+        let status = cluster_health(Format::Lines(Lines::Json), &cluster(1));
+        let status = String::from_utf8_lossy(&status);
         assert!(
-            output.starts_with("{\"state\":\"no quorum\",\"spare\":0,\"problems\":["),
-            "{output}"
+            status.starts_with("{\"state\":\"no quorum\",\"spare\":0,\"problems\":["),
+            "{status}"
         );
     }
 }

@@ -3,24 +3,24 @@
 use super::format::{Format, Lines};
 use super::object::{Object, escaped};
 use super::rows;
-use crate::doctor::finding::{Finding, Report, When};
+use crate::doctor::finding::{Finding, DoctorReport, When};
 use std::fmt::Write;
 
 const TITLES: [&str; 5] = ["When", "Check", "What", "Why", "Do"];
 
 /// Two lines for each finding, and one that sums up.
-pub(crate) fn report(format: Format, report: &Report) -> Vec<u8> {
+pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
     let row = |(check, finding): &(&str, Finding)| {
-        let Finding { when, what, why, cure } = finding.clone();
-        [word(when).to_owned(), (*check).to_owned(), what, why, cure]
+        let Finding { when, what, why, remedy } = finding.clone();
+        [word(when).to_owned(), (*check).to_owned(), what, why, remedy]
     };
     let rows: Vec<_> = report.findings.iter().map(row).collect();
     match format {
         Format::Lines(Lines::Json) => json(report, &rows).line(),
         Format::Lines(Lines::Simple) => {
             let mut out = String::new();
-            for [when, _, what, why, cure] in &rows {
-                let _ = writeln!(out, "{when:<8} {what}: {why}\n         try: {cure}");
+            for [when, _, what, why, remedy] in &rows {
+                let _ = writeln!(out, "{when:<8} {what}: {why}\n         try: {remedy}");
             }
             let gap = if rows.is_empty() { "" } else { "\n" };
             format!("{out}{gap}{}\n", sum(report)).into_bytes()
@@ -34,7 +34,7 @@ pub(crate) fn report(format: Format, report: &Report) -> Vec<u8> {
 }
 
 /// Lists are there though empty: whoever counts findings need not ask whether there are any.
-fn json(report: &Report, rows: &[[String; 5]]) -> Object {
+fn json(report: &DoctorReport, rows: &[[String; 5]]) -> Object {
     let list = |all: Vec<String>| format!("[{}]", all.join(","));
     let mut object = Object::default();
     object.raw("checks", &report.checks.to_string());
@@ -51,8 +51,8 @@ const fn word(when: When) -> &'static str {
     }
 }
 
-fn sum(report: &Report) -> String {
-    let Report { checks, unknown, maintenance, .. } = report;
+fn sum(report: &DoctorReport) -> String {
+    let DoctorReport { checks, unknown, remark, .. } = report;
     let mut out = match report.failed() {
         0 if unknown.is_empty() => format!("{checks} checks, all well"),
         0 => format!("{checks} checks, all well as far as can be seen"),
@@ -62,8 +62,8 @@ fn sum(report: &Report) -> String {
     if !unknown.is_empty() {
         let _ = write!(out, "; too little is known of: {}", unknown.join(", "));
     }
-    if let Some(maintenance) = maintenance {
-        let _ = write!(out, "; {maintenance}");
+    if let Some(remark) = remark {
+        let _ = write!(out, "; {remark}");
     }
     out
 }
@@ -73,13 +73,13 @@ mod tests {
     use super::*;
 
     fn found(when: When) -> (&'static str, Finding) {
-        let [what, why, cure] = ["n3 is silent", "it \"hurts\"", "start it"].map(String::from);
-        ("members", Finding { when, what, why, cure })
+        let [what, why, remedy] = ["n3 is silent", "it \"hurts\"", "start it"].map(String::from);
+        ("members", Finding { when, what, why, remedy })
     }
 
     fn output(format: Lines, findings: Vec<(&'static str, Finding)>) -> String {
-        let (checks, unknown, maintenance) = (9, Vec::new(), None);
-        let all = Report { checks, findings, unknown, maintenance };
+        let (checks, unknown, remark) = (9, Vec::new(), None);
+        let all = DoctorReport { checks, findings, unknown, remark };
         String::from_utf8(report(Format::Lines(format), &all)).unwrap()
     }
 
@@ -97,8 +97,8 @@ now      n3 is silent: it \"hurts\"
 
     #[test]
     fn what_is_not_known_is_not_called_well() {
-        let (unknown, maintenance) = (vec!["clocks", "data"], Some("it rains".into()));
-        let report = Report { checks: 9, findings: Vec::new(), unknown, maintenance };
+        let (unknown, remark) = (vec!["clocks", "data"], Some("it rains".into()));
+        let report = DoctorReport { checks: 9, findings: Vec::new(), unknown, remark };
         let expected = "9 checks, all well as far as can be seen; too little is known of: clocks, data; it rains";
         assert_eq!(sum(&report), expected);
     }

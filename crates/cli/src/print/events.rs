@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 /// Something that happened at a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Happened {
+pub(crate) struct MemberEvent {
     pub(crate) at_ms: u64,
     pub(crate) node: String,
     pub(crate) code: String,
@@ -15,17 +15,17 @@ pub(crate) struct Happened {
 }
 
 /// In the order that they are given.
-pub(crate) fn events(format: Format, events: &[Happened]) -> Vec<u8> {
+pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
     let mut out = String::new();
     match format {
         Format::Table => {
             let row =
-                |it: &Happened| [time(it.at_ms), it.node.clone(), it.code.clone(), it.text.clone()];
+                |it: &MemberEvent| [time(it.at_ms), it.node.clone(), it.code.clone(), it.text.clone()];
             let rows: Vec<_> = events.iter().map(row).collect();
             return table(["Time", "Node", "Code", "What"], &rows);
         }
         Format::Lines(Lines::Simple) => {
-            for Happened { at_ms, node, code, text } in events {
+            for MemberEvent { at_ms, node, code, text } in events {
                 let _ = writeln!(out, "{}  {node:<4}  {code:<12}  {text}", time(*at_ms));
             }
         }
@@ -40,7 +40,7 @@ pub(crate) fn events(format: Format, events: &[Happened]) -> Vec<u8> {
             }
         }
         Format::Lines(Lines::Fields) => {
-            for Happened { at_ms, node, code, text } in events {
+            for MemberEvent { at_ms, node, code, text } in events {
                 let _ = writeln!(
                     out,
                     "\"Time\" : {at_ms}\n\"Node\" : {node:?}\n\"Code\" : {code:?}\n\"What\" : {text:?}\n"
@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn an_event_is_a_line() {
         let (node, code) = ("n1".into(), "ready".into());
-        let event = Happened { at_ms: 86_400_000 + 3_723_004, node, code, text: "it is".into() };
+        let event = MemberEvent { at_ms: 86_400_000 + 3_723_004, node, code, text: "it is".into() };
         let output = events(Format::Lines(Lines::Simple), &[event]);
         assert_eq!(String::from_utf8_lossy(&output), "01:02:03.004  n1    ready         it is\n");
     }

@@ -9,7 +9,7 @@ use std::fmt::Write;
 
 /// What happened to which member.
 #[derive(Clone, Copy)]
-pub(crate) struct Change {
+pub(crate) struct MemberChange {
     /// Between its id and the cluster's.
     pub(crate) verb: &'static str,
     pub(crate) id: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Change {
 pub(crate) fn added(format: Format, name: &str, answer: &MemberAddResponse) -> Vec<u8> {
     let member = answer.member.clone().unwrap_or_default();
     let verb = if member.is_learner { "added as learner to" } else { "added to" };
-    let change = Change { verb, id: member.id };
+    let change = MemberChange { verb, id: member.id };
     if format != Format::Lines(Lines::Simple) {
         return changed(format, change, answer.header, answer.members.clone());
     }
@@ -46,7 +46,7 @@ pub(crate) fn added(format: Format, name: &str, answer: &MemberAddResponse) -> V
 /// One sentence, or all members.
 pub(crate) fn changed(
     format: Format,
-    change: Change,
+    change: MemberChange,
     header: Option<ResponseHeader>,
     members: Vec<Member>,
 ) -> Vec<u8> {
@@ -66,7 +66,7 @@ pub(crate) fn changed(
     }
 }
 
-fn sentence(change: Change, header: Option<&ResponseHeader>) -> String {
+fn sentence(change: MemberChange, header: Option<&ResponseHeader>) -> String {
     let cluster = header.map_or(0, |header| header.cluster_id);
     format!("Member {:>16x} {} cluster {cluster:>16x}\n", change.id, change.verb)
 }

@@ -24,14 +24,14 @@ use client::wire::{
     LeaseLeasesResponse, LeaseRevokeResponse, LeaseTimeToLiveResponse, PutResponse, RangeResponse,
     TxnResponse, WatchResponse,
 };
-pub(crate) use cluster::{Hash, Health, Status, hashes, health, members, statuses};
+pub(crate) use cluster::{Hash, Health, EndpointStatus, hashes, health, members, statuses};
 pub(crate) use cluster_health::{cluster_health, headline};
 pub(crate) use doctor::report;
-pub(crate) use events::{Happened, events};
+pub(crate) use events::{MemberEvent, events};
 pub(crate) use fields::quoted;
 pub(crate) use format::{Format, Lines};
 pub(crate) use keyspace::{keyspaces, nodes, shards, survivors};
-pub(crate) use member::{Change, added, changed};
+pub(crate) use member::{MemberChange, added, changed};
 pub(crate) use snapshot::{SnapshotStatus, restored, size, status as snapshot_status};
 
 /// Prints the answers that are no tables.

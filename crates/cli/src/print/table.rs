@@ -14,7 +14,7 @@ pub(super) fn table<const N: usize>(titles: [&str; N], rows: &[[String; N]]) -> 
     out.push_str(&line(&titles, &widths, middle));
     out.push_str(&rule);
     for row in rows {
-        out.push_str(&line(row, &widths, |room| room));
+        out.push_str(&line(row, &widths, |padding| padding));
     }
     if !rows.is_empty() {
         out.push_str(&rule);
@@ -34,16 +34,16 @@ fn rule(widths: &[usize]) -> String {
 /// `left` says how much of the room that is left over stands before the text.
 fn line(cells: &[String], widths: &[usize], left: impl Fn(usize) -> usize) -> String {
     let padded = cells.iter().zip(widths).map(|(cell, widest)| {
-        let room = widest.saturating_sub(width(cell));
-        let before = left(room);
-        format!(" {}{cell}{} ", " ".repeat(before), " ".repeat(room - before))
+        let padding = widest.saturating_sub(width(cell));
+        let before = left(padding);
+        format!(" {}{cell}{} ", " ".repeat(before), " ".repeat(padding - before))
     });
     format!("|{}|\n", padded.collect::<Vec<_>>().join("|"))
 }
 
 /// The odd space stands behind.
-fn middle(room: usize) -> usize {
-    room / 2
+fn middle(padding: usize) -> usize {
+    padding / 2
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use client::wire::TxnResponse;
 use client::wire::response_op::Response;
 
 pub(super) fn simple(answer: &TxnResponse, hex: bool) -> Vec<u8> {
-    let cluster_health = if answer.succeeded { "SUCCESS\n" } else { "FAILURE\n" };
-    let mut out = cluster_health.as_bytes().to_vec();
+    let outcome = if answer.succeeded { "SUCCESS\n" } else { "FAILURE\n" };
+    let mut out = outcome.as_bytes().to_vec();
     for response in answer.responses.iter().filter_map(|op| op.response.as_ref()) {
         out.push(b'\n');
         out.extend(match response {

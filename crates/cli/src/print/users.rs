@@ -40,7 +40,7 @@ pub(crate) fn status(format: Lines, answer: &AuthStatusResponse) -> Vec<u8> {
 }
 
 /// Names, a line each.
-pub(crate) struct Named {
+pub(crate) struct NameList {
     /// What they are, as fields of messages are called.
     pub(crate) name: &'static str,
     pub(crate) field: &'static str,
@@ -48,7 +48,7 @@ pub(crate) struct Named {
     pub(crate) names: Vec<String>,
 }
 
-impl Named {
+impl NameList {
     pub(crate) fn lines(&self, format: Lines) -> Vec<u8> {
         let Self { name, field, header, names } = self;
         match format {
@@ -82,7 +82,7 @@ pub(crate) fn user(format: Lines, name: &str, answer: &AuthUserGetResponse) -> V
         }
         format => {
             let (header, names) = (answer.header, answer.roles.clone());
-            Named { name: "roles", field: "Role", header, names }.lines(format)
+            NameList { name: "roles", field: "Role", header, names }.lines(format)
         }
     }
 }

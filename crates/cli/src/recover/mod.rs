@@ -21,8 +21,8 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let survivors = rescue::look(&args.directories).map_err(failure)?;
     let chosen = rescue::choose(&survivors).map_err(failure)?;
     let mut out = std::io::stdout();
-    let mut say = |text: &[u8]| out.write_all(text).map_err(|why| Failure::io("print", &why));
-    say(&print::survivors(format, &chosen))?;
+    let mut write_out = |text: &[u8]| out.write_all(text).map_err(|why| Failure::io("print", &why));
+    write_out(&print::survivors(format, &chosen))?;
     warn(&survivors, &chosen);
     let Some(into) = &args.into else {
         note!("Nothing was changed. To go on with this: --into NEW-DIR");
@@ -39,7 +39,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         args.raise,
     );
     keep(into, &report)?;
-    say(format!(
+    write_out(format!(
         "\n{} is a new cluster, {}. Start it:\n  {}\n",
         into.display(),
         made.cluster,

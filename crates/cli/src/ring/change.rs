@@ -9,9 +9,9 @@ use cluster::plan::{Plan, plan};
 use std::collections::BTreeMap;
 
 /// A keyspace before and after nodes come or go.
-pub(super) struct Change {
+pub(super) struct RingChange {
     /// Who is there before or after, in the order in which they were named.
-    pub(super) nodes: Vec<Member>,
+    pub(super) nodes: Vec<RingMember>,
     /// How many of them were there before.
     pub(super) old: usize,
     pub(super) before: Plan,
@@ -21,7 +21,7 @@ pub(super) struct Change {
 }
 
 /// A node and its part in it.
-pub(super) struct Member {
+pub(super) struct RingMember {
     pub(super) spec: Spec,
     pub(super) node: Node,
     pub(super) comes: bool,
@@ -29,17 +29,17 @@ pub(super) struct Member {
 
 /// What a node has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Load {
+pub(super) struct NodeLoad {
     pub(super) replicas: usize,
     pub(super) leads: usize,
 }
 
-impl Change {
+impl RingChange {
     pub(super) fn of(args: &RingArgs) -> Result<Self, Failure> {
         let refuse = |why: String| Failure::arguments(why);
         let specs =
             args.nodes.iter().map(|it| (it, false)).chain(args.join.iter().map(|it| (it, true)));
-        let mut nodes: Vec<Member> = Vec::new();
+        let mut nodes: Vec<RingMember> = Vec::new();
         let mut zones: BTreeMap<&str, u32> = BTreeMap::new();
         for (spec, comes) in specs {
             if nodes.iter().any(|known| known.spec.name == spec.name) {
@@ -49,7 +49,7 @@ impl Change {
             let domain = *zones.entry(&spec.zone).or_insert(next);
             let id = base_id(nodes.len());
             let node = Node { id, weight: spec.weight, domain, stays: true };
-            nodes.push(Member { spec: spec.clone(), node, comes });
+            nodes.push(RingMember { spec: spec.clone(), node, comes });
         }
         let known = |name: &&String| !nodes.iter().any(|it| it.spec.name == **name && !it.comes);
         if let Some(name) = args.leave.iter().find(known) {
@@ -78,7 +78,7 @@ impl Change {
     }
 
     /// Who is there then.
-    pub(super) fn present(&self) -> impl Iterator<Item = &Member> {
+    pub(super) fn present(&self) -> impl Iterator<Item = &RingMember> {
         self.nodes.iter().filter(|it| it.node.stays)
     }
 
@@ -89,10 +89,10 @@ impl Change {
 }
 
 /// What each of these nodes has in a plan.
-pub(super) fn load(plan: &Plan, node: &Node) -> Load {
+pub(super) fn load(plan: &Plan, node: &Node) -> NodeLoad {
     let held = plan.shards.iter().filter(|shard| shard.replicas.contains(&node.id));
     let led = plan.shards.iter().filter(|shard| shard.leader == Some(node.id));
-    Load { replicas: held.count(), leads: led.count() }
+    NodeLoad { replicas: held.count(), leads: led.count() }
 }
 
 fn base_id(number: usize) -> NodeId {

@@ -1,16 +1,16 @@
 //! The plan for programs.
 
-use super::change::Change;
+use super::change::RingChange;
 use cluster::place::Placed;
 use cluster::plan::{Copy, Plan};
 use serde_json::{Value, json};
 
-pub(super) fn json(change: &Change) -> String {
+pub(super) fn json(change: &RingChange) -> String {
     let after = change.after.as_ref().map(|after| plan(change, after));
     json!({ "before": plan(change, &change.before), "after": after }).to_string()
 }
 
-fn plan(change: &Change, plan: &Plan) -> Value {
+fn plan(change: &RingChange, plan: &Plan) -> Value {
     let name = |node| change.name(node);
     let shard = |shard: &Placed| {
         let replicas: Vec<_> = shard.replicas.iter().map(|node| name(*node)).collect();

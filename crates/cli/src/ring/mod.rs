@@ -10,7 +10,7 @@ mod text;
 use crate::failure::Failure;
 use crate::note::note;
 use args::RingArgs;
-use change::Change;
+use change::RingChange;
 use clap::Parser;
 use std::ffi::OsString;
 use std::io::Write;
@@ -18,7 +18,7 @@ use std::io::Write;
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let words = std::iter::once(OsString::from("ring")).chain(words.iter().cloned());
     let args = RingArgs::try_parse_from(words)?;
-    let change = Change::of(&args)?;
+    let change = RingChange::of(&args)?;
     if let Some(path) = &args.svg {
         let text = picture::svg(&change);
         std::fs::write(path, &text)

@@ -1,7 +1,7 @@
 //! The plan as a picture: a row for each node, a column for each shard, and beside them how
 //! much each node has of what is its share.
 
-use super::change::{Change, Member, load};
+use super::change::{RingChange, RingMember, load};
 use cluster::place::{NodeId, Placed};
 use cluster::plan::Plan;
 use std::fmt::Write;
@@ -24,7 +24,7 @@ const STYLE: &str = "text{font:12px system-ui,sans-serif;fill:#1b1b1b}.s{fill:#5
 @media(prefers-color-scheme:dark){text{fill:#ececec}.s{fill:#b3b3b3}.paper{fill:#16181b}.r{stroke:#33373c}\
 .l{fill:#56b4e9}.f{fill:#2f5f7a}.h{stroke:#ececec}}";
 
-pub(super) fn svg(change: &Change) -> String {
+pub(super) fn svg(change: &RingChange) -> String {
     let panels = 1.0 + f64::from(u8::from(change.after.is_some()));
     let panel = GAP + ROW * change.nodes.len() as f64;
     let height = panel * panels + 34.0;
@@ -56,7 +56,7 @@ fn put(out: &mut String, text: std::fmt::Arguments<'_>) {
 /// One panel. `old` is what it is held against.
 fn draw(
     out: &mut String,
-    change: &Change,
+    change: &RingChange,
     plan: &Plan,
     old: Option<&Plan>,
     (top, title): (f64, &str),
@@ -127,9 +127,9 @@ fn mark(
 }
 
 /// How much the node has, as a part of its share by weight.
-fn bar(out: &mut String, change: &Change, plan: &Plan, member: &Member, y: f64) {
+fn bar(out: &mut String, change: &RingChange, plan: &Plan, member: &RingMember, y: f64) {
     let after = std::ptr::eq(plan, change.now()) && change.after.is_some();
-    let counts = |it: &Member| if after { it.node.stays } else { !it.comes };
+    let counts = |it: &RingMember| if after { it.node.stays } else { !it.comes };
     if !counts(member) {
         return;
     }

@@ -1,6 +1,6 @@
 //! The plan in words: who has how much, and what moves.
 
-use super::change::{Change, Load, Member, load};
+use super::change::{RingChange, NodeLoad, RingMember, load};
 use cluster::map::slot;
 use cluster::place::{Excess, Placed};
 use cluster::plan::Plan;
@@ -9,7 +9,7 @@ use std::fmt::Write;
 /// With more shards than these only their sum is told; JSON has all.
 const SHARDS_MAX: usize = 64;
 
-pub(super) fn text(change: &Change, key: Option<&str>) -> String {
+pub(super) fn text(change: &RingChange, key: Option<&str>) -> String {
     let mut out = String::new();
     let shards = change.before.shards.len();
     let each = change.before.shards.first().map_or(0, |shard| shard.replicas.len());
@@ -52,7 +52,7 @@ fn line(out: &mut String, text: &str) {
     out.push('\n');
 }
 
-fn moves(change: &Change, after: &Plan) -> String {
+fn moves(change: &RingChange, after: &Plan) -> String {
     let named = |comes: bool| {
         let all = change.nodes.iter().filter(|it| if comes { it.comes } else { !it.node.stays });
         all.map(|it| it.spec.name.as_str()).collect::<Vec<_>>().join(", ")
@@ -75,18 +75,18 @@ fn moves(change: &Change, after: &Plan) -> String {
 }
 
 /// Only where zones and weights allow no better.
-fn excess(out: &mut String, change: &Change) {
+fn excess(out: &mut String, change: &RingChange) {
     let plan = change.now();
     let all: usize = plan.shards.iter().map(|shard| shard.replicas.len()).sum();
     for (what, excess, all, of) in [
-        ("replicas", plan.replicas, all, (|load| load.replicas) as fn(Load) -> usize),
+        ("replicas", plan.replicas, all, (|load| load.replicas) as fn(NodeLoad) -> usize),
         ("leaders", plan.leaders, plan.shards.len(), |load| load.leads),
     ] {
         if excess <= Excess::USUAL {
             continue;
         }
         let whole: u32 = change.present().map(|it| it.node.weight).sum();
-        let part = |it: &Member| {
+        let part = |it: &RingMember| {
             let share = all as f64 * f64::from(it.node.weight) / f64::from(whole.max(1));
             of(load(plan, &it.node)) as f64 / share
         };
@@ -103,7 +103,7 @@ fn excess(out: &mut String, change: &Change) {
     }
 }
 
-fn nodes(out: &mut String, change: &Change) {
+fn nodes(out: &mut String, change: &RingChange) {
     let wide = |names: &mut dyn Iterator<Item = usize>, least| names.max().unwrap_or(0).max(least);
     let name = wide(&mut change.nodes.iter().map(|it| it.spec.name.chars().count()), 4);
     let zone = wide(&mut change.nodes.iter().map(|it| it.spec.zone.chars().count()), 4);
@@ -111,7 +111,7 @@ fn nodes(out: &mut String, change: &Change) {
     for member in &change.nodes {
         let old = load(&change.before, &member.node);
         let new = change.after.as_ref().map(|after| load(after, &member.node));
-        let both = |of: fn(&Load) -> usize| match new {
+        let both = |of: fn(&NodeLoad) -> usize| match new {
             Some(new) if of(&new) != of(&old) => format!("{} → {}", of(&old), of(&new)),
             _ => of(&old).to_string(),
         };
@@ -127,7 +127,7 @@ fn nodes(out: &mut String, change: &Change) {
     }
 }
 
-fn places(out: &mut String, change: &Change) {
+fn places(out: &mut String, change: &RingChange) {
     line(out, "SHARD  NODES, the leader first");
     for (number, old) in change.before.shards.iter().enumerate() {
         let old = place(change, old);
@@ -139,7 +139,7 @@ fn places(out: &mut String, change: &Change) {
 }
 
 /// The leader, then the others in the order in which they were named.
-fn place(change: &Change, shard: &Placed) -> String {
+fn place(change: &RingChange, shard: &Placed) -> String {
     let mut all = shard.replicas.clone();
     all.sort_by_key(|node| (shard.leader != Some(*node), *node));
     all.iter().map(|node| change.name(*node)).collect::<Vec<_>>().join(" ")

@@ -45,13 +45,13 @@ fn lasts(own: &KeyPair, hosts: &[String]) -> bool {
 
 /// Every host at which clients are told to find this node, or it listens.
 fn hosts(config: &ServerConfig) -> Vec<String> {
-    let told = config.advertise_client_urls.iter().map(|url| {
+    let advertised = config.advertise_client_urls.iter().map(|url| {
         let address = address_of(url);
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         host.trim_matches(['[', ']']).to_owned()
     });
     let listened = config.listen_client.iter().map(|listen| listen.address.ip().to_string());
-    let mut hosts: Vec<String> = told.chain(listened).collect();
+    let mut hosts: Vec<String> = advertised.chain(listened).collect();
     hosts.sort();
     hosts.dedup();
     hosts

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// How often to look.
 const LOOK: Duration = Duration::from_millis(100);
 /// How long a node may take to stop in good order.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Watches a process and stops this one after it.
 ///
@@ -29,6 +29,6 @@ fn watch(process: Process) {
         std::thread::sleep(LOOK);
     }
     let _ = kill_process(getpid(), Signal::TERM);
-    std::thread::sleep(PATIENCE);
+    std::thread::sleep(TIMEOUT);
     std::process::exit(1);
 }

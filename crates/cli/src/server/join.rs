@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tls::Files;
 
 /// How long the cluster may be out of reach before a node gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Asks the cluster that this node is to join.
@@ -25,18 +25,18 @@ pub(super) fn prepare(join: Option<&str>, config: &mut ServerConfig) -> Result<(
         .enable_all()
         .build()
         .map_err(|error| Failure::io("start the runtime", &error))?;
-    config.joining = Some(runtime.block_on(ask(endpoints, config))?);
+    config.joining = Some(runtime.block_on(request_join(endpoints, config))?);
     Ok(())
 }
 
 /// Asks until the cluster answers, for a while.
-async fn ask(endpoints: &str, config: &ServerConfig) -> Result<Joining, Failure> {
+async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining, Failure> {
     let all: Vec<&str> = endpoints.split(',').collect();
     let mut client = Client::connect_with(&all, Timeouts::default(), transport(config)?)?;
     if let Some(password) = config.root_password().map_err(|why| Failure::error(why.to_string()))? {
         client = client.as_user("root", &password);
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         match attempt((&client, endpoints), config).await {
             Ok(joining) => return joining,
@@ -69,7 +69,7 @@ fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
     if own.is_none() {
         return Ok(Transport::default());
     }
-    transport::made_of(Files { own, authorities, revoked: None }, true)
+    transport::from_files(Files { own, authorities, revoked: None }, true)
 }
 
 /// One round. What would not change by waiting is said at once.

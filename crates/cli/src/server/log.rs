@@ -35,7 +35,7 @@ pub(super) fn start(level: &str) -> Result<Flush, Failure> {
     let targets = Targets::new().with_default(level).with_targets(libraries);
     let builder = tracing_subscriber::fmt()
         .with_max_level(level)
-        .with_writer(Lines { sink, limit: Limit::default() });
+        .with_writer(LineWriterFactory { sink, limit: Limit::default() });
     match io::stderr().is_terminal() {
         true => builder.compact().finish().with(targets).init(),
         false => builder.event_format(JsonLines).finish().with(targets).init(),
@@ -53,34 +53,34 @@ impl Drop for Flush {
 }
 
 /// Makes a writer for each event.
-struct Lines {
+struct LineWriterFactory {
     sink: Sink,
     limit: Limit,
 }
 
 /// Takes the one line of an event; the library writes it at once.
-struct Line<'a> {
+struct LineWriter<'a> {
     sink: &'a Sink,
     /// How many lines like it were suppressed before; nothing if it is to be one of them.
     admitted: Option<u64>,
 }
 
-impl<'a> MakeWriter<'a> for Lines {
-    type Writer = Line<'a>;
+impl<'a> MakeWriter<'a> for LineWriterFactory {
+    type Writer = LineWriter<'a>;
 
-    fn make_writer(&'a self) -> Line<'a> {
-        Line { sink: &self.sink, admitted: Some(0) }
+    fn make_writer(&'a self) -> LineWriter<'a> {
+        LineWriter { sink: &self.sink, admitted: Some(0) }
     }
 
     /// Whoever wants to see every step gets all of them.
-    fn make_writer_for(&'a self, about: &Metadata<'_>) -> Line<'a> {
+    fn make_writer_for(&'a self, about: &Metadata<'_>) -> LineWriter<'a> {
         let limited = *about.level() <= Level::INFO;
         let admit = || self.limit.admit(about.callsite(), Instant::now());
-        Line { sink: &self.sink, admitted: if limited { admit() } else { Some(0) } }
+        LineWriter { sink: &self.sink, admitted: if limited { admit() } else { Some(0) } }
     }
 }
 
-impl io::Write for Line<'_> {
+impl io::Write for LineWriter<'_> {
     /// Never fails: the library would complain on stderr, which may be what is broken.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if let Some(suppressed) = self.admitted {
@@ -126,9 +126,9 @@ where
         let level = about.level().as_str().to_lowercase();
         let mut time = String::new();
         SystemTime.format_time(&mut Writer::new(&mut time))?;
-        let mut fields = Fields::default();
+        let mut fields = EventFields::default();
         event.record(&mut fields);
-        let Fields { message, rest } = fields;
+        let EventFields { message, rest } = fields;
         let (caller, message) = (Value::from(about.target()), Value::from(message));
         write!(writer, r#"{{"level":"{level}","ts":"{time}","caller":{caller},"msg":{message}"#)?;
         for (name, value) in rest {
@@ -139,12 +139,12 @@ where
 }
 
 #[derive(Default)]
-struct Fields {
+struct EventFields {
     message: String,
     rest: Vec<(&'static str, Value)>,
 }
 
-impl Fields {
+impl EventFields {
     fn take(&mut self, field: &Field, value: Value) {
         match (field.name(), value) {
             ("message", Value::String(text)) => self.message = text,
@@ -154,7 +154,7 @@ impl Fields {
     }
 }
 
-impl Visit for Fields {
+impl Visit for EventFields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         self.take(field, format!("{value:?}").into());
     }

@@ -1,11 +1,11 @@
 //! `server`: run one node, told in etcd's words.
 
 mod auto_tls;
-mod block;
+mod banner;
 mod flags;
 mod guard;
 mod join;
-mod known;
+mod unsupported;
 mod log;
 mod quorums;
 mod resolve;
@@ -27,11 +27,11 @@ use std::ffi::OsString;
 use std::io::Write;
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
-    let words = known::with_two_dashes(words);
-    known::refuse_flags(&words)?;
+    let words = unsupported::with_two_dashes(words);
+    unsupported::refuse_flags(&words)?;
     let args = ServerArgs::try_parse_from(std::iter::once("trimaran server".into()).chain(words))?;
-    known::refuse_variables(&env::Process)?;
-    let told = resolve::resolve(&args, &env::Process)?;
+    unsupported::refuse_variables(&env::ProcessEnv)?;
+    let resolved = resolve::resolve(&args, &env::ProcessEnv)?;
     if args.own_session {
         // It fails only for one who leads a session already: then all is well.
         let _ = rustix::process::setsid();
@@ -39,20 +39,20 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     if let Some(guardian) = &args.die_with {
         guard::die_with(guardian)?;
     }
-    let _flush = log::start(&told.log_level)?;
-    for name in known::unknown_variables(&env::Process) {
+    let _flush = log::start(&resolved.log_level)?;
+    for name in unsupported::unknown_variables(&env::ProcessEnv) {
         tracing::warn!(name, "a variable that is no flag of etcd's was ignored");
     }
     // Nobody may be there to read it; that is no reason not to serve.
-    let _ = std::io::stdout().write_all(block::of(&told.config).as_bytes());
-    let mut config = told.config;
+    let _ = std::io::stdout().write_all(banner::of(&resolved.config).as_bytes());
+    let mut config = resolved.config;
     warn_of_loopback(&config);
     warn_of_unused(&config);
-    if let Some(years) = told.auto_tls {
+    if let Some(years) = resolved.auto_tls {
         auto_tls::prepare(&config, years)?;
     }
-    if told.joins {
-        join::prepare(told.join.as_deref(), &mut config)?;
+    if resolved.joins {
+        join::prepare(resolved.join.as_deref(), &mut config)?;
     }
     stop::serve(config)
 }
@@ -74,11 +74,11 @@ fn warn_of_unused(config: &ServerConfig) {
 
 /// Members on several machines that all say `localhost` cannot be told apart by their clients.
 fn warn_of_loopback(config: &ServerConfig) {
-    let ServerConfig { listen_peer, advertise_client_urls: told, .. } = config;
+    let ServerConfig { listen_peer, advertise_client_urls: advertised, .. } = config;
     let alone = listen_peer.iter().all(|listen| listen.address.ip().is_loopback());
-    if !alone && told.iter().all(|url| urls::is_loopback(url)) {
+    if !alone && advertised.iter().all(|url| urls::is_loopback(url)) {
         tracing::warn!(
-            url = told.join(","),
+            url = advertised.join(","),
             "clients are told to find this node where every machine finds itself; set \
              --listen-client-urls or --advertise-client-urls to an address of this machine"
         );

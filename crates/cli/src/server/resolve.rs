@@ -71,7 +71,7 @@ pub(crate) fn restored(
         insecure: true,
         ..ServerArgs::default()
     };
-    resolve(&server, environment).map(|told| told.config)
+    resolve(&server, environment).map(|resolved| resolved.config)
 }
 
 fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, String> {
@@ -100,8 +100,8 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
         let certificates =
             |tls: Option<&Options>| tls.is_some_and(|it| it.files.authorities.is_some());
         let clients = certificates(config.client_tls.as_ref()) || config.root_password.is_some();
-        only_here("listen-client-urls", &config.listen_client, clients)?;
-        only_here("listen-peer-urls", &config.listen_peer, certificates(config.peer_tls.as_ref()))?;
+        require_loopback("listen-client-urls", &config.listen_client, clients)?;
+        require_loopback("listen-peer-urls", &config.listen_peer, certificates(config.peer_tls.as_ref()))?;
     }
     if let Some(text) = settings.of(&args.protocol, "protocol") {
         config.protocol = Some(protocol(&text)?);
@@ -204,7 +204,7 @@ fn protocol(text: &str) -> Result<ProtocolKind, String> {
 }
 
 /// Who reaches an address where no certificate is asked for may read and change everything.
-fn only_here(flag: &str, listen: &[Listen], asks: bool) -> Result<(), String> {
+fn require_loopback(flag: &str, listen: &[Listen], asks: bool) -> Result<(), String> {
     let mut unchecked = listen.iter().filter(|it| !(it.secure && asks));
     let open = unchecked.find(|it| !it.address.ip().is_loopback());
     let Some(Listen { address, secure }) = open else {
@@ -340,11 +340,11 @@ mod tests {
     use crate::env::tests::Made;
     use clap::Parser;
 
-    fn told(flags: &[&str], variables: &[(&str, &str)]) -> Result<ServerConfig, String> {
+    fn resolved(flags: &[&str], variables: &[(&str, &str)]) -> Result<ServerConfig, String> {
         let words = std::iter::once("server").chain(flags.iter().copied());
         let args = ServerArgs::try_parse_from(words).map_err(|error| error.to_string())?;
         resolve(&args, &Made::of(variables))
-            .map(|told| told.config)
+            .map(|resolved| resolved.config)
             .map_err(|failure| failure.words())
     }
 
@@ -367,7 +367,7 @@ mod tests {
 
     #[test]
     fn without_a_word_it_is_one_durable_node_on_etcds_ports() {
-        let Ok(config) = told(&[], &[]) else { panic!("defaults must do") };
+        let Ok(config) = resolved(&[], &[]) else { panic!("defaults must do") };
         assert_eq!(config.name, "default");
         assert_eq!(config.data_dir.to_str(), Some("default.trimaran"));
         assert_eq!(config.listen_client[0].address.to_string(), "127.0.0.1:2379");
@@ -380,7 +380,7 @@ mod tests {
 
     #[test]
     fn a_node_is_replaced_after_a_while_or_never() {
-        let after = |text: &str| told(&["--replace-after", text], &[]).map(|it| it.replace_after);
+        let after = |text: &str| resolved(&["--replace-after", text], &[]).map(|it| it.replace_after);
         assert_eq!(after("1m"), Ok(Some(Duration::from_secs(60))));
         assert_eq!(after("off"), Ok(None));
         for bad in ["1s", "soon", ""] {
@@ -390,8 +390,8 @@ mod tests {
 
     #[test]
     fn pings_are_told_as_to_etcd() {
-        let told = |flags: &[&str]| told(flags, &[]).map(|config| config.keepalive);
-        assert_eq!(told(&[]), Ok(Keepalive::default()));
+        let resolved = |flags: &[&str]| resolved(flags, &[]).map(|config| config.keepalive);
+        assert_eq!(resolved(&[]), Ok(Keepalive::default()));
         let [min, interval, timeout] =
             ["--grpc-keepalive-min-time", "--grpc-keepalive-interval", "--grpc-keepalive-timeout"];
         let other = Keepalive {
@@ -399,16 +399,16 @@ mod tests {
             interval: Duration::ZERO,
             timeout: Duration::from_secs(7),
         };
-        assert_eq!(told(&[min, "1s", interval, "0", timeout, "7s"]), Ok(other));
-        let least = told(&[min, "0s"]).map(|keepalive| keepalive.min_time);
+        assert_eq!(resolved(&[min, "1s", interval, "0", timeout, "7s"]), Ok(other));
+        let least = resolved(&[min, "0s"]).map(|keepalive| keepalive.min_time);
         assert_eq!(least, Ok(GRPC_KEEPALIVE_MIN));
-        assert!(told(&[interval, "often"]).is_err());
+        assert!(resolved(&[interval, "often"]).is_err());
     }
 
     #[test]
     fn progress_notices_are_told_in_either_spelling() {
         let interval = |flags: &[&str], variables: &[(&str, &str)]| {
-            told(flags, variables).map(|config| config.progress_notices)
+            resolved(flags, variables).map(|config| config.progress_notices)
         };
         let (new, old) =
             ("--watch-progress-notify-interval", "--experimental-watch-progress-notify-interval");
@@ -428,20 +428,20 @@ mod tests {
         let all = ["--advertise-client-urls", "http://10.0.0.1:2379"];
         for [flag, url] in [[client, "http://0.0.0.0:2379"], [peer, "http://10.0.0.1:2380"]] {
             let flags = [&all[..], &[flag, url]].concat();
-            let settings = told(&flags, &[]).err().unwrap_or_default();
+            let settings = resolved(&flags, &[]).err().unwrap_or_default();
             assert!(settings.contains(&format!("{flag}: {url} can be reached")), "{settings}");
             assert!(settings.contains("--insecure"), "{settings}");
-            assert!(told(&[&flags[..], &["--insecure"]].concat(), &[]).is_ok());
-            assert!(told(&flags, &[("TRIMARAN_INSECURE", "true")]).is_ok());
-            assert!(told(&flags, &[("TRIMARAN_INSECURE", "no")]).is_err());
+            assert!(resolved(&[&flags[..], &["--insecure"]].concat(), &[]).is_ok());
+            assert!(resolved(&flags, &[("TRIMARAN_INSECURE", "true")]).is_ok());
+            assert!(resolved(&flags, &[("TRIMARAN_INSECURE", "no")]).is_err());
         }
-        assert!(told(&[client, "http://[::1]:2379", peer, "http://127.0.0.9:1"], &[]).is_ok());
+        assert!(resolved(&[client, "http://[::1]:2379", peer, "http://127.0.0.9:1"], &[]).is_ok());
     }
 
     #[test]
     fn a_flag_beats_our_variable_beats_etcds() {
         let both = [("TRIMARAN_NAME", "ours"), ("ETCD_NAME", "theirs")];
-        let name = |flags, variables| told(flags, variables).map(|config| config.name);
+        let name = |flags, variables| resolved(flags, variables).map(|config| config.name);
         assert_eq!(name(&["--name", "flag"], &both), Ok("flag".into()));
         assert_eq!(name(&[], &both), Ok("ours".into()));
         assert_eq!(name(&[], &[("ETCD_NAME", "theirs")]), Ok("theirs".into()));
@@ -452,24 +452,24 @@ mod tests {
         let cluster = "a=http://h:1,b=http://h:2,c=http://h:3";
         let flags = ["--name", "b", "--initial-cluster", cluster];
         let own = ["--initial-advertise-peer-urls", "http://h:2"];
-        let config = told(&[&flags[..], &own[..]].concat(), &[]);
+        let config = resolved(&[&flags[..], &own[..]].concat(), &[]);
         assert_eq!(config.map(|config| config.initial_cluster.len()), Ok(3));
-        let other = told(&flags, &[]).err().unwrap_or_default();
+        let other = resolved(&flags, &[]).err().unwrap_or_default();
         assert!(other.contains("they must be the same"), "{other}");
-        let stranger = told(&["--initial-cluster", cluster], &[]).err().unwrap_or_default();
+        let stranger = resolved(&["--initial-cluster", cluster], &[]).err().unwrap_or_default();
         assert!(stranger.contains("no member \"default\""), "{stranger}");
     }
 
     #[test]
     fn of_a_flag_that_is_given_twice_the_last_one_counts() {
         let flags = ["--name", "a", "--insecure", "--name=b", "--insecure"];
-        assert_eq!(told(&flags, &[]).map(|config| config.name), Ok("b".into()));
+        assert_eq!(resolved(&flags, &[]).map(|config| config.name), Ok("b".into()));
     }
 
     #[test]
     fn one_place_is_listened_at_once_and_others_are_told_what_they_can_reach() {
         let all = "http://localhost:2379,http://127.0.0.1:2379,http://10.0.0.1:2379";
-        let config = told(&["--insecure", "--listen-client-urls", all], &[]);
+        let config = resolved(&["--insecure", "--listen-client-urls", all], &[]);
         let Ok(config) = config else { panic!("{config:?}") };
         assert_eq!(config.listen_client.len(), 2);
         assert_eq!(config.advertise_client_urls, ["http://10.0.0.1:2379"]);
@@ -484,7 +484,7 @@ mod tests {
             (["--heartbeat-interval", "x"], "write milliseconds"),
             (["--listen-client-urls", "http://0.0.0.0:2379"], "--advertise-client-urls is needed"),
         ] {
-            let settings = told(&flags, &[]).err().unwrap_or_default();
+            let settings = resolved(&flags, &[]).err().unwrap_or_default();
             assert!(settings.contains(part), "{flags:?}: {settings}");
         }
     }

@@ -2,7 +2,7 @@
 
 use super::flags::milliseconds;
 use super::urls;
-use crate::env::{Environment, strongest};
+use crate::env::{Environment, resolve_option};
 use server::config::Listen;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(super) struct Settings<'a> {
 
 impl Settings<'_> {
     pub(super) fn of(&self, flag: &Option<String>, name: &str) -> Option<String> {
-        strongest(flag.as_deref(), name, "ETCD_", self.environment)
+        resolve_option(flag.as_deref(), name, "ETCD_", self.environment)
     }
 
     pub(super) fn text(&self, flag: &Option<String>, name: &str, default: &str) -> String {

@@ -14,18 +14,18 @@ pub(crate) fn is_loopback(address: &str) -> bool {
     ["localhost:", "127.", "[::1]"].iter().any(|host| address.starts_with(host))
 }
 
-/// What makes another node join the cluster that a member serves at `door`. On another machine it says
+/// What makes another node join the cluster that a member serves at `endpoint`. On another machine it says
 /// its own address, so that the members find it there.
-pub(crate) fn joining(door: &str) -> String {
-    let start = format!("trimaran server --name NAME --join {door}");
-    if door.starts_with("https://") {
+pub(crate) fn joining(endpoint: &str) -> String {
+    let start = format!("trimaran server --name NAME --join {endpoint}");
+    if endpoint.starts_with("https://") {
         return format!(
             "{start} --listen-client-urls https://ADDRESS:2379 --listen-peer-urls https://ADDRESS:2380, and \
              certificates as the other nodes have them; if the cluster has users, also --root-password-file with \
              the present password of root"
         );
     }
-    match is_loopback(door) {
+    match is_loopback(endpoint) {
         true => format!(
             "{start} --listen-client-urls http://127.0.0.1:12379 --listen-peer-urls \
              http://127.0.0.1:12380"

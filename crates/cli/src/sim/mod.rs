@@ -1,14 +1,14 @@
 //! `sim`: the cluster in a world made from a seed.
 
 mod args;
-mod effort;
-mod told;
+mod progress;
+mod trace;
 
 use crate::failure::Failure;
 use crate::note::note;
 use args::{Protocols, ReplayArgs, RunArgs, ShrinkArgs, SimArgs, SimVerb, WorldArgs};
 use clap::Parser;
-use effort::{Effort, Ticker};
+use progress::{CpuTimer, Ticker};
 use sim::Options;
 use sim::draw::{Network, ProtocolKind, Theme};
 use sim::picture::{self, Window};
@@ -84,9 +84,9 @@ fn one(args: &RunArgs) -> Result<(), Failure> {
     let seed = args.seed.unwrap_or(1);
     let options = options(seed, args.scenario.as_deref(), &args.world, keep)?;
     let [html, svg] = pages(args)?;
-    let effort = Effort::begin();
+    let timer = CpuTimer::begin();
     let report = sim::run(options);
-    let spent = effort.spent(&report.counts);
+    let spent = timer.spent(&report.counts);
     let window = args.window.unwrap_or_else(|| Window::first_election(&report));
     draw(html, || picture::html(&report, window))?;
     draw(svg, || picture::svg(slice::from_ref(&report), window))?;
@@ -107,9 +107,9 @@ fn several(args: &RunArgs) -> Result<(), Failure> {
     let keep = Keep { recording: true, ..Keep::default() };
     let options = options(args.seed.unwrap_or(1), args.scenario.as_deref(), &world, keep)?;
     let [html, svg] = pages(args)?;
-    let effort = Effort::begin();
+    let timer = CpuTimer::begin();
     let side_by_side = side_by_side(&options, protocols);
-    let spent = effort.spent(&side_by_side.counts());
+    let spent = timer.spent(&side_by_side.counts());
     let window = args.window.unwrap_or_else(|| Window::first_elections(&side_by_side.reports));
     draw(html, || picture::html_side_by_side(&side_by_side, window))?;
     draw(svg, || picture::svg(&side_by_side.reports, window))?;
@@ -127,10 +127,10 @@ fn many(args: &RunArgs) -> Result<(), Failure> {
     let seeds = args::seeds(text, args.seed).map_err(Failure::arguments)?;
     let options = options(0, args.scenario.as_deref(), &args.world, Keep::default())?;
     let jobs = usize::try_from(args.jobs).unwrap_or(1);
-    let (effort, ticker) = (Effort::begin(), Ticker::new());
-    let report = sim::swarm::swarm_with(seeds, &options, jobs, &|progress| ticker.tell(progress));
+    let (timer, ticker) = (CpuTimer::begin(), Ticker::new());
+    let report = sim::swarm::swarm_with(seeds, &options, jobs, &|progress| ticker.show_progress(progress));
     ticker.end();
-    let spent = effort.spent(&report.counts);
+    let spent = timer.spent(&report.counts);
     if args.json {
         print(&spent.add_to(sim::json::swarm(&report)).to_string())?;
     } else {
@@ -143,7 +143,7 @@ fn many(args: &RunArgs) -> Result<(), Failure> {
 fn replay(args: &ReplayArgs) -> Result<(), Failure> {
     let keep = Keep { recording: true, ..Keep::default() };
     let report = sim::run(options(args.seed, args.scenario.as_deref(), &args.world, keep)?);
-    print(&told::tell(&report, args.all))?;
+    print(&trace::render(&report, args.all))?;
     if report.passed() { Ok(()) } else { Err(Failure::error(BROKEN)) }
 }
 
@@ -158,7 +158,7 @@ fn shrink(args: &ShrinkArgs) -> Result<(), Failure> {
     let html = args.html.as_deref().map(open).transpose()?;
     let ticker = Ticker::new();
     let shrunk = sim::shrink::shrink(&options, args.runs, &mut |runs, left| {
-        ticker.say(|| format!("{runs} runs, {left} steps left"));
+        ticker.show(|| format!("{runs} runs, {left} steps left"));
     });
     ticker.end();
     let shrunk = shrunk.map_err(|why| Failure::error(format!("seed {}: {why}", args.seed)))?;

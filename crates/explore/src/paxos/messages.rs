@@ -1,27 +1,27 @@
 //! Messages of Multi-Paxos: which part each plays, and what it vouches for.
 
-use crate::disk::Disk;
-use crate::part::Part;
+use crate::disk::DurableState;
+use crate::class::MessageClass;
 use base::{Ballot, Index, NodeId};
 use consensus::paxos::message::{Accepted, Content, Message};
 
 /// The part that it plays.
 #[must_use]
-pub const fn part(message: &Message) -> Part {
+pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
-        Content::Canvass { .. } => Part::Question,
-        Content::CanvassAnswer { .. } => Part::Consent,
-        Content::Prepare { forced: false, .. } => Part::Claim,
-        Content::Promise { .. } => Part::Grant,
-        Content::ReadAsk { .. } => Part::Read(message.ballot.round),
-        Content::Learn { round, .. } => Part::Tick(message.ballot.round, *round),
-        _ => Part::Other,
+        Content::Canvass { .. } => MessageClass::PreVote,
+        Content::CanvassAnswer { .. } => MessageClass::PreVoteResponse,
+        Content::Prepare { forced: false, .. } => MessageClass::Claim,
+        Content::Promise { .. } => MessageClass::Grant,
+        Content::ReadAsk { .. } => MessageClass::Read(message.ballot.round),
+        Content::Learn { round, .. } => MessageClass::Tick(message.ballot.round, *round),
+        _ => MessageClass::Other,
     }
 }
 
 /// The yes to a canvass.
 #[must_use]
-pub const fn consent(question: &Message) -> Message {
+pub const fn grant_pre_vote(question: &Message) -> Message {
     Message {
         ballot: question.ballot,
         non_voting: false,
@@ -32,7 +32,7 @@ pub const fn consent(question: &Message) -> Message {
 /// What it vouches for and is not on the disk when it leaves. `chosen`: up to where
 /// the sender knows what is chosen.
 #[must_use]
-pub fn unfounded(id: NodeId, disk: &Disk, chosen: Index, message: &Message) -> Option<String> {
+pub fn check_durability(id: NodeId, disk: &DurableState, chosen: Index, message: &Message) -> Option<String> {
     let Message { ballot, content, .. } = message;
     let promised = disk.vote.as_ref().map(|(ballot, _)| *ballot).unwrap_or_default();
     match content {
@@ -69,7 +69,7 @@ pub fn unfounded(id: NodeId, disk: &Disk, chosen: Index, message: &Message) -> O
 /// A promise tells everything that was accepted under lower ballots.
 fn incomplete(
     id: NodeId,
-    disk: &Disk,
+    disk: &DurableState,
     ballot: Ballot,
     (from, upto): (Index, Index),
     seen: &[Accepted],
@@ -85,7 +85,7 @@ fn incomplete(
 /// A place that is confirmed was accepted under the ballot, or is known to be chosen.
 fn missing(
     id: NodeId,
-    disk: &Disk,
+    disk: &DurableState,
     chosen: Index,
     ballot: Ballot,
     mut stretches: impl Iterator<Item = (Index, Index)>,

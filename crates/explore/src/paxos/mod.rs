@@ -2,5 +2,5 @@
 
 pub mod messages;
 pub mod rules;
-pub mod story;
+pub mod trace;
 pub mod worlds;

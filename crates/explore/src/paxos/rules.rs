@@ -1,8 +1,8 @@
 //! What must be true where Multi-Paxos is spoken (Lamport, "Paxos made simple", 2.2).
 
-use crate::disk::{Disk, Slot};
+use crate::disk::{DurableState, LogSlot};
 use crate::ghost::Ghost;
-use crate::net::Flight;
+use crate::net::SentMessage;
 use base::Ballot;
 use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
@@ -24,7 +24,7 @@ pub const RULES: &[&str] = &[
 
 /// Whether a prepare that these answer finds the entry.
 #[must_use]
-pub fn survives(entry: &Entry, disks: &[&Disk]) -> bool {
+pub fn survives(entry: &Entry, disks: &[&DurableState]) -> bool {
     let applied = disks.iter().any(|disk| disk.checkpoint.index >= entry.index);
     let found = disks.iter().filter_map(|disk| disk.slot(entry.index));
     applied || found.max_by_key(|slot| slot.accepted).is_some_and(|slot| slot.entry == *entry)
@@ -32,9 +32,9 @@ pub fn survives(entry: &Entry, disks: &[&Disk]) -> bool {
 
 /// What all of these have accepted under one ballot, below that of a new leader.
 #[must_use]
-pub fn settled<'a>(disks: &[&'a Disk], below: Ballot) -> Vec<&'a Entry> {
+pub fn settled<'a>(disks: &[&'a DurableState], below: Ballot) -> Vec<&'a Entry> {
     let Some((first, others)) = disks.split_first() else { return Vec::new() };
-    let has = |slot: &Slot| others.iter().all(|it| it.slot(slot.entry.index) == Some(slot));
+    let has = |slot: &LogSlot| others.iter().all(|it| it.slot(slot.entry.index) == Some(slot));
     let settled = first.log.iter().filter(|slot| slot.accepted < below && has(slot));
     settled.map(|slot| &slot.entry).collect()
 }
@@ -43,7 +43,7 @@ pub fn settled<'a>(disks: &[&'a Disk], below: Ballot) -> Vec<&'a Entry> {
 #[must_use]
 pub fn late(ghost: &Ghost) -> Option<String> {
     let mut before = Ballot::ZERO;
-    let late = ghost.chosen.iter().find(|entry| {
+    let late = ghost.committed.iter().find(|entry| {
         let led = entry.place(before).ballot;
         core::mem::replace(&mut before, led) > led
     })?;
@@ -52,8 +52,8 @@ pub fn late(ghost: &Ghost) -> Option<String> {
 
 /// The entries that a message proposes, and under what.
 #[must_use]
-pub const fn proposed(flight: &Flight) -> Option<(Ballot, &Vec<Entry>)> {
-    match &flight.message {
+pub const fn proposed(sent: &SentMessage) -> Option<(Ballot, &Vec<Entry>)> {
+    match &sent.message {
         ProtocolMessage::Paxos(Message {
             ballot,
             content: Content::Accept { entries, .. },
@@ -65,7 +65,7 @@ pub const fn proposed(flight: &Flight) -> Option<(Ballot, &Vec<Entry>)> {
 
 /// The first place at which the two have accepted two entries under one ballot.
 #[must_use]
-pub fn parted<'a>(a: &'a Disk, b: &Disk) -> Option<&'a Slot> {
+pub fn parted<'a>(a: &'a DurableState, b: &DurableState) -> Option<&'a LogSlot> {
     a.log.iter().find(|slot| {
         let other = b.slot(slot.entry.index).filter(|other| other.accepted == slot.accepted);
         other.is_some_and(|other| other.entry != slot.entry)

@@ -15,7 +15,7 @@ pub const SHORT: &[Scope] = &[
         about: "three empty disks, questions by letters, one candidate beside every other",
         start: Start::Cold,
         budget: Budget { stands: 2, ..NOTHING },
-        those_at: &[1, 2],
+        candidates: &[1, 2],
         pre_votes: true,
         slow: &[],
         ..QUIET
@@ -38,7 +38,7 @@ pub const SHORT: &[Scope] = &[
         about: "places that differ in entry and ballot, and anybody stands",
         start: Start::Parted,
         budget: Budget { stands: 1, ..NOTHING },
-        those_at: &[1, 2, 3],
+        candidates: &[1, 2, 3],
         slow: &[],
         ..QUIET
     },
@@ -47,8 +47,8 @@ pub const SHORT: &[Scope] = &[
         about: "two commands are chosen and nobody knows it; a second ballot and a loss of power",
         start: Start::Silent,
         budget: Budget { stands: 1, crashes: 1, ..NOTHING },
-        those_at: &[2],
-        frail: &[2, 3],
+        candidates: &[2],
+        may_fail: &[2, 3],
         slow: &[2],
         ..QUIET
     },
@@ -56,7 +56,7 @@ pub const SHORT: &[Scope] = &[
         name: "two-candidates",
         about: "two more ballots of two nodes, disks that are fast",
         budget: Budget { stands: 2, ..NOTHING },
-        those_at: &[2, 3],
+        candidates: &[2, 3],
         slow: &[],
         ..QUIET
     },
@@ -65,8 +65,8 @@ pub const SHORT: &[Scope] = &[
         about: "n1 has two votes of four and is enough to elect, as n2 and n3 are; three commit",
         quorums: Quorums { votes: [2, 1, 1], claim: 2, commit: 3 },
         budget: Budget { stands: 1, proposals: 1, crashes: 1, ..NOTHING },
-        those_at: &[2],
-        frail: &[2],
+        candidates: &[2],
+        may_fail: &[2],
         slow: &[2],
         ..QUIET
     },
@@ -81,23 +81,23 @@ pub const SHORT: &[Scope] = &[
         name: "one-non-voting",
         about: "a disk is lost, and a second ballot",
         budget: Budget { losses: 1, stands: 1, ..NOTHING },
-        those_at: &[2],
-        frail: &[3],
+        candidates: &[2],
+        may_fail: &[3],
         ..QUIET
     },
     Scope {
         name: "one-heal",
         about: "a disk is lost, its node is healed, and a second ballot",
         budget: Budget { losses: 1, heals: 1, stands: 1, ..NOTHING },
-        those_at: &[2],
-        frail: &[3],
+        candidates: &[2],
+        may_fail: &[3],
         ..QUIET
     },
     Scope {
         name: "one-read",
         about: "a linearizable read beside a second ballot",
         budget: Budget { reads: 1, stands: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[1],
         slow: &[],
         ..QUIET
@@ -111,7 +111,7 @@ pub const LONG: &[Scope] = &[
         about: "the same votes, and two more ballots beside a command",
         quorums: Quorums { votes: [2, 1, 1], claim: 2, commit: 3 },
         budget: Budget { stands: 2, proposals: 1, ..NOTHING },
-        those_at: &[1, 2],
+        candidates: &[1, 2],
         slow: &[],
         ..QUIET
     },
@@ -120,7 +120,7 @@ pub const LONG: &[Scope] = &[
         about: "two commands are chosen and nobody knows it; promises come in parts",
         start: Start::Silent,
         budget: Budget { stands: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         slow: &[],
         bytes: PROTOCOL_MESSAGE_BYTES_MAX / 2 + 1,
         ..QUIET
@@ -129,7 +129,7 @@ pub const LONG: &[Scope] = &[
         name: "one-command",
         about: "a command, a second ballot, disks that sync write by write",
         budget: Budget { stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         sync: Sync::Each,
         ..QUIET
     },
@@ -137,7 +137,7 @@ pub const LONG: &[Scope] = &[
         name: "gap-and-ballot",
         about: "two commands that overtake each other and a second ballot, disks that are fast",
         budget: Budget { stands: 1, proposals: 2, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         slow: &[],
         ..QUIET
     },
@@ -145,8 +145,8 @@ pub const LONG: &[Scope] = &[
         name: "command-and-crash",
         about: "a command, a second ballot, and the second leader loses its power",
         budget: Budget { stands: 1, proposals: 1, crashes: 1, ..NOTHING },
-        those_at: &[2],
-        frail: &[2],
+        candidates: &[2],
+        may_fail: &[2],
         slow: &[2],
         ..QUIET
     },
@@ -163,8 +163,8 @@ pub const LONG: &[Scope] = &[
         about: "places that differ in entry and ballot, a third ballot, a loss of power",
         start: Start::Parted,
         budget: Budget { stands: 1, crashes: 1, ..NOTHING },
-        those_at: &[3],
-        frail: &[3],
+        candidates: &[3],
+        may_fail: &[3],
         slow: &[3],
         ..QUIET
     },
@@ -173,7 +173,7 @@ pub const LONG: &[Scope] = &[
         about: "a checkpoint taken over by a node whose places differ, which loses its power",
         start: Start::Parted,
         budget: Budget { proposals: 1, checkpoints: 1, installs: 1, crashes: 1, ..NOTHING },
-        frail: &[1],
+        may_fail: &[1],
         slow: &[1],
         ..QUIET
     },
@@ -181,7 +181,7 @@ pub const LONG: &[Scope] = &[
         name: "two-reads",
         about: "two linearizable reads at the leaders beside a second ballot",
         budget: Budget { reads: 2, stands: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[1, 2],
         slow: &[2],
         ..QUIET
@@ -190,7 +190,7 @@ pub const LONG: &[Scope] = &[
         name: "read-at-follower",
         about: "a linearizable read at a follower, a command and a second ballot",
         budget: Budget { reads: 1, stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[3],
         slow: &[2],
         ..QUIET
@@ -199,15 +199,15 @@ pub const LONG: &[Scope] = &[
         name: "three-candidates",
         about: "two more ballots of any nodes, disks that sync all that waits",
         budget: Budget { stands: 2, ..NOTHING },
-        those_at: &[1, 2, 3],
+        candidates: &[1, 2, 3],
         ..QUIET
     },
     Scope {
         name: "heal-and-stand",
         about: "a disk is lost beside a command, its node is healed, and two more ballots",
         budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
-        frail: &[3],
-        those_at: &[1, 2],
+        may_fail: &[3],
+        candidates: &[1, 2],
         slow: &[],
         ..QUIET
     },
@@ -215,7 +215,7 @@ pub const LONG: &[Scope] = &[
         name: "heartbeat-and-ballot",
         about: "a command, a second ballot and a pulse: what may be lost is sent again",
         budget: Budget { stands: 1, proposals: 1, ticks: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         slow: &[],
         ..QUIET
     },
@@ -223,8 +223,8 @@ pub const LONG: &[Scope] = &[
         name: "non-voting-and-command",
         about: "a disk is lost, a command and a second ballot",
         budget: Budget { losses: 1, stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
-        frail: &[3],
+        candidates: &[2],
+        may_fail: &[3],
         slow: &[],
         ..QUIET
     },

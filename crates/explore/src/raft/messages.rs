@@ -1,28 +1,28 @@
 //! Raft's messages: which part each plays, and what it vouches for.
 
-use crate::disk::Disk;
-use crate::part::Part;
+use crate::disk::DurableState;
+use crate::class::MessageClass;
 use base::{Ballot, Index, NodeId};
 use consensus::entry::Place;
 use consensus::raft::message::{Content, Message};
 
 /// The part that it plays.
 #[must_use]
-pub const fn part(message: &Message) -> Part {
+pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
-        Content::PreVote { .. } => Part::Question,
-        Content::PreVoteAnswer { .. } => Part::Consent,
-        Content::Vote { .. } | Content::Pull { .. } => Part::Claim,
-        Content::VoteAnswer { .. } => Part::Grant,
-        Content::ReadAsk { .. } => Part::Read(message.term),
-        Content::Heartbeat { round, .. } => Part::Tick(message.term, *round),
-        _ => Part::Other,
+        Content::PreVote { .. } => MessageClass::PreVote,
+        Content::PreVoteAnswer { .. } => MessageClass::PreVoteResponse,
+        Content::Vote { .. } | Content::Pull { .. } => MessageClass::Claim,
+        Content::VoteAnswer { .. } => MessageClass::Grant,
+        Content::ReadAsk { .. } => MessageClass::Read(message.term),
+        Content::Heartbeat { round, .. } => MessageClass::Tick(message.term, *round),
+        _ => MessageClass::Other,
     }
 }
 
 /// The yes to a pre-vote.
 #[must_use]
-pub fn consent(question: &Message) -> Message {
+pub fn grant_pre_vote(question: &Message) -> Message {
     let content = Content::PreVoteAnswer { granted: true, last: Place::default() };
     Message { term: question.term, non_voting: false, content }
 }
@@ -36,7 +36,7 @@ pub const fn refusal(from: NodeId, term: u64) -> Message {
 
 /// What it vouches for and is not on the disk when it leaves.
 #[must_use]
-pub fn unfounded(id: NodeId, disk: &Disk, to: NodeId, message: &Message) -> Option<String> {
+pub fn check_durability(id: NodeId, disk: &DurableState, to: NodeId, message: &Message) -> Option<String> {
     let Message { term, content, .. } = message;
     let vote = disk.vote.as_ref().map(|(ballot, _)| *ballot).unwrap_or_default();
     let promised = |whom| vote.round > *term || vote == Ballot::new(*term, whom);

@@ -1,7 +1,7 @@
 //! What must be true where Raft is spoken (Ongaro and Ousterhout, 2014, figure 3).
 
-use crate::disk::Disk;
-use crate::net::Flight;
+use crate::disk::DurableState;
+use crate::net::SentMessage;
 use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
 use consensus::raft::message::{Content, Message};
@@ -22,19 +22,19 @@ pub const RULES: &[&str] = &[
 
 /// Whether whoever of these can be elected by the others has the entry.
 #[must_use]
-pub fn survives(entry: &Entry, disks: &[&Disk]) -> bool {
+pub fn survives(entry: &Entry, disks: &[&DurableState]) -> bool {
     let best = disks.iter().map(|disk| disk.last()).max();
     disks.iter().all(|disk| Some(disk.last()) < best || disk.holds(entry))
 }
 
 /// Whether the two messages give one voter's vote of one term to two candidates.
 #[must_use]
-pub fn contradict(a: &Flight, b: &Flight) -> bool {
+pub fn contradict(a: &SentMessage, b: &SentMessage) -> bool {
     a.from == b.from && a.to != b.to && granted(a).is_some() && granted(a) == granted(b)
 }
 
-const fn granted(flight: &Flight) -> Option<u64> {
-    match &flight.message {
+const fn granted(sent: &SentMessage) -> Option<u64> {
+    match &sent.message {
         ProtocolMessage::Raft(Message {
             term,
             content: Content::VoteAnswer { granted: true, .. },

@@ -9,7 +9,7 @@ pub const SHORT: &[Scope] = &[
         about: "three empty disks, pre-votes by letters, one candidate beside every other",
         start: Start::Cold,
         budget: Budget { stands: 2, ..NOTHING },
-        those_at: &[1, 2],
+        candidates: &[1, 2],
         pre_votes: true,
         ..QUIET
     },
@@ -17,7 +17,7 @@ pub const SHORT: &[Scope] = &[
         name: "one-command",
         about: "a command, a second ballot, disks that sync write by write",
         budget: Budget { stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         sync: Sync::Each,
         ..QUIET
     },
@@ -39,7 +39,7 @@ pub const SHORT: &[Scope] = &[
         about: "logs that differ, any is completed from any other, and n3 stands",
         start: Start::Parted,
         budget: Budget { pulls: 1, stands: 1, ..NOTHING },
-        those_at: &[3],
+        candidates: &[3],
         slow: &[],
         ..QUIET
     },
@@ -48,7 +48,7 @@ pub const SHORT: &[Scope] = &[
         about: "a checkpoint taken over by a node whose log differs, which loses its power",
         start: Start::Parted,
         budget: Budget { proposals: 1, checkpoints: 1, installs: 1, crashes: 1, ..NOTHING },
-        frail: &[1],
+        may_fail: &[1],
         slow: &[1],
         ..QUIET
     },
@@ -56,23 +56,23 @@ pub const SHORT: &[Scope] = &[
         name: "one-non-voting",
         about: "a disk is lost, and a second ballot",
         budget: Budget { losses: 1, stands: 1, ..NOTHING },
-        frail: &[3],
-        those_at: &[2],
+        may_fail: &[3],
+        candidates: &[2],
         ..QUIET
     },
     Scope {
         name: "one-heal",
         about: "a disk is lost, its node is healed, and a second ballot",
         budget: Budget { losses: 1, heals: 1, stands: 1, ..NOTHING },
-        frail: &[3],
-        those_at: &[2],
+        may_fail: &[3],
+        candidates: &[2],
         ..QUIET
     },
     Scope {
         name: "one-read",
         about: "a linearizable read beside a second ballot",
         budget: Budget { reads: 1, stands: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[1],
         slow: &[],
         ..QUIET
@@ -85,8 +85,8 @@ pub const LONG: &[Scope] = &[
         name: "heal-and-stand",
         about: "a disk is lost beside a command, its node is healed, and two more ballots",
         budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
-        frail: &[3],
-        those_at: &[1, 2],
+        may_fail: &[3],
+        candidates: &[1, 2],
         slow: &[3],
         ..QUIET
     },
@@ -94,14 +94,14 @@ pub const LONG: &[Scope] = &[
         name: "two-candidates",
         about: "two more ballots of any two nodes",
         budget: Budget { stands: 2, ..NOTHING },
-        those_at: &[1, 2, 3],
+        candidates: &[1, 2, 3],
         ..QUIET
     },
     Scope {
         name: "two-commands",
         about: "two commands and a second ballot, disks that are fast",
         budget: Budget { stands: 1, proposals: 2, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         slow: &[],
         ..QUIET
     },
@@ -117,8 +117,8 @@ pub const LONG: &[Scope] = &[
         about: "three empty disks, pre-votes by letters, two candidates, a loss of power",
         start: Start::Cold,
         budget: Budget { stands: 2, crashes: 1, ..NOTHING },
-        those_at: &[1, 2],
-        frail: &[2],
+        candidates: &[1, 2],
+        may_fail: &[2],
         pre_votes: true,
         slow: &[2],
         ..QUIET
@@ -128,7 +128,7 @@ pub const LONG: &[Scope] = &[
         about: "n1 leads again with what it alone has from an earlier term (Raft, figure 8)",
         start: Start::Parted,
         budget: Budget { stands: 1, ticks: 1, ..NOTHING },
-        those_at: &[1],
+        candidates: &[1],
         slow: &[1, 3],
         sync: Sync::Each,
         ..QUIET
@@ -144,7 +144,7 @@ pub const LONG: &[Scope] = &[
         about: "logs that differ, any is completed from any other, and anybody stands",
         start: Start::Parted,
         budget: Budget { pulls: 1, stands: 1, ..NOTHING },
-        those_at: &[1, 2, 3],
+        candidates: &[1, 2, 3],
         slow: &[],
         ..QUIET
     },
@@ -153,17 +153,17 @@ pub const LONG: &[Scope] = &[
         about: "logs that differ, any is completed from any other, a loss of power",
         start: Start::Parted,
         budget: Budget { pulls: 1, stands: 1, crashes: 1, ..NOTHING },
-        those_at: &[1, 3],
+        candidates: &[1, 3],
         sync: Sync::Each,
         slow: &[1, 3],
-        frail: &[1, 3],
+        may_fail: &[1, 3],
         ..QUIET
     },
     Scope {
         name: "pull-and-command",
         about: "a command, a second ballot, and a log completed from any other",
         budget: Budget { pulls: 1, stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         slow: &[3],
         ..QUIET
     },
@@ -172,7 +172,7 @@ pub const LONG: &[Scope] = &[
         about: "logs that differ, two are completed, and somebody stands",
         start: Start::Parted,
         budget: Budget { pulls: 2, stands: 1, ..NOTHING },
-        those_at: &[1, 2, 3],
+        candidates: &[1, 2, 3],
         slow: &[],
         ..QUIET
     },
@@ -180,8 +180,8 @@ pub const LONG: &[Scope] = &[
         name: "non-voting-and-command",
         about: "a disk is lost, a command and a second ballot",
         budget: Budget { losses: 1, stands: 1, proposals: 1, ..NOTHING },
-        frail: &[3],
-        those_at: &[2],
+        may_fail: &[3],
+        candidates: &[2],
         slow: &[2],
         ..QUIET
     },
@@ -189,7 +189,7 @@ pub const LONG: &[Scope] = &[
         name: "restore-behind",
         about: "a checkpoint for a node that lags behind two commands, its loss of power",
         budget: Budget { proposals: 2, checkpoints: 1, installs: 1, crashes: 1, ..NOTHING },
-        frail: &[3],
+        may_fail: &[3],
         slow: &[3],
         ..QUIET
     },
@@ -198,7 +198,7 @@ pub const LONG: &[Scope] = &[
         about: "a checkpoint for a node whose log differs, and which stands",
         start: Start::Parted,
         budget: Budget { checkpoints: 1, installs: 1, stands: 1, ..NOTHING },
-        those_at: &[1],
+        candidates: &[1],
         slow: &[1],
         ..QUIET
     },
@@ -206,7 +206,7 @@ pub const LONG: &[Scope] = &[
         name: "two-reads",
         about: "two linearizable reads at the leaders beside a second ballot",
         budget: Budget { reads: 2, stands: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[1, 2],
         slow: &[2],
         ..QUIET
@@ -215,7 +215,7 @@ pub const LONG: &[Scope] = &[
         name: "read-at-follower",
         about: "a linearizable read at a follower, a command and a second ballot",
         budget: Budget { reads: 1, stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[3],
         slow: &[2],
         ..QUIET
@@ -227,7 +227,7 @@ pub const VAST: &[Scope] = &[Scope {
     name: "two-ballots",
     about: "two more ballots and a command, the second leader's disk syncs write by write",
     budget: Budget { stands: 2, proposals: 1, ..NOTHING },
-    those_at: &[1, 2],
+    candidates: &[1, 2],
     slow: &[2],
     sync: Sync::Each,
     ..QUIET

@@ -2,28 +2,28 @@
 //! already. That is made by the same steps as everything else.
 
 use super::moves::pending;
-use super::{Move, Search, State};
+use super::{Move, Search, GlobalState};
 use crate::action::Action;
 use crate::ghost::Ghost;
 use crate::intern::Set;
-use crate::net::Net;
-use crate::node::Node;
-use crate::part::Part;
+use crate::net::MessageSet;
+use crate::node::ModelNode;
+use crate::class::MessageClass;
 use crate::quorums::NODES;
 use crate::scope::Start;
-use crate::spoken;
+use crate::dispatch;
 use base::Index;
 
 impl Search<'_> {
-    pub(super) fn cold(&mut self) -> State {
-        let nodes = NODES.map(|id| self.kernel.nodes.number(Node::new(self.scope, id)));
-        let net = self.nets.number(Net::default());
+    pub(super) fn cold(&mut self) -> GlobalState {
+        let nodes = NODES.map(|id| self.kernel.nodes.number(ModelNode::new(self.scope, id)));
+        let net = self.nets.number(MessageSet::default());
         let ghost = Ghost { left: self.scope.budget, ..Ghost::default() };
-        State { nodes, net, ghost: self.ghosts.number(ghost) }
+        GlobalState { nodes, net, ghost: self.ghosts.number(ghost) }
     }
 
     /// The start is made by the same steps as everything else.
-    pub(super) fn start(&mut self, cold: State, steps: &mut Vec<Move>) -> Result<State, String> {
+    pub(super) fn start(&mut self, cold: GlobalState, steps: &mut Vec<Move>) -> Result<GlobalState, String> {
         let mut state = cold;
         if self.scope.start == Start::Cold {
             return Ok(state);
@@ -39,23 +39,23 @@ impl Search<'_> {
                 Ok(self.quiet(state))
             }
             Start::Parted => {
-                self.part(&mut state, steps)?;
+                self.diverge(&mut state, steps)?;
                 Ok(self.pause(state))
             }
         }
     }
 
     /// n1 and n3 have two more commands on their disks, and n1 has not heard so.
-    fn silence(&mut self, state: &mut State, steps: &mut Vec<Move>) -> Result<(), String> {
+    fn silence(&mut self, state: &mut GlobalState, steps: &mut Vec<Move>) -> Result<(), String> {
         for number in [1, 2] {
             self.take(state, Move { at: 0, action: Action::Propose(number) }, steps)?;
         }
-        self.hear(state, steps, |at, part| at == 2 && part == Part::Other)
+        self.hear(state, steps, |at, class| at == 2 && class == MessageClass::Other)
     }
 
     /// n1 alone has two commands of the first ballot, n2 alone an entry of the second,
     /// which n1 knows of: the one that opens it, or a command where none does.
-    fn part(&mut self, state: &mut State, steps: &mut Vec<Move>) -> Result<(), String> {
+    fn diverge(&mut self, state: &mut GlobalState, steps: &mut Vec<Move>) -> Result<(), String> {
         let script = [
             (0, Action::Propose(1)),
             (0, Action::Propose(2)),
@@ -66,9 +66,9 @@ impl Search<'_> {
         for (at, action) in script {
             self.take(state, Move { at, action }, steps)?;
         }
-        self.hear(state, steps, |at, part| match part {
-            Part::Claim | Part::History => at == 2,
-            Part::Grant => at == 1,
+        self.hear(state, steps, |at, class| match class {
+            MessageClass::Claim | MessageClass::History => at == 2,
+            MessageClass::Grant => at == 1,
             _ => false,
         })?;
         let [_, second, _] = state.nodes;
@@ -78,9 +78,9 @@ impl Search<'_> {
         }
         self.take(state, Move { at: 0, action: Action::QuorumLost }, steps)?;
         // It hears of the ballot and does not follow.
-        self.hear(state, steps, |at, part| match part {
-            Part::Claim => at == 0,
-            Part::Grant => at == 1,
+        self.hear(state, steps, |at, class| match class {
+            MessageClass::Claim => at == 0,
+            MessageClass::Grant => at == 1,
             _ => false,
         })
     }
@@ -88,16 +88,16 @@ impl Search<'_> {
     /// Some get some messages, each once, and all disks sync.
     fn hear(
         &mut self,
-        state: &mut State,
+        state: &mut GlobalState,
         steps: &mut Vec<Move>,
-        gets: impl Fn(usize, Part) -> bool,
+        gets: impl Fn(usize, MessageClass) -> bool,
     ) -> Result<(), String> {
         let mut done: Set<(usize, Action)> = Set::default();
         loop {
             let next = self.moves(*state).into_iter().find(|step| match step.action {
                 Action::ProtocolMessage { message, .. } => {
-                    let part = spoken::part(&self.kernel.messages.get(message).message);
-                    gets(step.at, part) && !done.contains(&(step.at, step.action))
+                    let class = dispatch::class(&self.kernel.messages.get(message).message);
+                    gets(step.at, class) && !done.contains(&(step.at, step.action))
                 }
                 Action::Sync(_) => true,
                 _ => false,
@@ -110,7 +110,7 @@ impl Search<'_> {
         }
     }
 
-    fn take(&mut self, state: &mut State, step: Move, steps: &mut Vec<Move>) -> Result<(), String> {
+    fn take(&mut self, state: &mut GlobalState, step: Move, steps: &mut Vec<Move>) -> Result<(), String> {
         steps.push(step);
         *state = self.step(*state, step)?;
         Ok(())
@@ -119,7 +119,7 @@ impl Search<'_> {
     /// The first node does something, and all that follows happens at once.
     fn settle(
         &mut self,
-        state: &mut State,
+        state: &mut GlobalState,
         action: Action,
         steps: &mut Vec<Move>,
     ) -> Result<(), String> {
@@ -143,15 +143,15 @@ impl Search<'_> {
     }
 
     /// All messages are lost, and nothing is spent.
-    fn quiet(&mut self, state: State) -> State {
-        let net = self.nets.number(Net::default());
-        State { net, ..self.pause(state) }
+    fn quiet(&mut self, state: GlobalState) -> GlobalState {
+        let net = self.nets.number(MessageSet::default());
+        GlobalState { net, ..self.pause(state) }
     }
 
     /// Nothing is spent.
-    fn pause(&mut self, state: State) -> State {
+    fn pause(&mut self, state: GlobalState) -> GlobalState {
         let mut ghost = self.ghosts.get(state.ghost).as_ref().clone();
         ghost.left = self.scope.budget;
-        State { ghost: self.ghosts.number(ghost), ..state }
+        GlobalState { ghost: self.ghosts.number(ghost), ..state }
     }
 }

@@ -1,13 +1,13 @@
 //! What can happen next: messages that come, disks that sync, and what is left of the
 //! budget.
 
-use super::{Move, Search, State};
+use super::{Move, Search, GlobalState};
 use crate::action::Action;
-use crate::net::{Flight, Net};
-use crate::node::Node;
-use crate::part::Part;
+use crate::net::{SentMessage, MessageSet};
+use crate::node::ModelNode;
+use crate::class::MessageClass;
 use crate::quorums::NODES;
-use crate::spoken;
+use crate::dispatch;
 use consensus::heal::{Healing, SoFar};
 use consensus::members::Members;
 use consensus::message::ProtocolMessage;
@@ -15,15 +15,15 @@ use consensus::protocol::ProtocolKind;
 
 impl Search<'_> {
     /// Everything that can happen next.
-    pub(super) fn moves(&self, state: State) -> Vec<Move> {
+    pub(super) fn moves(&self, state: GlobalState) -> Vec<Move> {
         let mut moves = Vec::new();
         let net = self.nets.get(state.net);
         for (at, number) in state.nodes.into_iter().enumerate() {
             let node = self.kernel.nodes.get(number);
             for message in net.messages() {
-                let flight = self.kernel.messages.get(message);
-                if flight.to == node.id && !self.asked_often(net, flight) {
-                    for late in lateness(&flight.message) {
+                let sent = self.kernel.messages.get(message);
+                if sent.to == node.id && !self.asked_often(net, sent) {
+                    for late in lateness(&sent.message) {
                         moves.push(Move {
                             at,
                             action: Action::ProtocolMessage { message, late: *late },
@@ -38,26 +38,26 @@ impl Search<'_> {
 
     /// A question that comes again begins a round again, without end: a leader
     /// that has begun enough of them hears no more questions.
-    fn asked_often(&self, net: &Net, flight: &Flight) -> bool {
-        let Part::Read(term) = spoken::part(&flight.message) else { return false };
+    fn asked_often(&self, net: &MessageSet, sent: &SentMessage) -> bool {
+        let MessageClass::Read(term) = dispatch::class(&sent.message) else { return false };
         let round = |number| {
             let other = self.kernel.messages.get(number);
-            match spoken::part(&other.message) {
-                Part::Tick(then, round) if other.from == flight.to && then == term => round,
+            match dispatch::class(&other.message) {
+                MessageClass::Tick(then, round) if other.from == sent.to && then == term => round,
                 _ => 0,
             }
         };
         net.messages().map(round).max() >= Some(u64::from(self.scope.budget.reads))
     }
 
-    fn own_moves(&self, state: &State, at: usize, node: &Node, moves: &mut Vec<Move>) {
+    fn own_moves(&self, state: &GlobalState, at: usize, node: &ModelNode, moves: &mut Vec<Move>) {
         let mut push = |action| moves.push(Move { at, action });
         let (scope, ghost) = (self.scope, self.ghosts.get(state.ghost));
         let (left, all) = (ghost.left, scope.budget);
         let (status, pending) = (node.replica.status(), pending(node));
         let least = if scope.sync == crate::scope::Sync::Each { 1 } else { pending };
         (least.max(1)..=pending).for_each(|count| push(Action::Sync(count)));
-        let stands = scope.those_at.contains(&node.id.0) && left.stands > 0;
+        let stands = scope.candidates.contains(&node.id.0) && left.stands > 0;
         if stands && !node.leads() || status.transfer.is_some() {
             self.named(state, node).into_iter().for_each(|named| push(Action::Timer { named }));
         }
@@ -85,11 +85,11 @@ impl Search<'_> {
         if left.installs > 0 {
             self.installs(state, node).into_iter().for_each(&mut push);
         }
-        let frail = scope.frail.contains(&node.id.0);
-        if frail && left.crashes > 0 {
+        let may_fail = scope.may_fail.contains(&node.id.0);
+        if may_fail && left.crashes > 0 {
             (0..=pending).for_each(|keep| push(Action::Crash { keep }));
         }
-        if frail && left.losses > 0 {
+        if may_fail && left.losses > 0 {
             push(Action::LoseDisk);
         }
         if left.heals > 0 && node.non_voting() && self.is_whole(state, node) {
@@ -98,7 +98,7 @@ impl Search<'_> {
     }
 
     /// Whether it is whole again, if all others answer at this moment.
-    fn is_whole(&self, state: &State, node: &Node) -> bool {
+    fn is_whole(&self, state: &GlobalState, node: &ModelNode) -> bool {
         let mut healing = Healing::new(0, node.id, Members::new(self.scope.quorums.voters()));
         for other in state.nodes.iter().map(|number| self.kernel.nodes.get(*number)) {
             if other.id != node.id {
@@ -110,11 +110,11 @@ impl Search<'_> {
 
     /// Which rounds they may name who would support this node. Only Zab's do: what they
     /// have promised, or had when they answered.
-    fn named(&self, state: &State, node: &Node) -> Vec<u64> {
+    fn named(&self, state: &GlobalState, node: &ModelNode) -> Vec<u64> {
         if self.scope.protocol != ProtocolKind::Zab || self.scope.pre_votes {
             return vec![0];
         }
-        let round = |node: &Node| node.replica.status().ballot.round;
+        let round = |node: &ModelNode| node.replica.status().ballot.round;
         let all = state.nodes.iter().map(|number| round(self.kernel.nodes.get(*number)));
         let mut named: Vec<u64> = all.filter(|named| *named >= round(node)).collect();
         named.sort_unstable();
@@ -122,7 +122,7 @@ impl Search<'_> {
         named
     }
 
-    fn installs(&self, state: &State, node: &Node) -> Vec<Action> {
+    fn installs(&self, state: &GlobalState, node: &ModelNode) -> Vec<Action> {
         let others = state.nodes.iter().map(|number| self.kernel.nodes.get(*number));
         let offered = others.filter(|other| node.replica.takes(other.disk.checkpoint));
         offered.map(|it| Action::Install { of: it.id.0, place: it.disk.checkpoint }).collect()
@@ -132,16 +132,16 @@ impl Search<'_> {
 /// Three commands may have been given before the start.
 const NEXT_COMMAND: u8 = 4;
 
-pub(super) fn pending(node: &Node) -> u8 {
+pub(super) fn pending(node: &ModelNode) -> u8 {
     u8::try_from(node.pending.len()).unwrap_or(u8::MAX)
 }
 
 /// A claim is refused in silence while a leader is heard, so only the late one is of
 /// interest; a question is refused with an answer.
 const fn lateness(message: &ProtocolMessage) -> &'static [bool] {
-    match spoken::part(message) {
-        Part::Claim => &[true],
-        Part::Question => &[false, true],
+    match dispatch::class(message) {
+        MessageClass::Claim => &[true],
+        MessageClass::PreVote => &[false, true],
         _ => &[false],
     }
 }

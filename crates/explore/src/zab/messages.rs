@@ -1,29 +1,29 @@
 //! Zab's messages: which part each plays, and what it vouches for.
 
 use super::rules::history;
-use crate::disk::Disk;
-use crate::part::Part;
+use crate::disk::DurableState;
+use crate::class::MessageClass;
 use base::{Ballot, Index, NodeId};
 use consensus::zab::message::{Content, Message};
 
 /// The part that it plays.
 #[must_use]
-pub const fn part(message: &Message) -> Part {
+pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
-        Content::Claim { .. } => Part::Question,
-        Content::CEpoch => Part::Consent,
-        Content::NewEpoch { forced: false } => Part::Claim,
-        Content::AckEpoch { .. } | Content::AckNewLeader { .. } => Part::Grant,
-        Content::NewLeader { .. } => Part::History,
-        Content::ReadAsk { .. } => Part::Read(message.ballot.round),
-        Content::UpToDate { round, .. } => Part::Tick(message.ballot.round, *round),
-        _ => Part::Other,
+        Content::Claim { .. } => MessageClass::PreVote,
+        Content::CEpoch => MessageClass::PreVoteResponse,
+        Content::NewEpoch { forced: false } => MessageClass::Claim,
+        Content::AckEpoch { .. } | Content::AckNewLeader { .. } => MessageClass::Grant,
+        Content::NewLeader { .. } => MessageClass::History,
+        Content::ReadAsk { .. } => MessageClass::Read(message.ballot.round),
+        Content::UpToDate { round, .. } => MessageClass::Tick(message.ballot.round, *round),
+        _ => MessageClass::Other,
     }
 }
 
 /// CEPOCH of somebody who has promised the epoch `named`.
 #[must_use]
-pub const fn consent(named: u64) -> Message {
+pub const fn grant_pre_vote(named: u64) -> Message {
     Message {
         ballot: Ballot::new(named, NodeId::ZERO),
         non_voting: false,
@@ -33,7 +33,7 @@ pub const fn consent(named: u64) -> Message {
 
 /// What it vouches for and is not on the disk when it leaves.
 #[must_use]
-pub fn unfounded(id: NodeId, disk: &Disk, message: &Message) -> Option<String> {
+pub fn check_durability(id: NodeId, disk: &DurableState, message: &Message) -> Option<String> {
     let Message { ballot, content, .. } = message;
     let promised = disk.vote.as_ref().map(|(ballot, _)| *ballot).unwrap_or_default();
     let here = history(disk);

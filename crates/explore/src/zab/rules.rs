@@ -1,8 +1,8 @@
 //! What must be true where Zab is spoken (Junqueira, Reed and Serafini, DSN 2011, III).
 
-use crate::disk::{Disk, Slot};
+use crate::disk::{DurableState, LogSlot};
 use crate::ghost::Ghost;
-use crate::net::Flight;
+use crate::net::SentMessage;
 use base::Ballot;
 use consensus::contract::Status;
 use consensus::entry::Entry;
@@ -26,7 +26,7 @@ pub const RULES: &[&str] = &[
 
 /// The log that a disk gives back, and the epoch that it was accepted in.
 #[must_use]
-pub fn history(disk: &Disk) -> History {
+pub fn history(disk: &DurableState) -> History {
     let vote = disk.vote.as_ref().and_then(|(_, body)| read_vote(body.clone()).ok());
     let accepted = vote.map(|(_, accepted)| accepted).unwrap_or_default();
     History { accepted, last: disk.last() }
@@ -34,25 +34,25 @@ pub fn history(disk: &Disk) -> History {
 
 /// Whether the best history of these has the entry.
 #[must_use]
-pub fn survives(entry: &Entry, disks: &[&Disk]) -> bool {
+pub fn survives(entry: &Entry, disks: &[&DurableState]) -> bool {
     let best = disks.iter().map(|disk| history(disk)).max();
     disks.iter().all(|disk| Some(history(disk)) < best || disk.holds(entry))
 }
 
 /// What all of these have of one epoch's log, if it is earlier than that of a new leader.
 #[must_use]
-pub fn settled<'a>(disks: &[&'a Disk], below: Ballot) -> Vec<&'a Entry> {
+pub fn settled<'a>(disks: &[&'a DurableState], below: Ballot) -> Vec<&'a Entry> {
     let Some((first, others)) = disks.split_first() else { return Vec::new() };
     let epoch = history(first).accepted;
     let one = epoch.round < below.round && others.iter().all(|it| history(it).accepted == epoch);
-    let has = |slot: &Slot| others.iter().all(|it| it.slot(slot.entry.index) == Some(slot));
+    let has = |slot: &LogSlot| others.iter().all(|it| it.slot(slot.entry.index) == Some(slot));
     first.log.iter().filter(|slot| one && has(slot)).map(|slot| &slot.entry).collect()
 }
 
 /// The entries that a message proposes, and under what.
 #[must_use]
-pub const fn proposed(flight: &Flight) -> Option<(Ballot, &Vec<Entry>)> {
-    match &flight.message {
+pub const fn proposed(sent: &SentMessage) -> Option<(Ballot, &Vec<Entry>)> {
+    match &sent.message {
         ProtocolMessage::Zab(Message {
             ballot,
             content: Content::Proposal { entries, .. },
@@ -64,8 +64,8 @@ pub const fn proposed(flight: &Flight) -> Option<(Ballot, &Vec<Entry>)> {
 
 /// What breaks the order of primaries, once somebody has told something.
 #[must_use]
-pub fn disorder(ghost: &Ghost, teller: &Status) -> Option<String> {
-    let epochs = ghost.chosen.windows(2);
+pub fn disorder(ghost: &Ghost, status: &Status) -> Option<String> {
+    let epochs = ghost.committed.windows(2);
     let back = epochs.filter_map(|pair| match pair {
         [before, after] if after.ballot < before.ballot => Some(after),
         _ => None,
@@ -74,9 +74,9 @@ pub fn disorder(ghost: &Ghost, teller: &Status) -> Option<String> {
         let (index, ballot) = (entry.index, entry.ballot);
         return Some(format!("{index}={ballot} is delivered behind a later epoch"));
     }
-    let epoch = teller.ballot.round;
-    let earlier = ghost.chosen.iter().filter(|entry| entry.ballot.round < epoch);
-    let missed = earlier.map(|entry| entry.index).max().filter(|index| *index > teller.commit)?;
-    let serves = teller.leads;
+    let epoch = status.ballot.round;
+    let earlier = ghost.committed.iter().filter(|entry| entry.ballot.round < epoch);
+    let missed = earlier.map(|entry| entry.index).max().filter(|index| *index > status.commit)?;
+    let serves = status.leads;
     serves.then(|| format!("the primary of {epoch} has not delivered {missed}"))
 }

@@ -13,7 +13,7 @@ pub const SHORT: &[Scope] = &[
         about: "three empty disks, CEPOCH by letters, one claimant beside every other",
         start: Start::Cold,
         budget: Budget { stands: 2, ..NOTHING },
-        those_at: &[1, 2],
+        candidates: &[1, 2],
         pre_votes: true,
         slow: &[],
         ..QUIET
@@ -22,7 +22,7 @@ pub const SHORT: &[Scope] = &[
         name: "one-command",
         about: "a command, a second epoch, disks that sync write by write",
         budget: Budget { stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         sync: Sync::Each,
         ..QUIET
     },
@@ -38,7 +38,7 @@ pub const SHORT: &[Scope] = &[
         about: "logs that differ in history and epoch, and n1 or n3 claims",
         start: Start::Parted,
         budget: Budget { stands: 1, ..NOTHING },
-        those_at: &[1, 3],
+        candidates: &[1, 3],
         slow: &[],
         ..QUIET
     },
@@ -54,7 +54,7 @@ pub const SHORT: &[Scope] = &[
         name: "two-claimants",
         about: "two more epochs of two nodes, disks that are fast",
         budget: Budget { stands: 2, ..NOTHING },
-        those_at: &[2, 3],
+        candidates: &[2, 3],
         slow: &[],
         ..QUIET
     },
@@ -68,23 +68,23 @@ pub const SHORT: &[Scope] = &[
         name: "one-non-voting",
         about: "a disk is lost, and a second epoch",
         budget: Budget { losses: 1, stands: 1, ..NOTHING },
-        those_at: &[2],
-        frail: &[3],
+        candidates: &[2],
+        may_fail: &[3],
         ..QUIET
     },
     Scope {
         name: "one-heal",
         about: "a disk is lost, its node is healed, and a second epoch",
         budget: Budget { losses: 1, heals: 1, stands: 1, ..NOTHING },
-        those_at: &[2],
-        frail: &[3],
+        candidates: &[2],
+        may_fail: &[3],
         ..QUIET
     },
     Scope {
         name: "one-read",
         about: "a linearizable read beside a second epoch",
         budget: Budget { reads: 1, stands: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[1],
         slow: &[],
         ..QUIET
@@ -97,7 +97,7 @@ pub const LONG: &[Scope] = &[
         name: "two-commands",
         about: "two commands and a second epoch, disks that are fast",
         budget: Budget { stands: 1, proposals: 2, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         slow: &[],
         ..QUIET
     },
@@ -121,7 +121,7 @@ pub const LONG: &[Scope] = &[
         about: "what an epoch inherits is committed, and somebody has a later proposal",
         start: Start::Parted,
         budget: Budget { stands: 2, ..NOTHING },
-        those_at: &[1, 2],
+        candidates: &[1, 2],
         slow: &[],
         ..QUIET
     },
@@ -130,8 +130,8 @@ pub const LONG: &[Scope] = &[
         about: "logs that differ in history and epoch, a third epoch, a loss of power",
         start: Start::Parted,
         budget: Budget { stands: 1, crashes: 1, ..NOTHING },
-        those_at: &[1],
-        frail: &[1],
+        candidates: &[1],
+        may_fail: &[1],
         slow: &[1],
         ..QUIET
     },
@@ -140,7 +140,7 @@ pub const LONG: &[Scope] = &[
         about: "a checkpoint taken over by a node whose log differs, which loses its power",
         start: Start::Parted,
         budget: Budget { proposals: 1, checkpoints: 1, installs: 1, crashes: 1, ..NOTHING },
-        frail: &[1],
+        may_fail: &[1],
         slow: &[1],
         ..QUIET
     },
@@ -148,7 +148,7 @@ pub const LONG: &[Scope] = &[
         name: "two-reads",
         about: "two linearizable reads at the leaders beside a second epoch",
         budget: Budget { reads: 2, stands: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[1, 2],
         slow: &[2],
         ..QUIET
@@ -158,7 +158,7 @@ pub const LONG: &[Scope] = &[
         name: "reads-and-command",
         about: "two linearizable reads at the leaders, a command and a second epoch",
         budget: Budget { reads: 2, stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[1, 2],
         slow: &[],
         ..QUIET
@@ -167,7 +167,7 @@ pub const LONG: &[Scope] = &[
         name: "read-at-follower",
         about: "a linearizable read at a follower, a command and a second epoch",
         budget: Budget { reads: 1, stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         reading: &[3],
         slow: &[2],
         ..QUIET
@@ -176,15 +176,15 @@ pub const LONG: &[Scope] = &[
         name: "three-claimants",
         about: "two more epochs of any nodes, disks that sync all that waits",
         budget: Budget { stands: 2, ..NOTHING },
-        those_at: &[1, 2, 3],
+        candidates: &[1, 2, 3],
         ..QUIET
     },
     Scope {
         name: "heal-and-claim",
         about: "a disk is lost beside a command, its node is healed, and two more epochs",
         budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
-        frail: &[3],
-        those_at: &[1, 2],
+        may_fail: &[3],
+        candidates: &[1, 2],
         slow: &[],
         ..QUIET
     },
@@ -192,7 +192,7 @@ pub const LONG: &[Scope] = &[
         name: "heartbeat-and-epoch",
         about: "a command, a second epoch and a pulse: what may be lost is sent again",
         budget: Budget { stands: 1, proposals: 1, ticks: 1, ..NOTHING },
-        those_at: &[2],
+        candidates: &[2],
         slow: &[],
         ..QUIET
     },
@@ -200,8 +200,8 @@ pub const LONG: &[Scope] = &[
         name: "non-voting-and-command",
         about: "a disk is lost, a command and a second epoch",
         budget: Budget { losses: 1, stands: 1, proposals: 1, ..NOTHING },
-        those_at: &[2],
-        frail: &[3],
+        candidates: &[2],
+        may_fail: &[3],
         slow: &[],
         ..QUIET
     },

@@ -2,12 +2,12 @@
 //! was silent when asked how he is, is not asked again.
 
 use super::page::page;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::cluster_health::ClusterHealth;
-use crate::command::everybody::{Reached, everybody};
+use crate::command::fan_out::{Reached, query_members};
 use crate::command::status;
 use crate::doctor::facts::Cluster;
-use crate::doctor::numbers::Numbers;
+use crate::doctor::metrics::MemberMetrics;
 use crate::failure::Failure;
 use client::Client;
 use client::wire::{AuthUserGetRequest, AuthUserListRequest, HashKvResponse, Member};
@@ -19,19 +19,19 @@ use tokio::time::timeout;
 /// So many users are asked about: one after the other, for each is a question.
 const USERS_MAX: usize = 256;
 
-pub(super) async fn look(caller: &Caller) -> Result<Cluster, Failure> {
-    let cluster_health = status::look(caller).await?;
-    let there = cluster_health.nodes.iter().filter(|node| node.output.is_some());
-    let members: Vec<Member> = there.map(|node| node.member.clone()).collect();
-    let (numbers, hashes, without_roles) = tokio::join!(
-        numbers(caller, &members),
+pub(super) async fn collect_facts(caller: &ClientContext) -> Result<Cluster, Failure> {
+    let cluster_health = status::collect_facts(caller).await?;
+    let responding = cluster_health.nodes.iter().filter(|node| node.status.is_some());
+    let members: Vec<Member> = responding.map(|node| node.member.clone()).collect();
+    let (metrics, hashes, without_roles) = tokio::join!(
+        metrics(caller, &members),
         hashes(caller, &members, &cluster_health),
         without_roles(&caller.client)
     );
     let authorities = caller.security().map(|it| it.authorities()).unwrap_or_default();
     // While an authority is replaced both are trusted.
     let authority = authorities.iter().map(Certificate::days_left).max();
-    Ok(Cluster { cluster_health, numbers, hashes, without_roles, authority })
+    Ok(Cluster { cluster_health, metrics, hashes, without_roles, authority })
 }
 
 async fn without_roles(client: &Client) -> Option<Vec<String>> {
@@ -44,18 +44,18 @@ async fn without_roles(client: &Client) -> Option<Vec<String>> {
     Some(idle)
 }
 
-async fn numbers(caller: &Caller, members: &[Member]) -> BTreeMap<u64, Numbers> {
-    let patience = caller.timeouts.dial;
+async fn metrics(caller: &ClientContext, members: &[Member]) -> BTreeMap<u64, MemberMetrics> {
+    let time_limit = caller.timeouts.dial;
     let security = caller.security();
-    let ask = move |it: Reached| {
+    let query = move |it: Reached| {
         let security = security.clone();
         async move {
             let asked = seconds();
             let page = page(security.as_deref(), &it.url, "/metrics");
-            Some(Numbers::read(&timeout(patience, page).await.ok()??, asked, seconds()))
+            Some(MemberMetrics::read(&timeout(time_limit, page).await.ok()??, asked, seconds()))
         }
     };
-    by_member(members, everybody(caller, members, ask).await)
+    by_member(members, query_members(caller, members, query).await)
 }
 
 /// The time, in seconds since 1970.
@@ -66,18 +66,18 @@ fn seconds() -> f64 {
 /// At the newest revision that all of them have. Members keep these sums as they write, so that
 /// to ask for one costs them nothing.
 async fn hashes(
-    caller: &Caller,
+    caller: &ClientContext,
     members: &[Member],
     cluster_health: &ClusterHealth,
 ) -> BTreeMap<u64, HashKvResponse> {
-    let output =
-        cluster_health.nodes.iter().filter_map(|node| node.output.as_ref()?.header.as_ref());
-    let revision = output.map(|header| header.revision).min().unwrap_or_default();
-    let patience = caller.timeouts.dial;
-    let ask = move |it: Reached| async move {
-        timeout(patience, it.client.hash_kv(revision)).await.ok()?.ok()
+    let status =
+        cluster_health.nodes.iter().filter_map(|node| node.status.as_ref()?.header.as_ref());
+    let revision = status.map(|header| header.revision).min().unwrap_or_default();
+    let time_limit = caller.timeouts.dial;
+    let query = move |it: Reached| async move {
+        timeout(time_limit, it.client.hash_kv(revision)).await.ok()?.ok()
     };
-    by_member(members, everybody(caller, members, ask).await)
+    by_member(members, query_members(caller, members, query).await)
 }
 
 fn by_member<T>(members: &[Member], answers: Vec<Option<T>>) -> BTreeMap<u64, T> {

@@ -1,6 +1,6 @@
 //! Asking this machine what it can do. What is written is small, and gone afterwards.
 
-use crate::doctor::machine::{Home, Machine};
+use crate::doctor::machine::{FileSystem, MachineFacts};
 use rustix::fs::{statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
 use server::config::{ServerConfig, holder};
@@ -17,33 +17,33 @@ const SYNCS_TIME_MAX: Duration = Duration::from_secs(2);
 const WRITE: [u8; 4096] = [b'x'; 4096];
 
 /// File systems that are no disk of this machine, by the numbers that Linux gives them.
-const HOMES: &[(u64, Home)] = &[
-    (0x6969, Home::Network("NFS")),
-    (0xff53_4d42, Home::Network("CIFS")),
-    (0xfe53_4d42, Home::Network("SMB")),
-    (0x517b, Home::Network("SMB")),
-    (0x0102_1997, Home::Network("9P")),
-    (0x00c3_6400, Home::Network("Ceph")),
-    (0x0102_1994, Home::Memory),
-    (0x8584_58f6, Home::Memory),
-    (0x794c_7630, Home::Layer),
+const FILE_SYSTEMS: &[(u64, FileSystem)] = &[
+    (0x6969, FileSystem::Network("NFS")),
+    (0xff53_4d42, FileSystem::Network("CIFS")),
+    (0xfe53_4d42, FileSystem::Network("SMB")),
+    (0x517b, FileSystem::Network("SMB")),
+    (0x0102_1997, FileSystem::Network("9P")),
+    (0x00c3_6400, FileSystem::Network("Ceph")),
+    (0x0102_1994, FileSystem::Memory),
+    (0x8584_58f6, FileSystem::Memory),
+    (0x794c_7630, FileSystem::Layer),
 ];
 
 /// Looks at a directory that a node has, or is to have.
-pub(super) fn look(dir: &Path) -> Machine {
-    let there = nearest(dir);
-    let (syncs, trouble) = match measure(&there) {
+pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
+    let existing = nearest(dir);
+    let (syncs, trouble) = match measure(&existing) {
         Ok(syncs) => (syncs, None),
         Err(why) => (Vec::new(), Some(why.to_string())),
     };
     let usual = ServerConfig::new("", dir);
-    Machine {
+    MachineFacts {
         dir: dir.display().to_string(),
         trouble,
         holder: holder(dir),
-        home: home(&there),
+        home: home(&existing),
         syncs,
-        room: room(&there).map(|free| free.saturating_add(taken(dir))),
+        space: space(&existing).map(|free| free.saturating_add(taken(dir))),
         memory: memory(),
         // A server raises its own limit as far as it may.
         files: Some(getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX)),
@@ -55,8 +55,8 @@ pub(super) fn look(dir: &Path) -> Machine {
 
 /// The directory, or the one in which a node would make it.
 fn nearest(dir: &Path) -> PathBuf {
-    let there = dir.ancestors().find(|it| it.exists()).unwrap_or(dir);
-    if there.as_os_str().is_empty() { PathBuf::from(".") } else { there.to_owned() }
+    let existing = dir.ancestors().find(|it| it.exists()).unwrap_or(dir);
+    if existing.as_os_str().is_empty() { PathBuf::from(".") } else { existing.to_owned() }
 }
 
 /// What each of some writes with its sync takes, the shortest first.
@@ -84,14 +84,14 @@ fn measure(dir: &Path) -> io::Result<Vec<Duration>> {
     Ok(syncs)
 }
 
-fn home(dir: &Path) -> Home {
+fn home(dir: &Path) -> FileSystem {
     // The number is signed on some machines, and 32 bits long on all.
     let kind = statfs(dir).map(|about| about.f_type as u64 & 0xffff_ffff);
-    let known = |kind| HOMES.iter().find(|(number, _)| *number == kind).map(|(_, home)| *home);
+    let known = |kind| FILE_SYSTEMS.iter().find(|(number, _)| *number == kind).map(|(_, home)| *home);
     kind.ok().and_then(known).unwrap_or_default()
 }
 
-fn room(dir: &Path) -> Option<u64> {
+fn space(dir: &Path) -> Option<u64> {
     let about = statvfs(dir).ok()?;
     Some(about.f_bavail.saturating_mul(about.f_frsize))
 }
@@ -120,10 +120,10 @@ mod tests {
     fn a_machine_is_measured_and_nothing_stays() {
         let dir = std::env::temp_dir().join(format!("trimaran-doctor-{}", std::process::id()));
         fs::create_dir(&dir).unwrap();
-        let machine = look(&dir.join("node/data"));
+        let machine = collect_facts(&dir.join("node/data"));
         assert_eq!((&machine.trouble, &machine.holder), (&None, &None));
         assert!(!machine.syncs.is_empty() && machine.syncs.is_sorted());
-        assert!(machine.room.is_some() && machine.memory.is_some() && machine.cpus.is_some());
+        assert!(machine.space.is_some() && machine.memory.is_some() && machine.cpus.is_some());
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
         fs::remove_dir(&dir).unwrap();
     }
@@ -131,6 +131,6 @@ mod tests {
     #[test]
     fn what_is_no_directory_is_told() {
         let file = std::env::current_exe().unwrap();
-        assert!(look(&file).trouble.is_some());
+        assert!(collect_facts(&file).trouble.is_some());
     }
 }

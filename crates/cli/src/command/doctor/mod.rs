@@ -6,7 +6,7 @@ mod page;
 
 use super::write;
 use crate::args::DoctorArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::doctor::checks;
 use crate::failure::Failure;
 use crate::note::note;
@@ -20,19 +20,19 @@ const QUIET: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     args: &DoctorArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let report = match &args.data_dir {
-        Some(dir) => checks::machine(&machine::look(dir)),
-        None => checks::cluster(&patiently(cluster::look(caller)).await?),
+        Some(dir) => checks::machine(&machine::collect_facts(dir)),
+        None => checks::cluster(&with_wait_notice(cluster::collect_facts(caller)).await?),
     };
     write(out, &print::report(caller.format, &report))?;
-    if report.hurts_now() { Err(Failure::unhealthy()) } else { Ok(()) }
+    if report.has_urgent_finding() { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
 /// Says what is waited for, if it takes long.
-async fn patiently<T>(work: impl Future<Output = T>) -> T {
+async fn with_wait_notice<T>(work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     tokio::select! {
         done = &mut work => return done,

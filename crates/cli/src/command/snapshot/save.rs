@@ -1,6 +1,6 @@
 //! `snapshot save`: every keyspace in one file, each shard from a member that holds it.
 
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::note::note;
 use crate::print;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// Between two words about how far a long one is.
-const WORD_INTERVAL: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The group of the keyspace `default`.
 const DEFAULT_GROUP: u64 = 1;
@@ -26,7 +26,7 @@ pub(super) struct Partial {
 }
 
 /// The file has its name only when it is whole and on disk. Says what may lack something.
-pub(super) async fn save(caller: &Caller, path: &Path) -> Result<Vec<Partial>, Failure> {
+pub(super) async fn save(caller: &ClientContext, path: &Path) -> Result<Vec<Partial>, Failure> {
     // The file gets its name when it is whole, and would take the place of a device or a pipe.
     if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
         let why = format!("{} is no file: a backup needs a name of its own", path.display());
@@ -77,7 +77,7 @@ fn sync_parent(path: &Path) -> std::io::Result<()> {
 
 /// A file that is being written.
 struct Saving<'a> {
-    caller: &'a Caller,
+    caller: &'a ClientContext,
     path: &'a Path,
     file: File,
     partial: Vec<Partial>,
@@ -92,7 +92,7 @@ struct Saving<'a> {
 }
 
 impl<'a> Saving<'a> {
-    fn begin(caller: &'a Caller, path: &'a Path) -> Result<Self, Failure> {
+    fn begin(caller: &'a ClientContext, path: &'a Path) -> Result<Self, Failure> {
         // Whoever reads it has all data, and the hashes of passwords.
         // One that a killed process has left may be readable for others.
         let _ = fs::remove_file(path);
@@ -198,15 +198,15 @@ impl<'a> Saving<'a> {
         what: &str,
     ) -> Result<Option<Head>, Failure> {
         let mut snapshot = client.snapshot(group, partial).await?;
-        let (mut received, mut told, mut head) = (0, Instant::now(), None);
+        let (mut received, mut reported_at, mut head) = (0, Instant::now(), None);
         while let Some(next) = snapshot.next().await? {
             if received == 0 {
                 head = backup::head(&next.bytes);
             }
             self.file.write_all(&next.bytes).map_err(|why| self.fault(&why))?;
             received += next.bytes.len() as u64;
-            if told.elapsed() >= WORD_INTERVAL {
-                told = Instant::now();
+            if reported_at.elapsed() >= PROGRESS_INTERVAL {
+                reported_at = Instant::now();
                 let (done, all) = (print::size(received), print::size(received + next.remaining));
                 note!("{what}: {done} of {all}");
             }

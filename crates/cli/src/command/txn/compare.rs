@@ -13,8 +13,8 @@ pub(super) fn parse(line: &str) -> Result<Compare, String> {
     if !rest.contains(')') || target.contains(')') {
         return Err(malformed());
     }
-    let got = Got::read(rest);
-    let Got { key, sign, value: Some(value) } = &got else {
+    let got = CompareParts::read(rest);
+    let CompareParts { key, sign, value: Some(value) } = &got else {
         return Err(format!("{}; got {}", malformed(), got.text(target)));
     };
     let result = result(sign).ok_or_else(|| format!("{} (unknown sign {sign})", malformed()))?;
@@ -34,13 +34,13 @@ pub(super) fn parse(line: &str) -> Result<Compare, String> {
 
 /// What stands behind the parenthesis, as far as it could be read.
 #[derive(Default)]
-struct Got {
+struct CompareParts {
     key: Vec<u8>,
     sign: String,
     value: Option<Vec<u8>>,
 }
 
-impl Got {
+impl CompareParts {
     /// `"key") sign "value"`; the blanks must be there.
     fn read(text: &str) -> Self {
         let mut got = Self::default();

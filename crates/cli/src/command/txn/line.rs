@@ -17,7 +17,7 @@ use std::os::unix::ffi::OsStringExt;
     disable_help_flag = true,
     disable_help_subcommand = true
 )]
-struct Line {
+struct RequestLine {
     #[command(subcommand)]
     verb: LineVerb,
 }
@@ -34,7 +34,7 @@ pub(super) fn parse(line: &str) -> Result<RequestOp, Failure> {
     let words = split(line).filter(|words| words.len() > 1);
     let invalid = || Failure::input(format!("invalid txn compare request: {line}"));
     let words = words.ok_or_else(invalid)?;
-    let parsed = Line::try_parse_from(words);
+    let parsed = RequestLine::try_parse_from(words);
     let invalid = |_| Failure::input(format!("invalid txn request: {line}"));
     let request = match parsed.map_err(invalid)?.verb {
         // stdin is where the lines come from.

@@ -8,14 +8,14 @@ pub(super) use line::split;
 
 use super::{Stdin, write};
 use crate::args::TxnArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use client::wire::TxnRequest;
 use std::io::{BufRead, Write};
 
 pub(super) async fn run(
     args: &TxnArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
     stdin: Stdin,
 ) -> Result<(), Failure> {
@@ -35,10 +35,10 @@ pub(super) async fn run(
 fn read(
     from: &mut impl BufRead,
     out: &mut (dyn Write + Send),
-    says_which: bool,
+    interactive: bool,
 ) -> Result<TxnRequest, Failure> {
     let mut part = |title: &str| {
-        if says_which {
+        if interactive {
             write(out, format!("{title}:\n").as_bytes())?;
         }
         lines(from)
@@ -74,9 +74,9 @@ fn lines(from: &mut impl BufRead) -> Result<Vec<String>, Failure> {
 mod tests {
     use super::*;
 
-    fn output(text: &str, says_which: bool) -> (Result<TxnRequest, Failure>, String) {
+    fn output(text: &str, interactive: bool) -> (Result<TxnRequest, Failure>, String) {
         let mut out = Vec::new();
-        let request = read(&mut text.as_bytes(), &mut out, says_which);
+        let request = read(&mut text.as_bytes(), &mut out, interactive);
         (request, String::from_utf8(out).unwrap_or_default())
     }
 

@@ -26,7 +26,7 @@ pub(super) fn run_for(answer: &WatchResponse, words: &[OsString]) -> Result<(), 
         };
         let words: Vec<String> = words.iter().map(|word| quoted(word.as_bytes())).collect();
         note!("command [{}] error ({why})", words.join(" "));
-        return Err(Failure::output());
+        return Err(Failure::reported());
     }
     Ok(())
 }

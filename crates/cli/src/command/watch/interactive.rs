@@ -2,10 +2,10 @@
 
 use super::{command, ended, request, text};
 use crate::args::WatchArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::command::txn::split;
 use crate::command::write;
-use crate::env::Process;
+use crate::env::ProcessEnv;
 use crate::failure::Failure;
 use crate::note::note;
 use crate::print::Printer;
@@ -18,33 +18,33 @@ use tokio::sync::{broadcast, mpsc};
 
 #[derive(Parser, Debug)]
 #[command(no_binary_name = true, args_override_self = true, disable_help_flag = true)]
-struct Line {
+struct WatchLine {
     #[command(flatten)]
     args: WatchArgs,
 }
 
 /// What a watch has to say, and the command to run for it.
-type Resolved = Result<(WatchResponse, Vec<OsString>), client::Error>;
+type WatchUpdate = Result<(WatchResponse, Vec<OsString>), client::Error>;
 
 /// Goes on until a watch fails or there are no more lines.
 pub(super) async fn run(
     first: &WatchArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let printer = caller.printer()?;
-    let (mut lines, (say, mut told)) = (lines(), mpsc::channel(16));
+    let (mut lines, (updates, mut receiver)) = (lines(), mpsc::channel(16));
     let progress = broadcast::Sender::new(16);
     if !first.words.is_empty() {
-        start(first, caller, &progress, &say).await?;
+        start(first, caller, &progress, &updates).await?;
     }
     loop {
         tokio::select! {
             // Whoever said "watch" and then nothing more sees what that gave.
             biased;
-            Some(answer) = told.recv() => show(answer, printer, out)?,
+            Some(answer) = receiver.recv() => show(answer, printer, out)?,
             line = lines.recv() => match line {
-                Some(line) => obey(&line, caller, &progress, &say).await?,
+                Some(line) => execute_line(&line, caller, &progress, &updates).await?,
                 None => return Err(Failure::input("error reading watch request line: EOF")),
             },
         }
@@ -65,19 +65,19 @@ fn lines() -> mpsc::Receiver<String> {
     receiver
 }
 
-async fn obey(
+async fn execute_line(
     line: &str,
-    caller: &Caller,
+    caller: &ClientContext,
     progress: &broadcast::Sender<()>,
-    say: &mpsc::Sender<Resolved>,
+    updates: &mpsc::Sender<WatchUpdate>,
 ) -> Result<(), Failure> {
     let words = split(line).unwrap_or_default();
     let Some((verb, rest)) = words.split_first() else { return Ok(()) };
     match verb.to_str() {
         // Nobody may be watching yet, and then nobody answers.
         Some("progress") => drop(progress.send(())),
-        Some("watch") => match Line::try_parse_from(rest) {
-            Ok(line) => return start(&line.args, caller, progress, say).await,
+        Some("watch") => match WatchLine::try_parse_from(rest) {
+            Ok(line) => return start(&line.args, caller, progress, updates).await,
             Err(error) => note!("Invalid command {line} ({})", error.kind()),
         },
         _ => note!("Invalid command {line} (only support watch)"),
@@ -88,13 +88,13 @@ async fn obey(
 /// Returns when the watch is there, so that lines that follow find it.
 async fn start(
     args: &WatchArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     progress: &broadcast::Sender<()>,
-    say: &mpsc::Sender<Resolved>,
+    updates: &mpsc::Sender<WatchUpdate>,
 ) -> Result<(), Failure> {
-    let mut watch = caller.client.watch(request(args, &Process)?);
+    let mut watch = caller.client.watch(request(args, &ProcessEnv)?);
     watch.next().await.map_err(ended)?;
-    tokio::spawn(follow(watch, args.command.clone(), progress.subscribe(), say.clone()));
+    tokio::spawn(follow(watch, args.command.clone(), progress.subscribe(), updates.clone()));
     Ok(())
 }
 
@@ -103,7 +103,7 @@ async fn follow(
     mut watch: Watch,
     command: Vec<OsString>,
     mut progress: broadcast::Receiver<()>,
-    say: mpsc::Sender<Resolved>,
+    updates: mpsc::Sender<WatchUpdate>,
 ) {
     loop {
         let answer = tokio::select! {
@@ -114,15 +114,15 @@ async fn follow(
             }
         };
         let over = answer.is_err();
-        let told = say.send(answer.map(|answer| (answer, command.clone()))).await;
-        if over || told.is_err() {
+        let sent = updates.send(answer.map(|answer| (answer, command.clone()))).await;
+        if over || sent.is_err() {
             return;
         }
     }
 }
 
-fn show(told: Resolved, printer: Printer, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
-    let (answer, words) = told.map_err(ended)?;
+fn show(update: WatchUpdate, printer: Printer, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+    let (answer, words) = update.map_err(ended)?;
     write(out, &text(&answer, printer))?;
     command::run_for(&answer, &words)
 }

@@ -5,10 +5,10 @@ mod interactive;
 
 use super::{Stdin, write};
 use crate::args::WatchArgs;
-use crate::caller::Caller;
-use crate::env::{Environment, Process};
+use crate::caller::ClientContext;
+use crate::env::{Environment, ProcessEnv};
 use crate::failure::Failure;
-use crate::key_range::{KeyRange, Reach};
+use crate::key_range::{KeyRange, RangeFlags};
 use crate::note::note;
 use crate::print::Printer;
 use client::Error;
@@ -18,7 +18,7 @@ use std::io::Write;
 
 pub(super) async fn run(
     args: &WatchArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
     stdin: Stdin,
 ) -> Result<(), Failure> {
@@ -30,7 +30,7 @@ pub(super) async fn run(
         }
         (false, _) => (),
     }
-    let mut watch = caller.client.watch(request(args, &Process)?);
+    let mut watch = caller.client.watch(request(args, &ProcessEnv)?);
     loop {
         let answer = watch.next().await.map_err(ended)?;
         write(out, &text(&answer, printer))?;
@@ -45,7 +45,7 @@ fn request(args: &WatchArgs, environment: &dyn Environment) -> Result<WatchCreat
         let named = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
         words.extend(named.iter().map_while(|name| environment.get(name)).map(OsString::from));
     }
-    let reach = Reach { prefix: args.prefix, from_key: false };
+    let reach = RangeFlags { prefix: args.prefix, from_key: false };
     let range = KeyRange::of(&words, reach, "watch")?;
     Ok(WatchCreateRequest {
         key: range.key.into(),

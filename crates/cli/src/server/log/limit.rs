@@ -13,11 +13,11 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// What each place in the program has logged. There are only as many as the program has.
 #[derive(Debug, Default)]
 pub(super) struct Limit {
-    places: Mutex<HashMap<Identifier, Place>>,
+    places: Mutex<HashMap<Identifier, CallSite>>,
 }
 
 #[derive(Debug)]
-struct Place {
+struct CallSite {
     /// Lines that may be logged now.
     credit: u64,
     /// Up to when credit was given.
@@ -30,7 +30,7 @@ impl Limit {
     pub(super) fn admit(&self, place: Identifier, now: Instant) -> Option<u64> {
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
         let place =
-            places.entry(place).or_insert(Place { credit: BURST, credited: now, suppressed: 0 });
+            places.entry(place).or_insert(CallSite { credit: BURST, credited: now, suppressed: 0 });
         let passed = now.saturating_duration_since(place.credited).as_secs() / INTERVAL.as_secs();
         place.credited += INTERVAL * u32::try_from(passed).unwrap_or(u32::MAX);
         place.credit = place.credit.saturating_add(passed).min(BURST);

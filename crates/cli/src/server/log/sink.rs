@@ -15,7 +15,7 @@ const LINES_WAITING_MAX: usize = 4096;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 const FLUSH_PAUSE: Duration = Duration::from_millis(5);
 
-enum Message {
+enum SinkMessage {
     Line(Vec<u8>),
     /// Everything before it was tried once this is dropped.
     Flush(SyncSender<()>),
@@ -24,7 +24,7 @@ enum Message {
 /// Where log lines go.
 #[derive(Clone)]
 pub(super) struct Sink {
-    messages: SyncSender<Message>,
+    messages: SyncSender<SinkMessage>,
     lost: Arc<AtomicU64>,
 }
 
@@ -42,7 +42,7 @@ impl Sink {
 
     /// Hands over a line, which is lost if too many wait.
     pub(super) fn push(&self, line: Vec<u8>) {
-        if self.messages.try_send(Message::Line(line)).is_err() {
+        if self.messages.try_send(SinkMessage::Line(line)).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -51,7 +51,7 @@ impl Sink {
     pub(super) fn flush(&self) {
         let until = Instant::now() + FLUSH_TIMEOUT;
         let (done, tried) = sync_channel(0);
-        let mut message = Message::Flush(done);
+        let mut message = SinkMessage::Flush(done);
         while let Err(TrySendError::Full(back)) = self.messages.try_send(message) {
             if Instant::now() >= until {
                 return;
@@ -65,12 +65,12 @@ impl Sink {
 
 /// Writes until nobody logs any more. A line that fails is counted, and the next one
 /// that can be written says how many are missing before it.
-fn write_all(waiting: &Receiver<Message>, mut out: impl Write, lost: &AtomicU64) {
+fn write_all(waiting: &Receiver<SinkMessage>, mut out: impl Write, lost: &AtomicU64) {
     let mut torn = false;
     while let Ok(message) = waiting.recv() {
         let line = match message {
-            Message::Line(line) => line,
-            Message::Flush(done) => {
+            SinkMessage::Line(line) => line,
+            SinkMessage::Flush(done) => {
                 drop(done);
                 continue;
             }

@@ -12,33 +12,33 @@ const NEARLY: u64 = 80;
 const HISTORY_BYTES: u64 = 512 << 20;
 
 /// What takes the room of `default`, in bytes.
-struct Room {
+struct QuotaUsage {
     held: u64,
     /// What of it a compaction would free.
     history: u64,
     /// Whether history goes by itself; `None` if nobody says so.
-    goes: Option<bool>,
+    auto_compacts: Option<bool>,
     /// The smallest there is.
     quota: Option<u64>,
 }
 
-impl Room {
+impl QuotaUsage {
     fn of(cluster: &Cluster) -> Self {
         let bytes = |bytes: i64| u64::try_from(bytes).unwrap_or_default();
-        let held = cluster.there().map(|(_, output)| bytes(output.db_size_in_use)).max();
-        let quotas = cluster.there().map(|(_, output)| bytes(output.db_size_quota));
-        let told = cluster.numbered().filter_map(|(_, it)| it.history.zip(it.history_kept));
-        let most = told.max_by(|a, b| a.0.total_cmp(&b.0));
+        let held = cluster.responding().map(|(_, status)| bytes(status.db_size_in_use)).max();
+        let quotas = cluster.responding().map(|(_, status)| bytes(status.db_size_quota));
+        let reported = cluster.with_metrics().filter_map(|(_, it)| it.history.zip(it.history_kept));
+        let most = reported.max_by(|a, b| a.0.total_cmp(&b.0));
         Self {
             held: held.unwrap_or_default(),
             history: most.map_or(0, |(history, _)| history as u64),
-            goes: most.map(|(_, kept)| kept > 0.0),
+            auto_compacts: most.map(|(_, kept)| kept > 0.0),
             quota: quotas.filter(|quota| *quota > 0).min(),
         }
     }
 
     /// How there is more of it.
-    fn cure(&self, cluster: &Cluster) -> String {
+    fn remedy(&self, cluster: &Cluster) -> String {
         let larger = self.quota.unwrap_or_default().saturating_mul(2);
         match 2 * self.history > self.held {
             true => format!("trimaran compaction {}", cluster.revision()),
@@ -49,23 +49,23 @@ impl Room {
 
 /// Alarms that somebody has to call off. All members say the same of them.
 pub(super) fn alarms(cluster: &Cluster) -> Found {
-    let errors = cluster.there().flat_map(|(_, output)| &output.errors);
+    let errors = cluster.responding().flat_map(|(_, status)| &status.errors);
     let alarms: BTreeSet<(u64, &str)> = errors.filter_map(|error| alarm(error)).collect();
     let full = |id: u64| {
-        let mut output = cluster.there().filter(|(node, _)| node.member.id == id);
-        output.any(|(_, output)| {
-            output.errors.iter().any(|error| error.starts_with("no room on the disk"))
+        let mut status = cluster.responding().filter(|(node, _)| node.member.id == id);
+        status.any(|(_, status)| {
+            status.errors.iter().any(|error| error.starts_with("no room on the disk"))
         })
     };
     let finding = |(id, kind): (u64, &str)| {
-        let (why, cure) = match kind {
+        let (why, remedy) = match kind {
             "NOSPACE" if full(id) => (
                 "too few disks have space, and writes are refused",
                 "make room on its disk: the alarm ends by itself then".to_owned(),
             ),
             "NOSPACE" => (
                 "no member takes writes until it is called off",
-                format!("{}; then: trimaran alarm disarm", Room::of(cluster).cure(cluster)),
+                format!("{}; then: trimaran alarm disarm", QuotaUsage::of(cluster).remedy(cluster)),
             ),
             _ => (
                 "a member may have other data than the others",
@@ -73,7 +73,7 @@ pub(super) fn alarms(cluster: &Cluster) -> Found {
             ),
         };
         let what = format!("the alarm {kind} of {} stands", cluster.name(id));
-        Finding::new(When::Now, what, why, cure)
+        Finding::new(When::Now, what, why, remedy)
     };
     Some(alarms.into_iter().map(finding).collect())
 }
@@ -86,10 +86,10 @@ fn alarm(error: &str) -> Option<(u64, &str)> {
 
 /// Keyspaces and shards that are nearly full. History that goes by itself is no load.
 pub(super) fn quota(cluster: &Cluster) -> Found {
-    let room = Room::of(cluster);
-    let Some(quota) = room.quota else { return Some(Vec::new()) };
-    let gone = if room.goes == Some(true) { room.history } else { 0 };
-    let mut all = vec![("default".to_owned(), room.held.saturating_sub(gone))];
+    let usage = QuotaUsage::of(cluster);
+    let Some(quota) = usage.quota else { return Some(Vec::new()) };
+    let gone = if usage.auto_compacts == Some(true) { usage.history } else { 0 };
+    let mut all = vec![("default".to_owned(), usage.held.saturating_sub(gone))];
     if let Some(cluster_status) = &cluster.cluster_health.cluster_status {
         for keyspace in &cluster_status.keyspaces {
             let held = keyspace.shards.iter().map(|shard| cluster_status.of(shard.group));
@@ -103,7 +103,7 @@ pub(super) fn quota(cluster: &Cluster) -> Found {
     let findings = full.map(|(name, held)| {
         let of = size(quota);
         let what = format!("{name} has used {} % of its quota of {of}", percent(held));
-        Finding::new(When::Soon, what, "when it is full, writes are refused", room.cure(cluster))
+        Finding::new(When::Soon, what, "when it is full, writes are refused", usage.remedy(cluster))
     });
     Some(findings.collect())
 }
@@ -111,19 +111,19 @@ pub(super) fn quota(cluster: &Cluster) -> Found {
 /// History that nobody forgets, or not fast enough. Left to itself it takes half of the quota
 /// at most; where that is off somebody may compact, and then there is little.
 pub(super) fn history(cluster: &Cluster) -> Found {
-    let Room { history, goes, quota, .. } = Room::of(cluster);
-    let goes = goes?;
+    let QuotaUsage { history, auto_compacts, quota, .. } = QuotaUsage::of(cluster);
+    let auto_compacts = auto_compacts?;
     let most = match quota {
-        Some(quota) if goes => quota / 8 * 5,
+        Some(quota) if auto_compacts => quota / 8 * 5,
         Some(quota) => quota / 8,
-        None if goes => u64::MAX,
+        None if auto_compacts => u64::MAX,
         None => HISTORY_BYTES,
     };
     if history <= most {
         return Some(Vec::new());
     }
     let (amount, now) = (size(history), format!("trimaran compaction {}", cluster.revision()));
-    let (what, why, cure) = match goes {
+    let (what, why, remedy) = match auto_compacts {
         true => (
             format!("{amount} of history: compaction does not keep up"),
             "it takes the room that data needs",
@@ -135,7 +135,7 @@ pub(super) fn history(cluster: &Cluster) -> Found {
             format!("{now}; and start members with --auto-compaction-retention 1h"),
         ),
     };
-    Some(vec![Finding::new(When::Soon, what, why, cure)])
+    Some(vec![Finding::new(When::Soon, what, why, remedy)])
 }
 
 #[cfg(test)]
@@ -146,12 +146,12 @@ mod tests {
     /// Of a quota of 1000 bytes.
     fn holding(held: i64, history: f64, kept: f64) -> Cluster {
         let mut some = nodes(3);
-        for output in some.iter_mut().filter_map(|node| node.output.as_mut()) {
-            output.db_size_in_use = held;
+        for status in some.iter_mut().filter_map(|node| node.status.as_mut()) {
+            status.db_size_in_use = held;
         }
         let mut cluster = cluster(some);
-        for numbers in cluster.numbers.values_mut() {
-            (numbers.history, numbers.history_kept) = (Some(history), Some(kept));
+        for metrics in cluster.metrics.values_mut() {
+            (metrics.history, metrics.history_kept) = (Some(history), Some(kept));
         }
         cluster
     }
@@ -159,21 +159,21 @@ mod tests {
     #[test]
     fn every_alarm_is_told_once_with_its_way_out() {
         let mut some = nodes(3);
-        for output in some.iter_mut().filter_map(|node| node.output.as_mut()) {
-            output.errors = vec!["etcdserver: no leader".into()];
+        for status in some.iter_mut().filter_map(|node| node.status.as_mut()) {
+            status.errors = vec!["etcdserver: no leader".into()];
         }
         assert_eq!(alarms(&cluster(some.clone())), Some(Vec::new()));
-        for output in some.iter_mut().filter_map(|node| node.output.as_mut()) {
+        for status in some.iter_mut().filter_map(|node| node.status.as_mut()) {
             let raised = ["memberID:2 alarm:NOSPACE", "memberID:3 alarm:CORRUPT"];
-            output.errors = raised.map(String::from).to_vec();
+            status.errors = raised.map(String::from).to_vec();
         }
         let mut full = some.clone();
-        full[1].output.as_mut().unwrap().errors.push("no room on the disk of this member".into());
-        assert!(alarms(&cluster(full)).unwrap()[0].cure.starts_with("make room on its disk"));
+        full[1].status.as_mut().unwrap().errors.push("no room on the disk of this member".into());
+        assert!(alarms(&cluster(full)).unwrap()[0].remedy.starts_with("make room on its disk"));
         let found = alarms(&cluster(some)).unwrap();
-        let told: Vec<&str> = found.iter().map(|finding| finding.what.as_str()).collect();
-        assert_eq!(told, ["the alarm NOSPACE of n2 stands", "the alarm CORRUPT of n3 stands"]);
-        assert!(found[0].cure.ends_with("--quota-backend-bytes 2000; then: trimaran alarm disarm"));
+        let reported: Vec<&str> = found.iter().map(|finding| finding.what.as_str()).collect();
+        assert_eq!(reported, ["the alarm NOSPACE of n2 stands", "the alarm CORRUPT of n3 stands"]);
+        assert!(found[0].remedy.ends_with("--quota-backend-bytes 2000; then: trimaran alarm disarm"));
     }
 
     #[test]
@@ -182,9 +182,9 @@ mod tests {
         assert_eq!(quota(&holding(900, 400.0, 3600.0)), Some(Vec::new()));
         let found = quota(&holding(850, 0.0, 3600.0)).unwrap();
         assert_eq!(found[0].what, "default has used 85 % of its quota of 1.0 kB");
-        assert!(found[0].cure.ends_with("--quota-backend-bytes 2000"));
+        assert!(found[0].remedy.ends_with("--quota-backend-bytes 2000"));
         let found = quota(&holding(900, 600.0, 0.0)).unwrap();
-        assert_eq!(found[0].cure, "trimaran compaction 500");
+        assert_eq!(found[0].remedy, "trimaran compaction 500");
     }
 
     #[test]

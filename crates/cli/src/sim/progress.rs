@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The processor time of this process, counted from a moment on.
-pub(super) struct Effort(Duration);
+pub(super) struct CpuTimer(Duration);
 
 /// What was done, and for how much of it.
 pub(super) struct Spent {
@@ -24,7 +24,7 @@ pub(super) struct Spent {
     cpu: Duration,
 }
 
-impl Effort {
+impl CpuTimer {
     pub(super) fn begin() -> Self {
         Self(cpu())
     }
@@ -90,16 +90,16 @@ impl Ticker {
         Self { terminal: std::io::stderr().is_terminal(), begun, last: Mutex::new(begun) }
     }
 
-    pub(super) fn tell(&self, progress: Progress) {
-        self.say(|| line(progress, self.begun.elapsed()));
+    pub(super) fn show_progress(&self, progress: Progress) {
+        self.show(|| line(progress, self.begun.elapsed()));
     }
 
     /// Says something now and then.
-    pub(super) fn say(&self, say: impl FnOnce() -> String) {
+    pub(super) fn show(&self, show: impl FnOnce() -> String) {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if self.terminal && last.elapsed() >= TICK {
             *last = Instant::now();
-            note::write(format_args!("\r\x1b[K{}", say()));
+            note::write(format_args!("\r\x1b[K{}", show()));
         }
     }
 

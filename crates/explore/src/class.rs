@@ -2,11 +2,11 @@
 
 /// The part that a message plays.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Part {
+pub enum MessageClass {
     /// Asks whether a claim would be supported, and changes nothing.
-    Question,
+    PreVote,
     /// Says whether it would.
-    Consent,
+    PreVoteResponse,
     /// Is refused in silence while a leader is heard: it claims a ballot, or asks
     /// for what a claimant lacks.
     Claim,

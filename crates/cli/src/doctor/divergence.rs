@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 /// hashed up to the same revision can be compared.
 pub(super) fn differ(cluster: &Cluster) -> Found {
     let mut alike: BTreeMap<(i64, i64), BTreeMap<u32, Vec<u64>>> = BTreeMap::new();
-    for (id, output) in &cluster.hashes {
-        let place = alike.entry((output.hash_revision, output.compact_revision)).or_default();
-        place.entry(output.hash).or_default().push(*id);
+    for (id, status) in &cluster.hashes {
+        let place = alike.entry((status.hash_revision, status.compact_revision)).or_default();
+        place.entry(status.hash).or_default().push(*id);
     }
     let compared = |same: &BTreeMap<u32, Vec<u64>>| same.values().map(Vec::len).sum::<usize>() > 1;
     if cluster.cluster_health.nodes.len() > 1 && !alike.values().any(compared) {
@@ -24,10 +24,10 @@ pub(super) fn differ(cluster: &Cluster) -> Found {
         };
         let mut sides: Vec<&Vec<u64>> = hashes.values().collect();
         sides.sort_by_key(|ids| std::cmp::Reverse(ids.len()));
-        let told: Vec<String> = sides.iter().map(|ids| names(ids)).collect();
-        let what = format!("at revision {revision} data differs between {}", told.join(" and "));
+        let labels: Vec<String> = sides.iter().map(|ids| names(ids)).collect();
+        let what = format!("at revision {revision} data differs between {}", labels.join(" and "));
         let why = "what a reader gets depends on whom it asks";
-        let cure = match sides.as_slice() {
+        let remedy = match sides.as_slice() {
             [most, few] if most.len() > few.len() => {
                 format!(
                     "replace {}, beginning with: trimaran member remove {}",
@@ -37,7 +37,7 @@ pub(super) fn differ(cluster: &Cluster) -> Found {
             }
             _ => "trimaran snapshot save FILE from each, before anything else".to_owned(),
         };
-        Finding::new(When::Now, what, why, cure)
+        Finding::new(When::Now, what, why, remedy)
     });
     Some(findings.collect())
 }
@@ -51,13 +51,13 @@ mod tests {
     /// For each member its hash, and the revision that it has compacted at.
     fn hashed(all: &[(u32, i64)]) -> Found {
         let mut cluster = cluster(nodes(3));
-        let output = |(hash, compact_revision): &(u32, i64)| HashKvResponse {
+        let status = |(hash, compact_revision): &(u32, i64)| HashKvResponse {
             hash: *hash,
             compact_revision: *compact_revision,
             hash_revision: 90,
             ..HashKvResponse::default()
         };
-        cluster.hashes = (1..).zip(all.iter().map(output)).collect();
+        cluster.hashes = (1..).zip(all.iter().map(status)).collect();
         differ(&cluster)
     }
 
@@ -66,10 +66,10 @@ mod tests {
         assert_eq!(hashed(&[(7, 5), (7, 5), (7, 5)]), Some(Vec::new()));
         let found = hashed(&[(7, 5), (8, 5), (7, 5)]).unwrap();
         assert_eq!(found[0].what, "at revision 90 data differs between n1, n3 and n2");
-        assert!(found[0].cure.ends_with("trimaran member remove n2"), "{found:?}");
+        assert!(found[0].remedy.ends_with("trimaran member remove n2"), "{found:?}");
         assert_eq!(found[0].when, When::Now);
         let found = hashed(&[(7, 5), (8, 5)]).unwrap();
-        assert!(found[0].cure.starts_with("trimaran snapshot save"), "nobody knows who is right");
+        assert!(found[0].remedy.starts_with("trimaran snapshot save"), "nobody knows who is right");
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! `alarm`, `move-leader` and `defrag`.
 
-use super::endpoint::{each, endpoints};
+use super::endpoint::{query_endpoints, endpoints};
 use super::member::find;
 use super::{number, write};
 use crate::args::{AlarmVerb, DefragArgs, MoveLeaderArgs};
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::note::note;
 use client::wire::{AlarmResponse, StatusResponse};
@@ -12,7 +12,7 @@ use std::io::Write;
 
 pub(super) async fn alarm(
     verb: &AlarmVerb,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let printer = caller.printer()?;
@@ -24,7 +24,7 @@ pub(super) async fn alarm(
 }
 
 /// Calls each alarm off that is raised; those are what is printed.
-async fn disarm(raised: AlarmResponse, caller: &Caller) -> Result<AlarmResponse, Failure> {
+async fn disarm(raised: AlarmResponse, caller: &ClientContext) -> Result<AlarmResponse, Failure> {
     let mut disarmed = AlarmResponse { header: raised.header, alarms: Vec::new() };
     for alarm in raised.alarms {
         let answer = caller.client.disarm(alarm).await?;
@@ -37,7 +37,7 @@ async fn disarm(raised: AlarmResponse, caller: &Caller) -> Result<AlarmResponse,
 /// Only the leader can be asked, so it is looked for among the endpoints.
 pub(super) async fn move_leader(
     args: &MoveLeaderArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let [target] = args.words.as_slice() else {
@@ -49,7 +49,7 @@ pub(super) async fn move_leader(
         Ok(id) => id,
         Err(_) => number::member(target).map_err(Failure::arguments)?,
     };
-    let statuses = each(caller, &caller.endpoints, |client| async move { client.status().await });
+    let statuses = query_endpoints(caller, &caller.endpoints, |client| async move { client.status().await });
     let leader = statuses.await?.into_iter().find_map(|(endpoint, answer)| {
         let answer = answer.ok()?;
         (member_of(&answer) == answer.leader).then_some((endpoint, answer.leader))
@@ -69,7 +69,7 @@ fn member_of(status: &StatusResponse) -> u64 {
 /// One member after the other: a member may be slow while it tidies up.
 pub(super) async fn defrag(
     args: &DefragArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let mut failed = false;
@@ -85,5 +85,5 @@ pub(super) async fn defrag(
             }
         }
     }
-    if failed { Err(Failure::output()) } else { Ok(()) }
+    if failed { Err(Failure::reported()) } else { Ok(()) }
 }

@@ -1,8 +1,8 @@
 //! A way through a world, told in sentences.
 
 use crate::action::Action;
-use crate::net::Flight;
-use crate::node::{Turn, read_id};
+use crate::net::SentMessage;
+use crate::node::{TurnEffects, read_id};
 use crate::quorums::NODES;
 use crate::search::{Move, Search};
 use crate::words::{self, at};
@@ -13,7 +13,7 @@ use consensus::protocol::ProtocolKind;
 
 /// The steps as numbered sentences, and what broke in the last.
 #[must_use]
-pub fn tell(search: &mut Search<'_>, steps: &[Move], what: &str) -> String {
+pub fn render(search: &mut Search<'_>, steps: &[Move], what: &str) -> String {
     let mut text = String::new();
     for (number, (Move { at, action }, outcome)) in search.replay(steps).into_iter().enumerate() {
         let who = NODES.get(at).copied().unwrap_or_default();
@@ -28,7 +28,7 @@ pub fn tell(search: &mut Search<'_>, steps: &[Move], what: &str) -> String {
 fn happens(search: &Search<'_>, who: u64, action: Action) -> String {
     match action {
         Action::ProtocolMessage { message, late } => {
-            let Flight { from, message, .. } = search.message(message);
+            let SentMessage { from, message, .. } = search.message(message);
             let late = if late { ", having heard no leader for long" } else { "" };
             format!("n{who} gets from {from}{late}: {}", self::message(&message))
         }
@@ -55,14 +55,14 @@ fn happens(search: &Search<'_>, who: u64, action: Action) -> String {
     }
 }
 
-fn follows(search: &Search<'_>, turn: &Turn) -> Vec<String> {
+fn follows(search: &Search<'_>, turn: &TurnEffects) -> Vec<String> {
     let mut text = Vec::new();
     text.extend(turn.dropped.map(|why| format!("drops it ({why})")));
     text.extend(
         turn.writes.iter().map(|write| format!("writes {}", self::write(search.protocol(), write))),
     );
     text.extend(turn.messages.iter().map(|number| {
-        let Flight { to, message, .. } = search.message(*number);
+        let SentMessage { to, message, .. } = search.message(*number);
         format!("sends {to}: {}", self::message(&message))
     }));
     text.extend(
@@ -75,9 +75,9 @@ fn follows(search: &Search<'_>, turn: &Turn) -> Vec<String> {
 fn write(kind: ProtocolKind, write: &Write) -> String {
     match write {
         Write::Vote { ballot, body } => match kind {
-            ProtocolKind::Raft => raft::story::promise(*ballot),
-            ProtocolKind::Paxos => paxos::story::promise(*ballot),
-            ProtocolKind::Zab => zab::story::promise(body),
+            ProtocolKind::Raft => raft::trace::promise(*ballot),
+            ProtocolKind::Paxos => paxos::trace::promise(*ballot),
+            ProtocolKind::Zab => zab::trace::promise(body),
         },
         Write::Entry { entry, cut: false, .. } => words::entry(entry),
         Write::Entry { entry, cut: true, .. } => {
@@ -112,8 +112,8 @@ fn answer(answer: &Answer) -> String {
 
 fn message(message: &ProtocolMessage) -> String {
     match message {
-        ProtocolMessage::Raft(message) => raft::story::message(message),
-        ProtocolMessage::Paxos(message) => paxos::story::message(message),
-        ProtocolMessage::Zab(message) => zab::story::message(message),
+        ProtocolMessage::Raft(message) => raft::trace::message(message),
+        ProtocolMessage::Paxos(message) => paxos::trace::message(message),
+        ProtocolMessage::Zab(message) => zab::trace::message(message),
     }
 }

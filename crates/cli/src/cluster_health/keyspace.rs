@@ -1,6 +1,6 @@
 //! How a keyspace is served: who of those that have its shards is there, and who leads them.
 
-use super::node::{Node, leader};
+use super::node::{NodeHealth, leader};
 use crate::cluster_status::ClusterStatus;
 use client::own::{Keyspace, Shard};
 
@@ -9,7 +9,7 @@ pub(super) const DEFAULT: u64 = 1;
 
 /// In a word; what comes later is worse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum State {
+pub(crate) enum HealthState {
     /// Everything is as it should be.
     Healthy,
     /// Everything can be written, and something is wrong.
@@ -26,7 +26,7 @@ pub(crate) enum State {
 
 /// How a keyspace is, counted in shards.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Served {
+pub(crate) struct KeyspaceHealth {
     pub(crate) name: String,
     pub(crate) protocol: String,
     pub(crate) shards: usize,
@@ -34,7 +34,7 @@ pub(crate) struct Served {
     pub(crate) led: usize,
     pub(crate) moving: usize,
     /// Those with fewer replicas than they should have.
-    pub(crate) thin: usize,
+    pub(crate) under_replicated: usize,
     /// Those of which no majority can write.
     pub(crate) lost: usize,
     /// Those of these of which a majority answers, and too few of its disks do.
@@ -89,14 +89,14 @@ impl Replicas {
         group: u64,
         planned: &[u64],
         cluster_status: Option<&ClusterStatus>,
-        nodes: &[Node],
+        nodes: &[NodeHealth],
     ) -> Self {
         let held = cluster_status.and_then(|cluster_status| cluster_status.of(group));
-        let told = held.filter(|held| !held.voters.is_empty());
-        let voters = told.map_or(planned, |held| &held.voters);
-        let answers = |id: u64| nodes.iter().any(|it| it.member.id == id && it.output.is_some());
-        let unseen = |id: u64| nodes.iter().any(|it| it.member.id == id && it.cannot_be_asked());
-        let is_there = |id: u64| told.map_or_else(|| answers(id), |it| it.reached.contains(&id));
+        let reported = held.filter(|held| !held.voters.is_empty());
+        let voters = reported.map_or(planned, |held| &held.voters);
+        let answers = |id: u64| nodes.iter().any(|it| it.member.id == id && it.status.is_some());
+        let unseen = |id: u64| nodes.iter().any(|it| it.member.id == id && it.has_no_usable_url());
+        let is_there = |id: u64| reported.map_or_else(|| answers(id), |it| it.reached.contains(&id));
         let counts = |id: u64| {
             !cluster_status.is_some_and(|cluster_status| cluster_status.is_non_voting(id, group))
         };
@@ -105,15 +105,15 @@ impl Replicas {
             let there: Vec<u64> = there.clone().copied().collect();
             is_divided(status, group, &there, majority(voters.len()))
         });
-        let is_stalled = |id: &&u64| told.is_some_and(|held| held.stalled.contains(id));
+        let is_stalled = |id: &&u64| reported.is_some_and(|held| held.stalled.contains(id));
         let stalled = there.clone().filter(is_stalled).count();
-        let is_full = |id: &&u64| told.is_some_and(|held| held.full.contains(id));
+        let is_full = |id: &&u64| reported.is_some_and(|held| held.full.contains(id));
         let full = there.clone().filter(|id| is_full(id) && !is_stalled(id)).count();
-        let is_behind = |id: &&u64| told.is_some_and(|held| held.behind.contains(id));
+        let is_behind = |id: &&u64| reported.is_some_and(|held| held.behind.contains(id));
         let is_behind = |id: &&u64| is_behind(id) && !is_full(id) && !is_stalled(id);
         let behind = there.clone().filter(is_behind).count();
         let there = there.count() - stalled;
-        let unknown = match told {
+        let unknown = match reported {
             Some(_) => 0,
             None => voters.iter().filter(|id| unseen(**id)).count(),
         };
@@ -136,7 +136,7 @@ impl Replicas {
     }
 }
 
-impl Served {
+impl KeyspaceHealth {
     fn new(name: &str, protocol: &str) -> Self {
         let (name, protocol) = (name.to_owned(), protocol.to_owned());
         Self { name, protocol, spare: usize::MAX, ..Self::default() }
@@ -151,7 +151,7 @@ impl Served {
         self.stalled += usize::from(lost && needed <= perhaps + it.stalled);
         self.unknown += usize::from(unknown);
         self.led += usize::from(it.led && !lost);
-        self.thin += usize::from(perhaps + it.stalled < it.wanted);
+        self.under_replicated += usize::from(perhaps + it.stalled < it.wanted);
         self.read_only += usize::from(it.read_only);
         self.behind += usize::from(it.behind > 0);
         self.full += usize::from(it.full > 0);
@@ -181,7 +181,7 @@ impl Served {
             of(self.leaderless(), "nobody leads"),
             of(self.read_only, "writes that need space are refused"),
             of(self.unknown, "it is unknown whether a majority is there"),
-            of(self.thin.saturating_sub(self.lost - self.stalled), "a replica is missing"),
+            of(self.under_replicated.saturating_sub(self.lost - self.stalled), "a replica is missing"),
             of(self.behind, "a replica lacks recent writes"),
             of(self.full, "a replica has no disk space"),
             of(
@@ -193,13 +193,13 @@ impl Served {
         .flatten()
     }
 
-    pub(super) fn state(&self) -> State {
+    pub(super) fn state(&self) -> HealthState {
         match self {
-            Self { lost: 1.., .. } => State::NoQuorum,
-            _ if self.leaderless() > 0 => State::NoLeader,
-            Self { read_only: 1.., .. } => State::ReadOnly,
-            Self { unknown: 1.., .. } => State::Unknown,
-            _ => State::Healthy,
+            Self { lost: 1.., .. } => HealthState::NoQuorum,
+            _ if self.leaderless() > 0 => HealthState::NoLeader,
+            Self { read_only: 1.., .. } => HealthState::ReadOnly,
+            Self { unknown: 1.., .. } => HealthState::Unknown,
+            _ => HealthState::Healthy,
         }
     }
 }
@@ -217,15 +217,15 @@ fn is_divided(status: &ClusterStatus, group: u64, there: &[u64], needed: usize) 
 
 /// `default`, which every member that votes holds.
 pub(super) fn default(
-    nodes: &[Node],
+    nodes: &[NodeHealth],
     protocol: &str,
     cluster_status: Option<&ClusterStatus>,
-) -> Served {
-    let mut served = Served::new("default", protocol);
+) -> KeyspaceHealth {
+    let mut served = KeyspaceHealth::new("default", protocol);
     let voters = nodes.iter().filter(|node| node.votes()).map(|node| node.member.id);
     let voters: Vec<u64> = voters.collect();
     served.add(&Replicas::of(DEFAULT, &voters, cluster_status, nodes));
-    let sizes = nodes.iter().filter_map(|node| Some(node.output.as_ref()?.db_size_in_use));
+    let sizes = nodes.iter().filter_map(|node| Some(node.status.as_ref()?.db_size_in_use));
     served.bytes = sizes.max().unwrap_or_default().try_into().unwrap_or_default();
     served
 }
@@ -234,9 +234,9 @@ pub(super) fn default(
 pub(super) fn served(
     keyspace: &Keyspace,
     cluster_status: &ClusterStatus,
-    nodes: &[Node],
-) -> Served {
-    let mut served = Served::new(&keyspace.name, &keyspace.protocol);
+    nodes: &[NodeHealth],
+) -> KeyspaceHealth {
+    let mut served = KeyspaceHealth::new(&keyspace.name, &keyspace.protocol);
     for Shard { group, nodes: planned, moving, .. } in &keyspace.shards {
         served.add(&Replicas::of(*group, planned, Some(cluster_status), nodes));
         served.bytes += cluster_status.of(*group).map_or(0, |held| held.bytes);

@@ -6,7 +6,7 @@ use sim::report::Report;
 
 /// Everything that can be seen, a line each; without `all`, the keyspace alone
 /// and no heartbeats and no syncs.
-pub(super) fn tell(report: &Report, all: bool) -> String {
+pub(super) fn render(report: &Report, all: bool) -> String {
     let mut lines = vec![format!("seed {} of trimaran {}", report.seed, sim::report::VERSION)];
     lines.push(report.draw.to_string());
     let wanted =

@@ -1,19 +1,19 @@
 //! What a dev cluster shows: the block when it is ready, and the table of `ps`.
 
 use super::certificates::PASSWORD;
-use super::node::{CLIENT, Node};
-use super::nodes::Leader;
+use super::node::{CLIENT, DevNode};
+use super::probe::LeaderInfo;
 use super::plan::endpoints;
 use super::process::Condition;
-use super::state::{Home, Member, State};
+use super::state::{ClusterDir, DevMember, DevState};
 use std::path::Path;
 use std::time::Duration;
 
 /// The block when the cluster is ready.
 pub(super) fn ready(
-    home: &Home,
-    state: &State,
-    leader: Option<&Leader>,
+    home: &ClusterDir,
+    state: &DevState,
+    leader: Option<&LeaderInfo>,
     took: Duration,
     detached: bool,
 ) -> String {
@@ -27,7 +27,7 @@ pub(super) fn ready(
         took.subsec_millis() / 10,
     );
     text.push_str("  NODE  ETCD API         PEER             LEADS\n");
-    for Member { node, .. } in &state.nodes {
+    for DevMember { node, .. } in &state.nodes {
         let leads = leader.is_some_and(|leader| leader.name == node.name);
         let leads = if leads { "yes" } else { "" };
         let line =
@@ -55,7 +55,7 @@ pub(super) fn ready(
 }
 
 /// What other programs are told to call the cluster.
-fn calling(home: &Home, state: &State) -> String {
+fn calling(home: &ClusterDir, state: &DevState) -> String {
     let nodes = state.plan();
     let endpoints = endpoints(&nodes);
     if !state.secure {
@@ -77,7 +77,7 @@ fn calling(home: &Home, state: &State) -> String {
 }
 
 /// The table of `ps`.
-pub(super) fn table(state: &State, removed: &[Node], leader: Option<&Leader>) -> String {
+pub(super) fn table(state: &DevState, removed: &[DevNode], leader: Option<&LeaderInfo>) -> String {
     let mut text =
         String::from("NODE  STATE    PID      ETCD API         PEER             LEADS\n");
     for member in &state.nodes {

@@ -2,7 +2,7 @@
 
 /// Nothing of what a page does not say: members may be older, or etcd's.
 #[derive(Clone, PartialEq, Default, Debug)]
-pub(crate) struct Numbers {
+pub(crate) struct MemberMetrics {
     pub(crate) version: Option<String>,
     pub(crate) clock: Option<Clock>,
     /// For how many seconds it has been running.
@@ -29,13 +29,13 @@ pub(crate) struct Clock {
     pub(crate) unsure: f64,
 }
 
-impl Numbers {
+impl MemberMetrics {
     /// Reads a page that was asked for and answered at these times, in seconds since 1970.
     pub(crate) fn read(page: &str, asked: f64, answered: f64) -> Self {
         let number = |name: &str| value(page, name)?.parse::<f64>().ok();
         let now = number("trimaran_clock_seconds");
-        let clock = now.map(|output| Clock {
-            ahead: output - (asked + answered) / 2.0,
+        let clock = now.map(|time| Clock {
+            ahead: time - (asked + answered) / 2.0,
             unsure: (answered - asked).abs() / 2.0,
         });
         Self {
@@ -109,7 +109,7 @@ trimaran_disk_bytes 9
 
     #[test]
     fn a_page_is_read() {
-        let read = Numbers::read(PAGE, 1000.0, 1001.0);
+        let read = MemberMetrics::read(PAGE, 1000.0, 1001.0);
         assert_eq!(read.version.as_deref(), Some("0.1.0"));
         assert_eq!(read.clock, Some(Clock { ahead: 3.0, unsure: 0.5 }));
         assert_eq!(read.age, Some(3.0));
@@ -123,7 +123,7 @@ trimaran_disk_bytes 9
     #[test]
     fn what_is_not_there_is_not_made_up() {
         for page in ["", "trimaran_clock_seconds", "trimaran_clock_seconds x\n\u{0}", "{}\" 1"] {
-            assert_eq!(Numbers::read(page, 0.0, 0.0), Numbers::default(), "{page:?}");
+            assert_eq!(MemberMetrics::read(page, 0.0, 0.0), MemberMetrics::default(), "{page:?}");
         }
     }
 }

@@ -4,12 +4,12 @@
 //! few have, or damage at every place: the simulator's seeds pass them by. Others are
 //! seen by worlds too, and sooner here.
 
-use super::built::{NAMED, Tests};
+use super::built::{NAMED, TestBinaries};
 use crate::Outcome;
 use crate::killed;
 
 /// A deliberate bug, and who must see it.
-pub(super) struct Room {
+pub(super) struct TargetedMutant {
     pub(super) name: &'static str,
     /// The file of the test.
     pub(super) test: &'static str,
@@ -18,91 +18,91 @@ pub(super) struct Room {
 }
 
 /// The random schedules of consensus.
-const fn schedules(protocol: &'static str, name: &'static str) -> Room {
-    Room { name, test: "crates/consensus/tests/random.rs", protocol }
+const fn schedules(protocol: &'static str, name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/random.rs", protocol }
 }
 
 /// What only Zab does, thing by thing.
-const fn zab(name: &'static str) -> Room {
-    Room { name, test: "crates/consensus/tests/zab.rs", protocol: "zab" }
+const fn zab(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/zab.rs", protocol: "zab" }
 }
 
 /// What only Multi-Paxos does.
-const fn paxos(name: &'static str) -> Room {
-    Room { name, test: "crates/consensus/tests/paxos.rs", protocol: "paxos" }
+const fn paxos(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/paxos.rs", protocol: "paxos" }
 }
 
 /// Disks that take longer than an election timeout.
-const fn slow_disks(name: &'static str) -> Room {
-    Room { name, test: "crates/consensus/tests/slow_disks.rs", protocol: "" }
+const fn slow_disks(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/slow_disks.rs", protocol: "" }
 }
 
 /// Replicas over connections that take their time.
-const fn far(name: &'static str) -> Room {
-    Room { name, test: "crates/consensus/tests/far.rs", protocol: "" }
+const fn far(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/far.rs", protocol: "" }
 }
 
 /// Nodes whose connections are late, lost or dead.
-const fn lost(name: &'static str) -> Room {
-    Room { name, test: "crates/node/tests/lost.rs", protocol: "" }
+const fn lost(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/lost.rs", protocol: "" }
 }
 
 /// Writes that are under way when the leader changes.
-const fn writes(name: &'static str) -> Room {
-    Room { name, test: "crates/node/tests/writes.rs", protocol: "" }
+const fn writes(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/writes.rs", protocol: "" }
 }
 
 /// Every crash point of lives of a log.
-const fn crash_points(name: &'static str) -> Room {
-    Room { name, test: "crates/journal/tests/crash_points.rs", protocol: "" }
+const fn crash_points(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/journal/tests/crash_points.rs", protocol: "" }
 }
 
 /// Every flipped bit of a log at rest.
-const fn flips(name: &'static str) -> Room {
-    Room { name, test: "crates/journal/tests/damage.rs", protocol: "" }
+const fn flips(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/journal/tests/damage.rs", protocol: "" }
 }
 
 /// What etcd says of commands, rule by rule.
-const fn rules(name: &'static str) -> Room {
-    Room { name, test: "crates/kv/tests/rules/main.rs", protocol: "" }
+const fn rules(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/kv/tests/rules/main.rs", protocol: "" }
 }
 
 /// Nodes that come and go, and shards that follow.
-const fn turnover(name: &'static str) -> Room {
-    Room { name, test: "crates/node/tests/turnover.rs", protocol: "" }
+const fn turnover(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/turnover.rs", protocol: "" }
 }
 
 /// Keyspaces that are deleted, and made anew.
-const fn deleted(name: &'static str) -> Room {
-    Room { name, test: "crates/node/tests/deleted.rs", protocol: "" }
+const fn deleted(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/deleted.rs", protocol: "" }
 }
 
 /// A node that comes back to a shard.
-const fn returns(name: &'static str) -> Room {
-    Room { name, test: "crates/node/tests/returns.rs", protocol: "" }
+const fn returns(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/returns.rs", protocol: "" }
 }
 
 /// Disks that are full, hang or fail.
-const fn sick(name: &'static str) -> Room {
-    Room { name, test: "crates/node/tests/sick.rs", protocol: "" }
+const fn sick(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/sick.rs", protocol: "" }
 }
 
 /// Groups in which nothing happens.
-const fn rest(name: &'static str) -> Room {
-    Room { name, test: "crates/node/tests/rest.rs", protocol: "" }
+const fn rest(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/rest.rs", protocol: "" }
 }
 
 /// Nodes whose disks are slow or hang.
-const fn stall(name: &'static str) -> Room {
-    Room { name, test: "crates/node/tests/stall.rs", protocol: "" }
+const fn stall(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/stall.rs", protocol: "" }
 }
 
 /// Whose rights come and go.
-const fn users(name: &'static str) -> Room {
-    Room { name, test: "crates/node/tests/users.rs", protocol: "" }
+const fn users(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/users.rs", protocol: "" }
 }
 
-pub(super) const ROOMS: &[Room] = &[
+pub(super) const MUTANTS: &[TargetedMutant] = &[
     schedules("raft", "RestoreForgetsStale"),
     schedules("zab", "ZabOwnSyncEarly"),
     schedules("zab", "ZabPromiseNotWritten"),
@@ -123,7 +123,7 @@ pub(super) const ROOMS: &[Room] = &[
     paxos("LateEntryKept"),
     paxos("AgainNotWritten"),
     paxos("PartsGiveNoTime"),
-    Room { name: "SilentHeir", test: "crates/consensus/tests/transfer.rs", protocol: "" },
+    TargetedMutant { name: "SilentHeir", test: "crates/consensus/tests/transfer.rs", protocol: "" },
     schedules("paxos", "InheritedAsNew"),
     schedules("paxos", "AcceptedBeforeSync"),
     schedules("paxos", "CommitOfAnyBallot"),
@@ -166,9 +166,9 @@ pub(super) const ROOMS: &[Room] = &[
     rest("SilenceSleptThrough"),
 ];
 
-impl Room {
+impl TargetedMutant {
     /// Lets the bug loose: the test must fail, and says how.
-    pub(super) fn catch(&self, tests: &Tests) -> Outcome {
+    pub(super) fn catch(&self, tests: &TestBinaries) -> Outcome {
         let Self { name, test, protocol } = self;
         let mut command = tests.command(test)?;
         command.env(NAMED, name).env("TRIMARAN_PROTOCOL", protocol);
@@ -176,17 +176,17 @@ impl Room {
         if done.status.success() {
             return Err(format!("{name} survived {test}"));
         }
-        let told = String::from_utf8_lossy(&done.stderr) + String::from_utf8_lossy(&done.stdout);
-        let why = last_panic(&told);
+        let output = String::from_utf8_lossy(&done.stderr) + String::from_utf8_lossy(&done.stdout);
+        let why = last_panic(&output);
         println!("{name}: caught by {test}\n  {why}");
         killed::add(name, &format!("{}: {why}", test.trim_start_matches("crates/")))
     }
 }
 
 /// What the last panic said, in so many messages at most.
-fn last_panic(told: &str) -> String {
-    let said = told.rsplit("panicked at ").next().and_then(|it| it.lines().nth(1));
-    said.unwrap_or("no word").chars().take(70).collect()
+fn last_panic(output: &str) -> String {
+    let message = output.rsplit("panicked at ").next().and_then(|it| it.lines().nth(1));
+    message.unwrap_or("no word").chars().take(70).collect()
 }
 
 #[cfg(test)]
@@ -195,8 +195,8 @@ mod tests {
 
     #[test]
     fn the_last_panic_says_why() {
-        let told = "thread 'x' panicked at a.rs:1:1:\nfirst\nthread 'x' panicked at b.rs:1:1:\n\
+        let output = "thread 'x' panicked at a.rs:1:1:\nfirst\nthread 'x' panicked at b.rs:1:1:\n\
                     zab fails with seed 7\nnote: more";
-        assert_eq!(last_panic(told), "zab fails with seed 7");
+        assert_eq!(last_panic(output), "zab fails with seed 7");
     }
 }

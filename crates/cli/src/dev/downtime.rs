@@ -1,10 +1,10 @@
 //! How long writes were out after a node was lost.
 
-use super::node::Node;
-use super::nodes::{Leader, Nurse, leader};
-use super::plan::Enough;
+use super::node::DevNode;
+use super::probe::{LeaderInfo, Probe, leader};
+use super::plan::QuorumSizes;
 use crate::failure::Failure;
-use crate::outage::{LIMIT, PATIENCE, first_write};
+use crate::outage::{LIMIT, TIMEOUT, first_write};
 use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
@@ -14,23 +14,23 @@ pub(super) struct Loss<'a> {
     /// When it was done.
     pub(super) at: Instant,
     /// Who led before.
-    pub(super) before: Option<Leader>,
+    pub(super) before: Option<LeaderInfo>,
     /// The nodes that run.
-    pub(super) left: &'a [Node],
+    pub(super) left: &'a [DevNode],
     /// How many nodes the cluster has.
     pub(super) size: usize,
     /// And how many are enough.
-    pub(super) enough: Enough,
+    pub(super) quorums: QuorumSizes,
 }
 
 /// Says when somebody leads again and when writes are accepted again.
-pub(super) async fn tell(loss: Loss<'_>, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
-    let lives = |leader: &Leader| loss.left.iter().any(|node| node.name == leader.name);
-    let Enough { elect, commit } = loss.enough;
+pub(super) async fn report_recovery(loss: Loss<'_>, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+    let lives = |leader: &LeaderInfo| loss.left.iter().any(|node| node.name == leader.name);
+    let QuorumSizes { elect, commit } = loss.quorums;
     let needed = if loss.before.as_ref().is_some_and(lives) { commit } else { elect.max(commit) };
     if loss.left.len() < needed {
         let (left, size) = (loss.left.len(), loss.size);
-        return say(
+        return print_line(
             out,
             &format!(
                 "          writes are out: {left} of {size} nodes run and {needed} are needed; \
@@ -38,43 +38,43 @@ pub(super) async fn tell(loss: Loss<'_>, out: &mut (dyn Write + Send)) -> Result
             ),
         );
     }
-    let nurses: Vec<Nurse> = loss.left.iter().map(|node| Nurse::new(node, PATIENCE)).collect();
-    let (own, at) = (nurses.clone(), loss.at);
+    let probes: Vec<Probe> = loss.left.iter().map(|node| Probe::new(node, TIMEOUT)).collect();
+    let (own, at) = (probes.clone(), loss.at);
     let writes = tokio::spawn(async move {
-        let tries: Vec<_> = own.iter().map(|nurse| || writes(nurse.clone())).collect();
+        let tries: Vec<_> = own.iter().map(|probe| || writes(probe.clone())).collect();
         first_write(&tries, at).await
     });
     let leads = match loss.before {
         Some(ref before) if lives(before) => None,
-        ref before => timeout(LIMIT, next_leader(&nurses, before.as_ref())).await.ok(),
+        ref before => timeout(LIMIT, next_leader(&probes, before.as_ref())).await.ok(),
     };
     let led_at = loss.at.elapsed();
-    let leads = leads.map(|Leader { name, term }| format!("{name} leads (term {term})"));
+    let leads = leads.map(|LeaderInfo { name, term }| format!("{name} leads (term {term})"));
     match (writes.await.ok().flatten(), leads) {
         (Some(took), Some(leads)) if took < led_at => {
             // It was seen late: nobody's word for when it began.
-            say(out, &format!("{} writes accepted again; {leads}", stamp(took)))
+            print_line(out, &format!("{} writes accepted again; {leads}", stamp(took)))
         }
         (took, leads) => {
             if let Some(leads) = leads {
-                say(out, &format!("{} {leads}", stamp(led_at)))?;
+                print_line(out, &format!("{} {leads}", stamp(led_at)))?;
             }
             match took {
-                Some(took) => say(out, &format!("{} writes accepted again", stamp(took))),
-                None => say(out, &format!("{} no write was accepted so far", since(loss.at))),
+                Some(took) => print_line(out, &format!("{} writes accepted again", stamp(took))),
+                None => print_line(out, &format!("{} no write was accepted so far", since(loss.at))),
             }
         }
     }
 }
 
-async fn writes(nurse: Nurse) -> bool {
-    nurse.writes().await
+async fn writes(probe: Probe) -> bool {
+    probe.writes().await
 }
 
 /// Waits for a leader other than the one before.
-async fn next_leader(nurses: &[Nurse], before: Option<&Leader>) -> Leader {
+async fn next_leader(probes: &[Probe], before: Option<&LeaderInfo>) -> LeaderInfo {
     loop {
-        match leader(nurses).await {
+        match leader(probes).await {
             Some(found) if Some(&found) != before => return found,
             _ => sleep(Duration::from_millis(2)).await,
         }
@@ -90,6 +90,6 @@ fn since(at: Instant) -> String {
     stamp(at.elapsed())
 }
 
-fn say(out: &mut (dyn Write + Send), line: &str) -> Result<(), Failure> {
+fn print_line(out: &mut (dyn Write + Send), line: &str) -> Result<(), Failure> {
     writeln!(out, "{line}").and_then(|()| out.flush()).map_err(|error| Failure::io("print", &error))
 }

@@ -2,7 +2,7 @@
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
-use super::numbers::Clock;
+use super::metrics::Clock;
 use std::collections::BTreeMap;
 
 /// Clocks that are kept right differ by thousandths of this.
@@ -11,7 +11,7 @@ const APART_SECONDS: f64 = 1.0;
 /// Clocks that differ for certain, however long the answers took.
 pub(super) fn clocks(cluster: &Cluster) -> Found {
     let clocks: Vec<(String, Clock)> =
-        cluster.numbered().filter_map(|(node, it)| Some((node.name(), it.clock?))).collect();
+        cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.clock?))).collect();
     if clocks.len() < 2 && cluster.cluster_health.nodes.len() > 1 {
         return None;
     }
@@ -31,8 +31,8 @@ pub(super) fn clocks(cluster: &Cluster) -> Found {
 /// Members that run different versions.
 pub(super) fn versions(cluster: &Cluster) -> Found {
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (node, numbers) in cluster.numbered() {
-        let version = numbers.version.as_deref().unwrap_or("an older version");
+    for (node, metrics) in cluster.with_metrics() {
+        let version = metrics.version.as_deref().unwrap_or("an older version");
         versions.entry(version).or_default().push(node.name());
     }
     match versions.len() {
@@ -43,8 +43,8 @@ pub(super) fn versions(cluster: &Cluster) -> Found {
     let runs = |(version, names): (&&str, &Vec<String>)| format!("{}: {version}", names.join(", "));
     let what = versions.iter().map(runs).collect::<Vec<_>>().join("; ");
     let why = "a mix is for the time of an update: only one version is tried for long";
-    let cure = "update one node after another, between two: trimaran status --wait";
-    Some(vec![Finding::new(When::OneDay, what, why, cure)])
+    let remedy = "update one node after another, between two: trimaran status --wait";
+    Some(vec![Finding::new(When::OneDay, what, why, remedy)])
 }
 
 #[cfg(test)]
@@ -54,8 +54,8 @@ mod tests {
 
     fn with(told: &[(f64, f64)]) -> Found {
         let mut cluster = cluster(nodes(told.len() as u64));
-        for (numbers, (ahead, unsure)) in cluster.numbers.values_mut().zip(told) {
-            numbers.clock = Some(Clock { ahead: *ahead, unsure: *unsure });
+        for (metrics, (ahead, unsure)) in cluster.metrics.values_mut().zip(told) {
+            metrics.clock = Some(Clock { ahead: *ahead, unsure: *unsure });
         }
         clocks(&cluster)
     }
@@ -72,13 +72,13 @@ mod tests {
     #[test]
     fn versions_are_told_by_who_runs_them() {
         let mut cluster = cluster(nodes(3));
-        for numbers in cluster.numbers.values_mut() {
-            numbers.version = Some("0.2.0".into());
+        for metrics in cluster.metrics.values_mut() {
+            metrics.version = Some("0.2.0".into());
         }
         assert_eq!(versions(&cluster), Some(Vec::new()));
-        cluster.numbers.get_mut(&2).unwrap().version = Some("0.1.0".into());
+        cluster.metrics.get_mut(&2).unwrap().version = Some("0.1.0".into());
         assert_eq!(versions(&cluster).unwrap()[0].what, "n2: 0.1.0; n1, n3: 0.2.0");
-        cluster.numbers.clear();
+        cluster.metrics.clear();
         assert_eq!(versions(&cluster), None);
     }
 }

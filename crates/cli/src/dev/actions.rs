@@ -1,15 +1,15 @@
 //! What is done to the nodes of a running cluster, from its prompt or from
 //! another terminal alike.
 
-use super::gap::{self, Loss, stamp};
-use super::node::{CLIENT, Node};
-use super::nodes::{Nurse, leader};
-use super::plan::Enough;
+use super::downtime::{self, Loss, stamp};
+use super::node::{CLIENT, DevNode};
+use super::probe::{Probe, leader};
+use super::plan::QuorumSizes;
 use super::process::{Condition, Process};
-use super::state::{Home, Member, State};
-use super::{block, plan, ready, spawn};
-use crate::args::{CallerArgs, TlsArgs};
-use crate::caller::Caller;
+use super::state::{ClusterDir, DevMember, DevState};
+use super::{banner, plan, ready, spawn};
+use crate::args::{ClientArgs, TlsArgs};
+use crate::caller::ClientContext;
 use crate::env;
 use crate::failure::Failure;
 use rustix::process::Signal;
@@ -18,40 +18,40 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 /// How long a node may take to say how it is.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the kernel may take to end a process.
 const END: Duration = Duration::from_secs(30);
 
 type Out<'a> = &'a mut (dyn Write + Send);
 
 /// Shows the nodes.
-pub(super) async fn ps(home: &Home, out: Out<'_>) -> Result<(), Failure> {
-    let state = home.need()?;
-    let leader = leader(&nurses(&running(&state))).await;
+pub(super) async fn ps(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
+    let state = home.load_existing()?;
+    let leader = leader(&probes(&running(&state))).await;
     let removed = removed(&state).await;
-    print(out, &block::table(&state, &removed, leader.as_ref()))
+    print(out, &banner::table(&state, &removed, leader.as_ref()))
 }
 
 /// SIGKILL, then how long writes were out.
-pub(super) async fn kill(home: &Home, name: &str, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn kill(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
     lose(home, name, Signal::KILL, "killed (SIGKILL)", out).await
 }
 
 /// SIGSTOP, then how long writes were out.
-pub(super) async fn pause(home: &Home, name: &str, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn pause(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
     lose(home, name, Signal::STOP, "paused (SIGSTOP)", out).await
 }
 
 async fn lose(
-    home: &Home,
+    home: &ClusterDir,
     name: &str,
     signal: Signal,
     done: &str,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let state = home.need()?;
+    let state = home.load_existing()?;
     let process = alive(&state, name)?;
-    let before = leader(&nurses(&running(&state))).await;
+    let before = leader(&probes(&running(&state))).await;
     let led = before.as_ref().is_some_and(|leader| leader.name == name);
     let size = state.nodes.len() - removed(&state).await.len();
     let at = Instant::now();
@@ -63,18 +63,18 @@ async fn lose(
     if signal == Signal::KILL {
         process.wait_gone(END);
     }
-    let left: Vec<Node> = running(&state).into_iter().filter(|node| node.name != name).collect();
-    gap::tell(Loss { at, before, left: &left, size, enough: Enough::of(size, &state.more) }, out)
+    let left: Vec<DevNode> = running(&state).into_iter().filter(|node| node.name != name).collect();
+    downtime::report_recovery(Loss { at, before, left: &left, size, quorums: QuorumSizes::of(size, &state.more) }, out)
         .await
 }
 
 /// A client of these nodes.
-pub(super) fn caller(nodes: &[Node]) -> Result<Caller, Failure> {
-    Caller::resolve(&caller_args(nodes), &env::Process)
+pub(super) fn caller(nodes: &[DevNode]) -> Result<ClientContext, Failure> {
+    ClientContext::resolve(&caller_args(nodes), &env::ProcessEnv)
 }
 
 /// What a client of these nodes is told.
-pub(super) fn caller_args(nodes: &[Node]) -> CallerArgs {
+pub(super) fn caller_args(nodes: &[DevNode]) -> ClientArgs {
     let file = |name: &str| {
         let dir = nodes.first().and_then(|node| node.certificates.as_ref());
         dir.map(|dir| dir.join(name).display().to_string())
@@ -85,24 +85,24 @@ pub(super) fn caller_args(nodes: &[Node]) -> CallerArgs {
         key: file(&format!("{CLIENT}.key")),
         ..TlsArgs::default()
     };
-    CallerArgs { endpoints: vec![plan::endpoints(nodes)], tls, ..CallerArgs::default() }
+    ClientArgs { endpoints: vec![plan::endpoints(nodes)], tls, ..ClientArgs::default() }
 }
 
 /// The nodes that `trimaran member remove` has removed: they are no members any more, as one that runs says.
-pub(super) async fn removed(state: &State) -> Vec<Node> {
+pub(super) async fn removed(state: &DevState) -> Vec<DevNode> {
     let Ok(caller) = caller(&running(state)) else { return Vec::new() };
-    let Ok(Ok(known)) = timeout(PATIENCE, caller.client.members()).await else { return Vec::new() };
-    let is_member = |node: &Node| known.members.iter().any(|member| node.is(member));
+    let Ok(Ok(known)) = timeout(TIMEOUT, caller.client.members()).await else { return Vec::new() };
+    let is_member = |node: &DevNode| known.members.iter().any(|member| node.is(member));
     // One that runs may be about to join.
     let down = state.nodes.iter().filter(|member| member.alive().is_none());
     down.map(|member| member.node.clone()).filter(|node| !is_member(node)).collect()
 }
 
 /// Starts a node that is down and waits until it serves, if it can.
-pub(super) async fn start(home: &Home, name: &str, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn start(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
     let begun = Instant::now();
     let (state, member) = start_process(home, name)?;
-    let Enough { elect, commit } = state.enough();
+    let QuorumSizes { elect, commit } = state.quorums();
     if running(&state).len() < elect.max(commit) {
         return print(out, &format!("{name} started; too few nodes run to serve yet\n"));
     }
@@ -110,9 +110,9 @@ pub(super) async fn start(home: &Home, name: &str, out: Out<'_>) -> Result<(), F
     print(out, &format!("{} {name} serves\n", stamp(begun.elapsed())))
 }
 
-fn start_process(home: &Home, name: &str) -> Result<(State, Member), Failure> {
+fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember), Failure> {
     let lock = home.lock()?;
-    let mut state = home.need()?;
+    let mut state = home.load_existing()?;
     let member = state.member(name)?.clone();
     if member.alive().is_some() {
         return Err(Failure::error(format!("{name} runs already")));
@@ -127,7 +127,7 @@ fn start_process(home: &Home, name: &str) -> Result<(State, Member), Failure> {
     }
     super::ports::check_free(std::slice::from_ref(&member.node))?;
     let process = spawn::node(home, &state, &member.node)?;
-    let started = Member { process: Some(process), ..member };
+    let started = DevMember { process: Some(process), ..member };
     for member in state.nodes.iter_mut().filter(|member| member.node.name == name) {
         member.clone_from(&started);
     }
@@ -136,8 +136,8 @@ fn start_process(home: &Home, name: &str) -> Result<(State, Member), Failure> {
 }
 
 /// SIGCONT.
-pub(super) async fn resume(home: &Home, name: &str, out: Out<'_>) -> Result<(), Failure> {
-    let state = home.need()?;
+pub(super) async fn resume(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
+    let state = home.load_existing()?;
     let process = alive(&state, name)?;
     if process.condition() != Condition::Paused {
         return Err(Failure::error(format!("{name} is not paused")));
@@ -146,22 +146,22 @@ pub(super) async fn resume(home: &Home, name: &str, out: Out<'_>) -> Result<(), 
     print(out, &format!("{name} goes on\n"))
 }
 
-fn alive(state: &State, name: &str) -> Result<Process, Failure> {
+fn alive(state: &DevState, name: &str) -> Result<Process, Failure> {
     state.member(name)?.alive().ok_or_else(|| {
         Failure::error(format!("{name} is down\n  try: `start {name}` brings it back"))
     })
 }
 
 /// The nodes that can answer.
-pub(super) fn running(state: &State) -> Vec<Node> {
-    let runs = |member: &&Member| {
+pub(super) fn running(state: &DevState) -> Vec<DevNode> {
+    let runs = |member: &&DevMember| {
         member.process.is_some_and(|process| process.condition() == Condition::Running)
     };
     state.nodes.iter().filter(runs).map(|member| member.node.clone()).collect()
 }
 
-fn nurses(nodes: &[Node]) -> Vec<Nurse> {
-    nodes.iter().map(|node| Nurse::new(node, PATIENCE)).collect()
+fn probes(nodes: &[DevNode]) -> Vec<Probe> {
+    nodes.iter().map(|node| Probe::new(node, TIMEOUT)).collect()
 }
 
 pub(super) fn print(out: Out<'_>, text: &str) -> Result<(), Failure> {

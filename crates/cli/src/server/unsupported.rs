@@ -101,7 +101,7 @@ pub(crate) fn with_two_dashes(words: &[OsString]) -> Vec<OsString> {
 
 fn two_dashes(word: &OsStr) -> OsString {
     match word.as_bytes() {
-        [b'-', message, _, ..] if message.is_ascii_lowercase() => {
+        [b'-', letter, _, ..] if letter.is_ascii_lowercase() => {
             let mut longer = OsString::from("-");
             longer.push(word);
             longer
@@ -155,9 +155,9 @@ pub(crate) fn refuse_variables(environment: &dyn Environment) -> Result<(), Fail
     Ok(())
 }
 
-fn refusal(output: &str, name: &str) -> Failure {
+fn refusal(subject: &str, name: &str) -> Failure {
     Failure::feature(format!(
-        "{output} is a flag of etcd that is known but not implemented yet; it is refused, because \
+        "{subject} is a flag of etcd that is known but not implemented yet; it is refused, because \
          to ignore it could break what you rely on\n  \
          try: leave {name} out; `trimaran server --help` lists what there is"
     ))
@@ -181,8 +181,8 @@ mod tests {
     fn a_known_flag_is_refused_by_name_in_each_spelling() {
         for spelling in [&["--wal-dir=x"][..], &["--wal-dir", "x"], &["-wal-dir", "x"]] {
             let words = with_two_dashes(&words(spelling));
-            let output = refuse_flags(&words).err().map(|failure| failure.words());
-            assert!(output.unwrap_or_default().contains("--wal-dir is a flag of etcd"));
+            let subject = refuse_flags(&words).err().map(|failure| failure.words());
+            assert!(subject.unwrap_or_default().contains("--wal-dir is a flag of etcd"));
         }
         assert!(refuse_flags(&words(&["--experimental-anything"])).is_err());
         let tried = "--experimental-watch-progress-notify-interval=5s";
@@ -193,8 +193,8 @@ mod tests {
     #[test]
     fn so_is_its_variable_of_either_family() {
         for name in ["ETCD_CORS", "TRIMARAN_WAL_DIR", "ETCD_EXPERIMENTAL_PEER_X"] {
-            let output = refuse_variables(&Made::of(&[(name, "x")])).err();
-            assert!(output.is_some_and(|failure| failure.words().contains(name)), "{name}");
+            let subject = refuse_variables(&Made::of(&[(name, "x")])).err();
+            assert!(subject.is_some_and(|failure| failure.words().contains(name)), "{name}");
         }
         assert!(refuse_variables(&Made::of(&[("ETCD_NAME", "x"), ("ETCD_XYZ", "y")])).is_ok());
     }

@@ -1,25 +1,25 @@
 //! Asking the nodes of a dev cluster how they are.
 
-use super::node::Node;
+use super::node::DevNode;
 use client::wire::{DeleteRangeRequest, StatusResponse};
 use client::wire::{RangeRequest, RequestOp, TxnRequest, request_op::Request};
 use client::{Client, Timeouts};
 use std::time::Duration;
 
 /// A key that nobody has: it is not valid text and no tool makes it.
-const NOBODYS_KEY: &[u8] = b"\0trimaran\0probe";
+const PROBE_KEY: &[u8] = b"\0trimaran\0probe";
 
 /// A client of one node alone.
 #[derive(Clone, Debug)]
-pub(super) struct Nurse {
-    pub(super) node: Node,
+pub(super) struct Probe {
+    pub(super) node: DevNode,
     client: Option<Client>,
 }
 
-impl Nurse {
+impl Probe {
     /// Patient for so long per question.
-    pub(super) fn new(node: &Node, patience: Duration) -> Self {
-        let timeouts = Timeouts { dial: patience, command: patience };
+    pub(super) fn new(node: &DevNode, timeout: Duration) -> Self {
+        let timeouts = Timeouts { dial: timeout, command: timeout };
         let client = node.transport().ok().and_then(|transport| {
             Client::connect_with(&[node.client()], timeouts, transport).ok().map(Client::plain)
         });
@@ -34,7 +34,7 @@ impl Nurse {
     /// Whether it answers a read that needs the leader.
     pub(super) async fn reads(&self) -> bool {
         let request = RangeRequest {
-            key: NOBODYS_KEY.to_vec().into(),
+            key: PROBE_KEY.to_vec().into(),
             count_only: true,
             ..RangeRequest::default()
         };
@@ -56,7 +56,7 @@ impl Nurse {
     /// has, in a transaction. No revision is used up and no watch hears of it.
     pub(super) async fn writes(&self) -> bool {
         let delete = DeleteRangeRequest {
-            key: NOBODYS_KEY.to_vec().into(),
+            key: PROBE_KEY.to_vec().into(),
             ..DeleteRangeRequest::default()
         };
         let op = RequestOp { request: Some(Request::RequestDeleteRange(delete)) };
@@ -70,31 +70,31 @@ impl Nurse {
 
 /// Who leads, as the first node that knows says it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Leader {
+pub(super) struct LeaderInfo {
     pub(super) name: String,
     pub(super) term: u64,
 }
 
 /// What the nodes that answer agree on. A node knows itself and its leader by
 /// number; names come from putting their answers side by side.
-pub(super) async fn leader(nurses: &[Nurse]) -> Option<Leader> {
-    let all = statuses(nurses).await;
+pub(super) async fn leader(probes: &[Probe]) -> Option<LeaderInfo> {
+    let all = statuses(probes).await;
     // The highest term is the latest news.
     let (_, newest) = all.iter().filter(|(_, status)| status.leader != 0).max_by_key(term)?;
     let leads = |status: &StatusResponse| member_id(status) == newest.leader;
     let (name, _) = all.iter().find(|(_, status)| leads(status))?;
-    Some(Leader { name: name.clone(), term: newest.raft_term })
+    Some(LeaderInfo { name: name.clone(), term: newest.raft_term })
 }
 
 /// The answers of those who answer, with their names.
-pub(super) async fn statuses(nurses: &[Nurse]) -> Vec<(String, StatusResponse)> {
-    let asked: Vec<_> = nurses
+pub(super) async fn statuses(probes: &[Probe]) -> Vec<(String, StatusResponse)> {
+    let asked: Vec<_> = probes
         .iter()
         .cloned()
-        .map(|nurse| {
+        .map(|probe| {
             tokio::spawn(async move {
-                let status = nurse.status().await?;
-                Some((nurse.node.name, status))
+                let status = probe.status().await?;
+                Some((probe.node.name, status))
             })
         })
         .collect();

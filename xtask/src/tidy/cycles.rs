@@ -3,44 +3,44 @@
 //! An arrow is a `use` path, or a path in the code that begins with `crate`,
 //! `self` or `super`. `mod` lines, inherent impls and tests make no arrow.
 
-use super::tree::{Source, Tree};
-use super::{Finding, paths};
+use super::tree::{SourceFile, RepoTree};
+use super::{Diagnostic, paths};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// From a file to the files it imports, each with the line that says so.
-type Arrows<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
+type ImportGraph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
 
 /// Looks for one circle per crate: mending it shows the next.
-pub(super) fn check(tree: &Tree) -> Vec<Finding> {
-    let mut rooms: BTreeMap<&str, Vec<Source<'_>>> = BTreeMap::new();
+pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
+    let mut crates: BTreeMap<&str, Vec<SourceFile<'_>>> = BTreeMap::new();
     for source in tree.sources() {
-        rooms.entry(source.room).or_default().push(source);
+        crates.entry(source.crate_name).or_default().push(source);
     }
-    rooms.values().filter_map(|sources| circle(&arrows(sources))).collect()
+    crates.values().filter_map(|sources| first_cycle(&imports(sources))).collect()
 }
 
-fn arrows<'a>(sources: &[Source<'a>]) -> Arrows<'a> {
+fn imports<'a>(sources: &[SourceFile<'a>]) -> ImportGraph<'a> {
     let files: BTreeMap<String, &'a str> = sources
         .iter()
         .filter(|source| !source.file.path.ends_with("/main.rs"))
         .map(|source| (source.module.join("::"), source.file.path.as_str()))
         .collect();
-    let mut arrows = Arrows::new();
+    let mut imports = ImportGraph::new();
     for source in sources {
         let from = source.file.path.as_str();
         for named in paths::named(&source.file.code) {
             let Some(full) = target(source, &named, &files) else { continue };
             let Some(to) = owner(&full, &files).filter(|to| *to != from) else { continue };
-            arrows.entry(from).or_default().entry(to).or_insert(named.line);
+            imports.entry(from).or_default().entry(to).or_insert(named.line);
         }
     }
-    arrows
+    imports
 }
 
 /// Where a path leads from the crate's root, if it stays inside.
 fn target(
-    source: &Source<'_>,
-    named: &paths::Named,
+    source: &SourceFile<'_>,
+    named: &paths::PathRef,
     files: &BTreeMap<String, &str>,
 ) -> Option<Vec<String>> {
     if let Some(full) = paths::resolve(&source.module, &named.parts) {
@@ -58,50 +58,50 @@ fn owner<'a>(full: &[String], files: &BTreeMap<String, &'a str>) -> Option<&'a s
     (0..=full.len()).rev().find_map(|end| files.get(&full.get(..end)?.join("::")).copied())
 }
 
-fn circle(arrows: &Arrows<'_>) -> Option<Finding> {
+fn first_cycle(imports: &ImportGraph<'_>) -> Option<Diagnostic> {
     let mut done = BTreeSet::new();
-    for start in arrows.keys() {
-        if let Some(ring) = ring(arrows, start, &mut Vec::new(), &mut done) {
-            return Some(describe(arrows, &ring));
+    for start in imports.keys() {
+        if let Some(cycle) = cycle(imports, start, &mut Vec::new(), &mut done) {
+            return Some(describe(imports, &cycle));
         }
     }
     None
 }
 
 /// Walks down from `here`; a file met twice on one way closes a ring.
-fn ring<'a>(
-    arrows: &Arrows<'a>,
+fn cycle<'a>(
+    imports: &ImportGraph<'a>,
     here: &'a str,
-    way: &mut Vec<&'a str>,
+    stack: &mut Vec<&'a str>,
     done: &mut BTreeSet<&'a str>,
 ) -> Option<Vec<&'a str>> {
-    if let Some(met) = way.iter().position(|file| *file == here) {
-        return Some(way.split_off(met));
+    if let Some(met) = stack.iter().position(|file| *file == here) {
+        return Some(stack.split_off(met));
     }
     if !done.insert(here) {
         return None;
     }
-    way.push(here);
-    let next = arrows.get(here).into_iter().flat_map(|to| to.keys());
-    let found = next.into_iter().find_map(|to| ring(arrows, to, way, done));
+    stack.push(here);
+    let next = imports.get(here).into_iter().flat_map(|to| to.keys());
+    let found = next.into_iter().find_map(|to| cycle(imports, to, stack, done));
     if found.is_none() {
-        way.pop();
+        stack.pop();
     }
     found
 }
 
-fn describe(arrows: &Arrows<'_>, ring: &[&str]) -> Finding {
-    let line = |from: &str, to: &str| arrows.get(from).and_then(|all| all.get(to)).copied();
-    let next = ring.iter().cycle().skip(1);
-    let steps: Vec<String> = ring
+fn describe(imports: &ImportGraph<'_>, cycle: &[&str]) -> Diagnostic {
+    let line = |from: &str, to: &str| imports.get(from).and_then(|all| all.get(to)).copied();
+    let next = cycle.iter().cycle().skip(1);
+    let steps: Vec<String> = cycle
         .iter()
         .zip(next)
         .map(|(from, to)| format!("{from}:{} → {to}", line(from, to).unwrap_or(1)))
         .collect();
-    let first = ring.first().copied().unwrap_or_default();
-    let at = ring.get(1).or(ring.first()).and_then(|to| line(first, to)).unwrap_or(1);
-    let say = format!("a circle of files: {}; move what they share below both", steps.join(", "));
-    Finding::fault(first, at, "circles", say)
+    let first = cycle.first().copied().unwrap_or_default();
+    let at = cycle.get(1).or(cycle.first()).and_then(|to| line(first, to)).unwrap_or(1);
+    let message = format!("a circle of files: {}; move what they share below both", steps.join(", "));
+    Diagnostic::fault(first, at, "circles", message)
 }
 
 #[cfg(test)]
@@ -125,10 +125,10 @@ mod tests {
             ("d.rs", ""),
         ]);
         assert_eq!(found.len(), 1);
-        let ring = "crates/kv/src/a.rs:1 → crates/kv/src/b.rs, \
+        let cycle = "crates/kv/src/a.rs:1 → crates/kv/src/b.rs, \
                     crates/kv/src/b.rs:2 → crates/kv/src/c/mod.rs, \
                     crates/kv/src/c/mod.rs:1 → crates/kv/src/a.rs";
-        assert!(found[0].contains(ring), "{found:?}");
+        assert!(found[0].contains(cycle), "{found:?}");
     }
 
     #[test]

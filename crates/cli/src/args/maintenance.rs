@@ -8,9 +8,9 @@ use std::path::PathBuf;
 #[derive(Subcommand, Debug)]
 pub(crate) enum LeaseVerb {
     /// A new lease that lives TTL seconds
-    Grant(Words),
+    Grant(LeaseArgs),
     /// End a lease; the keys that hang on it are deleted
-    Revoke(Words),
+    Revoke(LeaseArgs),
     /// What is left of a lease
     Timetolive(TimeToLiveArgs),
     /// Every lease that lives
@@ -21,7 +21,7 @@ pub(crate) enum LeaseVerb {
 
 /// Words that are counted by the verb itself, in etcdctl's words.
 #[derive(Args, Debug)]
-pub(crate) struct Words {
+pub(crate) struct LeaseArgs {
     #[arg(value_name = "TTL|ID", allow_negative_numbers = true)]
     pub(crate) words: Vec<String>,
 }

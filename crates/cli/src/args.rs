@@ -1,4 +1,4 @@
-//! The words of the client verbs, raw: etcdctl's names and flags.
+//! Defines the arguments of the client commands, with etcdctl's names and flags.
 
 mod claim;
 mod keyspace;

@@ -1,4 +1,4 @@
-//! Whom the client verbs call and how they print, resolved once.
+//! Resolves the options that all client commands share: endpoints, credentials and output format.
 
 use crate::args::ClientArgs;
 use crate::duration;
@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tls::Security;
 
-/// Options of etcdctl that would change what a command may see or do. Their
-/// variables are refused, since nothing that was asked for is ever ignored.
+/// Unsupported etcdctl options that would change what a command may see or do. Their environment variables are
+/// rejected, because a setting is never silently ignored.
 const NOT_YET: &[&str] = &["discovery-srv", "discovery-srv-name"];
 
-/// A client and how it prints.
+/// A client and its output settings.
 pub(crate) struct ClientContext {
     pub(crate) client: Client,
     pub(crate) endpoints: Vec<String>,
@@ -64,7 +64,7 @@ impl ClientContext {
         Ok(Self { client, endpoints, keyspace, timeouts, user, transport, format, hex })
     }
 
-    /// Prints answers that are no tables; refuses if one is asked for.
+    /// The printer for non-tabular responses. Fails if the format is `table`.
     pub(crate) fn printer(&self) -> Result<Printer, Failure> {
         Ok(Printer { format: self.format.lines()?, hex: self.hex })
     }
@@ -74,7 +74,7 @@ impl ClientContext {
         self.transport.security.clone()
     }
 
-    /// A caller of one member and no other.
+    /// A client that connects to this endpoint only.
     pub(crate) fn of(&self, endpoint: &str) -> Result<Client, Failure> {
         let transport = self.transport.clone();
         let client = Client::connect_with(&[endpoint], self.timeouts, transport)?;

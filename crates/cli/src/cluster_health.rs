@@ -1,4 +1,4 @@
-//! Whether a cluster is well, and how much it still bears, from what its members say.
+//! Derives a cluster's health and remaining fault tolerance from the status of its members.
 
 mod node;
 mod keyspace;
@@ -11,25 +11,25 @@ pub(crate) use keyspace::{KeyspaceHealth, HealthState};
 use keyspace::{default, served};
 use std::collections::BTreeMap;
 
-/// What there is to say of a cluster.
+/// The health of a cluster.
 pub(crate) struct ClusterHealth {
     pub(crate) state: HealthState,
-    /// So many nodes can be lost, whichever they are, and everything can still be written.
+    /// How many arbitrary nodes can fail with all shards still writable.
     pub(crate) spare: usize,
     /// What is wrong, the worst first.
     pub(crate) problems: Vec<String>,
     /// What to do about it.
     pub(crate) hint: Option<String>,
-    /// Whether authentication is enabled, if somebody said so.
+    /// Whether authentication is enabled, if known.
     pub(crate) has_users: Option<bool>,
     pub(crate) nodes: Vec<NodeHealth>,
     pub(crate) keyspaces: Vec<KeyspaceHealth>,
-    /// How shards are; nothing while nobody can say it.
+    /// The status of the shards; `None` if no member could report it.
     pub(crate) cluster_status: Option<ClusterStatus>,
 }
 
 impl ClusterHealth {
-    /// `protocol` is what `default` speaks.
+    /// `protocol` is the consensus protocol of `default`.
     pub(crate) fn new(
         nodes: Vec<NodeHealth>,
         protocol: &str,
@@ -57,8 +57,7 @@ impl ClusterHealth {
         Self { state, spare, problems, hint, has_users: None, nodes, keyspaces, cluster_status }
     }
 
-    /// Which members have listeners that give everything to whoever reaches them, or show what is sent to
-    /// everybody on the way.
+    /// A warning that names the members with a non-loopback client listener without TLS.
     pub(crate) fn exposure(&self) -> Option<String> {
         let plain = |url: &String| url.starts_with("http://") && !is_loopback(url);
         let there = self.nodes.iter().filter(|node| node.status.is_some());
@@ -78,8 +77,8 @@ impl ClusterHealth {
     }
 }
 
-/// What to do first. Nothing that costs data: a way back from a loss for good is for those who
-/// know that it is one.
+/// The first remedy to try. It never risks data: unsafe recovery is only for an operator who knows that the loss is
+/// permanent.
 fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
     let silent = |node: &&NodeHealth| node.status.is_none() && !node.has_no_usable_url();
     let silent: Vec<&NodeHealth> = nodes.iter().filter(silent).collect();
@@ -99,12 +98,12 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
     })
 }
 
-/// Whether a majority of those who vote may be there.
+/// Whether a majority of the voters may be up.
 pub(crate) fn may_have_majority(nodes: &[NodeHealth]) -> bool {
     default(nodes, "", None).lost == 0
 }
 
-/// What members say is wrong with them, each thing once: `n1, n2: …`.
+/// The errors that members report, grouped by text: `n1, n2: …`.
 fn errors(nodes: &[NodeHealth]) -> Vec<String> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in nodes {

@@ -1,22 +1,22 @@
-//! How all shards are, as far as those who hold them say it.
+//! Merges the shard status that the members report.
 
 use client::own::{Held, Keyspace};
 use client::wire::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All keyspaces beside `default`, and how their shards are.
+/// All keyspaces other than `default`, and the status of their shards.
 pub(crate) struct ClusterStatus {
     pub(crate) keyspaces: Vec<Keyspace>,
     pub(crate) members: Vec<Member>,
     /// Members that are to hold no shards.
     pub(crate) drained: Vec<u64>,
-    /// Of each group what its leader says; of one without a leader what somebody does.
+    /// The status of each group as reported by its leader, or by any replica if it has none.
     held: BTreeMap<u64, Held>,
-    /// Which member says that it holds which group.
+    /// The reported replicas, as (member, group).
     holders: BTreeSet<(u64, u64)>,
-    /// The same of those that no quorum counts.
+    /// The replicas that count towards no quorum.
     non_voting: BTreeSet<(u64, u64)>,
-    /// Whom a member reaches of those who have a vote in a group.
+    /// The voters that each (member, group) reaches.
     reached: BTreeMap<(u64, u64), Vec<u64>>,
 }
 
@@ -26,7 +26,7 @@ impl ClusterStatus {
         self.held.values().any(|held| held.behind.contains(&member))
     }
 
-    /// What one member says, and nothing of what it holds yet.
+    /// Starts from one member's metadata, without replica status.
     pub(crate) const fn new(
         keyspaces: Vec<Keyspace>,
         members: Vec<Member>,
@@ -43,7 +43,7 @@ impl ClusterStatus {
         }
     }
 
-    /// What a member holds, or somebody whose name is not known.
+    /// Adds the replicas that a member reports. `member` is `None` if the sender is unknown.
     pub(crate) fn add(&mut self, held: Vec<Held>, member: Option<u64>) {
         for held in held {
             let copy = member.map(|member| (member, held.group));
@@ -60,13 +60,13 @@ impl ClusterStatus {
         }
     }
 
-    /// Whether a member reaches another one that has a vote in a group. One that has not said so does.
+    /// Whether `from` reaches the voter `to` of a group. True if `from` has reported nothing.
     pub(crate) fn reaches(&self, group: u64, from: u64, to: u64) -> bool {
         let reached = self.reached.get(&(from, group)).filter(|reached| !reached.is_empty());
         reached.is_none_or(|reached| reached.contains(&to))
     }
 
-    /// How a group is, if anybody said so.
+    /// The status of a group, if any member reported it.
     pub(crate) fn of(&self, group: u64) -> Option<&Held> {
         self.held.get(&group)
     }
@@ -123,7 +123,7 @@ impl ClusterStatus {
         shards.filter(|shard| self.of(shard.group).is_some_and(|held| held.leader == id)).count()
     }
 
-    /// What a member is called; its number if it has not said so.
+    /// A member's name, or its id if it has none yet.
     pub(crate) fn name(&self, id: u64) -> String {
         let member = self.members.iter().find(|member| member.id == id);
         let name = member.map(|member| member.name.clone()).filter(|name| !name.is_empty());

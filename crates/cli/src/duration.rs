@@ -1,4 +1,4 @@
-//! Durations as etcd's tools write them: `500ms`, `5s`, `1m30s`.
+//! Parses durations as etcd's tools write them: `500ms`, `5s`, `1m30s`.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! The environment, read in one place: our own names first, then etcd's.
+//! Resolves options from environment variables: Trimaran's names first, then etcd's.
 
-/// Who knows the variables. Tests bring their own.
+/// A source of environment variables, replaceable in tests.
 pub(crate) trait Environment {
     /// The value of a variable that is set; one that is set to nothing is not.
     fn get(&self, name: &str) -> Option<String>;
@@ -23,8 +23,7 @@ impl Environment for ProcessEnv {
     }
 }
 
-/// What was said about one option, strongest first: flag, `TRIMARAN_…`, then
-/// etcd's variable.
+/// The value of an option, by precedence: flag, `TRIMARAN_…`, etcd's variable.
 pub(crate) fn resolve_option(
     flag: Option<&str>,
     option: &str,

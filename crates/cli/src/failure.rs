@@ -1,9 +1,9 @@
-//! How a command ends badly: what it says, and etcdctl's exit code for it.
+//! Defines the error of a command: a message and etcdctl's exit code.
 
 use crate::note::note;
 use std::process::ExitCode;
 
-/// Why a command ended. Said on stderr.
+/// The error of a command, printed on stderr.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) code: u8,
@@ -16,7 +16,7 @@ pub(crate) enum FailureText {
     Plain(String),
     /// clap's own words, which may also be a help page.
     Clap(clap::Error),
-    /// Everything was said already.
+    /// The error has already been printed.
     Reported,
 }
 
@@ -30,22 +30,22 @@ impl Failure {
         Self::new(1, text)
     }
 
-    /// A command that was run did not end well: its own code.
+    /// A child process failed with this exit code.
     pub(crate) fn ended(code: u8, text: impl Into<String>) -> Self {
         Self::new(code, text)
     }
 
-    /// Something went wrong, and it was said where it happened.
+    /// An error that has already been printed.
     pub(crate) fn reported() -> Self {
         Self { code: 1, text: FailureText::Reported }
     }
 
-    /// Nobody could be reached.
+    /// No endpoint could be reached.
     pub(crate) fn connection(text: impl Into<String>) -> Self {
         Self::new(2, text)
     }
 
-    /// What was read makes no sense.
+    /// Invalid input.
     pub(crate) fn input(text: impl Into<String>) -> Self {
         Self::new(3, text)
     }
@@ -55,27 +55,27 @@ impl Failure {
         Self::new(4, text)
     }
 
-    /// The cluster does not serve, and that was said already.
+    /// The cluster is unhealthy; the details have already been printed.
     pub(crate) fn unhealthy() -> Self {
         Self { code: 5, text: FailureText::Reported }
     }
 
-    /// The server ended what was to go on.
+    /// A long-running operation was interrupted.
     pub(crate) fn interrupted(text: impl Into<String>) -> Self {
         Self::new(5, text)
     }
 
-    /// A file, a process or a pipe would not.
+    /// An I/O error of a file, process or pipe.
     pub(crate) fn io(what: &str, error: &std::io::Error) -> Self {
         Self::new(6, format!("cannot {what}: {error}"))
     }
 
-    /// The words after the verb do not fit.
+    /// Invalid arguments.
     pub(crate) fn arguments(text: impl Into<String>) -> Self {
         Self::new(128, text)
     }
 
-    /// The same, and at what it happened.
+    /// Adds the failed operation to the message.
     pub(crate) fn while_doing(self, what: &str) -> Self {
         match self.text {
             FailureText::Plain(text) => Self::new(self.code, format!("failed to {what} ({text})")),
@@ -83,7 +83,7 @@ impl Failure {
         }
     }
 
-    /// The words, for a prompt that goes on.
+    /// The message, for callers that continue after the error.
     pub(crate) fn words(&self) -> String {
         match &self.text {
             FailureText::Plain(text) => format!("Error: {text}"),
@@ -92,7 +92,7 @@ impl Failure {
         }
     }
 
-    /// Says it and turns into the exit code of the process.
+    /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         match &self.text {
             FailureText::Plain(text) => note!("Error: {text}"),

@@ -1,4 +1,4 @@
-//! Files with keys in them: readable for their owner alone, and never half written.
+//! Writes key files atomically and readable only by their owner.
 
 use crate::failure::Failure;
 use std::fs::{self, File, OpenOptions};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// Writes a file that is not there yet, and that nobody but its owner can read.
 pub(crate) fn create(path: &Path, text: &str) -> Result<(), Failure> {
     let part = write_beside(path, text)?;
-    // A link is made only if nothing has this name, at whatever moment.
+    // Linking fails atomically if the name exists.
     let linked = fs::hard_link(&part, path);
     let _ = fs::remove_file(&part);
     match linked {

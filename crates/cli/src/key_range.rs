@@ -1,4 +1,4 @@
-//! From KEY, RANGE_END, `--prefix` and `--from-key` to a range on the wire.
+//! Converts KEY, RANGE_END, `--prefix` and `--from-key` to a range of the etcd API.
 
 use crate::failure::Failure;
 use std::ffi::OsString;

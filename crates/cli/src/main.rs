@@ -46,8 +46,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// `server`, `dev`, `sim`, `certs`, `ring` and `unsafe-recover` read their own words, so that the options of the
-/// client verbs do not mix with theirs.
+/// `server`, `dev`, `sim`, `certs`, `ring` and `unsafe-recover` have their own parsers, so that the client options do
+/// not mix with theirs.
 fn run(words: &[OsString]) -> Result<(), Failure> {
     match words.split_first() {
         Some((first, rest)) if first == "server" => server::run(rest),

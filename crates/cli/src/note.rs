@@ -1,4 +1,4 @@
-//! What a person is told on stderr beside the output of a command.
+//! Prints notices for the user on stderr.
 
 use std::fmt::Arguments;
 use std::io::{Write, stderr};

@@ -1,12 +1,12 @@
-//! Measures how long writes are out after something was done to a cluster.
+//! Measures how long writes are unavailable after a fault.
 
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// A new write is tried so often at each node, whatever became of the last:
-/// a node may hold one back until it knows its leader, or lose it with him.
+/// Each node gets a new write at this interval, regardless of earlier ones: a node may hold a write until it knows a
+/// leader, or lose it with the old leader.
 pub(crate) const TRY_EVERY: Duration = Duration::from_millis(10);
 /// How long one try may take.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! Passwords that people type: not shown.
+//! Reads passwords without echoing them.
 
 use crate::failure::Failure;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};

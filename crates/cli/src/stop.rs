@@ -1,4 +1,4 @@
-//! The signals that say that it is enough.
+//! Listens for termination signals.
 
 use crate::failure::Failure;
 use tokio::signal::unix::{Signal, SignalKind, signal};

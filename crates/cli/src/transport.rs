@@ -1,4 +1,4 @@
-//! With which certificates servers are called.
+//! Resolves the TLS settings of the client.
 
 use crate::args::TlsArgs;
 use crate::env::{Environment, resolve_option};
@@ -41,7 +41,7 @@ pub(crate) fn resolve(args: &TlsArgs, environment: &dyn Environment) -> Result<T
     from_files(files, verify).map(|transport| Transport { secure: given || !plain, ..transport })
 }
 
-/// What shows such a certificate and trusts such authorities; also for addresses that say no scheme.
+/// A TLS transport with these files. It also applies to addresses without a scheme.
 pub(crate) fn from_files(files: Files, verify: bool) -> Result<Transport, Failure> {
     let options = Options { files, rules: Rules::default(), role: Role::Client { verify } };
     let security = Security::new(options).map_err(|why| Failure::arguments(why.to_string()))?;

@@ -1,4 +1,4 @@
-//! The words of `lock` and `elect`: those of etcdctl.
+//! Defines the arguments of `lock` and `elect`, as in etcdctl.
 
 use clap::Args;
 use std::ffi::OsString;

@@ -1,4 +1,4 @@
-//! The words of `keyspace`, `shard`, `node` and `events`.
+//! Defines the arguments of `keyspace`, `shard`, `node` and `events`.
 
 use clap::{Args, Subcommand};
 

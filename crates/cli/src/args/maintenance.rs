@@ -1,4 +1,4 @@
-//! The words of the verbs that look after leases, members and history.
+//! Defines the arguments of the lease, membership, maintenance and benchmark commands.
 
 use clap::{Args, Subcommand, value_parser};
 use std::ffi::OsString;

@@ -1,4 +1,4 @@
-//! The words of `snapshot`: those of etcdctl and etcdutl.
+//! Defines the arguments of `snapshot`, as in etcdctl and etcdutl.
 
 use clap::{Args, Subcommand};
 use std::ffi::OsString;

@@ -1,4 +1,4 @@
-//! The words of the client verbs about certificates: etcdctl's.
+//! Defines the TLS options of the client commands, as in etcdctl.
 
 use clap::Args;
 

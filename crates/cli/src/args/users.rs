@@ -1,4 +1,4 @@
-//! The words of the verbs about users and roles: etcdctl's.
+//! Defines the arguments of `auth`, `user` and `role`, as in etcdctl.
 
 use clap::{Args, Subcommand};
 use std::ffi::OsString;

@@ -1,4 +1,4 @@
-//! The words of `certs`.
+//! Defines the arguments of `certs`.
 
 use clap::{Args, Parser, Subcommand};
 use std::path::PathBuf;

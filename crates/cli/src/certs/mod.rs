@@ -1,4 +1,4 @@
-//! `certs`: an authority and its certificates, in one directory.
+//! `certs`: manages a certificate authority (CA) and its certificates in one directory.
 
 mod args;
 mod store;
@@ -12,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub(crate) use store::CertStore;
 use tls::Certificate;
 
-/// How long an authority lasts, and what it signs.
+/// Default validity of a CA and of the certificates that it signs.
 const AUTHORITY_DAYS: u16 = 3650;
 pub(crate) const DAYS: u16 = 365;
 
@@ -48,7 +48,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     std::io::stdout().write_all(text.as_bytes()).map_err(|why| Failure::io("write", &why))
 }
 
-/// A name that no other authority has: lists of revoked certificates belong to the authority of that name.
+/// A unique CA name, because a revocation list identifies its CA by name.
 pub(crate) fn new_name() -> String {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("trimaran authority {:x}", since.as_millis())

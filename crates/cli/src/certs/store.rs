@@ -1,4 +1,4 @@
-//! The directory of an authority: its own certificate and key, and those that it has made.
+//! Stores a CA's certificate and key, and the certificates that it has issued.
 
 use crate::failure::Failure;
 use crate::key_file;
@@ -13,10 +13,10 @@ use tls::issue::{Authority, Days, Issued, Purpose};
 const AUTHORITY: &str = "ca";
 /// The list of revoked certificates.
 const REVOKED: &str = "crl.pem";
-/// A node is asked by its own machine too.
+/// Added to every node certificate, so that local clients can connect.
 const HERE: [&str; 2] = ["localhost", "127.0.0.1"];
 
-/// Such a directory.
+/// The directory of a CA.
 #[derive(Clone, Debug)]
 pub(crate) struct CertStore {
     pub(crate) dir: PathBuf,
@@ -96,7 +96,7 @@ impl CertStore {
         let authority = self.authority()?;
         let ends = read(&self.file(AUTHORITY, "crt"))?;
         let ends = Certificate::read_pem(ends.as_bytes()).iter().map(Certificate::days_left).min();
-        // What is signed by an authority holds no longer than that does.
+        // A certificate must not outlive its CA.
         let left = u16::try_from(ends.unwrap_or_default().max(1)).unwrap_or(u16::MAX);
         if left < days {
             note!(
@@ -121,7 +121,7 @@ impl CertStore {
             .map_err(|why| Failure::error(format!("{}: {why}", certificate.display())))
     }
 
-    /// The key first: whoever looks in between goes on with the old pair.
+    /// Writes the key first. A process that reloads between the two writes keeps using the old pair.
     fn write(&self, name: &str, issued: &Issued, force: bool) -> Result<(), Failure> {
         let write = if force { key_file::replace } else { key_file::create };
         write(&self.file(name, "key"), &issued.key)?;

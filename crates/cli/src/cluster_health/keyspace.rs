@@ -1,4 +1,4 @@
-//! How a keyspace is served: who of those that have its shards is there, and who leads them.
+//! Derives the health of a keyspace from the replicas and leaders of its shards.
 
 use super::node::{NodeHealth, leader};
 use crate::cluster_status::ClusterStatus;
@@ -7,55 +7,54 @@ use client::own::{Keyspace, Shard};
 /// The group of the keyspace `default`, which every member holds.
 pub(super) const DEFAULT: u64 = 1;
 
-/// In a word; what comes later is worse.
+/// The overall health, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum HealthState {
     /// Everything is as it should be.
     Healthy,
     /// Everything can be written, and something is wrong.
     Degraded,
-    /// Nobody says whether everything can be written.
+    /// It is unknown whether all shards are writable.
     Unknown,
     /// Some shard refuses writes that need space.
     ReadOnly,
     /// Some shard has no leader: writes wait for one.
     NoLeader,
-    /// Of some shard no majority answers: it cannot be written.
+    /// Some shard has no responding majority and is not writable.
     NoQuorum,
 }
 
-/// How a keyspace is, counted in shards.
+/// The health of a keyspace, as counts of shards.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct KeyspaceHealth {
     pub(crate) name: String,
     pub(crate) protocol: String,
     pub(crate) shards: usize,
-    /// Those that have a leader which is there.
+    /// Shards with a reachable leader.
     pub(crate) led: usize,
     pub(crate) moving: usize,
     /// Those with fewer replicas than they should have.
     pub(crate) under_replicated: usize,
-    /// Those of which no majority can write.
+    /// Shards without a majority that can write.
     pub(crate) lost: usize,
-    /// Those of these of which a majority answers, and too few of its disks do.
+    /// The subset of `lost` in which a majority responds but too many disks are stalled.
     pub(crate) stalled: usize,
-    /// Those of which nobody says how they are.
+    /// Shards whose quorum is unknown.
     pub(crate) unknown: usize,
-    /// Those with a replica that is there and lacks what was written a while ago.
+    /// Shards with a reachable replica that lags.
     pub(crate) behind: usize,
-    /// Those with a replica that is there and whose disk has no space.
+    /// Shards with a reachable replica whose disk is full.
     pub(crate) full: usize,
     /// Those that the loss of one replica can stop, because others do not reach each other.
     pub(crate) divided: usize,
     /// Those that refuse writes that need space.
     pub(crate) read_only: usize,
-    /// So many nodes can be lost, whichever they are, and all of it can still be written.
+    /// How many arbitrary nodes can fail with all shards still writable.
     pub(crate) spare: usize,
-    /// How much is in it, as those who lead its shards say.
+    /// The data size, as reported by the shard leaders.
     pub(crate) bytes: u64,
 }
 
-/// How many of so many are a majority.
 const fn majority(of: usize) -> usize {
     of / 2 + 1
 }
@@ -66,25 +65,25 @@ struct Replicas {
     wanted: usize,
     /// How many have a vote now.
     voters: usize,
-    /// How many of those are there, and count.
+    /// Voters that are reachable and count towards a quorum.
     there: usize,
-    /// How many of those may be there.
+    /// Voters whose reachability is unknown.
     unknown: usize,
-    /// How many others are there, and their disks do not answer.
+    /// Further reachable voters whose disks are stalled.
     stalled: usize,
-    /// How many of those that are there lack recent writes: it takes time until they replace another.
+    /// Reachable voters that lag, and need time before they can replace another.
     behind: usize,
-    /// How many of those that are there have no space on their disks.
+    /// Reachable voters whose disks are full.
     full: usize,
-    /// Whether without some one of them no other reaches a majority.
+    /// Whether the loss of one replica can leave no replica that reaches a majority.
     divided: bool,
     led: bool,
     read_only: bool,
 }
 
 impl Replicas {
-    /// Of a group that these members should hold. While it moves others do, and those count: its
-    /// leader says who has a vote, and whom it reaches.
+    /// `planned` are the members that should hold the group. During a move the actual voters differ and count
+    /// instead: the leader reports them, and which of them it reaches.
     fn of(
         group: u64,
         planned: &[u64],
@@ -161,7 +160,7 @@ impl KeyspaceHealth {
         self.spare = self.spare.min(spare);
     }
 
-    /// Shards that could be written if somebody led them.
+    /// The number of shards with a quorum but no leader.
     pub(crate) const fn leaderless(&self) -> usize {
         (self.shards - self.led).saturating_sub(self.lost + self.unknown)
     }
@@ -204,8 +203,8 @@ impl KeyspaceHealth {
     }
 }
 
-/// Whether these are more than a majority, and the loss of some one of them leaves nobody who reaches a
-/// majority: a leader hears all of them, and cannot say whether they hear each other.
+/// Whether `there` is more than a majority, yet the loss of one replica leaves none that reaches a majority. The
+/// leader alone cannot detect this: it reaches all of them, but does not know whether they reach each other.
 fn is_divided(status: &ClusterStatus, group: u64, there: &[u64], needed: usize) -> bool {
     let heard = |lost: u64, by: u64| {
         let others = there.iter().filter(|id| **id != lost);
@@ -230,7 +229,7 @@ pub(super) fn default(
     served
 }
 
-/// How a keyspace beside it is.
+/// The health of a keyspace other than `default`.
 pub(super) fn served(
     keyspace: &Keyspace,
     cluster_status: &ClusterStatus,

@@ -1,8 +1,8 @@
-//! A member as it is judged: whether it is there, and whom it follows.
+//! Describes the health of one member: whether it responds, and which leader it follows.
 
 use client::wire::{Member, StatusResponse};
 
-/// A member, and what it says of itself.
+/// A member and the status that it reported.
 #[derive(Clone)]
 pub(crate) struct NodeHealth {
     pub(crate) member: Member,
@@ -13,7 +13,7 @@ pub(crate) struct NodeHealth {
 }
 
 impl NodeHealth {
-    /// What people call it.
+    /// The display name.
     pub(crate) fn name(&self) -> String {
         match self.member.name.as_str() {
             "" => format!("the member at {}", self.member.peer_urls.join(",")),
@@ -21,7 +21,7 @@ impl NodeHealth {
         }
     }
 
-    /// Why it says nothing of itself, if it does not.
+    /// Why it reported no status, if it did not.
     pub(crate) fn silence(&self) -> Option<&'static str> {
         match &self.status {
             Some(_) => None,
@@ -41,19 +41,19 @@ impl NodeHealth {
         })
     }
 
-    /// How one whose address leads elsewhere can be asked again. It may well run.
+    /// The remedy if its address leads to another member. The member itself may be running.
     pub(crate) fn misrouting_hint(&self) -> Option<String> {
         let name = self.name();
         let remedy = "with --advertise-client-urls that lead to it from every machine";
         self.misrouted_url.as_ref().map(|_| format!("start {name} {remedy}"))
     }
 
-    /// Whether nobody has said yet where to ask it, or its address leads elsewhere: it may be well.
+    /// Whether it has no client URL yet, or its URL leads to another member. It may still be healthy.
     pub(super) fn has_no_usable_url(&self) -> bool {
         self.status.is_none() && (self.member.client_urls.is_empty() || self.misrouted_url.is_some())
     }
 
-    /// Whether it has a vote in `default`. One that was let in gets it after it has started.
+    /// Whether it votes in `default`. An added member gets its vote after it has started.
     pub(super) fn votes(&self) -> bool {
         let learns =
             self.status.as_ref().map_or(self.member.is_learner, |status| status.is_learner);
@@ -61,7 +61,7 @@ impl NodeHealth {
     }
 }
 
-/// Whom the newest term names, if that one answers.
+/// The leader of the highest reported term, if that member responds.
 pub(super) fn leader(nodes: &[NodeHealth]) -> Option<u64> {
     let status = nodes.iter().filter_map(|node| node.status.as_ref());
     let newest =

@@ -1,4 +1,4 @@
-//! `bench`: how many puts or gets a cluster answers, and how fast.
+//! `bench`: measures the throughput and latency of puts or gets.
 
 use super::load::{Workload, LoadStats};
 use super::write;
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Connections that the requests share.
 const CONNECTIONS: u64 = 16;
 
-/// The quantiles that are told.
+/// The reported quantiles.
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("max", 1.0)];
 
 pub(super) async fn run(
@@ -29,7 +29,7 @@ pub(super) async fn run(
         BenchVerb::Put(args) => ("put", args),
         BenchVerb::Get { load, .. } => ("get", load),
     };
-    // Whoever cannot be reached is told before anything is measured.
+    // Report an unreachable cluster before measuring.
     caller.client.status().await?;
     let clients = clients(args, caller)?;
     let BenchArgs { keys, val_size, .. } = *args;
@@ -96,7 +96,7 @@ where
     Ok(())
 }
 
-/// Each has connections of its own, to one member after another.
+/// Clients with separate connections, assigned to the endpoints round-robin.
 fn clients(args: &BenchArgs, caller: &ClientContext) -> Result<Arc<[Client]>, Failure> {
     let endpoints = caller.endpoints.iter().cycle();
     let count = usize::try_from(args.clients.min(CONNECTIONS)).unwrap_or(1);

@@ -1,4 +1,4 @@
-//! `check perf`: whether the cluster bears a steady load of puts.
+//! `check perf`: checks that the cluster sustains a steady load of puts.
 
 use super::endpoint::endpoints;
 use super::load::{Workload, LoadStats};
@@ -12,7 +12,7 @@ use std::io::Write;
 use std::time::Duration;
 
 const VALUE_BYTES: usize = 1024;
-/// The least part of the wished rate, the slowest put and the widest spread that pass.
+/// Pass thresholds: share of the target rate, maximum latency and standard deviation.
 const RATE_SHARE: f64 = 0.9;
 const SLOWEST: f64 = 0.5;
 const SPREAD: f64 = 0.1;
@@ -42,7 +42,7 @@ pub(super) async fn run(
     if passed { Ok(()) } else { Err(Failure::reported()) }
 }
 
-/// So many puts a second, by so many clients.
+/// The puts per second and the client count of a named load.
 fn load(name: &str) -> Result<(u64, u64), Failure> {
     Ok(match name {
         "s" | "small" => (150, 50),
@@ -73,7 +73,7 @@ async fn refuse_if_taken(
     )))
 }
 
-/// The verdict in etcdctl's words.
+/// The report in etcdctl's wording, and whether the check passed.
 fn judge(stats: &LoadStats, rate: u64, seconds: u64) -> (String, bool) {
     let per_second = stats.took.len() as f64 / seconds.max(1) as f64;
     let (slowest, spread) = (stats.took.max() as f64 / 1e9, stats.took.stdev() / 1e9);

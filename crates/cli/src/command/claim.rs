@@ -1,4 +1,4 @@
-//! What `lock` and `elect` have in common: to be the first in a queue, and to stay so.
+//! Acquires and holds the first position in a wait queue, for `lock` and `elect`.
 
 use super::write;
 use crate::caller::ClientContext;
@@ -26,14 +26,14 @@ pub(super) async fn claim(
     match claim {
         Ok(claim) => Ok((session, claim)),
         Err(failure) => {
-            // Whoever comes next need not wait until the lease runs out.
+            // End the session, so that the next waiter need not wait for the lease to expire.
             drop(session.end().await);
             Err(failure)
         }
     }
 }
 
-/// Prints what says that this caller is first, and stays so until a signal comes.
+/// Prints the owned key and holds it until a signal arrives.
 pub(super) async fn stay(
     session: &Session,
     claim: &Claim,

@@ -1,4 +1,4 @@
-//! Asking everybody how the shards are that he holds.
+//! Collects the shard status from all members.
 
 use super::fan_out::{Reached, query_members};
 use crate::caller::ClientContext;
@@ -15,7 +15,7 @@ pub(super) async fn cluster_status(caller: &ClientContext) -> Result<ClusterStat
 
 /// The same of these members. A member without a leader cannot list the keyspaces; any other one can.
 pub(super) async fn of(caller: &ClientContext, members: Vec<Member>) -> Result<ClusterStatus, Failure> {
-    // Whoever has no leader would wait for one, and all others with it.
+    // A member without a leader would wait for one and delay the whole command.
     let time_limit = caller.timeouts.dial;
     let query =
         move |it: Reached| async move { timeout(time_limit, it.client.keyspaces()).await.ok()?.ok() };

@@ -18,7 +18,7 @@ pub(super) async fn run(
     write(out, &printer.delete(&answer))
 }
 
-/// What is asked for.
+/// Builds the request.
 pub(super) fn request(args: &DelArgs) -> Result<DeleteRangeRequest, Failure> {
     let reach = RangeFlags { prefix: args.prefix, from_key: args.from_key };
     let range = KeyRange::of(&args.words, reach, "del")?;

@@ -1,4 +1,4 @@
-//! `elect`: lead, or see who does.
+//! `elect`: campaigns in an election, or observes its leaders.
 
 use super::claim::{claim, stay};
 use super::write;
@@ -11,7 +11,7 @@ use std::ffi::OsStr;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 
-/// How long a leader that says nothing goes on leading, in seconds: as with etcdctl.
+/// The TTL of the leader's session in seconds, as in etcdctl.
 const TTL: i64 = 60;
 
 pub(super) async fn run(

@@ -1,4 +1,4 @@
-//! `endpoint status`, `health` and `hashkv`: how single members are.
+//! `endpoint status`, `health` and `hashkv`: query individual members.
 
 use super::fan_out::{reach, join_all};
 use super::write;
@@ -25,8 +25,8 @@ pub(super) async fn run(
     }
 }
 
-/// Those that were named, or where every member says that it can be called. Who asks for all members
-/// is not told of some: a member whose address leads to another one is an error.
+/// The given endpoints or, with `cluster`, the client URLs of all members. A URL that leads to another member is an
+/// error, because the result would silently omit a member.
 pub(super) async fn endpoints(caller: &ClientContext, cluster: bool) -> Result<Vec<String>, Failure> {
     if !cluster {
         return Ok(caller.endpoints.clone());
@@ -142,8 +142,7 @@ async fn health(
     }
 }
 
-/// A member is well if it reads what a majority has committed, and no alarm is
-/// raised. Whoever may not read was answered all the same.
+/// A member is healthy if it serves a linearizable read and no alarm is raised. "Permission denied" counts as served.
 async fn trouble(client: &Client) -> Option<String> {
     let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
     match client.range(request).await {

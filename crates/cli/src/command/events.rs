@@ -1,4 +1,4 @@
-//! `events`: what happened in the cluster lately, as all members tell it.
+//! `events`: prints the recent events of all members.
 
 use super::fan_out::{Reached, query_members};
 use super::write;
@@ -11,7 +11,7 @@ use std::io::Write;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Between two looks with `--follow`.
+/// The polling interval of `--follow`.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(

@@ -1,4 +1,4 @@
-//! Asking all members at the same time: a silent one must not keep the others waiting.
+//! Queries all members concurrently, so that an unresponsive one does not delay the others.
 
 use crate::caller::ClientContext;
 use client::Client;
@@ -7,16 +7,16 @@ use tokio::time::timeout;
 
 /// A member that was reached, and proved by its id that it is the one that was asked.
 pub(super) struct Reached {
-    /// Of this member alone.
+    /// A client of this member only.
     pub(super) client: Client,
     /// The address that leads to it from here.
     pub(super) url: String,
     pub(super) status: StatusResponse,
-    /// What its groups speak.
+    /// Its consensus protocol.
     pub(super) protocol: Option<String>,
 }
 
-/// What each member answers, in their order; nothing of one that is not reached or does not answer.
+/// The responses in member order; `None` for a member that is unreachable or does not respond.
 pub(super) async fn query_members<T, F>(
     caller: &ClientContext,
     members: &[Member],
@@ -33,9 +33,8 @@ where
     join_all(queries).await.into_iter().map(Option::flatten).collect()
 }
 
-/// Reaches a member at one of its addresses, each of which has the time of a connection. Whoever else
-/// answers there is not taken for it: `localhost`, for one, leads to another member on each machine.
-/// An error is such an address; nothing if nobody answers.
+/// Tries a member's URLs in turn, each with the dial timeout, and verifies the member id: `localhost`, for example,
+/// leads to a different member on each machine. The error holds a URL at which another member responded, if any.
 pub(super) fn reach(
     caller: &ClientContext,
     member: &Member,
@@ -57,7 +56,7 @@ pub(super) fn reach(
     }
 }
 
-/// All of these at the same time; the answers come in their order.
+/// Runs the futures concurrently and returns their results in order.
 pub(super) async fn join_all<T, F>(queries: impl Iterator<Item = F>) -> Vec<Option<T>>
 where
     F: Future<Output = T> + Send + 'static,

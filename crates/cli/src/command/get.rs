@@ -31,7 +31,7 @@ pub(super) async fn run(
     write(out, &printer.range(&answer, args.print_value_only))
 }
 
-/// What is asked for.
+/// Builds the request.
 pub(super) fn request(args: &GetArgs) -> Result<RangeRequest, Failure> {
     let reach = RangeFlags { prefix: args.prefix, from_key: args.from_key };
     let range = KeyRange::of(&args.words, reach, "get")?;

@@ -1,4 +1,4 @@
-//! `keyspace` and `shard`: what is there, and where.
+//! `keyspace`, `shard` and `node`: manage keyspaces and the placement of their shards.
 
 use super::cluster_status::cluster_status;
 use super::member::member;
@@ -15,7 +15,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How long a new keyspace may wait for the next of its shards to have a leader; they are there all the same.
+/// How long `create` waits for one more shard to elect a leader. The keyspace exists even after a timeout.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Out<'a> = &'a mut (dyn Write + Send);
@@ -103,7 +103,7 @@ async fn create(args: &KeyspaceCreateArgs, caller: &ClientContext, out: Out<'_>)
     }
 }
 
-/// Whether more have not come for long. `last` is how many there were, and since when.
+/// Whether the number of led shards has stopped growing. `last` is the highest count and when it was reached.
 fn is_stuck(last: &mut (usize, Instant), led: usize, now: Instant) -> bool {
     if led > last.0 {
         *last = (led, now);
@@ -195,7 +195,7 @@ pub(super) async fn node(verb: &NodeVerb, caller: &ClientContext, out: Out<'_>) 
     }
 }
 
-/// How far a member is that is to hold no shards.
+/// The progress of draining a member.
 fn drained(name: &str, id: u64, cluster_status: &ClusterStatus) -> Result<Progress, Failure> {
     let (line, done) = (shards_left(name, id, cluster_status), cluster_status.shards_at(id) == 0);
     let stays = cluster_status.members.iter().any(|member| member.id == id);

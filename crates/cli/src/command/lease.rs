@@ -8,8 +8,7 @@ use client::wire::{LeaseGrantRequest, LeaseKeepAliveResponse, LeaseTimeToLiveReq
 use std::io::Write;
 use std::time::Duration;
 
-/// etcd's client keeps a lease three times in its life, so that two renewals may
-/// be lost; and no more than twice a second.
+/// etcd's client renews a lease three times per TTL, so that two renewals may be lost, and at most twice a second.
 const RENEWALS_PER_TTL: u32 = 3;
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(500);
 
@@ -71,7 +70,7 @@ async fn time_to_live(
     write(out, &printer.time_to_live(&answer, args.keys))
 }
 
-/// The code of a refusal is the odd one of etcdctl.
+/// A missing lease exits with the connection error code, as in etcdctl.
 async fn keep_alive_once(
     args: &KeepAliveArgs,
     caller: &ClientContext,

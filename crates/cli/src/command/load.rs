@@ -1,4 +1,4 @@
-//! Many requests at once: at a rate, or each as soon as its caller's last one was answered.
+//! Generates concurrent requests, at a fixed rate or in a closed loop.
 
 use crate::failure::Failure;
 use crate::note::note;
@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 /// Digits of a latency that are kept.
 const DIGITS: u8 = 4;
 
-/// Between two lines that tell how far it is.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How many requests, and for how long.
@@ -20,16 +19,16 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct Workload {
     /// Requests that are under way at once, at most.
     pub(super) clients: u64,
-    /// Requests a second; nothing: as many as are answered.
+    /// Requests per second; `None` for a closed loop.
     pub(super) rate: Option<u64>,
     pub(super) time: Duration,
 }
 
-/// What became of the requests.
+/// The latencies and errors of a run.
 pub(super) struct LoadStats {
-    /// Nanoseconds from when each was due until its answer: a cluster that stands still cannot hide it.
+    /// Nanoseconds from each request's scheduled time to its response, so that stalls are not hidden.
     pub(super) took: Histogram<u64>,
-    /// How many failed, by what was said.
+    /// Failure counts by error message.
     pub(super) failed: BTreeMap<String, u64>,
 }
 
@@ -105,7 +104,7 @@ impl Workload {
         (due < self.time).then(|| (number, began + due))
     }
 
-    /// Tells somebody who looks on how far it is.
+    /// Prints progress if stderr is a terminal.
     async fn report_progress(self, began: Instant, next: Arc<AtomicU64>) {
         while std::io::stderr().is_terminal() {
             tokio::time::sleep(PROGRESS_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! `lock`: have a lock while a command runs, or until a signal comes.
+//! `lock`: holds a lock while a command runs, or until a signal arrives.
 
 use super::claim::{claim, stay};
 use crate::args::LockArgs;
@@ -38,7 +38,7 @@ pub(super) async fn run(
     freed.map(drop).map_err(|error| Failure::from(error).while_doing("give the lock back"))
 }
 
-/// What the command is told.
+/// The environment variables for the command.
 fn variables(claim: &Claim) -> [(&'static str, OsString); 3] {
     let fence = OsString::from(claim.fence.to_string());
     [
@@ -55,7 +55,7 @@ async fn under(session: &Session, mut command: Command, stop: &mut Stop) -> Resu
     let pid = Pid::from_child(&child);
     let mut ended = tokio::task::spawn_blocking(move || has_ended(pid));
     let mut lost = false;
-    // Until it is reaped its number is nobody else's.
+    // The pid cannot be reused until the child is reaped.
     loop {
         tokio::select! {
             _ = &mut ended => break,
@@ -85,7 +85,7 @@ fn reap(mut child: Child, program: &str) -> Result<ExitStatus, Failure> {
     child.wait().map_err(|error| Failure::io(&format!("wait for {program}"), &error))
 }
 
-/// As a shell would end.
+/// The exit code that a shell would report.
 fn code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)

@@ -1,4 +1,4 @@
-//! `alarm`, `move-leader` and `defrag`.
+//! Implements `alarm`, `move-leader` and `defrag`.
 
 use super::endpoint::{query_endpoints, endpoints};
 use super::member::find;
@@ -23,7 +23,7 @@ pub(super) async fn alarm(
     write(out, &printer.alarms(&answer))
 }
 
-/// Calls each alarm off that is raised; those are what is printed.
+/// Disarms every raised alarm and returns those alarms.
 async fn disarm(raised: AlarmResponse, caller: &ClientContext) -> Result<AlarmResponse, Failure> {
     let mut disarmed = AlarmResponse { header: raised.header, alarms: Vec::new() };
     for alarm in raised.alarms {

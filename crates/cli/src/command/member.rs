@@ -1,4 +1,4 @@
-//! `member`: who belongs to the cluster, and who comes and goes.
+//! `member`: lists and changes the cluster's membership.
 
 use super::removal::{Removed, remove};
 use super::{number, write};

@@ -1,4 +1,4 @@
-//! The client verbs, one file each.
+//! Dispatches the client commands, one module each.
 
 mod bench;
 mod check;
@@ -34,7 +34,7 @@ use crate::caller::ClientContext;
 use crate::failure::Failure;
 use std::io::Write;
 
-/// Ours, and the API's that is spoken.
+/// The program version and the etcd API version.
 const VERSION: &str =
     concat!("trimaran version: ", env!("CARGO_PKG_VERSION"), "\nAPI version: 3.5\n");
 
@@ -47,7 +47,7 @@ pub(crate) enum Stdin {
     Taken,
 }
 
-/// Does what a verb says and prints the answer.
+/// Runs a command and prints its response.
 pub(crate) async fn run(
     verb: &Verb,
     caller: &ClientContext,

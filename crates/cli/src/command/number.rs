@@ -1,5 +1,4 @@
-//! Numbers on the command line. What is wrong with one is said in Go's words,
-//! which are etcdctl's.
+//! Parses numeric arguments. Errors use Go's wording, as etcdctl's do.
 
 /// A lease, as a hexadecimal number.
 pub(super) fn hex(text: &str) -> Result<i64, String> {

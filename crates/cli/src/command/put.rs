@@ -20,7 +20,7 @@ pub(super) async fn run(
     write(out, &printer.put(&answer))
 }
 
-/// What is asked for.
+/// Builds the request.
 pub(super) fn request(args: &PutArgs, stdin: Stdin) -> Result<PutRequest, Failure> {
     let lease = match args.lease.as_deref() {
         Some(id) => number::hex(id).map_err(|why| {

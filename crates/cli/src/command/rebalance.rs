@@ -1,4 +1,4 @@
-//! `shard rebalance --dry-run`: what the cluster would move, by the plan that it makes itself.
+//! `shard rebalance --dry-run`: prints the moves that the cluster's own planner would make.
 
 use crate::cluster_status::ClusterStatus;
 use crate::failure::Failure;

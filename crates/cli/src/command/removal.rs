@@ -1,4 +1,4 @@
-//! A member leaves for good. One that holds shards gives them up first, which may take a while.
+//! Removes a member permanently. A member that holds shards is drained first, which may take a while.
 
 use super::settle::{Progress, POLL_INTERVAL, settle, shards_left};
 use super::write;
@@ -18,8 +18,8 @@ pub(crate) struct Removed {
     pub(crate) members: Vec<Member>,
 }
 
-/// Removes a member, however long that takes: whoever has enough of it ends the command, and the member
-/// stays one that holds less and less.
+/// Removes a member, without a time limit. If the user interrupts the command, the member stays in the cluster and
+/// continues to drain.
 pub(crate) async fn remove(
     (id, name): (u64, &str),
     caller: &ClientContext,
@@ -52,8 +52,8 @@ pub(crate) async fn remove(
     Ok(without)
 }
 
-/// Says how many shards are still to go, from when the cluster has agreed that they go: a member may
-/// also be refused, or removed at once because it is dead.
+/// Prints the number of remaining shards once draining has begun. It may never begin: the removal may be rejected, or
+/// be immediate because the member is dead.
 async fn report_progress(
     id: u64,
     name: &str,
@@ -70,7 +70,7 @@ async fn report_progress(
     settle(caller, out, left).await
 }
 
-/// Who is to hold each shard, by its group.
+/// The planned members of each shard, by group.
 fn holders(keyspaces: Vec<Keyspace>) -> BTreeMap<u64, Vec<u64>> {
     let shards = keyspaces.into_iter().flat_map(|keyspace| keyspace.shards);
     shards.map(|Shard { group, nodes, .. }| (group, nodes)).collect()
@@ -81,7 +81,7 @@ async fn ask_until_gone(id: u64, caller: &ClientContext) -> Result<Removed, Fail
         match caller.client.remove_member(id).await {
             Ok(answer) => return Ok(Removed { header: answer.header, members: answer.members }),
             Err(why) if why.holds_shards() => {}
-            // It may have happened: then the members say so.
+            // The removal may have succeeded: check the member list.
             Err(Error::UnknownOutcome { .. }) => {
                 let now = caller.client.members().await?;
                 if now.members.iter().all(|member| member.id != id) {

@@ -1,4 +1,4 @@
-//! Waiting until shards are where they should be.
+//! Waits until shards have reached their planned members.
 
 use super::cluster_status::cluster_status;
 use super::write;
@@ -9,12 +9,11 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Between two looks.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// After so long without a change it is said why, as far as that can be seen.
+/// After this long without progress, the likely cause is printed.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How far something is.
+/// The progress of an operation.
 pub(super) struct Progress {
     /// For people; it is written whenever it changes.
     pub(super) line: String,
@@ -23,7 +22,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// So many of so many are there, or what they belong to is gone.
+    /// `there` is (done, total), or `None` if `what` no longer exists.
     pub(super) fn there(what: &str, there: Option<(usize, usize)>) -> Result<Self, Failure> {
         let (some, all) =
             there.ok_or_else(|| Failure::error(format!("{what} is not there any more")))?;
@@ -40,8 +39,7 @@ pub(super) fn shards_left(name: &str, id: u64, cluster_status: &ClusterStatus) -
     }
 }
 
-/// Looks until it is done, however long that takes: whoever has enough of it ends the command, and
-/// the cluster goes on.
+/// Polls until done, without a time limit. If the user interrupts the command, the cluster continues the operation.
 pub(super) async fn settle(
     caller: &ClientContext,
     out: &mut (dyn Write + Send),

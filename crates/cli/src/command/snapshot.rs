@@ -1,4 +1,4 @@
-//! `snapshot save`, `status` and `restore`: a backup and what can be done with it.
+//! `snapshot save`, `status` and `restore`: create, inspect and restore backups.
 
 mod save;
 

@@ -1,4 +1,4 @@
-//! `status`: the whole cluster on one screen.
+//! `status`: summarizes the health of the cluster on one screen.
 
 use super::fan_out::{Reached, reach, join_all};
 use super::settle::POLL_INTERVAL;
@@ -24,7 +24,7 @@ pub(super) async fn run(
     if cluster_health.state > HealthState::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
-/// Looks until all is well, however long that takes, and says what it waits for.
+/// Polls until the cluster is healthy, without a time limit, and prints the remaining problems.
 async fn healthy(caller: &ClientContext) -> ClusterHealth {
     let mut printed = String::new();
     loop {
@@ -41,7 +41,7 @@ async fn healthy(caller: &ClientContext) -> ClusterHealth {
     }
 }
 
-/// Asks every member how it is. One that does not answer in the time of a connection is silent.
+/// Requests the status of every member, each within the dial timeout.
 pub(super) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealth, Failure> {
     let mut members = caller.client.known_members().await?.members;
     members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -58,7 +58,7 @@ pub(super) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealt
         };
         nodes.push(NodeHealth { member, status, misrouted_url });
     }
-    // Where keyspaces are is known to a majority alone; without one the question would only wait.
+    // Listing keyspaces needs a majority; without one the request would only time out.
     let cluster_status = if may_have_majority(&nodes) {
         let there = nodes.iter().filter(|node| node.status.is_some());
         let there = there.map(|node| node.member.clone()).collect();
@@ -75,7 +75,7 @@ pub(super) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealt
 async fn has_users(client: &Client) -> Option<bool> {
     match client.auth_status(AuthStatusRequest {}).await {
         Ok(status) => Some(status.enabled),
-        // Only where there are users is it told to nobody but root.
+        // The request is denied only if authentication is enabled and the user is not root.
         Err(why) => why.is_denied().then_some(true),
     }
 }

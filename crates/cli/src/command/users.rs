@@ -1,4 +1,4 @@
-//! `auth`, `user` and `role`, in etcdctl's words.
+//! Implements `auth`, `user` and `role`, with etcdctl's output.
 
 use super::write;
 use crate::args::{
@@ -266,7 +266,7 @@ fn two(words: &[String], why: &str) -> Result<[String; 2], Failure> {
     <[String; 2]>::try_from(words.to_vec()).map_err(|_| Failure::arguments(why))
 }
 
-/// Something is done: a sentence, or the header of the answer.
+/// Prints a confirmation: a sentence or the response header, depending on the format.
 fn done(
     caller: &ClientContext,
     out: Out<'_>,

@@ -1,5 +1,4 @@
-//! What is done to the nodes of a running cluster, from its prompt or from
-//! another terminal alike.
+//! Implements `ps`, `kill`, `start`, `pause` and `resume`, for the prompt and for other terminals.
 
 use super::downtime::{self, Loss, stamp};
 use super::node::{CLIENT, DevNode};
@@ -17,7 +16,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
-/// How long a node may take to say how it is.
+/// The timeout of a status request.
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the kernel may take to end a process.
 const END: Duration = Duration::from_secs(30);
@@ -73,7 +72,7 @@ pub(super) fn caller(nodes: &[DevNode]) -> Result<ClientContext, Failure> {
     ClientContext::resolve(&caller_args(nodes), &env::ProcessEnv)
 }
 
-/// What a client of these nodes is told.
+/// The client options for these nodes.
 pub(super) fn caller_args(nodes: &[DevNode]) -> ClientArgs {
     let file = |name: &str| {
         let dir = nodes.first().and_then(|node| node.certificates.as_ref());
@@ -88,7 +87,7 @@ pub(super) fn caller_args(nodes: &[DevNode]) -> ClientArgs {
     ClientArgs { endpoints: vec![plan::endpoints(nodes)], tls, ..ClientArgs::default() }
 }
 
-/// The nodes that `trimaran member remove` has removed: they are no members any more, as one that runs says.
+/// The nodes removed by `trimaran member remove`, according to a running node.
 pub(super) async fn removed(state: &DevState) -> Vec<DevNode> {
     let Ok(caller) = caller(&running(state)) else { return Vec::new() };
     let Ok(Ok(known)) = timeout(TIMEOUT, caller.client.members()).await else { return Vec::new() };

@@ -1,4 +1,4 @@
-//! The words of `dev`, raw.
+//! Defines the arguments of `dev`.
 
 use clap::{Parser, Subcommand};
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What a dev cluster shows: the block when it is ready, and the table of `ps`.
+//! Formats the startup banner of a dev cluster and the table of `ps`.
 
 use super::certificates::PASSWORD;
 use super::node::{CLIENT, DevNode};
@@ -9,7 +9,7 @@ use super::state::{ClusterDir, DevMember, DevState};
 use std::path::Path;
 use std::time::Duration;
 
-/// The block when the cluster is ready.
+/// The startup banner.
 pub(super) fn ready(
     home: &ClusterDir,
     state: &DevState,
@@ -54,7 +54,7 @@ pub(super) fn ready(
     text
 }
 
-/// What other programs are told to call the cluster.
+/// Connection instructions for other programs.
 fn calling(home: &ClusterDir, state: &DevState) -> String {
     let nodes = state.plan();
     let endpoints = endpoints(&nodes);

@@ -1,5 +1,4 @@
-//! The certificates of a dev cluster with TLS, and the password of its user root: made when they are missing or end
-//! soon.
+//! Creates the certificates and the root password of a dev cluster with TLS, if they are missing or expire soon.
 
 use super::node::CLIENT;
 use crate::certs::{DAYS, CertStore};
@@ -13,7 +12,7 @@ pub(super) const PASSWORD: &str = "root.password";
 /// Certificates that last less are made anew.
 const DAYS_LEFT_MIN: i64 = 7;
 
-/// Sees to it that there is an authority, a client and this node.
+/// Ensures that the CA, client and node certificates exist.
 pub(super) fn prepare(store: &CertStore, node: &str) -> Result<(), Failure> {
     let all = if store.dir.exists() { store.all()? } else { Vec::new() };
     let lasts =
@@ -25,7 +24,7 @@ pub(super) fn prepare(store: &CertStore, node: &str) -> Result<(), Failure> {
         store.client(CLIENT, DAYS, true)?;
     }
     if !lasts(node) {
-        // What is added to every node is all that a dev cluster has.
+        // A dev cluster needs only the loopback hosts, which are always added.
         store.node(node, Vec::new(), DAYS, true)?;
     }
     let password = store.dir.join(PASSWORD);
@@ -40,7 +39,7 @@ fn random_password() -> Result<String, Failure> {
     Ok(text + "\n")
 }
 
-/// What a node is told of them.
+/// The server flags that name these files.
 pub(super) fn flags(dir: &Path, node: &str) -> [(&'static str, String); 7] {
     let file = |name: String| dir.join(name).display().to_string();
     let (certificate, key) = (file(format!("{node}.crt")), file(format!("{node}.key")));

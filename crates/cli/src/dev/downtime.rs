@@ -1,4 +1,4 @@
-//! How long writes were out after a node was lost.
+//! Reports how long writes were unavailable after a node failure.
 
 use super::node::DevNode;
 use super::probe::{LeaderInfo, Probe, leader};
@@ -9,7 +9,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// A loss, and who is left.
+/// A node failure and the remaining nodes.
 pub(super) struct Loss<'a> {
     /// When it was done.
     pub(super) at: Instant,
@@ -19,11 +19,10 @@ pub(super) struct Loss<'a> {
     pub(super) left: &'a [DevNode],
     /// How many nodes the cluster has.
     pub(super) size: usize,
-    /// And how many are enough.
     pub(super) quorums: QuorumSizes,
 }
 
-/// Says when somebody leads again and when writes are accepted again.
+/// Prints when a new leader is elected and when writes are accepted again.
 pub(super) async fn report_recovery(loss: Loss<'_>, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
     let lives = |leader: &LeaderInfo| loss.left.iter().any(|node| node.name == leader.name);
     let QuorumSizes { elect, commit } = loss.quorums;
@@ -52,7 +51,7 @@ pub(super) async fn report_recovery(loss: Loss<'_>, out: &mut (dyn Write + Send)
     let leads = leads.map(|LeaderInfo { name, term }| format!("{name} leads (term {term})"));
     match (writes.await.ok().flatten(), leads) {
         (Some(took), Some(leads)) if took < led_at => {
-            // It was seen late: nobody's word for when it began.
+            // The leader was observed after the first write, so the time of its election is unknown.
             print_line(out, &format!("{} writes accepted again; {leads}", stamp(took)))
         }
         (took, leads) => {

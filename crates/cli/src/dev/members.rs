@@ -1,4 +1,4 @@
-//! Nodes that come to a running dev cluster, and nodes that leave it for good.
+//! Adds nodes to a running dev cluster and removes them.
 
 use super::actions::{caller, print, removed, running};
 use super::downtime::stamp;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 type Out<'a> = &'a mut (dyn Write + Send);
 
-/// How long a node that was removed may take to hear of it and to end by itself.
+/// How long a removed node may take to learn of its removal and exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Another node joins, and this returns once it serves.
@@ -23,7 +23,7 @@ pub(super) async fn join(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure>
     let DevNode { name, .. } = &member.node;
     print(out, &format!("{} {name} joins\n", stamp(Duration::ZERO)))?;
     if let Err(failure) = ready::wait(home, std::slice::from_ref(&member)).await {
-        // Half a member would count in quorums.
+        // A partly joined member would count in quorums.
         let _ = remove(&home.load_existing()?, &member.node, out).await;
         forget(home, name)?;
         return Err(failure);
@@ -59,7 +59,7 @@ pub(super) async fn leave(home: &ClusterDir, name: &str, out: Out<'_>) -> Result
     let leaving = state.member(name)?;
     remove(&state, &leaving.node, out).await?;
     if let Some(process) = leaving.alive() {
-        // A paused one hears nothing until it goes on.
+        // A paused node must resume to learn of its removal.
         process.signal(Signal::CONT);
         process.wait_gone(EXIT_TIMEOUT);
     }
@@ -72,7 +72,7 @@ pub(super) async fn leave(home: &ClusterDir, name: &str, out: Out<'_>) -> Result
     print(out, &format!("{} {name} left; {nodes}\n", stamp(begun.elapsed())))
 }
 
-/// The others let a node go, if it is known to them.
+/// Removes the node from the membership, if it is a member.
 async fn remove(state: &DevState, node: &DevNode, out: Out<'_>) -> Result<(), Failure> {
     let mut nodes = running(state);
     // Those who stay are asked first.

@@ -1,4 +1,4 @@
-//! `dev`: a local cluster of real processes, and the means to break it.
+//! `dev`: runs a local cluster of real processes and injects faults into it.
 
 mod actions;
 mod args;

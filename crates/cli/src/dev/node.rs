@@ -1,4 +1,4 @@
-//! One node of a dev cluster, as it is meant to be.
+//! Describes the configuration of one node of a dev cluster.
 
 use crate::failure::Failure;
 use crate::server::urls::address_of;
@@ -8,10 +8,10 @@ use client::wire::Member;
 use std::path::PathBuf;
 use tls::Files;
 
-/// The client whose certificate `dev` uses, and people may.
+/// The name of the client certificate, for `dev` and for its user.
 pub(super) const CLIENT: &str = "root";
 
-/// A node as it is meant to be.
+/// The name, ports and certificates of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DevNode {
     pub(crate) name: String,

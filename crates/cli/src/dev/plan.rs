@@ -1,4 +1,4 @@
-//! The nodes of a dev cluster: names and ports.
+//! Assigns names and ports to the nodes of a dev cluster.
 
 use super::node::DevNode;
 use super::ports;
@@ -7,7 +7,7 @@ use crate::failure::Failure;
 /// How many nodes may vote.
 const NODES_MAX: usize = 7;
 
-/// The nodes that were asked for, on etcd's ports unless told otherwise.
+/// Plans `count` nodes, on etcd's ports by default.
 pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Failure> {
     if !(1..=NODES_MAX).contains(&count) {
         return Err(Failure::arguments(format!(
@@ -49,7 +49,7 @@ pub(crate) fn endpoints(nodes: &[DevNode]) -> String {
     nodes.iter().map(DevNode::client).collect::<Vec<_>>().join(",")
 }
 
-/// How many nodes are enough.
+/// The quorum sizes, in nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct QuorumSizes {
     /// To elect a leader.
@@ -59,8 +59,7 @@ pub(crate) struct QuorumSizes {
 }
 
 impl QuorumSizes {
-    /// A majority, unless the nodes were told `quorums=ELECT/COMMIT`. Whose votes weigh
-    /// differently is not known here.
+    /// Majorities, unless `flags` has `quorums=ELECT/COMMIT`. Vote weights are not considered.
     pub(crate) fn of(nodes: usize, flags: &[String]) -> Self {
         let value = flags.iter().rev().find_map(|flag| flag.strip_prefix("quorums="));
         let both = value.and_then(|value| value.split_once('/'));

@@ -1,4 +1,4 @@
-//! Which ports a dev cluster stands on, and whether they are free.
+//! Selects the ports of a dev cluster and checks that they are free.
 
 use super::node::DevNode;
 use crate::failure::Failure;
@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, TcpListener};
 /// Client and peer port of one node.
 pub(super) type Pair = (u16, u16);
 
-/// Nodes after the third go on by so many.
+/// The port distance between consecutive nodes.
 const STRIDE: u16 = 10_000;
 /// Where free ports are looked for: below those that the system gives to
 /// outgoing connections, so that a node that comes back finds its own still free.
@@ -55,7 +55,7 @@ pub(super) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
     read(count, &ports.join(","))
 }
 
-/// Names the first port that somebody else listens on.
+/// Fails with the first port that is in use.
 pub(super) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
     for node in nodes {
         for (port, what) in [(node.client_port, "clients"), (node.peer_port, "peers")] {

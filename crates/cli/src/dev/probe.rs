@@ -1,4 +1,4 @@
-//! Asking the nodes of a dev cluster how they are.
+//! Probes the nodes of a dev cluster for status, reads and writes.
 
 use super::node::DevNode;
 use client::wire::{DeleteRangeRequest, StatusResponse};
@@ -6,7 +6,7 @@ use client::wire::{RangeRequest, RequestOp, TxnRequest, request_op::Request};
 use client::{Client, Timeouts};
 use std::time::Duration;
 
-/// A key that nobody has: it is not valid text and no tool makes it.
+/// A key that is never in use: it is not valid text and no tool creates it.
 const PROBE_KEY: &[u8] = b"\0trimaran\0probe";
 
 /// A client of one node alone.
@@ -17,7 +17,7 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// Patient for so long per question.
+    /// `timeout` applies to each request.
     pub(super) fn new(node: &DevNode, timeout: Duration) -> Self {
         let timeouts = Timeouts { dial: timeout, command: timeout };
         let client = node.transport().ok().and_then(|transport| {
@@ -26,7 +26,7 @@ impl Probe {
         Self { node: node.clone(), client }
     }
 
-    /// How it is; `None` if it does not say.
+    /// The node's status; `None` if it does not respond.
     pub(super) async fn status(&self) -> Option<StatusResponse> {
         self.client.as_ref()?.status().await.ok()
     }
@@ -68,15 +68,15 @@ impl Probe {
     }
 }
 
-/// Who leads, as the first node that knows says it.
+/// The current leader and its term.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct LeaderInfo {
     pub(super) name: String,
     pub(super) term: u64,
 }
 
-/// What the nodes that answer agree on. A node knows itself and its leader by
-/// number; names come from putting their answers side by side.
+/// The leader according to the responding nodes. A status holds only ids, so the name comes from matching the
+/// responses.
 pub(super) async fn leader(probes: &[Probe]) -> Option<LeaderInfo> {
     let all = statuses(probes).await;
     // The highest term is the latest news.
@@ -86,7 +86,7 @@ pub(super) async fn leader(probes: &[Probe]) -> Option<LeaderInfo> {
     Some(LeaderInfo { name: name.clone(), term: newest.raft_term })
 }
 
-/// The answers of those who answer, with their names.
+/// The name and status of every responding node.
 pub(super) async fn statuses(probes: &[Probe]) -> Vec<(String, StatusResponse)> {
     let asked: Vec<_> = probes
         .iter()

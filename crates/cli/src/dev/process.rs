@@ -1,11 +1,10 @@
-//! A process that is meant, and not another one that got its number later.
+//! Identifies and signals a process, guarding against pid reuse.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// A number and the time of birth (in the kernel's clock ticks): together they
-/// name one process for as long as the machine runs.
+/// A pid and a start time in kernel clock ticks. Together they identify a process until the next reboot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Process {
     pid: u32,
@@ -63,7 +62,7 @@ impl Process {
         self.condition() != Condition::Gone
     }
 
-    /// Sends a signal. False if there is nobody to get it.
+    /// Sends a signal. Returns false if the process is gone.
     pub(crate) fn signal(self, signal: Signal) -> bool {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
         self.alive() && pid.is_some_and(|pid| kill_process(pid, signal).is_ok())

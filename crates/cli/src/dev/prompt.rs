@@ -1,4 +1,4 @@
-//! The prompt of a dev cluster: client verbs, and the verbs that break things.
+//! Runs the interactive prompt of a dev cluster: client commands and fault injection.
 
 use super::state::ClusterDir;
 use super::{actions, members, stop};
@@ -86,7 +86,7 @@ pub(super) fn stop_on_signals(home: ClusterDir, runtime: &Runtime) -> Result<(),
     Ok(())
 }
 
-/// Reads and does what is said, to the end of the input or to `stop`.
+/// Executes commands until the end of the input or `stop`.
 pub(super) fn run(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     match std::io::stdin().is_terminal() {
         true => from_terminal(home, runtime),

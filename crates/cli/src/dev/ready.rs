@@ -1,4 +1,4 @@
-//! When a cluster, or one node of it, serves.
+//! Waits until the nodes of a dev cluster are ready.
 
 use super::probe::{LeaderInfo, Probe, leader};
 use super::state::{ClusterDir, DevMember};
@@ -13,8 +13,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// When to give up. Generous: a slow machine is not an error.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Waits until each of these nodes answers a read that needs the leader, and
-/// can tell a client of all the others.
+/// Waits until each node serves a linearizable read and knows the client URLs of all members.
 pub(super) async fn wait(home: &ClusterDir, members: &[DevMember]) -> Result<Option<LeaderInfo>, Failure> {
     let until = Instant::now() + LIMIT;
     let probes: Vec<Probe> =

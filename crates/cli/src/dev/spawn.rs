@@ -1,4 +1,4 @@
-//! Starting the process of one node.
+//! Starts the process of one node.
 
 use super::certificates;
 use super::node::DevNode;
@@ -39,13 +39,12 @@ pub(super) fn node(home: &ClusterDir, state: &DevState, node: &DevNode) -> Resul
         command.spawn().map_err(|error| Failure::io(&format!("start {}", node.name), &error))?;
     let process = Process::of(child.id())
         .ok_or_else(|| Failure::error(format!("{} ended at once", node.name)))?;
-    // Somebody must look at it when it has ended, or it stays a zombie.
+    // Reap the child, or it stays a zombie.
     std::thread::spawn(move || child.wait());
     Ok(process)
 }
 
-/// Files of the log are filled with zeros before they are used. Several nodes on one disk, made to be
-/// tried and thrown away, are there sooner with small ones.
+/// Log segments are zero-filled before use. Small ones let several disposable nodes on one disk start faster.
 const SEGMENT_BYTES: u64 = 8 << 20;
 
 /// What is set for this command is not meant for its nodes.
@@ -63,7 +62,7 @@ fn without_own_variables(command: &mut Command) {
 fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
     let member = |node: &DevNode| format!("{}={}://{}", node.name, node.scheme(), node.peer());
     let nodes = state.plan();
-    // Once somebody joined or left, the first members are no news to anybody.
+    // After a membership change the initial cluster is obsolete.
     let others: Vec<DevNode> = nodes.iter().filter(|other| *other != node).cloned().collect();
     let cluster = match state.changed {
         false => ("initial-cluster", nodes.iter().map(member).collect::<Vec<_>>().join(",")),
@@ -88,7 +87,7 @@ fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
         ("heartbeat-interval", heartbeat.to_string()),
         ("election-timeout", election.to_string()),
     ];
-    // What was asked for counts before what is usual.
+    // The user's flags override the defaults.
     let asked = |flag: &str| state.more.iter().any(|it| it.split('=').next() == Some(flag));
     let secured = node.certificates.iter().flat_map(|dir| certificates::flags(dir, &node.name));
     let own = own.into_iter().chain(secured).filter(|(flag, _)| !asked(flag));

@@ -1,4 +1,4 @@
-//! What is known about a dev cluster between two commands: one small file.
+//! Persists the state of a dev cluster between commands, in one small file.
 //!
 //! `DIR/cluster` is replaced as a whole under the lock `DIR/cluster.lock`, so
 //! that a prompt and other terminals can act on the same cluster.
@@ -55,12 +55,11 @@ impl DevMember {
 }
 
 impl DevState {
-    /// What the cluster was told to speak, if it was.
+    /// The configured protocol, if any.
     pub(crate) fn protocol(&self) -> Option<&str> {
         self.more.iter().rev().find_map(|flag| flag.strip_prefix("protocol="))
     }
 
-    /// How many nodes are enough.
     pub(crate) fn quorums(&self) -> QuorumSizes {
         QuorumSizes::of(self.nodes.len(), &self.more)
     }
@@ -149,7 +148,7 @@ impl ClusterDir {
         Ok(Self { dir })
     }
 
-    /// What to type for this cluster and no other: without `--dir` a command means the usual one.
+    /// The command line for this cluster, with `--dir` unless it is in the default directory.
     pub(crate) fn command(&self, words: &str) -> String {
         if usual_dir().is_some_and(|dir| dir == self.dir) {
             format!("trimaran dev {words}")
@@ -199,7 +198,7 @@ impl ClusterDir {
         }
     }
 
-    /// What is known about the cluster that must be here.
+    /// Loads the state; fails if there is no cluster.
     pub(crate) fn load_existing(&self) -> Result<DevState, Failure> {
         self.load()?.ok_or_else(|| {
             Failure::error(format!(

@@ -1,4 +1,4 @@
-//! Stopping a cluster so that nothing is left running, and deleting what it wrote.
+//! Stops all processes of a dev cluster and deletes its files.
 
 use super::actions::print;
 use super::node::DevNode;
@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the foreground may take, its nodes included.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Stops every node: asks first, then insists.
+/// Stops every node with SIGTERM, and with SIGKILL after a timeout.
 pub(super) fn nodes(home: &ClusterDir) -> Result<usize, Failure> {
     // With the lock held nobody starts a node behind our back.
     let lock = home.lock()?;
@@ -23,7 +23,7 @@ pub(super) fn nodes(home: &ClusterDir) -> Result<usize, Failure> {
     let live: Vec<_> = state.nodes.iter().filter_map(DevMember::alive).collect();
     for process in &live {
         process.signal(Signal::TERM);
-        // A paused one hears nothing until it goes on.
+        // A paused process handles SIGTERM only after it resumes.
         process.signal(Signal::CONT);
     }
     for process in &live {
@@ -80,7 +80,7 @@ pub(super) fn remove(home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<
         gone(&file, |path| fs::remove_file(path))?;
     }
     gone(&home.certificates().dir, |path| fs::remove_dir_all(path))?;
-    // Somebody else's files may be in it: then it stays.
+    // The directory stays if it holds other files.
     let _ = fs::remove_dir(&home.dir);
     print(out, &format!("deleted the dev cluster in {}\n", home.dir.display()))
 }

@@ -1,4 +1,4 @@
-//! Bringing a cluster up, and keeping it until somebody has had enough.
+//! Starts a dev cluster and, in the foreground, runs it until the user stops it.
 
 use super::args::DevArgs;
 use super::process::Process;
@@ -26,7 +26,7 @@ pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Resul
         .and_then(|state| {
             let leader = runtime.block_on(ready::wait(home, &state.nodes))?;
             let text = banner::ready(home, &state, leader.as_ref(), begun.elapsed(), args.detach);
-            // Nobody may be there to read it; the cluster serves all the same.
+            // A closed stdout must not stop the cluster.
             let _ = std::io::stdout().write_all(text.as_bytes());
             Ok(())
         })
@@ -90,7 +90,7 @@ fn wait_for_orphans(known: &DevState) {
     }
 }
 
-/// A cluster that is there has its members and their ports.
+/// An existing cluster keeps its members and ports.
 fn same(args: &DevArgs, home: &ClusterDir, known: DevState) -> Result<Vec<DevMember>, Failure> {
     let count = known.nodes.len();
     if args.nodes.is_some_and(|asked| asked != count) {

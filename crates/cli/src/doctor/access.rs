@@ -1,4 +1,4 @@
-//! Who can reach the data, and for how long still.
+//! Checks access control and certificate expiry.
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
@@ -6,7 +6,7 @@ use super::finding::{Finding, Found, When};
 /// Certificates that end sooner should have been replaced.
 const DAYS_LEFT_MIN: i64 = 14;
 
-/// Listeners that give everything to whoever reaches them, or show what is sent to everybody on the way.
+/// Listeners that are exposed without authentication or without TLS.
 pub(super) fn open(cluster: &Cluster) -> Found {
     let has_users = cluster.cluster_health.has_users?;
     let Some(what) = cluster.cluster_health.exposure() else {
@@ -39,7 +39,7 @@ pub(super) fn without_roles(cluster: &Cluster) -> Found {
     Some(vec![Finding::new(When::OneDay, what, why, remedy)])
 }
 
-/// Certificates that clients will soon refuse, and an authority all of whose certificates they will.
+/// Node and CA certificates that have expired or expire soon.
 pub(super) fn certificates(cluster: &Cluster) -> Found {
     cluster.with_metrics().next()?;
     let known = cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.certificate?)));

@@ -1,4 +1,4 @@
-//! All checks, in the order in which equally bad things are told.
+//! Lists all checks. Findings of equal urgency are reported in this order.
 
 use super::facts::Cluster;
 use super::finding::{Check, DoctorReport};
@@ -42,7 +42,7 @@ const MACHINE: &[Check<MachineFacts>] = &[
     ("cpus", machine::cpus),
 ];
 
-/// What will hurt a cluster one day.
+/// Runs the cluster checks.
 pub(crate) fn cluster(facts: &Cluster) -> DoctorReport {
     let remark = "all nodes are on this machine, which is for development";
     DoctorReport::new(CLUSTER, facts, facts.is_for_development().then(|| remark.to_owned()))

@@ -1,25 +1,25 @@
-//! Disks that are slow, and processes that run out of files.
+//! Checks sync latency, free disk space and file descriptor usage.
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
 use crate::print::size;
 
-/// Syncs that take longer are felt by whoever writes, and by elections when they are many.
+/// Slower syncs delay writes noticeably and, if frequent, disturb elections.
 pub(super) const SLOW_SECONDS: f64 = 0.032;
 /// As long as a leader may be silent, about: etcd's own alert begins here.
 pub(super) const HALTING_SECONDS: f64 = 0.5;
 
-/// Fewer say nothing about the hundredth.
+/// The minimum sample count for a 99th percentile.
 const SYNCS_MIN: f64 = 200.0;
 
-/// Of the files that a process may open, what is nearly all.
+/// The share of the file descriptor limit that triggers a finding.
 const FILES_SHARE: f64 = 0.8;
 
-/// Of a disk, what is little, and what a member needs beside its data.
+/// The minimum free share of a disk, and the space that a member needs beside its data.
 const FREE_SHARE: f64 = 0.1;
 const SPARE_BYTES: f64 = 256.0 * 1024.0 * 1024.0;
 
-/// Members of whose syncs more than one of a hundred is slow, since they started.
+/// Members whose p99 sync latency since their start is high.
 pub(super) fn syncs(cluster: &Cluster) -> Found {
     let mut known = cluster.with_metrics().filter(|(_, it)| !it.syncs.is_empty()).peekable();
     known.peek()?;
@@ -39,7 +39,7 @@ pub(super) fn syncs(cluster: &Cluster) -> Found {
 
 const MEASURE: &str = "trimaran doctor --data-dir DIR";
 
-/// The longest time that more than one of a hundred takes longer than.
+/// The highest bucket bound that more than 1% of the syncs exceed.
 fn hundredth(syncs: &[(f64, f64)]) -> Option<f64> {
     let all = syncs.last().map(|(_, count)| *count).filter(|all| *all >= SYNCS_MIN)?;
     let slower = syncs.iter().filter(|(_, count)| all - count > all / 100.0);

@@ -1,4 +1,4 @@
-//! Whether all members have the same data at the same revision.
+//! Checks that all members have the same data at the same revision.
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};

@@ -1,4 +1,4 @@
-//! What is known of a cluster when it is judged.
+//! Holds the input of the cluster checks.
 
 use super::metrics::MemberMetrics;
 use crate::cluster_health::{ClusterHealth, NodeHealth};
@@ -6,20 +6,20 @@ use crate::server::urls::{is_loopback, joining};
 use client::wire::{HashKvResponse, StatusResponse};
 use std::collections::BTreeMap;
 
-/// What its members say, each of itself; who is in no table did not answer.
+/// What each member reported. A member that is missing from a map did not respond.
 pub(crate) struct Cluster {
     pub(crate) cluster_health: ClusterHealth,
     pub(crate) metrics: BTreeMap<u64, MemberMetrics>,
     /// Over `default` up to the same revision.
     pub(crate) hashes: BTreeMap<u64, HashKvResponse>,
-    /// Users without a role, if whoever asks may know.
+    /// Users without a role, if the caller may list them.
     pub(crate) without_roles: Option<Vec<String>>,
-    /// For how many days the authority holds that the caller trusts, if it names one.
+    /// Days until the client's trusted CA expires, if one is configured.
     pub(crate) authority: Option<i64>,
 }
 
 impl Cluster {
-    /// Those that answer, and what they say.
+    /// The responding members and their status.
     pub(super) fn responding(&self) -> impl Iterator<Item = (&NodeHealth, &StatusResponse)> {
         self.cluster_health.nodes.iter().filter_map(|node| Some((node, node.status.as_ref()?)))
     }
@@ -32,7 +32,7 @@ impl Cluster {
         self.cluster_health.nodes.iter().filter(|node| !node.member.is_learner)
     }
 
-    /// Those that tell their numbers.
+    /// The members that returned metrics.
     pub(super) fn with_metrics(&self) -> impl Iterator<Item = (&NodeHealth, &MemberMetrics)> {
         let nodes = self.cluster_health.nodes.iter();
         nodes.filter_map(|node| Some((node, self.metrics.get(&node.member.id)?)))
@@ -57,14 +57,14 @@ impl Cluster {
         if self.is_for_development() { command } else { format!("on another machine: {command}") }
     }
 
-    /// The newest revision of `default` that somebody has.
+    /// The newest revision of `default` on any member.
     pub(super) fn revision(&self) -> i64 {
         let revisions =
             self.responding().filter_map(|(_, status)| Some(status.header.as_ref()?.revision));
         revisions.max().unwrap_or_default()
     }
 
-    /// Whether nobody else could reach a member: they are on one machine on purpose.
+    /// Whether all peer URLs are loopback addresses, so the members share a machine on purpose.
     pub(super) fn is_for_development(&self) -> bool {
         let local = |node: &NodeHealth| node.member.peer_urls.first().is_some_and(|url| is_loopback(url));
         self.cluster_health.nodes.iter().all(local)

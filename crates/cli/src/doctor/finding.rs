@@ -1,6 +1,6 @@
-//! What is found, and how bad it is.
+//! Defines findings, their urgency and the report that collects them.
 
-/// When it hurts; what comes first is worse.
+/// The urgency of a finding, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum When {
     /// Something is wrong already.
@@ -11,13 +11,13 @@ pub(crate) enum When {
     OneDay,
 }
 
-/// One thing that needs a look.
+/// One problem that needs attention.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Finding {
     pub(crate) when: When,
-    /// What is so.
+    /// The observation.
     pub(crate) what: String,
-    /// Why that hurts.
+    /// Its consequence.
     pub(crate) why: String,
     /// What to do about it; a command where there is one.
     pub(crate) remedy: String,
@@ -37,10 +37,10 @@ impl Finding {
 /// What a check finds; `None` if too little is known to say anything.
 pub(super) type Found = Option<Vec<Finding>>;
 
-/// A question to the facts, with the name that scripts know it by.
+/// A check function and its name for scripts.
 pub(super) type Check<F> = (&'static str, fn(&F) -> Found);
 
-/// What all checks together say.
+/// The result of all checks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DoctorReport {
     /// How many checks there are.
@@ -49,7 +49,7 @@ pub(crate) struct DoctorReport {
     pub(crate) findings: Vec<(&'static str, Finding)>,
     /// Those for which too little is known.
     pub(crate) unknown: Vec<&'static str>,
-    /// What is to be said of everything.
+    /// A remark for the summary line.
     pub(crate) remark: Option<String>,
 }
 

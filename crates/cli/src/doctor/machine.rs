@@ -1,4 +1,4 @@
-//! Whether a machine, and a directory on it, can be a node's.
+//! Checks whether a machine and a data directory are suitable for a node.
 
 use super::disks::{HALTING_SECONDS, SLOW_SECONDS};
 use super::finding::{Finding, Found, When};
@@ -14,17 +14,17 @@ const SEGMENTS: u64 = 4;
 /// While a checkpoint is made there are two whole ones beside it.
 const CHECKPOINTS: u64 = 3;
 
-/// What is known of it. `None`, or nothing in a list: that could not be learnt.
+/// The input of the machine checks. `None` or an empty list means unknown.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MachineFacts {
     /// The directory, as it was named.
     pub(crate) dir: String,
     /// Why nothing can be written there.
     pub(crate) trouble: Option<String>,
-    /// Who has it.
+    /// The process that has locked the directory.
     pub(crate) holder: Option<String>,
     pub(crate) home: FileSystem,
-    /// What each of some small writes with its sync took, the shortest first.
+    /// The latencies of small synced writes, in ascending order.
     pub(crate) syncs: Vec<Duration>,
     /// Bytes that are free there or belong to the node that is there.
     pub(crate) space: Option<u64>,
@@ -32,7 +32,7 @@ pub(crate) struct MachineFacts {
     /// Files that a process may open.
     pub(crate) files: Option<u64>,
     pub(crate) cpus: Option<usize>,
-    /// Bytes of one file of the log, and of all data at most, unless a node is told otherwise.
+    /// The default segment size and quota, in bytes.
     pub(crate) segment: u64,
     pub(crate) quota: u64,
 }
@@ -52,7 +52,7 @@ pub(crate) enum FileSystem {
 }
 
 impl MachineFacts {
-    /// The time that so many of a hundred syncs took at most.
+    /// The sync latency at this percentile.
     fn sync(&self, hundredths: usize) -> Option<Duration> {
         let at = self.syncs.len().checked_sub(1)? * hundredths / 100;
         self.syncs.get(at).copied()

@@ -1,10 +1,10 @@
-//! Members that do not answer, lack something, or are behind.
+//! Checks for members that do not respond, report errors or lag.
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
 use crate::cluster_health::{NodeHealth, HealthState};
 
-/// So many entries behind, a member is not just about to catch up.
+/// A member that lags by more entries is not about to catch up.
 const LAG: u64 = 10_000;
 
 /// Those that do not answer.
@@ -21,7 +21,7 @@ pub(super) fn silent(cluster: &Cluster) -> Found {
             let remedy = format!("start it with --join {endpoint}, or: trimaran member remove {id:x}");
             return Finding::new(When::Now, what, why.clone(), remedy);
         }
-        // Without a majority nobody can be let go.
+        // Removing a member needs a majority.
         let remedy = match cluster.cluster_health.state {
             _ if node.misrouted_url.is_some() => node.misrouting_hint().unwrap_or_default(),
             HealthState::NoQuorum => "start it".to_owned(),

@@ -1,17 +1,17 @@
-//! What of a member's page of numbers (`/metrics`) is of interest here.
+//! Parses the values that the checks need from a member's `/metrics` page.
 
-/// Nothing of what a page does not say: members may be older, or etcd's.
+/// Every value is optional, because a member may run an older version or etcd.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(crate) struct MemberMetrics {
     pub(crate) version: Option<String>,
     pub(crate) clock: Option<Clock>,
     /// For how many seconds it has been running.
     pub(crate) age: Option<f64>,
-    /// Syncs of the log, by time: so many took no longer than so many seconds.
+    /// The histogram of log sync latency: (upper bound in seconds, cumulative count).
     pub(crate) syncs: Vec<(f64, f64)>,
     /// Bytes that a compaction would free.
     pub(crate) history: Option<f64>,
-    /// For how many seconds history is kept; 0: until somebody compacts it.
+    /// History retention in seconds; 0 if automatic compaction is off.
     pub(crate) history_kept: Option<f64>,
     /// Open files and sockets, and how many there may be.
     pub(crate) files: Option<(f64, f64)>,
@@ -21,11 +21,11 @@ pub(crate) struct MemberMetrics {
     pub(crate) certificate: Option<i64>,
 }
 
-/// A member's clock beside that of whoever asked, in seconds.
+/// The offset of a member's clock from the local one, in seconds.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Clock {
     pub(crate) ahead: f64,
-    /// It may be so much more or less: the answer took its time.
+    /// The uncertainty: half the round-trip time.
     pub(crate) unsure: f64,
 }
 

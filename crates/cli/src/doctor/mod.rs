@@ -1,4 +1,4 @@
-//! `trimaran doctor`: from facts to findings. Nothing is asked and nothing is printed here.
+//! Derives the findings of `trimaran doctor` from collected facts, without I/O.
 
 mod access;
 mod skew;

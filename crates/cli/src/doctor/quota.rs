@@ -1,24 +1,24 @@
-//! The room that data and history take, and the alarms that stand.
+//! Checks quota usage, history size and active alarms.
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
 use crate::print::size;
 use std::collections::BTreeSet;
 
-/// Of its quota in hundredths, what is nearly all.
+/// The percentage of the quota that triggers a finding.
 const NEARLY: u64 = 80;
 
 /// Without a quota, so much history is a lot.
 const HISTORY_BYTES: u64 = 512 << 20;
 
-/// What takes the room of `default`, in bytes.
+/// The space that `default` uses, in bytes.
 struct QuotaUsage {
     held: u64,
     /// What of it a compaction would free.
     history: u64,
-    /// Whether history goes by itself; `None` if nobody says so.
+    /// Whether automatic compaction is on; `None` if unknown.
     auto_compacts: Option<bool>,
-    /// The smallest there is.
+    /// The smallest quota of any member.
     quota: Option<u64>,
 }
 
@@ -37,7 +37,7 @@ impl QuotaUsage {
         }
     }
 
-    /// How there is more of it.
+    /// How to gain space.
     fn remedy(&self, cluster: &Cluster) -> String {
         let larger = self.quota.unwrap_or_default().saturating_mul(2);
         match 2 * self.history > self.held {
@@ -47,7 +47,7 @@ impl QuotaUsage {
     }
 }
 
-/// Alarms that somebody has to call off. All members say the same of them.
+/// Active alarms. All members report the same ones.
 pub(super) fn alarms(cluster: &Cluster) -> Found {
     let errors = cluster.responding().flat_map(|(_, status)| &status.errors);
     let alarms: BTreeSet<(u64, &str)> = errors.filter_map(|error| alarm(error)).collect();
@@ -84,7 +84,7 @@ fn alarm(error: &str) -> Option<(u64, &str)> {
     Some((id.parse().ok()?, kind.trim()))
 }
 
-/// Keyspaces and shards that are nearly full. History that goes by itself is no load.
+/// Keyspaces and shards near their quota. History does not count if it is compacted automatically.
 pub(super) fn quota(cluster: &Cluster) -> Found {
     let usage = QuotaUsage::of(cluster);
     let Some(quota) = usage.quota else { return Some(Vec::new()) };
@@ -108,8 +108,8 @@ pub(super) fn quota(cluster: &Cluster) -> Found {
     Some(findings.collect())
 }
 
-/// History that nobody forgets, or not fast enough. Left to itself it takes half of the quota
-/// at most; where that is off somebody may compact, and then there is little.
+/// History that is not compacted, or too slowly. Automatic compaction keeps it within half of the quota. If that is
+/// off, a client may compact instead, which leaves little history.
 pub(super) fn history(cluster: &Cluster) -> Found {
     let QuotaUsage { history, auto_compacts, quota, .. } = QuotaUsage::of(cluster);
     let auto_compacts = auto_compacts?;

@@ -1,4 +1,4 @@
-//! Shards: who leads them, how many copies there are, and where.
+//! Checks the leaders, replica counts and placement of shards.
 
 use super::facts::{Cluster, host};
 use super::finding::{Finding, Found, When};
@@ -6,7 +6,7 @@ use crate::cluster_health::{NodeHealth, KeyspaceHealth};
 use client::own::{Keyspace, Shard};
 use std::collections::BTreeSet;
 
-/// As many copies as bear the loss of one.
+/// The replica count that tolerates one failure.
 const COPIES: usize = 3;
 
 /// Shards that cannot be written: without a majority, or without a leader.
@@ -103,7 +103,7 @@ pub(super) fn hosts(cluster: &Cluster) -> Found {
             more => format!("{} shards of {name} have copies on one machine", more + 1),
         };
         let why = "that machine takes them together, and others have none";
-        // Who holds it already first: what stays is not copied.
+        // Prefer the current holders, to avoid copying.
         let holds = |node: &&&NodeHealth| shard.nodes.contains(&node.member.id);
         let order = eligible.iter().filter(holds).chain(eligible.iter().filter(|node| !holds(node)));
         let mut taken = BTreeSet::new();
@@ -118,7 +118,7 @@ pub(super) fn hosts(cluster: &Cluster) -> Found {
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
 
-/// So many seconds after a member has started, others may still lead what it will.
+/// For this many seconds after a member starts, leadership may still be unbalanced.
 const SETTLING: f64 = 60.0;
 
 /// Members that lead more than twice their share of many shards.

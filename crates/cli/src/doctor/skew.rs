@@ -1,11 +1,11 @@
-//! What should be the same at all members: the time, and the program.
+//! Checks for clock skew and version skew between members.
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
 use super::metrics::Clock;
 use std::collections::BTreeMap;
 
-/// Clocks that are kept right differ by thousandths of this.
+/// Synchronized clocks differ by milliseconds.
 const APART_SECONDS: f64 = 1.0;
 
 /// Clocks that differ for certain, however long the answers took.

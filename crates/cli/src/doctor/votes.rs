@@ -1,10 +1,10 @@
-//! Who votes: how many, on how many machines, and who could.
+//! Checks the number and placement of voters, and finds learners to promote.
 
 use super::facts::{Cluster, host};
 use super::finding::{Finding, Found, When};
 use std::collections::BTreeMap;
 
-/// So many entries behind a learner has all but the last moments.
+/// A learner within this many entries counts as caught up.
 const NEAR: u64 = 1000;
 
 /// One voter, or an even number of them.
@@ -35,7 +35,7 @@ pub(super) fn count(cluster: &Cluster) -> Found {
     Some(found.into_iter().collect())
 }
 
-/// Voters that one dead machine takes together. Where nobody else can reach them that is meant.
+/// Voters that share a machine, except in a development cluster.
 pub(super) fn machines(cluster: &Cluster) -> Found {
     if cluster.is_for_development() {
         return Some(Vec::new());

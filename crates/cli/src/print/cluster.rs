@@ -1,4 +1,4 @@
-//! Members, how each of them is, and their alarms.
+//! Formats member lists, endpoint status, hashes, health and alarms.
 
 use super::format::{Format, Lines};
 use super::object::Object;
@@ -7,11 +7,11 @@ use super::{fields, go, json};
 use client::wire::{AlarmResponse, HashKvResponse, Member, MemberListResponse, StatusResponse};
 use std::time::Duration;
 
-/// What one member says of itself.
+/// The status of one endpoint.
 pub(crate) struct EndpointStatus {
     pub(crate) endpoint: String,
     pub(crate) answer: StatusResponse,
-    /// What it speaks, if that was asked for: etcdctl has no such word.
+    /// The consensus protocol, if requested. etcdctl has no such field.
     pub(crate) protocol: Option<String>,
 }
 
@@ -217,7 +217,7 @@ fn hash_fields(hash: &Hash) -> String {
     out
 }
 
-/// Only those that are well with `simple`: the others are said on stderr.
+/// The `simple` format lists only healthy endpoints; the others go to stderr.
 pub(crate) fn health(format: Format, all: &[Health]) -> Vec<u8> {
     let rows: Vec<[String; 4]> = all.iter().map(health_row).collect();
     match format {

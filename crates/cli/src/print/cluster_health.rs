@@ -1,4 +1,4 @@
-//! How a whole cluster is, on one screen.
+//! Formats the output of `status`.
 
 use super::format::{Format, Lines};
 use super::go::size;
@@ -11,7 +11,7 @@ const NODE_TITLES: [&str; 6] = ["Node", "Address", "State", "Shards", "Leads", "
 const KEYSPACE_TITLES: [&str; 7] =
     ["Keyspace", "Protocol", "Shards", "Led", "Moving", "Spare", "Data"];
 
-/// How it is in a sentence, then what is wrong, a line each.
+/// A one-line summary, then one line per problem.
 pub(crate) fn headline(cluster_health: &ClusterHealth) -> String {
     let mut out = match (cluster_health.state, cluster_health.spare) {
         (HealthState::Unknown, _) => "unknown: nobody says whether everything can be written\n".into(),
@@ -80,7 +80,7 @@ const fn word(state: HealthState) -> &'static str {
     }
 }
 
-/// What a silent member would have to say is `-`.
+/// The unknown values of an unresponsive member are `-`.
 fn node_row(node: &NodeHealth, cluster_health: &ClusterHealth) -> [String; 6] {
     let id = node.member.id;
     let (name, address) = (node.name(), address(&node.member.client_urls));

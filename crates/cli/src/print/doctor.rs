@@ -1,4 +1,4 @@
-//! What will hurt one day, for people and for scripts.
+//! Formats the report of `doctor`.
 
 use super::format::{Format, Lines};
 use super::object::{Object, escaped};
@@ -33,7 +33,7 @@ pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
     }
 }
 
-/// Lists are there though empty: whoever counts findings need not ask whether there are any.
+/// Empty lists are included, so that scripts need not test for them.
 fn json(report: &DoctorReport, rows: &[[String; 5]]) -> Object {
     let list = |all: Vec<String>| format!("[{}]", all.join(","));
     let mut object = Object::default();

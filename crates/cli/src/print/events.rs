@@ -1,4 +1,4 @@
-//! What happened, a line each.
+//! Formats cluster events, one per line.
 
 use super::format::{Format, Lines};
 use super::object::Object;

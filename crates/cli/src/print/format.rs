@@ -1,4 +1,4 @@
-//! The forms that an answer can be printed in.
+//! Defines the output formats.
 
 use crate::failure::Failure;
 

@@ -1,4 +1,4 @@
-//! Numbers as Go and its libraries write them.
+//! Formats durations and sizes as Go and its libraries do.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Keyspaces and their shards.
+//! Formats lists of keyspaces, shards and nodes.
 
 use super::format::Format;
 use super::go::size;

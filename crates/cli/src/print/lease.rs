@@ -1,4 +1,4 @@
-//! Leases.
+//! Formats lease responses.
 
 use super::format::Lines;
 use super::object::{Object, base64};
@@ -36,7 +36,7 @@ pub(super) fn revoke(format: Lines, id: i64, answer: &LeaseRevokeResponse) -> Ve
     }
 }
 
-/// A lease that is gone is said to be, whatever the format.
+/// Formats a keep-alive response. A TTL that is not positive means that the lease is gone.
 pub(super) fn keep_alive(format: Lines, answer: &LeaseKeepAliveResponse) -> Vec<u8> {
     let LeaseKeepAliveResponse { header, id, ttl } = answer;
     match format {

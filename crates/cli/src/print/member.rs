@@ -1,4 +1,4 @@
-//! Members that came, went or changed.
+//! Formats the responses to membership changes.
 
 use super::cluster::{MEMBER_TITLES, member_fields, member_json, member_row};
 use super::format::{Format, Lines};

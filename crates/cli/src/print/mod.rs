@@ -1,4 +1,4 @@
-//! Answers as text, byte for byte as etcdctl prints them: scripts look.
+//! Formats responses byte for byte as etcdctl does, because scripts parse the output.
 
 mod cluster;
 mod cluster_health;

@@ -1,4 +1,4 @@
-//! Objects of JSON, as Go writes them: what holds nothing is left out.
+//! Builds JSON objects as Go does, omitting empty fields.
 
 use serde_json::Value;
 

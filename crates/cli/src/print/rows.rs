@@ -1,11 +1,10 @@
-//! Rows of words under titles.
+//! Formats rows with column titles in any output format.
 
 use super::format::{Format, Lines};
 use super::object::Object;
 use super::table::table;
 use std::fmt::Write;
 
-/// In any format, the answer alone.
 pub(super) fn print<const N: usize>(
     format: Format,
     titles: [&str; N],

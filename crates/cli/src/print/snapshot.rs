@@ -1,5 +1,4 @@
-//! What a backup holds: that of one keyspace in the columns of etcdctl, that of several as a row for
-//! each shard.
+//! Formats the status of a backup: etcdctl's columns for one keyspace, a row per shard for several.
 
 use super::format::{Format, Lines};
 use super::object::Object;

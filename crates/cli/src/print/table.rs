@@ -1,4 +1,4 @@
-//! Tables in etcdctl's manner: ASCII lines, titles in the middle, cells at the right.
+//! Draws tables as etcdctl does: ASCII borders, centred titles, right-aligned cells.
 
 /// A table. Every row has as many cells as there are titles.
 pub(super) fn table<const N: usize>(titles: [&str; N], rows: &[[String; N]]) -> Vec<u8> {
@@ -31,7 +31,7 @@ fn rule(widths: &[usize]) -> String {
     format!("+{}+\n", dashes.join("+"))
 }
 
-/// `left` says how much of the room that is left over stands before the text.
+/// `left` returns the part of the padding that precedes the text.
 fn line(cells: &[String], widths: &[usize], left: impl Fn(usize) -> usize) -> String {
     let padded = cells.iter().zip(widths).map(|(cell, widest)| {
         let padding = widest.saturating_sub(width(cell));

@@ -1,4 +1,4 @@
-//! What a transaction came to, and the answer to each of its operations.
+//! Formats the outcome of a transaction and the response to each operation.
 
 use super::object::Object;
 use super::{fields, json, simple};

@@ -1,4 +1,4 @@
-//! Users and roles.
+//! Formats the responses of `auth`, `user` and `role`.
 
 use super::format::Lines;
 use super::object::{Object, escaped};

@@ -1,4 +1,4 @@
-//! The words of `unsafe-recover`, raw.
+//! Defines the arguments of `unsafe-recover`.
 
 use clap::Parser;
 use std::path::PathBuf;

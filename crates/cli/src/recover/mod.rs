@@ -1,5 +1,4 @@
-//! `trimaran unsafe-recover`: a new cluster from the data of one that has lost its majority for
-//! good.
+//! `trimaran unsafe-recover`: creates a new cluster from the data of one that has permanently lost its majority.
 
 mod args;
 
@@ -72,7 +71,7 @@ fn next_steps(args: &RecoverArgs, into: &Path) -> String {
     )
 }
 
-/// Whoever looks into the directory later finds how it came to be.
+/// Records in the new data directory how it was created.
 fn keep(into: &Path, report: &str) -> Result<(), Failure> {
     let file = into.join("unsafe-recover.txt");
     std::fs::write(&file, report)

@@ -1,4 +1,4 @@
-//! The words of `ring`, raw.
+//! Defines the arguments of `ring`.
 
 use super::node::Spec;
 use clap::Parser;

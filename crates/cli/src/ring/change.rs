@@ -1,4 +1,4 @@
-//! What was, what will be, and the names of who is in it.
+//! Computes the shard placement before and after nodes join or leave.
 
 use super::args::RingArgs;
 use super::node::Spec;
@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 
 /// A keyspace before and after nodes come or go.
 pub(super) struct RingChange {
-    /// Who is there before or after, in the order in which they were named.
+    /// All old and new nodes, in command-line order.
     pub(super) nodes: Vec<RingMember>,
     /// How many of them were there before.
     pub(super) old: usize,
     pub(super) before: Plan,
     pub(super) map: ShardMap,
-    /// If somebody comes or goes.
+    /// `None` if no node joins or leaves.
     pub(super) after: Option<Plan>,
 }
 
@@ -57,7 +57,7 @@ impl RingChange {
         }
         let old: Vec<Node> = nodes.iter().filter(|it| !it.comes).map(|it| it.node).collect();
         let new = vec![Placed::default(); args.shards];
-        // Refused before it is planned: a plan for any number would take any time.
+        // Validate the shard count first, because planning time grows with it.
         ShardMap::new(new.clone()).map_err(|why| refuse(why.to_string()))?;
         let before = plan(&old, &new, args.replicas).map_err(|why| refuse(why.to_string()))?;
         let map = ShardMap::new(before.shards.clone()).map_err(|why| refuse(why.to_string()))?;
@@ -77,7 +77,7 @@ impl RingChange {
         self.after.as_ref().unwrap_or(&self.before)
     }
 
-    /// Who is there then.
+    /// The nodes that remain after the change.
     pub(super) fn present(&self) -> impl Iterator<Item = &RingMember> {
         self.nodes.iter().filter(|it| it.node.stays)
     }

@@ -1,4 +1,4 @@
-//! The plan for programs.
+//! Formats a placement plan as JSON.
 
 use super::change::RingChange;
 use cluster::place::Placed;

@@ -1,4 +1,4 @@
-//! `trimaran ring`: where shards would be, without a cluster.
+//! `trimaran ring`: plans shard placement offline.
 
 mod args;
 mod change;

@@ -1,4 +1,4 @@
-//! A node as it is named on the command line.
+//! Parses a node argument of `ring`.
 
 use cluster::place::WEIGHT_MAX;
 

@@ -1,5 +1,5 @@
-//! The plan as a picture: a row for each node, a column for each shard, and beside them how
-//! much each node has of what is its share.
+//! Draws a placement plan as SVG: a row per node, a column per shard, and a bar for each node's load relative to its
+//! fair share.
 
 use super::change::{RingChange, RingMember, load};
 use cluster::place::{NodeId, Placed};

@@ -1,4 +1,4 @@
-//! The plan in words: who has how much, and what moves.
+//! Formats a placement plan as text: the load of each node and the moves.
 
 use super::change::{RingChange, NodeLoad, RingMember, load};
 use cluster::map::slot;
@@ -6,7 +6,7 @@ use cluster::place::{Excess, Placed};
 use cluster::plan::Plan;
 use std::fmt::Write;
 
-/// With more shards than these only their sum is told; JSON has all.
+/// Above this count only totals are printed; JSON lists every shard.
 const SHARDS_MAX: usize = 64;
 
 pub(super) fn text(change: &RingChange, key: Option<&str>) -> String {

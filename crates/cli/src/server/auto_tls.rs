@@ -1,4 +1,4 @@
-//! `--auto-tls`: a certificate for clients that is made when the node starts, and made anew before it ends.
+//! `--auto-tls`: creates a certificate for the client port at startup, or renews one that expires soon.
 
 use super::urls::address_of;
 use crate::failure::Failure;
@@ -43,7 +43,7 @@ fn lasts(own: &KeyPair, hosts: &[String]) -> bool {
         })
 }
 
-/// Every host at which clients are told to find this node, or it listens.
+/// The hosts of all advertised and listening client URLs.
 fn hosts(config: &ServerConfig) -> Vec<String> {
     let advertised = config.advertise_client_urls.iter().map(|url| {
         let address = address_of(url);

@@ -1,8 +1,8 @@
-//! What a node says when it starts: one block that can be read.
+//! Formats the startup banner of a node.
 
 use server::config::ServerConfig;
 
-/// The block, for stdout.
+/// The banner, for stdout.
 pub(crate) fn of(config: &ServerConfig) -> String {
     let members = match config.initial_cluster.len() {
         0 => "goes on with its data".to_owned(),
@@ -30,7 +30,7 @@ pub(crate) fn of(config: &ServerConfig) -> String {
     )
 }
 
-/// Who can read and change what is here.
+/// A summary of the TLS settings.
 fn secured(config: &ServerConfig) -> &'static str {
     let peers = config.listen_peer.iter().all(|listen| listen.secure);
     let clients = config.listen_client.iter().all(|listen| listen.secure);

@@ -1,4 +1,4 @@
-//! The flags of `server` that there are: etcd's names, raw.
+//! Defines the supported flags of `server`, with etcd's names and unparsed values.
 
 use super::tls_flags::TlsArgs;
 use super::users_flags::UsersArgs;

@@ -1,4 +1,4 @@
-//! A node that ends when its dev cluster's foreground ends, however that ended.
+//! Stops a node when the foreground process of its dev cluster exits for any reason.
 
 use crate::dev::process::Process;
 use crate::failure::Failure;

@@ -1,4 +1,4 @@
-//! Joining a cluster that is there: any member of it says all that a new node must know.
+//! Joins an existing cluster through any of its members.
 
 use super::urls::is_loopback;
 use crate::failure::Failure;
@@ -40,7 +40,7 @@ async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining,
     loop {
         match attempt((&client, endpoints), config).await {
             Ok(joining) => return joining,
-            // Its users decide who may do that.
+            // Retrying cannot fix a denied request.
             Err(why) if why.is_denied() => return Err(refused(&why)),
             Err(why) if Instant::now() >= until => {
                 return Err(Failure::from(why).while_doing("join the cluster"));
@@ -72,7 +72,7 @@ fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
     transport::from_files(Files { own, authorities, revoked: None }, true)
 }
 
-/// One round. What would not change by waiting is said at once.
+/// One attempt. The inner error is permanent; the outer one may be retried.
 async fn attempt(
     (client, endpoints): (&Client, &str),
     config: &ServerConfig,
@@ -83,7 +83,7 @@ async fn attempt(
         member.peer_urls.iter().any(|url| config.initial_advertise_peer_urls.contains(url))
     };
     let (me, members) = match answer.members.iter().find(here) {
-        // Let in before, and not started: perhaps by this very command.
+        // Added earlier but never started, perhaps by this same command.
         Some(member) if member.name.is_empty() => (member.id, answer.members.clone()),
         Some(member) => return Ok(Err(known(member, "is reached where this node is", endpoints))),
         None => {
@@ -107,8 +107,7 @@ async fn attempt(
     Ok(Ok(Joining::new(cluster, me, protocol, members.into_iter().map(to_node).collect())))
 }
 
-/// A member that was started with another disk has made promises that this node does not
-/// know: it must go first.
+/// A member that ran with another disk has made promises that this node does not know, so it must be removed first.
 fn known(member: &Member, what: &str, endpoints: &str) -> Failure {
     let Member { id, name, .. } = member;
     Failure::error(format!(
@@ -118,8 +117,7 @@ fn known(member: &Member, what: &str, endpoints: &str) -> Failure {
     ))
 }
 
-/// Members on several machines must not call each other where every machine finds itself: one that was
-/// let in so would count and never be reached.
+/// Rejects a mix of loopback and other peer URLs: such a member would count in quorums but be unreachable.
 fn unreachable(members: &[Member], own: &[String]) -> Option<Failure> {
     let local = |urls: &[String]| urls.iter().all(|url| is_loopback(url));
     let (here, there) = (local(own), members.iter().find(|member| !local(&member.peer_urls)));

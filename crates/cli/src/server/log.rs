@@ -1,5 +1,4 @@
-//! Where the server's log goes: stderr, for people on a terminal, JSON with
-//! etcd's keys elsewhere.
+//! Sets up logging to stderr: text on a terminal, otherwise JSON with etcd's keys.
 
 mod limit;
 mod sink;
@@ -72,7 +71,7 @@ impl<'a> MakeWriter<'a> for LineWriterFactory {
         LineWriter { sink: &self.sink, admitted: Some(0) }
     }
 
-    /// Whoever wants to see every step gets all of them.
+    /// Debug and trace events are not rate-limited.
     fn make_writer_for(&'a self, about: &Metadata<'_>) -> LineWriter<'a> {
         let limited = *about.level() <= Level::INFO;
         let admit = || self.limit.admit(about.callsite(), Instant::now());

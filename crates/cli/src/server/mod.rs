@@ -1,4 +1,4 @@
-//! `server`: run one node, told in etcd's words.
+//! `server`: runs one node, configured with etcd's flags.
 
 mod auto_tls;
 mod banner;
@@ -33,7 +33,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     unsupported::refuse_variables(&env::ProcessEnv)?;
     let resolved = resolve::resolve(&args, &env::ProcessEnv)?;
     if args.own_session {
-        // It fails only for one who leads a session already: then all is well.
+        // It fails only if the process already leads a session, which is fine.
         let _ = rustix::process::setsid();
     }
     if let Some(guardian) = &args.die_with {
@@ -43,7 +43,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     for name in unsupported::unknown_variables(&env::ProcessEnv) {
         tracing::warn!(name, "a variable that is no flag of etcd's was ignored");
     }
-    // Nobody may be there to read it; that is no reason not to serve.
+    // A closed stdout must not stop the node.
     let _ = std::io::stdout().write_all(banner::of(&resolved.config).as_bytes());
     let mut config = resolved.config;
     warn_of_loopback(&config);
@@ -57,7 +57,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     stop::serve(config)
 }
 
-/// Whoever names certificates believes that they are used.
+/// Warns if certificates are configured but a listener does not use TLS.
 fn warn_of_unused(config: &ServerConfig) {
     for (flag, listen, tls) in [
         ("listen-client-urls", &config.listen_client, &config.client_tls),
@@ -72,7 +72,7 @@ fn warn_of_unused(config: &ServerConfig) {
     }
 }
 
-/// Members on several machines that all say `localhost` cannot be told apart by their clients.
+/// Warns if a member of a multi-machine cluster advertises only loopback client URLs.
 fn warn_of_loopback(config: &ServerConfig) {
     let ServerConfig { listen_peer, advertise_client_urls: advertised, .. } = config;
     let alone = listen_peer.iter().all(|listen| listen.address.ip().is_loopback());

@@ -1,8 +1,8 @@
-//! How much is enough, in the words of `--quorums` and `--votes`.
+//! Parses `--quorums` and `--votes`.
 
 use server::config::QuorumSpec;
 
-/// `4/2` and `n1=2,n3=1`; nothing if neither was said.
+/// Parses `4/2` and `n1=2,n3=1`; `None` if neither is given.
 pub(super) fn read(
     thresholds: Option<&str>,
     votes: Option<&str>,

@@ -1,4 +1,4 @@
-//! From flags and variables to what the server is told, once.
+//! Resolves flags and environment variables into the server configuration.
 
 use super::flags::ServerArgs;
 use super::settings::Settings;
@@ -11,22 +11,22 @@ use server::config::{Keepalive, Listen, ProtocolKind, ServerConfig, has_node, na
 use std::time::Duration;
 use tls::Options;
 
-/// Longer than this no follower waits (etcd's bound).
+/// The maximum election timeout (etcd's bound).
 const ELECTION_MAX: Duration = Duration::from_secs(50);
 /// An election takes at least so many heartbeats (etcd's bound).
 const HEARTBEATS_PER_ELECTION: u32 = 5;
 /// Notices of progress do not come more often (etcd's bound).
 const NOTICES_MIN: Duration = Duration::from_millis(100);
-/// What gRPC's servers allow if nobody says anything else.
+/// The default of gRPC servers.
 const GRPC_KEEPALIVE_MIN: Duration = Duration::from_secs(300);
-/// A node that is away for less is restarted.
+/// A shorter absence may be just a restart.
 const REPLACE_AFTER_MIN: Duration = Duration::from_secs(5);
 
-/// A server, and how much it says.
+/// The server configuration and the startup options.
 #[derive(Debug)]
 pub(crate) struct Resolved {
     pub(crate) config: ServerConfig,
-    /// Whether the cluster is there before this node, which has no data yet.
+    /// Whether this node has no data and joins an existing cluster.
     pub(crate) joins: bool,
     /// Members of the cluster to join.
     pub(crate) join: Option<String>,
@@ -45,15 +45,15 @@ pub(crate) fn resolve(
     let mut config = config(args, &settings).map_err(Failure::arguments)?;
     let join = settings.of(&args.join, "join");
     let auto_tls = security::auto(&args.tls, &settings).map_err(Failure::arguments)?;
-    // Whoever has data goes on with that, whatever it is told of the beginning: as with etcd, the same
-    // words start a node for years, while members come, go and move.
+    // A node with data ignores the bootstrap flags. As with etcd, the same command line keeps working while the
+    // membership changes.
     let joins = !has_node(&config.data_dir)
         && (begin(&mut config, args, &settings).map_err(Failure::arguments)? || join.is_some());
     Ok(Resolved { config, joins, join, log_level, auto_tls })
 }
 
-/// The node whose data directory is restored: what a server that is told the same
-/// words will be, so that it finds itself in it.
+/// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
+/// finds its own identity there.
 pub(crate) fn restored(
     args: &RestoreArgs,
     environment: &dyn Environment,
@@ -78,7 +78,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     let name = settings.of(&args.name, "name");
     let home = format!("{}.trimaran", name.as_deref().unwrap_or("default"));
     let data_dir = settings.text(&args.data_dir, "data-dir", &home);
-    // A node is not renamed because nobody says its name.
+    // Without `--name`, keep the name in the data directory.
     let name = name.or_else(|| name_in(data_dir.as_ref())).unwrap_or_else(|| "default".to_owned());
     let clients = settings.listen(&args.listen_client_urls, "listen-client-urls", 2379)?;
     let peers = settings.listen(&args.listen_peer_urls, "listen-peer-urls", 2380)?;
@@ -143,7 +143,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     Ok(config)
 }
 
-/// How the cluster of a node without data begins. Says whether it is there already.
+/// Resolves the bootstrap flags of a node without data. Returns whether the cluster already exists.
 fn begin(
     config: &mut ServerConfig,
     args: &ServerArgs,
@@ -203,7 +203,7 @@ fn protocol(text: &str) -> Result<ProtocolKind, String> {
     })
 }
 
-/// Who reaches an address where no certificate is asked for may read and change everything.
+/// Rejects a non-loopback listener without authentication over TLS, which would give full access to the network.
 fn require_loopback(flag: &str, listen: &[Listen], asks: bool) -> Result<(), String> {
     let mut unchecked = listen.iter().filter(|it| !(it.secure && asks));
     let open = unchecked.find(|it| !it.address.ip().is_loopback());

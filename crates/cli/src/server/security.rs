@@ -1,4 +1,4 @@
-//! What the flags about certificates mean together.
+//! Resolves and validates the TLS flags.
 
 use super::settings::Settings;
 use super::tls_flags::TlsArgs;
@@ -91,7 +91,7 @@ fn client(
         };
     }
     let revoked = settings.of(&args.client_crl_file, "client-crl-file").map(PathBuf::from);
-    // As with etcd, authorities for clients mean that clients are asked.
+    // As in etcd, a trusted CA implies that client certificates are required.
     let role = Role::Server { client_certificates: authorities.is_some() };
     let files = Files { own, authorities, revoked };
     Ok(Some(Options { files, rules: rules.clone(), role }))

@@ -1,4 +1,4 @@
-//! What the flags and the environment set: looked up by the name of a flag.
+//! Looks up a server setting by flag name, in the flags and the environment.
 
 use super::flags::milliseconds;
 use super::urls;
@@ -6,7 +6,7 @@ use crate::env::{Environment, resolve_option};
 use server::config::Listen;
 use std::time::Duration;
 
-/// Where one listens, as it was said and as the system wants it.
+/// Listen URLs and their socket addresses.
 pub(super) struct Listening {
     pub(super) urls: Vec<String>,
     pub(super) places: Vec<Listen>,
@@ -45,7 +45,7 @@ impl Settings<'_> {
         let mut listen = Listening { urls: Vec::new(), places: Vec::new() };
         for url in urls::parse(name, &text)? {
             let place = urls::listen(name, &url)?;
-            // `localhost` and 127.0.0.1 are one place, which can be listened at once.
+            // `localhost` and 127.0.0.1 are the same address, which can be bound only once.
             if !listen.places.contains(&place) {
                 listen.urls.push(url);
                 listen.places.push(place);
@@ -54,8 +54,8 @@ impl Settings<'_> {
         Ok(listen)
     }
 
-    /// Where others find this node: where it listens, unless that is everywhere. An address that only
-    /// this machine reaches leads others to themselves, so it is named only if there is no other.
+    /// The URLs to advertise. They default to the listen URLs, unless one is a wildcard. Loopback URLs are useless to
+    /// other machines, so they are used only if there are no others.
     pub(super) fn advertise(
         &self,
         flag: &Option<String>,

@@ -1,4 +1,4 @@
-//! Serving until a signal says that it is enough.
+//! Runs the server until a termination signal arrives.
 
 use crate::failure::Failure;
 use crate::stop::Stop;

@@ -1,4 +1,4 @@
-//! The flags of `server` about certificates: etcd's names, raw.
+//! Defines the TLS flags of `server`, with etcd's names and unparsed values.
 
 use clap::Args;
 

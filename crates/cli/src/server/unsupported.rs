@@ -1,7 +1,7 @@
-//! What etcd's server can be told and this one cannot yet: refused by name.
+//! Rejects etcd's unimplemented server flags by name.
 //!
-//! Whoever sets a flag relies on it. To ignore one silently would be a lie, and
-//! an "unknown flag" would send its reader to look for a spelling mistake.
+//! An operator who sets a flag relies on it, so it must not be ignored. An "unknown flag" error would suggest a
+//! spelling mistake.
 
 use super::flags::ServerArgs;
 use crate::env::{Environment, variable};

@@ -1,4 +1,4 @@
-//! etcd's URLs: where to listen, and where to be found.
+//! Parses etcd's listen and advertise URLs.
 
 use server::config::Listen;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -8,14 +8,14 @@ pub(crate) fn address_of(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
 }
 
-/// Whether an address, with or without `http://`, leads every machine to itself.
+/// Whether an address, with or without a scheme, is a loopback address.
 pub(crate) fn is_loopback(address: &str) -> bool {
     let address = address_of(address);
     ["localhost:", "127.", "[::1]"].iter().any(|host| address.starts_with(host))
 }
 
-/// What makes another node join the cluster that a member serves at `endpoint`. On another machine it says
-/// its own address, so that the members find it there.
+/// The command that joins a new node through `endpoint`. A node on another machine must give its own address, so that
+/// the members can reach it.
 pub(crate) fn joining(endpoint: &str) -> String {
     let start = format!("trimaran server --name NAME --join {endpoint}");
     if endpoint.starts_with("https://") {

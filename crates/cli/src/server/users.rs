@@ -1,4 +1,4 @@
-//! How users are known, and what is written down of what they do: what the flags mean.
+//! Resolves the authentication and audit flags.
 
 use super::settings::Settings;
 use super::users_flags::UsersArgs;

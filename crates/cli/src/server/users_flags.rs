@@ -1,4 +1,4 @@
-//! The flags about users and their rights, raw.
+//! Defines the authentication and audit flags of `server`.
 
 use clap::Args;
 

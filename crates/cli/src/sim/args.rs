@@ -1,4 +1,4 @@
-//! The words of `sim`, raw.
+//! Defines the arguments of `sim`.
 
 use crate::duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};

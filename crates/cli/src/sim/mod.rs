@@ -1,4 +1,4 @@
-//! `sim`: the cluster in a world made from a seed.
+//! `sim`: runs the deterministic simulator.
 
 mod args;
 mod progress;
@@ -169,7 +169,7 @@ fn shrink(args: &ShrinkArgs) -> Result<(), Failure> {
 /// A file to draw into, and its name.
 type Page = (PathBuf, File);
 
-/// Whoever cannot have the picture wants to know before the run.
+/// Opens the output files before the run, to fail early.
 fn pages(args: &RunArgs) -> Result<[Option<Page>; 2], Failure> {
     let page = |path: &Option<PathBuf>| path.as_deref().map(open).transpose();
     Ok([page(&args.html)?, page(&args.svg)?])
@@ -194,7 +194,7 @@ fn print(text: &str) -> Result<(), Failure> {
     writeln!(std::io::stdout(), "{}", text.trim_end()).map_err(|error| Failure::io("print", &error))
 }
 
-/// How a run that was told ends.
+/// The result at the end of a trace.
 fn passed(report: &Report) -> String {
     match report.violations.as_slice() {
         [] => "passed: every promise was kept".into(),

@@ -1,5 +1,4 @@
-//! What a run costs, and how far it is: said on stderr, so that what is printed
-//! depends on the seed alone.
+//! Reports the progress and CPU cost of a simulation on stderr, so that stdout depends only on the seed.
 
 use crate::note;
 use rustix::time::{ClockId, clock_gettime};
@@ -14,7 +13,7 @@ use std::time::{Duration, Instant};
 /// The processor time of this process, counted from a moment on.
 pub(super) struct CpuTimer(Duration);
 
-/// What was done, and for how much of it.
+/// The work done and its CPU time.
 pub(super) struct Spent {
     operations: u64,
     /// Operations that were answered with what was asked for, or with a true refusal.
@@ -75,7 +74,7 @@ impl fmt::Display for Spent {
     }
 }
 
-/// A line on the terminal that says how far it is; silent elsewhere.
+/// A progress line, shown only on a terminal.
 pub(super) struct Ticker {
     terminal: bool,
     begun: Instant,
@@ -94,7 +93,7 @@ impl Ticker {
         self.show(|| line(progress, self.begun.elapsed()));
     }
 
-    /// Says something now and then.
+    /// Updates the line, at most once per `TICK`.
     pub(super) fn show(&self, show: impl FnOnce() -> String) {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if self.terminal && last.elapsed() >= TICK {
@@ -103,7 +102,7 @@ impl Ticker {
         }
     }
 
-    /// The line goes.
+    /// Clears the line.
     pub(super) fn end(&self) {
         if self.terminal {
             note::write(format_args!("\r\x1b[K"));

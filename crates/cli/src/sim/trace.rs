@@ -1,4 +1,4 @@
-//! A run told step by step, for somebody who reads it from top to bottom.
+//! Formats a simulation run as a chronological trace.
 
 use sim::history::name;
 use sim::recording::{Kind, Shot, words};

@@ -1,5 +1,5 @@
-//! Asking all members what the doctor wants to know. Everybody has the same short time, and who
-//! was silent when asked how he is, is not asked again.
+//! Collects the facts for the cluster checks. All members get the same short timeout, and a member that did not
+//! answer the status request is not queried again.
 
 use super::page::page;
 use crate::caller::ClientContext;
@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tls::Certificate;
 use tokio::time::timeout;
 
-/// So many users are asked about: one after the other, for each is a question.
+/// The maximum number of users to inspect. Each takes one sequential request.
 const USERS_MAX: usize = 256;
 
 pub(super) async fn collect_facts(caller: &ClientContext) -> Result<Cluster, Failure> {
@@ -63,8 +63,8 @@ fn seconds() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).as_ref().map_or(0.0, Duration::as_secs_f64)
 }
 
-/// At the newest revision that all of them have. Members keep these sums as they write, so that
-/// to ask for one costs them nothing.
+/// The hashes at the newest revision that all members have. Members maintain them as they write, so the request is
+/// cheap.
 async fn hashes(
     caller: &ClientContext,
     members: &[Member],

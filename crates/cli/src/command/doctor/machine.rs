@@ -1,4 +1,4 @@
-//! Asking this machine what it can do. What is written is small, and gone afterwards.
+//! Collects the facts for the machine checks. The disk test writes one small temporary file.
 
 use crate::doctor::machine::{FileSystem, MachineFacts};
 use rustix::fs::{statfs, statvfs};
@@ -10,13 +10,13 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// So many syncs are measured, if they do not take too long.
+/// The number of syncs to measure, within the time limit.
 const SYNCS: u64 = 400;
 const SYNCS_TIME_MAX: Duration = Duration::from_secs(2);
 /// A page, which is what a small write to the log comes to.
 const WRITE: [u8; 4096] = [b'x'; 4096];
 
-/// File systems that are no disk of this machine, by the numbers that Linux gives them.
+/// File systems that are not a local disk, by Linux magic number.
 const FILE_SYSTEMS: &[(u64, FileSystem)] = &[
     (0x6969, FileSystem::Network("NFS")),
     (0xff53_4d42, FileSystem::Network("CIFS")),
@@ -59,13 +59,13 @@ fn nearest(dir: &Path) -> PathBuf {
     if existing.as_os_str().is_empty() { PathBuf::from(".") } else { existing.to_owned() }
 }
 
-/// What each of some writes with its sync takes, the shortest first.
+/// The latencies of write plus sync, in ascending order.
 fn measure(dir: &Path) -> io::Result<Vec<Duration>> {
     let path = dir.join(format!(".doctor-{}", std::process::id()));
     let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-    // From here on it has no name: nothing of it stays, whatever becomes of this process.
+    // Unlink it now, so that nothing remains however this process ends.
     fs::remove_file(&path)?;
-    // As in the log the room is there before it is written to.
+    // Preallocate the space, as the log does.
     for at in 0..SYNCS {
         file.write_all_at(&[0; WRITE.len()], at * WRITE.len() as u64)?;
     }
@@ -102,7 +102,7 @@ fn taken(dir: &Path) -> u64 {
     files.filter_map(|file| file.metadata().ok()).map(|about| about.len()).sum()
 }
 
-/// That of the machine, or what a container may have of it.
+/// The machine's memory, or the container's limit if that is lower.
 fn memory() -> Option<u64> {
     let all = fs::read_to_string("/proc/meminfo").ok()?;
     let line = all.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;

@@ -1,4 +1,4 @@
-//! `doctor`: what will hurt one day, and what to do about it.
+//! `doctor`: reports current and future problems, with a remedy for each.
 
 mod cluster;
 mod machine;
@@ -15,7 +15,7 @@ use std::io::Write;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Nobody wonders for so long.
+/// How long to wait before printing a notice.
 const QUIET: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
@@ -31,7 +31,6 @@ pub(super) async fn run(
     if report.has_urgent_finding() { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
-/// Says what is waited for, if it takes long.
 async fn with_wait_notice<T>(work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     tokio::select! {

@@ -1,20 +1,20 @@
-//! Reading a page of a member's client port.
+//! Fetches an HTTP page from a member's client port.
 
 use crate::server::urls::address_of;
 use tls::Security;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// A page of numbers has some ten thousand.
+/// A metrics page has some tens of kilobytes.
 const PAGE_BYTES_MAX: u64 = 4 << 20;
 
-/// As HTTP/1.0 has it, where the end of the connection is that of the answer.
+/// Uses HTTP/1.0, where the response ends with the connection.
 pub(super) async fn page(security: Option<&Security>, url: &str, path: &str) -> Option<String> {
     let address = address_of(url);
     let mut socket = tls::dial(security, url).await.ok()?;
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
     socket.write_all(request.as_bytes()).await.ok()?;
     let mut answer = Vec::new();
-    // With TLS the end may come without a farewell; the answer is whole all the same.
+    // A TLS connection may close without `close_notify`; the response is still complete.
     let _ = socket.take(PAGE_BYTES_MAX).read_to_end(&mut answer).await;
     body(&String::from_utf8_lossy(&answer))
 }

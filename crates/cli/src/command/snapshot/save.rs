@@ -1,4 +1,4 @@
-//! `snapshot save`: every keyspace in one file, each shard from a member that holds it.
+//! `snapshot save`: writes all keyspaces to one file, fetching each shard from a member that holds it.
 
 use crate::caller::ClientContext;
 use crate::failure::Failure;
@@ -13,21 +13,20 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Between two words about how far a long one is.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The group of the keyspace `default`.
 const DEFAULT_GROUP: u64 = 1;
 
-/// What is certain only up to a revision, for people.
+/// A part of the backup that is complete only up to `revision`.
 pub(super) struct Partial {
     what: String,
     revision: u64,
 }
 
-/// The file has its name only when it is whole and on disk. Says what may lack something.
+/// Saves to a temporary file and renames it once it is complete and synced. Returns the parts that may lack writes.
 pub(super) async fn save(caller: &ClientContext, path: &Path) -> Result<Vec<Partial>, Failure> {
-    // The file gets its name when it is whole, and would take the place of a device or a pipe.
+    // The final rename would replace a device or a pipe.
     if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
         let why = format!("{} is no file: a backup needs a name of its own", path.display());
         return Err(Failure::arguments(why));
@@ -44,13 +43,13 @@ pub(super) async fn save(caller: &ClientContext, path: &Path) -> Result<Vec<Part
             .map_err(|why| Failure::io(&format!("name {}", path.display()), &why))
     });
     if named.is_err() {
-        // It may never have been made; why is said.
+        // The file may not exist; the original error is returned.
         let _ = fs::remove_file(&part);
     }
     named
 }
 
-/// What is to be known of a file that may lack something.
+/// The warning for a partial backup.
 pub(super) fn warning(partial: &[Partial]) -> String {
     let first = partial.iter().take(3);
     let first: Vec<String> =
@@ -93,8 +92,7 @@ struct Saving<'a> {
 
 impl<'a> Saving<'a> {
     fn begin(caller: &'a ClientContext, path: &'a Path) -> Result<Self, Failure> {
-        // Whoever reads it has all data, and the hashes of passwords.
-        // One that a killed process has left may be readable for others.
+        // The file holds all data and the password hashes. A leftover of a killed process may be readable by others.
         let _ = fs::remove_file(path);
         let file = OpenOptions::new()
             .write(true)
@@ -122,8 +120,8 @@ impl<'a> Saving<'a> {
         Ok(self.partial)
     }
 
-    /// Saves the directory, and all that it names or the keyspace that is wanted; false if there
-    /// is only `default`, and no user.
+    /// Saves the metadata group, then all keyspaces or only the requested one. Returns false if there is only
+    /// `default` and no user.
     async fn shards(&mut self, only: Option<&str>) -> Result<bool, Failure> {
         let client = self.caller.client.clone();
         let head = self.receive(&client, DIRECTORY.0, true, "the directory").await?;
@@ -153,7 +151,7 @@ impl<'a> Saving<'a> {
         Ok(true)
     }
 
-    /// Saves a shard from whoever has it: whole if a majority can be reached from anywhere.
+    /// Saves a shard from any of its replicas. The backup is complete if some replica reaches a majority.
     async fn shard(&mut self, shard: &ShardOf, alone: bool) -> Result<(), Failure> {
         let what = format!("shard {} of {}", shard.number, shard.keyspace);
         let mut why = "no member that holds it is known".to_owned();
@@ -188,8 +186,7 @@ impl<'a> Saving<'a> {
         Ok(())
     }
 
-    /// Writes the backup of a group to the file. What it begins with is no backup of ours if
-    /// another server has sent it.
+    /// Appends the backup of a group to the file. Returns its header, or `None` if the server is not Trimaran.
     async fn receive(
         &mut self,
         client: &Client,

@@ -1,4 +1,4 @@
-//! A compare: `value("key") = "text"`, `mod("key") > "5"`.
+//! Parses a comparison of a transaction: `value("key") = "text"`, `mod("key") > "5"`.
 
 use super::quoted;
 use crate::command::number;
@@ -6,7 +6,7 @@ use crate::print;
 use client::wire::Compare;
 use client::wire::compare::{CompareResult, CompareTarget, TargetUnion};
 
-/// Reads one; refuses in etcdctl's words.
+/// Errors use etcdctl's wording.
 pub(super) fn parse(line: &str) -> Result<Compare, String> {
     let malformed = || format!("malformed comparison: {line}");
     let (target, rest) = line.split_once('(').ok_or_else(malformed)?;

@@ -1,4 +1,4 @@
-//! A request of a transaction: `put`, `get` or `del` with their options, on a line.
+//! Parses a request line of a transaction: `put`, `get` or `del` with their options.
 
 use super::quoted;
 use crate::args::{DelArgs, GetArgs, PutArgs};
@@ -29,7 +29,7 @@ enum LineVerb {
     Del(DelArgs),
 }
 
-/// Reads one; refuses in etcdctl's words.
+/// Errors use etcdctl's wording.
 pub(super) fn parse(line: &str) -> Result<RequestOp, Failure> {
     let words = split(line).filter(|words| words.len() > 1);
     let invalid = || Failure::input(format!("invalid txn compare request: {line}"));

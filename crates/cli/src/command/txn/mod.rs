@@ -1,4 +1,4 @@
-//! `txn`: compares, what to do if they all hold, what to do otherwise.
+//! `txn`: reads comparisons, success requests and failure requests from stdin and runs the transaction.
 
 mod compare;
 mod line;

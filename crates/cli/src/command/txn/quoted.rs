@@ -1,4 +1,4 @@
-//! Strings in quotes, as Go's `%q` reads them.
+//! Parses quoted strings like Go's `%q`.
 
 /// The string at the beginning of `text`, and what follows its closing quote.
 pub(super) fn leading(text: &str) -> Option<(Vec<u8>, &str)> {

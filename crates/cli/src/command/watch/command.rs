@@ -1,4 +1,4 @@
-//! The command that `watch … -- COMMAND` runs for every change.
+//! Runs the command of `watch … -- COMMAND` for every event.
 
 use crate::failure::Failure;
 use crate::note::note;
@@ -31,7 +31,7 @@ pub(super) fn run_for(answer: &WatchResponse, words: &[OsString]) -> Result<(), 
     Ok(())
 }
 
-/// What the command is told, quoted as Go does.
+/// The environment variables for the command, quoted as in Go.
 fn variables(revision: i64, event: &Event) -> [(&'static OsStr, String); 4] {
     let kind = match event.r#type() {
         EventType::Put => "PUT",

@@ -1,4 +1,4 @@
-//! `watch -i`: watches and "progress", each on a line of stdin.
+//! `watch -i`: reads `watch` and `progress` commands from stdin, one per line.
 
 use super::{command, ended, request, text};
 use crate::args::WatchArgs;
@@ -23,7 +23,7 @@ struct WatchLine {
     args: WatchArgs,
 }
 
-/// What a watch has to say, and the command to run for it.
+/// A watch response and the command to run for it.
 type WatchUpdate = Result<(WatchResponse, Vec<OsString>), client::Error>;
 
 /// Goes on until a watch fails or there are no more lines.
@@ -40,7 +40,7 @@ pub(super) async fn run(
     }
     loop {
         tokio::select! {
-            // Whoever said "watch" and then nothing more sees what that gave.
+            // Print pending responses before handling the end of the input.
             biased;
             Some(answer) = receiver.recv() => show(answer, printer, out)?,
             line = lines.recv() => match line {
@@ -74,7 +74,7 @@ async fn execute_line(
     let words = split(line).unwrap_or_default();
     let Some((verb, rest)) = words.split_first() else { return Ok(()) };
     match verb.to_str() {
-        // Nobody may be watching yet, and then nobody answers.
+        // Sending fails if there is no watch yet.
         Some("progress") => drop(progress.send(())),
         Some("watch") => match WatchLine::try_parse_from(rest) {
             Ok(line) => return start(&line.args, caller, progress, updates).await,
@@ -98,7 +98,7 @@ async fn start(
     Ok(())
 }
 
-/// Hands on what a watch says, and asks it how far it is when that is wanted.
+/// Forwards the responses of a watch, and requests its progress on demand.
 async fn follow(
     mut watch: Watch,
     command: Vec<OsString>,

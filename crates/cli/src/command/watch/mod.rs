@@ -1,4 +1,4 @@
-//! `watch`: print changes as they happen, until somebody stops it.
+//! `watch`: prints changes as they happen, until interrupted.
 
 mod command;
 mod interactive;
@@ -38,7 +38,7 @@ pub(super) async fn run(
     }
 }
 
-/// What is asked for; without a KEY, etcdctl's variables say which.
+/// Builds the request. Without KEY, the range comes from etcdctl's environment variables.
 fn request(args: &WatchArgs, environment: &dyn Environment) -> Result<WatchCreateRequest, Failure> {
     let mut words = args.words.clone();
     if words.is_empty() {
@@ -57,7 +57,7 @@ fn request(args: &WatchArgs, environment: &dyn Environment) -> Result<WatchCreat
     })
 }
 
-/// Changes, or how far the watch has come. That it was made is not said.
+/// Formats events or a progress notification. The creation response prints nothing.
 fn text(answer: &WatchResponse, printer: Printer) -> Vec<u8> {
     if answer.created && answer.events.is_empty() {
         return Vec::new();

@@ -1,16 +1,15 @@
-//! Limits how often one place in the program logs, so that no event that others can
-//! repeat at will fills a disk.
+//! Rate-limits each log call site, so that a remotely triggered event cannot fill a disk.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tracing::callsite::Identifier;
 
-/// A place may log so many lines at once, and then one in each [`INTERVAL`].
+/// A call site may log this many lines at once, and then one per [`INTERVAL`].
 const BURST: u64 = 100;
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// What each place in the program has logged. There are only as many as the program has.
+/// A token bucket per call site. The number of call sites bounds the map.
 #[derive(Debug, Default)]
 pub(super) struct Limit {
     places: Mutex<HashMap<Identifier, CallSite>>,

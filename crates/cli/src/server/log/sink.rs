@@ -1,5 +1,5 @@
-//! Takes log lines to stderr on a thread of its own. A full disk, a closed pipe or one
-//! that nobody reads costs log lines; a thread that serves never waits for them.
+//! Writes log lines to stderr on a dedicated thread. A full disk or a closed or blocked pipe loses lines, but never
+//! blocks a serving thread.
 
 use std::io::Write;
 use std::sync::Arc;

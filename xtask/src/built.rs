@@ -1,23 +1,22 @@
-//! Test programs that cargo has built, run without it.
+//! Finds the test binaries that cargo has built, to run them directly.
 
 use crate::shell::{output, root};
 use std::process::Command;
 
-/// The programs that a `cargo test --no-run` builds that tells them to a machine, each with the file
-/// that it was made of.
+/// Runs a `cargo test --no-run` command with JSON output. Returns (source file, binary) pairs.
 pub(crate) fn programs(words: &str) -> Result<Vec<(String, String)>, String> {
     let json = output(&words.split_whitespace().collect::<Vec<_>>())?;
     Ok(json.lines().filter_map(built).collect())
 }
 
-/// Runs like cargo runs the tests of a room: in its folder, `crates/ROOM`.
+/// Sets the working directory to the crate's folder, as cargo does for tests.
 pub(crate) fn in_crate_dir(mut command: Command, folder: &str) -> Command {
     command.current_dir(root().join(folder));
     command
 }
 
-/// The source and the program in a line that cargo tells a machine, if it is one of tests: the
-/// programs that these run are built too.
+/// The source file and binary in one JSON message of cargo, if it is a test. Cargo also builds the programs that the
+/// tests run.
 fn built(line: &str) -> Option<(String, String)> {
     let (_, profile) = line.split_once("\"profile\":{")?;
     profile.split('}').next()?.contains("\"test\":true").then_some(())?;

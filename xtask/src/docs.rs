@@ -1,4 +1,4 @@
-//! Are the pages true? Runs the commands that README and the guides show.
+//! Tests the documentation by running the commands in README and the guides.
 //!
 //! A fenced block tagged `console` is run: lines that begin with `$ ` are
 //! commands, `> ` goes on with the one before, anything else is what the
@@ -20,17 +20,17 @@ use std::time::{Duration, Instant};
 /// For all the commands of one file, builds included.
 const LIMIT: Duration = Duration::from_secs(15 * 60);
 
-/// Stands in the output before that of each command. No program prints it.
+/// A separator printed before the output of each command. No program prints it.
 const MARK: &str = "\u{1e}xtask";
 
-/// Builds once what the pages build for installing and for measuring, and what they build to try things.
+/// Replaces the `dist` profile by `dev`, so that the pages need only one build.
 const BUILD: &str = r#"cargo() { command cargo "${@/#--profile=dist/--profile=dev}"; }"#;
 
 /// A command and what it must print.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Example {
     line: usize,
-    /// Where it is typed; nothing is the machine that this runs on.
+    /// The machine that runs it; `None` is the local one.
     machine: Option<String>,
     command: String,
     output: Vec<String>,
@@ -163,8 +163,7 @@ fn script(shown: &[Example]) -> String {
     format!("set -e\n{BUILD}\n{}", shown.iter().map(one).collect::<String>())
 }
 
-/// Runs a command in a process group of its own and leaves nobody of it
-/// behind. Nothing if it did not end in time.
+/// Runs a command in its own process group, then kills the group. Returns `None` on timeout.
 fn perform(
     root: &Path,
     mut bash: Command,
@@ -198,8 +197,7 @@ fn wait(child: &mut Child, limit: Duration) -> std::io::Result<Option<ExitStatus
     Ok(None)
 }
 
-/// Whoever the script left running shares its group. That there is nobody is
-/// the usual case and no fault.
+/// Kills the processes that the script left running. Usually there are none, so errors are ignored.
 fn kill_group(leader: u32) {
     let kill = format!("kill -KILL -- -{leader}");
     let _ = Command::new("bash").args(["-c", &kill]).stderr(Stdio::null()).status();

@@ -1,4 +1,4 @@
-//! Everything that can happen in small worlds: runs the crate `explore`.
+//! Runs the model checker in the crate `explore`.
 
 use crate::Outcome;
 use crate::shell::Program;

@@ -1,4 +1,4 @@
-//! One word that writes: everything a machine can put right by itself.
+//! `cargo xtask fix`: applies all automatic fixes.
 
 use crate::Outcome;
 use crate::shell::Program;
@@ -23,7 +23,7 @@ const STEPS: &[Program] = &[
     },
 ];
 
-/// Lints first, because what they write wants formatting; then the transcripts.
+/// Lint fixes come first, because their edits need formatting; then the transcripts.
 pub(crate) fn run() -> Outcome {
     for step in STEPS {
         println!("fix: {}", step.line());

@@ -1,5 +1,5 @@
-//! Strangers' programs against our servers: etcdctl beside our verbs, the crate
-//! `etcd-client`, and etcd's own client in Go.
+//! Tests compatibility with third-party clients: etcdctl (compared with our commands), the crate `etcd-client`, and
+//! etcd's Go client.
 
 use crate::shell::{self, Program};
 use crate::{Outcome, etcd, metadata};
@@ -12,7 +12,7 @@ const GO: &str = "interop/go";
 const BUILD: Program =
     Program { env: &[], words: &["cargo", "build", "--locked", "-p", "cli", "--bin", "trimaran"] };
 
-/// Installs what is missing, builds the server and lets the clients at it.
+/// Installs what is missing, builds the server and runs the client tests.
 pub(crate) fn run() -> Outcome {
     let target = PathBuf::from(metadata::read()?.target);
     let etcd = etcd::install(&target)?;

@@ -1,5 +1,4 @@
-//! Which deliberate bug was killed by what. The hunts write it down as they go;
-//! in the end it is printed, with how many there are and how many died.
+//! Records which test killed each mutant (a deliberate bug), and prints the summary.
 
 use crate::Outcome;
 use crate::shell::root;
@@ -7,39 +6,39 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 
-/// Where the hunts write a line for each bug that dies: its name, a tab, by what.
+/// The tests append a line per killed mutant: its name, a tab, the killer.
 const FILE: &str = "target/mutants/killed.txt";
 
-/// How a line begins that tells of a world of the simulator.
+/// The prefix of a killer that is a simulator run.
 const WORLD: &str = "seed ";
 
-/// In which world each died last, for the simulator's hunt.
+/// The simulator run that last killed each mutant.
 const WORLDS: &str = "crates/sim/mutants.txt";
 
-/// Where all of them stand.
+/// The file that declares all mutants.
 const SOURCE: &str = "crates/base/src/mutant.rs";
 
-/// Nothing is dead yet.
+/// Clears the record.
 pub(crate) fn begin() -> Outcome {
     let file = root().join(FILE);
     let made = file.parent().map_or(Ok(()), fs::create_dir_all);
     made.and_then(|()| fs::write(&file, "")).map_err(|why| format!("{FILE}: {why}"))
 }
 
-/// One more is dead.
+/// Records a killed mutant.
 pub(crate) fn add(name: &str, by: &str) -> Outcome {
     let opened = fs::OpenOptions::new().append(true).open(root().join(FILE));
     let written = opened.and_then(|mut file| writeln!(file, "{name}\t{by}"));
     written.map_err(|why| format!("{FILE}: {why}"))
 }
 
-/// What is known of the bugs.
+/// The mutants and the record of their kills.
 pub(crate) struct Killed {
-    /// The list of all.
+    /// The contents of `SOURCE`.
     source: String,
-    /// The lines of those that are dead.
+    /// The contents of `FILE`.
     kills: String,
-    /// In which world each died last, of those that worlds show.
+    /// The contents of `WORLDS`.
     worlds: String,
 }
 
@@ -61,8 +60,8 @@ impl Killed {
         }
     }
 
-    /// Those that worlds have to show, of those that are named or of all: whoever died in
-    /// one before, and whoever is alive.
+    /// The mutants to run in the simulator, among `names` or all: those that it has killed before, and those still
+    /// alive.
     pub(crate) fn for_worlds(&self, names: &[&str]) -> Vec<&str> {
         let is_dead = |name: &str| self.kills.lines().any(|line| is_of(line, name));
         let dies = |name: &str| self.worlds.lines().any(|line| is_of(line, name));
@@ -72,7 +71,7 @@ impl Killed {
         all
     }
 
-    /// From now on the hunt begins where each has just died.
+    /// Saves the killing runs, where the next search begins.
     pub(crate) fn write_worlds(&self) -> Outcome {
         fs::write(root().join(WORLDS), self.new_worlds()).map_err(|why| format!("{WORLDS}: {why}"))
     }
@@ -90,8 +89,7 @@ impl Killed {
         head.chain(all).map(|line| line + "\n").collect()
     }
 
-    /// Prints who was killed by what, of those that are named or of all; whoever
-    /// survived is an error.
+    /// Prints the killers of the named mutants, or of all. Fails if one survived.
     pub(crate) fn sum(&self, names: &[&str]) -> Outcome {
         let all = if names.is_empty() { mutants(&self.source) } else { names.to_vec() };
         let table = table(&all, &self.kills);

@@ -1,4 +1,4 @@
-//! May we ship what we link, and can a stranger build it?
+//! Checks that all dependencies have allowed licences and need no unusual build tools.
 
 use crate::metadata::{self, Package};
 use crate::{Outcome, shell, spdx};
@@ -35,8 +35,8 @@ const BANNED: &[(&str, &str)] = &[
     ("protoc-bin-vendored", "carries protoc; messages are compiled by protox"),
 ];
 
-/// What nobody may use but one crate that does not need it here. On Linux aws-lc-sys calls the C compiler itself; it
-/// would call cmake on systems that it does not know.
+/// Crates that only one named crate may depend on. On Linux aws-lc-sys calls the C compiler directly; it needs cmake
+/// only on systems that it does not know.
 const FOR_ONE: &[(&str, &str)] = &[("cmake", "aws-lc-sys")];
 
 /// Looks at every package that is built.

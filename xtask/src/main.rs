@@ -1,4 +1,4 @@
-//! The workbench: one word to look (`verify`), one word to mend (`fix`).
+//! Dispatches the development tasks of this workspace, such as `verify` (checks) and `fix` (automatic fixes).
 
 mod advisories;
 mod built;
@@ -68,7 +68,7 @@ Examples:
   cargo xtask docs README.md      only this file's commands
 ";
 
-/// What a word comes to: a fault has been printed or is the text.
+/// The result of a task. Details of an error are in the text or have already been printed.
 type Outcome = Result<(), String>;
 
 fn main() -> ExitCode {

@@ -1,4 +1,4 @@
-//! What cargo knows of the crates: names, arrows, licences.
+//! Reads crate names, dependencies and licences from `cargo metadata`.
 
 use crate::shell;
 use serde_json::Value;
@@ -49,7 +49,7 @@ pub(crate) enum DependencyKind {
     Dev,
 }
 
-/// Asks cargo. The lock file is taken as it is: looking must not change it.
+/// Runs `cargo metadata` with `--locked`, because a check must not change the lock file.
 pub(crate) fn read() -> Result<CargoMetadata, String> {
     let text = shell::output(&["cargo", "metadata", "--format-version", "1", "--locked"])?;
     parse(&text)

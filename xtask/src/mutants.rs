@@ -1,4 +1,4 @@
-//! Can the checkers see? The deliberate bugs, built in and let loose.
+//! Mutation testing: verifies that the tests detect each deliberate bug (mutant).
 
 mod built;
 mod targeted;
@@ -10,15 +10,14 @@ use targeted::TargetedMutant;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-/// The simulator's hunt: a world for each bug that worlds show.
+/// The simulator test, with one run for each mutant that it detects.
 const WORLDS: &str = "crates/sim/tests/mutants.rs";
 
-/// Every state of small worlds. It says how each bug of the protocol is met.
+/// The model checker test, which reports how each protocol mutant is detected.
 const STATES: &str = "crates/explore/tests/mutants.rs";
 
-/// Every mutant must be caught, or every one that is named: by a seed of the
-/// simulator, in a world that is looked at whole, or in its own room. With
-/// `--write` the table of the simulator's worlds says from now on where each died.
+/// Every mutant, or every named one, must be killed by a simulator seed, the model checker or a test of its own
+/// crate. `--write` updates the table of the killing simulator runs.
 pub(crate) fn run(words: &[&str]) -> Outcome {
     let names: Vec<&str> = words.iter().copied().filter(|word| *word != "--write").collect();
     killed::begin()?;
@@ -49,7 +48,7 @@ fn hunt(
         }
         MutantJob::Targeted(mutant) => mutant.catch(tests),
     });
-    // Worlds are tried with all that they are known to show, and with what nobody has seen.
+    // The simulator gets the mutants that it is known to kill, and all survivors.
     let killed = Killed::read()?;
     let wanted = killed.for_worlds(names).join(",");
     let worlds =
@@ -62,7 +61,7 @@ enum MutantJob {
     Targeted(&'static TargetedMutant),
 }
 
-/// Does all jobs, as many at a time as there are processors; tells what was wrong with any.
+/// Runs all jobs on one thread per processor and collects their errors.
 fn run_parallel<T: Send>(
     jobs: impl Iterator<Item = T> + Send,
     does: impl Fn(T) -> Outcome + Sync,

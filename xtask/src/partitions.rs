@@ -1,4 +1,4 @@
-//! Links that are cut in part: does the cluster settle, over many seeds?
+//! Checks over many seeds that the cluster stabilizes under partial network partitions.
 
 use crate::Outcome;
 use crate::shell::Program;

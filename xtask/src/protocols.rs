@@ -1,19 +1,19 @@
-//! The tests of the rooms where a protocol runs, once more under each of the others.
+//! Reruns the tests of the protocol-dependent crates under Multi-Paxos and Zab.
 
 use crate::Outcome;
 use crate::built::{in_crate_dir, programs};
 use std::process::Command;
 
-/// How every cluster that a test starts hears what to speak.
+/// The environment variable that selects the protocol of test clusters.
 pub(crate) const PROTOCOL: &str = "TRIMARAN_SOAK_PROTOCOL";
 
-/// `cargo test` speaks Raft.
+/// `cargo test` uses Raft.
 const OTHERS: [&str; 2] = ["paxos", "zab"];
 
 const CRATES: [&str; 3] = ["node", "server", "cli"];
 
-/// The build of `cargo test --workspace`: one of a room alone would be another one, with other
-/// features of the libraries, and take as long again.
+/// Reuses the build of `cargo test --workspace`. A single crate would select other library features and need a full
+/// rebuild.
 const BUILD: &str = "cargo test --locked --workspace --tests --no-run \
      --message-format json-render-diagnostics";
 

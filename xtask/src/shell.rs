@@ -1,4 +1,4 @@
-//! How the workbench runs a program, and where the repository is.
+//! Runs external programs and locates the repository root.
 
 use crate::Outcome;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The long runs: what `cargo test` does briefly, for as long as one likes.
+//! Runs the soak tests: long versions of tests that `cargo test` runs briefly.
 
 use crate::Outcome;
 use crate::protocols::PROTOCOL;

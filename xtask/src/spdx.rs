@@ -1,4 +1,4 @@
-//! Does a licence expression leave us a choice that we may take?
+//! Evaluates an SPDX licence expression against the allowed licences.
 //!
 //! The grammar is SPDX annex D, reduced to what crates write: names, `WITH`,
 //! `AND` before `OR`, parentheses, and the old `/` that means `OR`.

@@ -1,4 +1,4 @@
-//! Many worlds of the simulator, for minutes or for a range of seeds.
+//! Runs many simulations, for a duration or for a range of seeds.
 
 use crate::Outcome;
 use crate::shell::{self, Program};

@@ -1,5 +1,4 @@
-//! Is a seed the same run in every build? The worlds as they are tested and as
-//! they ship, side by side.
+//! Checks that a seed produces the same simulation in the debug and release builds.
 
 use crate::shell::{self, Program};
 use crate::{Outcome, metadata};
@@ -17,7 +16,7 @@ const BUILDS: &[(&str, &[&str])] = &[
     ("release", &["cargo", "build", "--quiet", "--release", "-p", "sim", "--bin", "sim"]),
 ];
 
-/// The same seeds in both builds, and the numbers that stand for all that happened.
+/// Runs the same seeds in both builds and compares their trace hashes.
 pub(crate) fn run() -> Outcome {
     let target = metadata::read()?.target;
     let mut traces = Vec::new();

@@ -1,4 +1,4 @@
-//! One word that only reads: is this tree fit to be shared?
+//! `cargo xtask verify`: runs all checks without changing the tree.
 
 use crate::shell::Program;
 use crate::{Outcome, advisories, licences, tidy};
@@ -31,7 +31,7 @@ const fn here(name: &'static str, job: fn() -> Outcome, repeat: &'static str) ->
     VerifyStep { name, work: Work::Here { job, repeat } }
 }
 
-/// Cheapest first, so that a slip is told early.
+/// Cheapest first, to fail early.
 const STEPS: &[VerifyStep] = &[
     program("format", &["cargo", "fmt", "--all", "--check"]),
     here("tidy", tidy::run, "cargo xtask tidy"),

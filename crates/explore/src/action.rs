@@ -1,11 +1,11 @@
-//! What can happen next to one node.
+//! Defines the actions that can happen to one node.
 
 use consensus::entry::Place;
 
-/// One thing that happens to one node. Everything is followed by the end of its turn.
+/// One event at one node. Every action is followed by the end of the node's turn.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Action {
-    /// It gets this message, which stays on its way: it may come again.
+    /// It receives this message, which stays in the network and may be delivered again.
     ProtocolMessage {
         /// Its number.
         message: u32,
@@ -15,43 +15,40 @@ pub enum Action {
     },
     /// Its disk has synced this many of the writes that wait, in order.
     Sync(u8),
-    /// Its timer says that it should stand for leader; or that a leader should
-    /// take proposals again, because a transfer came to nothing.
+    /// Its election timer fires; or, on a leader, a leadership transfer times out.
     Timer {
-        /// The highest round that those name whom it asks for support, where they do.
+        /// The highest round that the pre-vote responses report, if the protocol has one.
         named: u64,
     },
     /// It leads, and has heard no majority for an election timeout.
     QuorumLost,
-    /// A client wants something written: the n-th of all.
+    /// A client proposes the n-th command.
     Propose(u8),
     /// The heartbeat of the node.
     Tick,
-    /// A client wants to read: the n-th of all.
+    /// A client starts the n-th read.
     Read(u8),
-    /// Somebody wants it to hand its leadership over to this node.
+    /// It is asked to transfer leadership to this node.
     Transfer(u64),
-    /// The trigger lets it claim, this node refuses it for what its log lacks, true
-    /// or not, and it asks that node for that.
+    /// The election coordinator lets it campaign. This node rejects it for an incomplete log, rightly or not, and it
+    /// pulls the missing entries from that node.
     Pull(u64),
-    /// All that it applied is in a checkpoint on its disk now, and its log in
-    /// memory goes.
+    /// It checkpoints all applied entries and trims its in-memory log.
     Checkpoint,
-    /// The newest checkpoint of that node was fetched and is put in force.
+    /// It installs the newest checkpoint of another node.
     Install {
-        /// Whose.
+        /// The source node.
         of: u64,
-        /// Where it stands.
+        /// The log position of the checkpoint.
         place: Place,
     },
-    /// Its power goes, and comes back. Of the writes that were not synced this
-    /// many happen to be on the disk.
+    /// It loses power and restarts.
     Crash {
-        /// How many.
+        /// How many unsynced writes survive.
         keep: u8,
     },
     /// It comes back on an empty disk, and knows it.
     LoseDisk,
-    /// It lost its disk, and is what the rule calls whole again.
+    /// It has been repaired after a disk loss and regains its vote.
     Heal,
 }

@@ -1,23 +1,22 @@
-//! What a message is for, as far as a world must know, whatever the protocol.
+//! Classifies messages independently of the protocol.
 
-/// The part that a message plays.
+/// The role of a message in the search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MessageClass {
-    /// Asks whether a claim would be supported, and changes nothing.
+    /// Asks whether a campaign would be supported, and changes no state.
     PreVote,
-    /// Says whether it would.
+    /// The response to a pre-vote.
     PreVoteResponse,
-    /// Is refused in silence while a leader is heard: it claims a ballot, or asks
-    /// for what a claimant lacks.
+    /// Campaigns for a ballot, or pulls the entries that a candidate lacks. It is ignored while the receiver hears a
+    /// leader.
     Claim,
     /// Gives a vote or a promise, or says that a log was accepted.
     Grant,
-    /// Makes a log the leader's own before anything is proposed.
+    /// Synchronizes a follower's log with the leader's before any proposal.
     History,
-    /// Asks the leader of this round from where a read may be served.
+    /// Requests a read index from the leader of this round.
     Read(u64),
-    /// The leader of this round of ballots is there, and begins or repeats this round
-    /// of leadership.
+    /// A leader's heartbeat: its ballot round and its heartbeat round.
     Tick(u64, u64),
     /// None of these.
     Other,

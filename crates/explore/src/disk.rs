@@ -1,4 +1,4 @@
-//! What a crash leaves of a node.
+//! Models a node's stable storage: the state that survives a crash.
 
 use base::{Ballot, Index};
 use bytes::Bytes;
@@ -25,7 +25,7 @@ pub struct DurableState {
 pub struct LogSlot {
     /// Under which ballot.
     pub accepted: Ballot,
-    /// What.
+    /// The entry.
     pub entry: Entry,
 }
 
@@ -34,8 +34,8 @@ impl DurableState {
     pub fn put(&mut self, write: &Write) {
         match write {
             Write::Vote { ballot, body } => self.vote = Some((*ballot, body.clone())),
-            // What it says to be chosen is left out: without it there are fewer states, and a
-            // replica that knows less after a start can do all that one does that knows more.
+            // The commit index of the write is ignored. That gives fewer states, and a replica that restarts with a
+            // lower commit index can do everything that one with a higher index can.
             Write::Entry { entry, .. } => {
                 self.cut(entry.index);
                 self.log.push(LogSlot { accepted: entry.ballot, entry: entry.clone() });
@@ -64,8 +64,8 @@ impl DurableState {
         self.log.retain(|slot| slot.entry.index < from);
     }
 
-    /// What a recovery makes of it. Where a log has no gaps it goes on from the
-    /// checkpoint, if it has that place or begins right behind it; else it is void.
+    /// The state that recovery produces. For a protocol without gaps, the log is kept only if it contains the
+    /// checkpoint's position or begins directly after it.
     #[must_use]
     pub fn stable(&self, kind: ProtocolKind) -> Stable {
         let vote = self.vote.as_ref().map(|(_, body)| body.clone());
@@ -87,7 +87,7 @@ impl DurableState {
         at || first.is_none_or(|first| first == index.next())
     }
 
-    /// Where the log ends that a recovery would make of it, if it has no gaps.
+    /// The end of the recovered log, for a protocol without gaps.
     #[must_use]
     pub fn last(&self) -> Place {
         let last = self.log.last().map(|slot| &slot.entry).filter(|_| self.goes_on());
@@ -95,7 +95,7 @@ impl DurableState {
         last.filter(|last| last.index > self.checkpoint.index).unwrap_or(self.checkpoint)
     }
 
-    /// What stands at `index`.
+    /// The slot at `index`.
     #[must_use]
     pub fn slot(&self, index: Index) -> Option<&LogSlot> {
         let at = self.log.partition_point(|slot| slot.entry.index < index);

@@ -1,4 +1,4 @@
-//! The one match over protocols: what their messages mean to a world.
+//! Dispatches operations on messages to the module of their protocol.
 
 use crate::disk::DurableState;
 use crate::net::SentMessage;
@@ -7,7 +7,7 @@ use crate::{paxos, raft, zab};
 use base::Index;
 use consensus::message::ProtocolMessage;
 
-/// The part that a message plays.
+/// The class of a message.
 #[must_use]
 pub const fn class(message: &ProtocolMessage) -> MessageClass {
     match message {
@@ -17,8 +17,7 @@ pub const fn class(message: &ProtocolMessage) -> MessageClass {
     }
 }
 
-/// The yes to a question; `named` is the round of ballots that who says it has
-/// promised, where that is part of the answer.
+/// A response that grants the pre-vote. `named` is the sender's promised round, if the protocol reports it.
 #[must_use]
 pub fn grant_pre_vote(question: &ProtocolMessage, named: u64) -> ProtocolMessage {
     match question {
@@ -30,8 +29,8 @@ pub fn grant_pre_vote(question: &ProtocolMessage, named: u64) -> ProtocolMessage
     }
 }
 
-/// What a message vouches for and is not on its sender's disk when it leaves.
-/// `chosen`: up to where the sender knows what is chosen.
+/// Reports a violation if a message asserts state that is not on its sender's disk. `chosen` is the sender's commit
+/// index.
 #[must_use]
 pub fn check_durability(sent: &SentMessage, disk: &DurableState, chosen: Index) -> Option<String> {
     let SentMessage { from, to, message } = sent;

@@ -1,4 +1,4 @@
-//! What an observer of all nodes remembers, and no node does.
+//! Holds the ghost state: history that the checks need and that no node has.
 
 use crate::scope::Budget;
 use base::NodeId;
@@ -7,14 +7,14 @@ use consensus::entry::Entry;
 /// The observer's memory. It is part of a state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Ghost {
-    /// The chosen log: what any node has told as committed.
+    /// The entries that any node has reported as committed.
     pub committed: Vec<Entry>,
-    /// In which term each of these was chosen: not always that of the entry.
+    /// The term in which each of them was committed, which may differ from the entry's own.
     pub committed_in: Vec<u64>,
-    /// Who led each term that was led, in order.
+    /// The leader of each term that had one, in order.
     pub leaders: Vec<(u64, NodeId)>,
-    /// Reads that wait for an answer, and how much was chosen when each began.
+    /// Pending reads, each with the committed log length at its start.
     pub reads: Vec<(u64, u64)>,
-    /// What may still happen.
+    /// The remaining budget.
     pub left: Budget,
 }

@@ -1,11 +1,10 @@
-//! Things that are kept once and named by a number.
+//! Interns values: stores each once and identifies it by a number.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::rc::Rc;
 
-/// A fast hash for keys that nobody chooses in order to hurt: multiply and rotate,
-/// and mix well at the end.
+/// A fast hash for trusted keys: multiply and rotate, with a final mixing step.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mix(u64);
 
@@ -13,7 +12,7 @@ const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Hasher for Mix {
     fn write(&mut self, bytes: &[u8]) {
-        // What is that long differs at its beginning, or is compared.
+        // Hash only a prefix; the equality check separates the rest.
         let head = bytes.get(..64).unwrap_or(bytes);
         for chunk in head.chunks(8) {
             let word = chunk.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
@@ -48,7 +47,7 @@ pub type Map<K, V> = HashMap<K, V, BuildHasherDefault<Mix>>;
 /// A set with that hash.
 pub type Set<K> = HashSet<K, BuildHasherDefault<Mix>>;
 
-/// The things of one sort. Two are the same if they are equal, not if their hash is.
+/// Interned values of one type. They are compared by equality, not only by hash.
 #[derive(Debug)]
 pub struct Interner<T> {
     all: Vec<Rc<T>>,

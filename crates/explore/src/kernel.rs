@@ -1,4 +1,4 @@
-//! A node in one state is fed one input once, however many worlds it is in.
+//! Memoizes node transitions, so that each (node state, action) pair runs only once.
 
 use crate::action::Action;
 use crate::intern::{Interner, Map};
@@ -9,22 +9,22 @@ use crate::scope::Scope;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-/// What a cue makes of a node.
+/// The result of applying an action to a node.
 #[derive(Debug)]
 pub struct Transition {
-    /// The node that comes of it, by number.
+    /// The number of the resulting node state.
     pub node: u32,
-    /// What else.
+    /// The effects of the turn.
     pub turn: TurnEffects,
     /// Whether what a recovery would find changed.
     pub disk: bool,
-    /// Whether the observer must hear of it.
+    /// Whether the ghost state must be updated.
     pub news: bool,
     /// Whether the node came to lead.
     pub leads: bool,
 }
 
-/// All nodes and messages that were met, and what came of every cue.
+/// All node states and messages seen so far, and the cached transitions.
 #[derive(Debug, Default)]
 pub struct Kernel {
     /// The nodes.
@@ -35,7 +35,7 @@ pub struct Kernel {
 }
 
 impl Kernel {
-    /// What `action` makes of the node.
+    /// The transition of `node` under `action`.
     pub fn outcome(&mut self, node: u32, action: Action, scope: &Scope) -> Rc<Transition> {
         if let Some(outcome) = self.outcomes.get(&(node, action)) {
             return Rc::clone(outcome);
@@ -83,7 +83,7 @@ impl Kernel {
     }
 }
 
-/// What a panic said: an invariant's name and text, usually.
+/// The message of a panic: usually an invariant's name and text.
 fn text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());

@@ -1,4 +1,4 @@
-//! Everything that can happen, in worlds small enough to be looked at whole.
+//! A model checker that exhaustively explores small, bounded configurations ("worlds").
 //!
 //! The replicas are those of `consensus`, not a model of them: a state is three
 //! of them with their disks and the messages between them, a step is one input of
@@ -6,8 +6,8 @@
 //! is followed until nothing new comes; in every state the rules of the
 //! protocol's paper and our own are checked (see `rules`).
 //!
-//! What makes it small enough: parts of states are kept once and named by number
-//! (`intern`), and a replica in one state is fed one input once (`kernel`).
+//! Two techniques keep this feasible: parts of states are interned (`intern`), and the transitions of a replica are
+//! memoized (`kernel`).
 
 pub mod action;
 pub mod disk;

@@ -1,4 +1,4 @@
-//! `cargo xtask explore`: every world, or the one that is named.
+//! `cargo xtask explore`: checks all worlds, or the named ones.
 
 use consensus::protocol::ProtocolKind;
 use explore::rules::{self, RULES};
@@ -11,7 +11,7 @@ use std::process::ExitCode;
 /// The bound on memory: a state takes about 150 bytes with all that belongs to it.
 const STATES_MAX: usize = 16_000_000;
 
-/// Where the way to a broken rule is written.
+/// The file for the trace of a counterexample.
 const TRACE_FILE: &str = "target/explore.txt";
 
 const ABSTRACTED: &str = "\
@@ -72,6 +72,6 @@ fn report_violation(search: &mut Search<'_>, report: &SearchReport) {
 }
 
 fn print_line(line: &str) {
-    // Nobody listens any more: there is nothing else to do about it.
+    // Nothing can be done about a closed stdout.
     let _ = writeln!(std::io::stdout(), "{line}");
 }

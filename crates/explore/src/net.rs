@@ -1,25 +1,23 @@
-//! The messages on their way: a set that only grows.
+//! Models the network as a set of messages that only grows.
 //!
-//! No message ever leaves it, and any may be delivered at any time, again, or
-//! never: that is loss, repetition and disorder at once. So whatever can happen
-//! with fewer messages can happen with more, and of two worlds that differ in
-//! nothing else the one with fewer needs no look.
+//! Any message may be delivered at any time, repeatedly or never, which covers loss, duplication and reordering. A
+//! state therefore subsumes every state that differs only by having a subset of its messages.
 
 use base::NodeId;
 use consensus::message::ProtocolMessage;
 
-/// A message on its way.
+/// A message in the network.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct SentMessage {
-    /// Who sent it.
+    /// The sender.
     pub from: NodeId,
-    /// To whom.
+    /// The receiver.
     pub to: NodeId,
-    /// What it says.
+    /// The payload.
     pub message: ProtocolMessage,
 }
 
-/// Messages by number.
+/// A bit set of message numbers.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct MessageSet(Vec<u64>);
 

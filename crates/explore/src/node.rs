@@ -1,4 +1,4 @@
-//! One node: a replica of `consensus`, its disk, and what waits for the disk.
+//! Models one node: a replica of `consensus`, its disk, and the writes and messages that wait for a sync.
 
 use crate::action::Action;
 use crate::disk::DurableState;
@@ -19,7 +19,7 @@ use core::time::Duration;
 const TIMING: Timing =
     Timing { heartbeat: Duration::from_millis(100), election: Duration::from_millis(1000) };
 
-/// When everything happens.
+/// The fixed time of the model.
 pub const NOW: Time = Time(10_000_000_000);
 
 /// One node.
@@ -35,24 +35,24 @@ pub struct ModelNode {
     pub pending: Vec<Write>,
     /// Messages by number that wait for the k-th of these.
     pub gated: Vec<(Lsn, u32)>,
-    /// Up to where it has told what is committed.
+    /// The index up to which it has reported entries as committed.
     pub applied: Index,
-    /// Which life this is.
+    /// The number of restarts.
     pub incarnation: u8,
     /// What was on the disk that it lost.
     pub lost: Option<DurableState>,
 }
 
-/// What one turn of a node does to the world.
+/// The effects of one turn of a node.
 #[derive(Debug, Default)]
 pub struct TurnEffects {
     /// Messages that leave, by number.
     pub messages: Vec<u32>,
-    /// What it wants written.
+    /// The requested writes.
     pub writes: Vec<Write>,
-    /// Entries that it tells as committed.
+    /// The entries that it reports as committed.
     pub committed: Vec<Entry>,
-    /// The place of a checkpoint that it put in force.
+    /// The position of the checkpoint that it installed.
     pub restored: Option<Place>,
     /// What it answers.
     pub answers: Vec<Answer>,
@@ -62,7 +62,7 @@ pub struct TurnEffects {
     pub fault: Option<String>,
     /// Writes that were synced in this turn.
     synced: u64,
-    /// A question that nobody gets, since all would say yes.
+    /// A pre-vote request that is not sent, because the scope grants all of them.
     question: Option<(NodeId, ProtocolMessage)>,
 }
 
@@ -81,7 +81,7 @@ impl ModelNode {
         let id = NodeId(id);
         let opened = open(scope, id, id.0, false, Stable::default());
         let mut replica = opened.expect("an empty disk is a first start");
-        // The first step of a life learns the time.
+        // The first step after a start sets the replica's clock.
         replica.step(NOW, Input::Flush, &mut Outbox::default());
         replica.timeless(NOW, id.0);
         Self {
@@ -96,7 +96,7 @@ impl ModelNode {
         }
     }
 
-    /// What happens to it, to the end of its turn.
+    /// Applies an action and finishes the turn.
     pub fn act(&mut self, action: &Action, scope: &Scope, messages: &mut Interner<SentMessage>) -> TurnEffects {
         let mut turn = TurnEffects::default();
         self.begin(action, scope, messages, &mut turn);
@@ -110,7 +110,7 @@ impl ModelNode {
         for (after, _) in &mut self.gated {
             *after = Lsn(after.0 - counted.0);
         }
-        // One that leaves stays on its way: that it leaves again is no difference.
+        // A sent message stays in the network, so duplicates make no difference.
         self.gated.sort_unstable_by_key(|(after, message)| (*message, *after));
         self.gated.dedup_by_key(|(_, message)| *message);
         turn.messages.sort_unstable();
@@ -168,7 +168,7 @@ impl ModelNode {
         self.feed(now, input, scope, messages, turn);
     }
 
-    /// One input of the replica, and all that it wants.
+    /// Feeds one input to the replica and handles its output.
     fn feed(
         &mut self,
         now: Time,
@@ -235,8 +235,7 @@ impl ModelNode {
         turn.messages.push(messages.number(sent));
     }
 
-    /// The writes reach the disk one by one, and messages leave as soon as theirs
-    /// is there; then the replica is told.
+    /// Syncs the writes one by one and sends each message as soon as its write is durable. Then notifies the replica.
     fn sync(&mut self, count: u8, scope: &Scope, messages: &mut Interner<SentMessage>, turn: &mut TurnEffects) {
         for _ in 0..usize::from(count).min(self.pending.len()) {
             let write = self.pending.remove(0);
@@ -254,8 +253,8 @@ impl ModelNode {
         self.feed(NOW, Input::Durable(Lsn(turn.synced)), scope, messages, turn);
     }
 
-    /// Where pre-votes are no messages, the first that is asked says yes, and that it
-    /// has promised the round `named`.
+    /// If the scope does not send pre-votes, the first recipient grants the request and reports `named` as its
+    /// promised round.
     fn timer(
         &mut self,
         named: u64,
@@ -270,7 +269,7 @@ impl ModelNode {
         }
     }
 
-    /// Only Raft refuses a claim for what its owner lacks.
+    /// Only Raft rejects a candidate for an incomplete log.
     fn pull(
         &mut self,
         from: NodeId,
@@ -314,7 +313,7 @@ impl ModelNode {
         }
     }
 
-    /// Every life has a chance of its own: it stands for the moment of the start.
+    /// Each incarnation has its own random seed, which represents its start time.
     fn seed(&self) -> u64 {
         u64::from(self.incarnation) * 16 + self.id.0
     }

@@ -1,4 +1,4 @@
-//! Which of the three nodes are enough for what.
+//! Defines the election and commit quorums of the three nodes.
 
 use base::NodeId;
 use consensus::quorum::{Quorum, Voters};
@@ -11,9 +11,9 @@ pub const NODES: [u64; 3] = [1, 2, 3];
 pub struct Quorums {
     /// What the vote of each weighs.
     pub votes: [u32; 3],
-    /// How much elects.
+    /// The weight needed to elect a leader.
     pub claim: u32,
-    /// How much commits.
+    /// The weight needed to commit.
     pub commit: u32,
 }
 
@@ -21,7 +21,7 @@ pub struct Quorums {
 pub const MAJORITIES: Quorums = Quorums { votes: [1, 1, 1], claim: 2, commit: 2 };
 
 impl Quorums {
-    /// The same as a replica is told.
+    /// The equivalent configuration for a replica.
     #[must_use]
     pub fn voters(&self) -> Voters {
         let votes = NODES.map(NodeId).into_iter().zip(self.votes).collect();
@@ -29,7 +29,7 @@ impl Quorums {
         voters.expect("the votes of a world make quorums")
     }
 
-    /// The sets of nodes that are enough and would not be without one of them.
+    /// The minimal quorums.
     #[must_use]
     pub fn sets(&self, what: Quorum) -> Vec<Vec<usize>> {
         let voters = self.voters();

@@ -1,5 +1,4 @@
-//! What must be true in every state and of every step: here what all protocols
-//! have in common, and the match that leads to the rules of each.
+//! Checks the safety properties that all protocols share, and dispatches to those of each protocol.
 
 use crate::disk::DurableState;
 use crate::ghost::Ghost;
@@ -62,7 +61,7 @@ fn questioned(id: NodeId, asked: Option<&SentMessage>, turn: &TurnEffects) -> Op
     broken.then(|| format!("{id} writes a promise because of a question"))
 }
 
-/// No other message on its way says the contrary of what was promised in this one.
+/// Checks that no other message in the network contradicts this one.
 #[must_use]
 pub fn contradicted<'a>(
     sent: &SentMessage,
@@ -89,8 +88,7 @@ fn propose_two(one: Option<(Ballot, &Vec<Entry>)>, other: Option<(Ballot, &Vec<E
     under == other && left.iter().any(differ)
 }
 
-/// Notes what a node told, and says what contradicts what the observer knows. `enough`
-/// are the sets of nodes that commit.
+/// Records a node's turn in the ghost state and reports any contradiction. `enough` are the commit quorums.
 pub fn note(
     kind: ProtocolKind,
     enough: &[Vec<usize>],
@@ -136,7 +134,7 @@ fn commits(
                     return Some(format!("{id} commits {index}, which is on {copies} disks"));
                 }
                 ghost.committed.push(entry.clone());
-                // The leader tells it first.
+                // The leader is the first to report a commit.
                 ghost.committed_in.push(node.replica.status().ballot.round);
             }
         }
@@ -195,7 +193,7 @@ fn answers(ghost: &mut Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<St
     None
 }
 
-/// What two nodes have of the log fits together.
+/// Checks that the logs of two nodes are consistent.
 #[must_use]
 pub fn matching(kind: ProtocolKind, a: &ModelNode, b: &ModelNode) -> Option<String> {
     if kind.has_gaps() {
@@ -222,8 +220,8 @@ fn agreeing(a: &ModelNode, b: &ModelNode) -> Option<String> {
     None
 }
 
-/// The leader has everything that was chosen before its term. One that hears late
-/// of its votes may lead an earlier term than the one in which more was chosen.
+/// The leader has every entry committed before its term. If its votes arrive late, a later term may already have
+/// committed more.
 fn complete(node: &ModelNode, ghost: &Ghost) -> Option<String> {
     let status = node.replica.status();
     if !node.leads() {
@@ -238,8 +236,8 @@ fn complete(node: &ModelNode, ghost: &Ghost) -> Option<String> {
     Some(format!("{id} leads {} and lacks {index}={ballot}, which is chosen", status.ballot))
 }
 
-/// Who comes to lead has what a quorum's disks had made chosen before, whether
-/// anybody was told or not. Raft chooses by who counts, so disks alone do not tell.
+/// A new leader has every entry that a quorum's disks had already decided, even if no node knows that it is
+/// committed. In Raft the leader's count decides a commit, so the disks alone do not show it.
 #[must_use]
 pub fn inherits(
     kind: ProtocolKind,
@@ -263,13 +261,11 @@ pub fn inherits(
     Some(format!("{id} leads {} and lacks {index}={ballot}, which a quorum has", status.ballot))
 }
 
-/// What stands at these places.
 fn select<T: Copy>(set: &[usize], all: &[T; 3]) -> Vec<T> {
     set.iter().filter_map(|at| all.get(*at).copied()).collect()
 }
 
-/// Whoever comes to lead by what the disks of any quorum hold has everything that
-/// is chosen.
+/// Checks that a leader elected from the disks of any quorum has every committed entry.
 #[must_use]
 pub fn survives(
     kind: ProtocolKind,

@@ -1,12 +1,12 @@
-//! What a world is: how much may happen in it, and to whom.
+//! Defines the bounds of a world: which actions may happen, how often and to which nodes.
 
 use crate::quorums::{MAJORITIES, Quorums};
 use consensus::protocol::ProtocolKind;
 
-/// How often things may happen.
+/// The maximum count of each action.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Budget {
-    /// Timers that make a node stand: each begins at most one ballot.
+    /// Election timeouts; each begins at most one ballot.
     pub stands: u8,
     /// Commands of clients.
     pub proposals: u8,
@@ -18,33 +18,33 @@ pub struct Budget {
     pub reads: u8,
     /// Transfers of leadership.
     pub transfers: u8,
-    /// Logs that are completed before their owner stands.
+    /// Pulls of missing entries before a campaign.
     pub pulls: u8,
     /// Checkpoints that are taken.
     pub checkpoints: u8,
-    /// Checkpoints that are put in force on another node.
+    /// Checkpoints that are installed on another node.
     pub installs: u8,
     /// Disks that are lost.
     pub losses: u8,
-    /// Replicas without their promises that are found whole again.
+    /// Replicas that regain their vote after a disk loss.
     pub heals: u8,
 }
 
-/// Where everything begins.
+/// The initial state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Start {
     /// Three empty disks.
     Cold,
-    /// n1 leads the first ballot, and all know its opening entry as chosen.
+    /// n1 leads the first ballot, and all nodes know that its opening entry is committed.
     Led,
-    /// Then n1 and n3 have two more commands on their disks, and nobody knows that.
+    /// As `Led`, and n1 and n3 have two more commands on disk that no node knows to be committed.
     Silent,
     /// Or n1 alone has two more commands on its disk, and n2, which leads the
     /// second ballot, alone its opening entry; all know of that ballot.
     Parted,
 }
 
-/// How disks end what they were asked to do.
+/// How disks complete pending writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sync {
     /// Everything that waits at once; a crash may keep any part of it.
@@ -60,7 +60,7 @@ pub struct Scope {
     pub name: &'static str,
     /// What it is for.
     pub about: &'static str,
-    /// What its nodes speak.
+    /// The consensus protocol.
     pub protocol: ProtocolKind,
     /// How they vote.
     pub quorums: Quorums,
@@ -68,17 +68,16 @@ pub struct Scope {
     pub start: Start,
     /// What may happen.
     pub budget: Budget,
-    /// Who may stand for leader when its timer says so.
+    /// The nodes that may campaign after an election timeout.
     pub candidates: &'static [u64],
     /// Where clients may read.
     pub reading: &'static [u64],
-    /// Who may lose its power or its disk.
+    /// The nodes that may crash or lose their disk.
     pub may_fail: &'static [u64],
-    /// Whether pre-votes are asked by messages. If not, the first that is asked
-    /// for is granted, whoever asks: that is more than any real voter grants.
+    /// Whether pre-votes are sent as messages. If not, the first request is always granted, which over-approximates a
+    /// real voter.
     pub pre_votes: bool,
-    /// Whose disk takes its time. What another writes is synced at the end of
-    /// the turn.
+    /// The nodes whose disks sync in separate steps. The others sync at the end of each turn.
     pub slow: &'static [u64],
     /// How disks answer.
     pub sync: Sync,

@@ -1,5 +1,4 @@
-//! Breadth first through all states, so that the first way to a broken rule is a
-//! shortest one.
+//! Searches the state space breadth first, so that the first counterexample is a shortest one.
 
 mod begin;
 mod moves;
@@ -25,25 +24,25 @@ pub struct GlobalState {
     ghost: u32,
 }
 
-/// One step of the world: to which node what happens.
+/// One step: a node and an action.
 #[derive(Clone, Copy, Debug)]
 pub struct Move {
-    /// Where the node stands among the nodes.
+    /// The index of the node.
     pub at: usize,
     /// What happens to it.
     pub action: Action,
 }
 
-/// A way from the start to a broken rule.
+/// A path from the initial state to a violation.
 #[derive(Debug)]
 pub struct Counterexample {
-    /// The rule's own words.
+    /// The description of the violation.
     pub what: String,
     /// The steps, the last of which breaks it.
     pub steps: Vec<Move>,
 }
 
-/// What an exploration came to.
+/// The result of a search.
 #[derive(Debug)]
 pub struct SearchReport {
     /// Distinct states.
@@ -56,7 +55,7 @@ pub struct SearchReport {
     pub took: Duration,
     /// Distinct nodes, messages, and steps of the production code.
     pub parts: (usize, usize, usize),
-    /// Whether no state is left whose steps were not looked at.
+    /// Whether every reachable state was explored.
     pub exhausted: bool,
     /// The first broken rule.
     pub violation: Option<Counterexample>,
@@ -82,7 +81,7 @@ impl SearchReport {
 #[derive(Debug)]
 pub struct Search<'a> {
     scope: &'a Scope,
-    /// By the places of the nodes, whoever is enough to elect and to commit.
+    /// The election and commit quorums, as node indices.
     claims: Vec<Vec<usize>>,
     commits: Vec<Vec<usize>>,
     kernel: Kernel,
@@ -91,8 +90,7 @@ pub struct Search<'a> {
     states: Vec<GlobalState>,
     /// How each state was reached first.
     parents: Vec<(u32, Move, u32)>,
-    /// The nets that were met with these nodes and this memory, but for those
-    /// that are within another.
+    /// The maximal message sets seen for each combination of nodes and ghost state.
     seen: Map<([u32; 3], u32), Vec<u32>>,
     matched: Set<(u32, u32)>,
     joined: Map<(u32, Box<[u32]>), u32>,
@@ -103,7 +101,7 @@ pub struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// Nothing but the start is known.
+    /// Creates a search that holds only the initial state.
     #[must_use]
     pub fn new(scope: &'a Scope) -> Self {
         let mut search = Self {
@@ -157,7 +155,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// What is spoken.
+    /// The consensus protocol.
     #[must_use]
     pub const fn protocol(&self) -> ProtocolKind {
         self.scope.protocol
@@ -228,13 +226,13 @@ impl<'a> Search<'a> {
         self.insert_if_new(state);
     }
 
-    /// Whether no state that was met has all its messages and more.
+    /// Whether no visited state subsumes this one.
     fn is_greatest(&self, state: GlobalState) -> bool {
         let nets = self.seen.get(&(state.nodes, state.ghost));
         nets.is_some_and(|nets| nets.contains(&state.net))
     }
 
-    /// Notes the state, unless one that was met has all its messages.
+    /// Records the state, unless a visited one subsumes it.
     fn insert_if_new(&mut self, state: GlobalState) -> bool {
         let nets = self.seen.entry((state.nodes, state.ghost)).or_default();
         let net = self.nets.get(state.net);
@@ -246,8 +244,8 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// Messages that change nothing where they come but are answered: the
-    /// answers may as well be on their way.
+    /// Delivers every message that causes a response but no state change: those responses may as well be in the
+    /// network already.
     fn saturate(&mut self, mut state: GlobalState) -> Result<(GlobalState, Vec<Move>), (String, Move)> {
         let mut saturated = Vec::new();
         loop {
@@ -294,7 +292,7 @@ impl<'a> Search<'a> {
         Ok(next)
     }
 
-    /// The messages of a turn join those on their way.
+    /// Adds the messages of a turn to the network.
     fn join(&mut self, net: u32, messages: &[u32]) -> Result<u32, String> {
         if messages.is_empty() {
             return Ok(net);
@@ -317,7 +315,7 @@ impl<'a> Search<'a> {
         Ok(joined)
     }
 
-    /// What the observer makes of a step.
+    /// Updates the ghost state after a step and checks the global rules.
     fn observe(
         &mut self,
         next: &GlobalState,
@@ -367,7 +365,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// What happened beside the way counts only if a message of it came later.
+/// Keeps a saturation step only if one of its messages is delivered later.
 fn needed(outcomes: Vec<(Move, Rc<Transition>, bool)>) -> Vec<(Move, Rc<Transition>)> {
     let mut came: Set<u32> = Set::default();
     let mut kept = Vec::new();
@@ -384,7 +382,6 @@ fn needed(outcomes: Vec<(Move, Rc<Transition>, bool)>) -> Vec<(Move, Rc<Transiti
     kept
 }
 
-/// What happens is taken from what may happen.
 const fn spend_budget(ghost: &mut Ghost, action: Action) {
     let left = &mut ghost.left;
     let spent = match action {

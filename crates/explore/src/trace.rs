@@ -1,4 +1,4 @@
-//! A way through a world, told in sentences.
+//! Formats a counterexample as a readable trace.
 
 use crate::action::Action;
 use crate::net::SentMessage;

@@ -1,4 +1,4 @@
-//! How places and entries are called in a story.
+//! Formats log positions and entries for traces.
 
 use base::Ballot;
 use consensus::entry::{Entry, EntryKind, Place};

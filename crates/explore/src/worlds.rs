@@ -1,4 +1,4 @@
-//! All worlds, protocol by protocol, and how one is named.
+//! Lists the worlds of all protocols and selects them by name.
 
 use crate::scope::Scope;
 use crate::{paxos, raft, zab};
@@ -8,13 +8,13 @@ pub fn short() -> impl Iterator<Item = &'static Scope> {
     [raft::worlds::SHORT, paxos::worlds::SHORT, zab::worlds::SHORT].into_iter().flatten()
 }
 
-/// Those that are looked at whole, the short ones first.
+/// The worlds that are explored exhaustively, the short ones first.
 pub fn whole() -> impl Iterator<Item = &'static Scope> {
     let long = [raft::worlds::LONG, paxos::worlds::LONG, zab::worlds::LONG];
     short().chain(long.into_iter().flatten())
 }
 
-/// All, those among them that are too large to be looked at whole.
+/// All worlds, including those too large to exhaust.
 pub fn all() -> impl Iterator<Item = &'static Scope> {
     let vast = [raft::worlds::VAST, paxos::worlds::VAST, zab::worlds::VAST];
     whole().chain(vast.into_iter().flatten())

@@ -1,21 +1,20 @@
-//! The one build in which the deliberate bugs are, and its programs.
+//! Builds and runs the test binaries that contain the mutants.
 
 use crate::Outcome;
 use crate::built::{in_crate_dir, programs};
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The one build in which the bugs are. It has a target folder of its own, so that none is taken for
-/// the program.
+/// The only build with mutants. Its separate target folder keeps its binaries from being mistaken for the real
+/// program.
 const BUILD: &str = "env CARGO_TARGET_DIR=target/mutants cargo test --no-run --release \
      --features base/mutants --message-format json-render-diagnostics \
      -p sim -p explore -p consensus -p journal -p kv -p node";
 
-/// Which bugs a test is to let loose.
+/// The environment variable that enables mutants.
 pub(super) const NAMED: &str = "TRIMARAN_MUTANT";
 
-/// What one test may take: a bug may well be that something never ends or is never let go, and
-/// the machine shall outlive it. In KiB of address space, and in seconds of processor time.
+/// Resource limits per test, because a mutant may loop or leak: KiB of address space and seconds of CPU time.
 const BOUNDS: &str = "ulimit -v 6000000; ulimit -t 1800; exec \"$0\" \"$@\"";
 
 /// The programs that were built, each with the file that it was made of.

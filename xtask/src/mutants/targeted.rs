@@ -1,19 +1,18 @@
-//! Bugs that the tests of their own room see.
+//! Lists the mutants that a specific test of their own crate must kill.
 //!
-//! Some need a crash between two neighbouring operations of a node with a log such as
-//! few have, or damage at every place: the simulator's seeds pass them by. Others are
-//! seen by worlds too, and sooner here.
+//! The simulator's seeds miss some of them, which need a crash between two adjacent operations on an unusual log, or
+//! corruption at every position. The simulator finds the others too, but more slowly.
 
 use super::built::{NAMED, TestBinaries};
 use crate::Outcome;
 use crate::killed;
 
-/// A deliberate bug, and who must see it.
+/// A mutant and the test that must kill it.
 pub(super) struct TargetedMutant {
     pub(super) name: &'static str,
     /// The file of the test.
     pub(super) test: &'static str,
-    /// What is spoken in it, if it can speak several.
+    /// The protocol to run, if the test supports several.
     protocol: &'static str,
 }
 
@@ -22,7 +21,7 @@ const fn schedules(protocol: &'static str, name: &'static str) -> TargetedMutant
     TargetedMutant { name, test: "crates/consensus/tests/random.rs", protocol }
 }
 
-/// What only Zab does, thing by thing.
+/// Behaviour specific to Zab.
 const fn zab(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/consensus/tests/zab.rs", protocol: "zab" }
 }
@@ -37,7 +36,7 @@ const fn slow_disks(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/consensus/tests/slow_disks.rs", protocol: "" }
 }
 
-/// Replicas over connections that take their time.
+/// Replicas over high-latency connections.
 const fn far(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/consensus/tests/far.rs", protocol: "" }
 }
@@ -52,7 +51,7 @@ const fn writes(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/writes.rs", protocol: "" }
 }
 
-/// Every crash point of lives of a log.
+/// Every crash point of a log, across restarts.
 const fn crash_points(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/journal/tests/crash_points.rs", protocol: "" }
 }
@@ -62,7 +61,7 @@ const fn flips(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/journal/tests/damage.rs", protocol: "" }
 }
 
-/// What etcd says of commands, rule by rule.
+/// etcd's command semantics, rule by rule.
 const fn rules(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/kv/tests/rules/main.rs", protocol: "" }
 }
@@ -87,7 +86,7 @@ const fn sick(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/sick.rs", protocol: "" }
 }
 
-/// Groups in which nothing happens.
+/// Quiescent groups.
 const fn rest(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/rest.rs", protocol: "" }
 }
@@ -97,7 +96,7 @@ const fn stall(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/stall.rs", protocol: "" }
 }
 
-/// Whose rights come and go.
+/// Permissions that are granted and revoked.
 const fn users(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/users.rs", protocol: "" }
 }
@@ -167,7 +166,7 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
 ];
 
 impl TargetedMutant {
-    /// Lets the bug loose: the test must fail, and says how.
+    /// Runs the test with the mutant enabled. The test must fail.
     pub(super) fn catch(&self, tests: &TestBinaries) -> Outcome {
         let Self { name, test, protocol } = self;
         let mut command = tests.command(test)?;
@@ -183,7 +182,7 @@ impl TargetedMutant {
     }
 }
 
-/// What the last panic said, in so many messages at most.
+/// The message of the last panic, truncated.
 fn last_panic(output: &str) -> String {
     let message = output.rsplit("panicked at ").next().and_then(|it| it.lines().nth(1));
     message.unwrap_or("no word").chars().take(70).collect()

@@ -1,10 +1,10 @@
-//! Which room may import which: a crate is right only if it makes some import impossible.
+//! Enforces the dependency rules between crates. A crate is justified only if it makes some import impossible.
 
 use super::tree::{SourceFile, RepoTree};
 use super::{Diagnostic, paths};
 use crate::metadata::{DependencyKind, CargoMetadata, Package};
 
-/// Every arrow there is. What is not here is refused.
+/// The allowed dependencies of each crate. All others are rejected.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("consensus", &["base"]),
@@ -23,11 +23,11 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
-/// Arrows for tests alone: from, to, reason.
+/// Dependencies for tests only: from, to, reason.
 const TEST_DEPENDENCIES: &[(&str, &str, &str)] =
     &[("node", "kv", "its tests send commands of etcd's data model")];
 
-/// Arrows that lead to one part of a room: from, to, the part, reason.
+/// Dependencies restricted to some modules of a crate: from, to, modules, reason.
 const NARROW: &[(&str, &str, &[&str], &str)] = &[
     ("api", "kv", &["command"], "an API's quirk reaches the log only as a command"),
     (
@@ -51,7 +51,7 @@ const NARROW: &[(&str, &str, &[&str], &str)] = &[
     ),
 ];
 
-/// Folders that must not look into each other: crate, folders, reason.
+/// Sibling modules that must not import each other: crate, modules, reason.
 const SIDEWAYS: &[(&str, &[&str], &str)] = &[
     (
         "consensus",
@@ -61,8 +61,8 @@ const SIDEWAYS: &[(&str, &[&str], &str)] = &[
     ("api", &["etcd", "zookeeper", "consul"], "no API may lean on another one's quirks"),
 ];
 
-/// Crates from outside that a pure room, or the imagined world, may link.
-/// Rooms without a row are free: the licences are checked for all.
+/// The external crates that a pure crate or the simulator may link. Crates without a row are unrestricted; licences
+/// are checked for all.
 const OUTSIDE: &[(&str, &[&str])] = &[
     ("base", &["blake3", "bytes", "crc32c", "sha2", "xxhash-rust"]),
     ("consensus", &["bytes"]),

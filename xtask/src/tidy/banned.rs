@@ -1,4 +1,4 @@
-//! What must not be reached, and from where.
+//! Rejects banned names, macros and features, depending on the crate.
 
 use super::tree::{SourceFile, RepoTree};
 use super::{Diagnostic, PURE_CRATES};
@@ -25,7 +25,7 @@ const EVERYWHERE: &[(&str, &str)] = &[
     ("dbg!", "a trace for one afternoon; log where you handle"),
 ];
 
-/// Refused in what users run: these end the process where nobody reads or a disk is full.
+/// Rejected in shipped code: these macros panic on a closed pipe or a full disk.
 const PRINTS: &[(&str, &str)] = &[
     ("println!", "write to a writer that was passed in, and handle the error"),
     ("print!", "write to a writer that was passed in, and handle the error"),
@@ -33,16 +33,16 @@ const PRINTS: &[(&str, &str)] = &[
     ("eprint!", "it panics if stderr is closed or its disk full; log it, or use cli's note!"),
 ];
 
-/// The tools of the workbench, which may end there.
+/// Development tools, which may use those macros.
 const TOOLS: &[&str] = &["xtask", "bench", "cores", "rings", "protoc"];
 
 /// Refused in every Rust file, tests too.
 const IGNORED: &str = "#[ignore";
 
-/// The first lines that fence a pure room.
+/// The attribute that the root of a pure crate must have.
 const HEAD: &str = "#![cfg_attr(not(test), no_std)]";
 
-/// Reads the sources for banned names and the crate heads for their fence.
+/// Checks the sources for banned names and the crates for their required attributes and lints.
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let mut found: Vec<Diagnostic> = tree.sources().flat_map(|source| calls(&source)).collect();
     found.extend(tree.sources().filter_map(|source| head(&source)));
@@ -114,7 +114,7 @@ pub(super) fn features(metadata: &CargoMetadata) -> Vec<Diagnostic> {
 
 const MUTANTS: &str = "mutants";
 
-/// Whether the text stands in the line with no message joined to either end.
+/// Whether `word` occurs in the line as a whole word.
 fn has_word(line: &str, word: &str) -> bool {
     let joined = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
     line.match_indices(word).any(|(at, _)| {

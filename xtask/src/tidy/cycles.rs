@@ -1,7 +1,7 @@
-//! Inside a crate, files stand on each other and never in a ring.
+//! Rejects import cycles between the files of a crate.
 //!
-//! An arrow is a `use` path, or a path in the code that begins with `crate`,
-//! `self` or `super`. `mod` lines, inherent impls and tests make no arrow.
+//! An import is a `use` path, or a path in the code that begins with `crate`, `self` or `super`. `mod` lines,
+//! inherent impls and tests do not count.
 
 use super::tree::{SourceFile, RepoTree};
 use super::{Diagnostic, paths};
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// From a file to the files it imports, each with the line that says so.
 type ImportGraph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
 
-/// Looks for one circle per crate: mending it shows the next.
+/// Reports at most one cycle per crate; fixing it reveals the next.
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let mut crates: BTreeMap<&str, Vec<SourceFile<'_>>> = BTreeMap::new();
     for source in tree.sources() {
@@ -68,7 +68,7 @@ fn first_cycle(imports: &ImportGraph<'_>) -> Option<Diagnostic> {
     None
 }
 
-/// Walks down from `here`; a file met twice on one way closes a ring.
+/// Depth-first search from `here`. A file that is already on the stack closes a cycle.
 fn cycle<'a>(
     imports: &ImportGraph<'a>,
     here: &'a str,

@@ -1,4 +1,4 @@
-//! Every numbered promise stands in the book, and every line of the book in the code.
+//! Checks that the numbered invariants in the code match those in `docs/invariants.md`.
 
 use super::Diagnostic;
 use super::tree::RepoTree;
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 const CATALOG: &str = "docs/invariants.md";
 
-/// One row of the book: `| I7 | what holds | files that check it | its test |`.
+/// One row of the catalog: `| I7 | what holds | files that check it | its test |`.
 struct Row {
     line: usize,
     /// The files that check it; one of them at least says the name.
@@ -17,7 +17,7 @@ struct Row {
     tests: Vec<String>,
 }
 
-/// Compares the book with the sources, both ways.
+/// Compares the catalog with the sources, in both directions.
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let uses = uses(tree);
     let Some(catalog) = tree.file(CATALOG) else {
@@ -94,7 +94,7 @@ fn functions(column: &str) -> Vec<String> {
     quoted.filter(plain).map(ToString::to_string).collect()
 }
 
-/// What a row says that is not so.
+/// The references of a row that do not match the code.
 fn unkept(tree: &RepoTree, name: &str, row: &Row) -> Vec<Diagnostic> {
     let all = row.checkers.iter().chain(&row.testers);
     let missing = all.filter(|path| tree.file(path).is_none());

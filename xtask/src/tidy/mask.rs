@@ -1,4 +1,4 @@
-//! A Rust file without its words: comments, strings and tests become spaces.
+//! Masks a Rust file: replaces comments, strings and tests by spaces.
 //!
 //! Rules that look for names and braces would otherwise trip over prose. Lines
 //! keep their numbers, so a finding in the mask is a finding in the file.

@@ -1,4 +1,4 @@
-//! The rules of this repository, checked by a program that says why.
+//! Checks the rules of this repository and explains each violation.
 
 mod arrows;
 mod banned;
@@ -14,7 +14,7 @@ mod words;
 use crate::{Outcome, metadata};
 use std::fmt;
 
-/// The crates without clock, socket, file, thread, environment or luck.
+/// The crates without clock, sockets, files, threads, environment or randomness.
 const PURE_CRATES: &[&str] = &["base", "consensus", "kv", "cluster", "journal", "node", "api"];
 
 /// Something that a rule found.

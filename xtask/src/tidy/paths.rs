@@ -1,4 +1,4 @@
-//! The paths that a file names: `use` trees written out, and paths in the code.
+//! Extracts the Rust paths of a file: expanded `use` trees and paths in the code.
 
 /// One path with the line it stands on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Is the checked-in code of the .proto files what they generate?
+//! Checks that the checked-in generated code matches the .proto files.
 //!
 //! The generator takes a minute to compile, so nothing here runs it: a checksum of what it read and wrote says
 //! whether either has changed since.

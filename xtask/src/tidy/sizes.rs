@@ -1,4 +1,4 @@
-//! No room may eat the others.
+//! Limits the size of files and functions.
 
 use super::tree::{SourceFile, RepoTree};
 use super::{Diagnostic, mask};

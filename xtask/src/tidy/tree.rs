@@ -1,4 +1,4 @@
-//! The files that git knows or would know, read once for all rules.
+//! Reads the tracked and the new, non-ignored files once for all rules.
 
 use super::mask;
 use crate::shell;
@@ -32,7 +32,7 @@ impl RepoTree {
         let listed = shell::output(&list)?;
         let root = shell::root();
         let paths: BTreeSet<&str> = listed.split('\0').filter(|path| !path.is_empty()).collect();
-        // What is not text, or was deleted since, has nothing to say here.
+        // Skip binary and deleted files.
         let read =
             |path: &str| Some((path.to_string(), std::fs::read_to_string(root.join(path)).ok()?));
         let weigh = |path: &&str| Some((path.to_string(), root.join(path).metadata().ok()?.len()));

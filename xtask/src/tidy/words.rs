@@ -1,10 +1,9 @@
-//! The project speaks of itself only, and every file says what it is for.
+//! Rejects references to an author's environment, and requires a header comment in every Rust file.
 
 use super::Diagnostic;
 use super::tree::{RepoFile, RepoTree};
 
-/// Words that belong to somebody's machine or afternoon. They are written in
-/// two halves here, so that this file passes its own rule.
+/// Text that is specific to an author or a machine. Each is split in two, so that this file passes its own rule.
 const FOREIGN: &[(&str, &str, &str)] = &[
     ("/wor", "k/", "a path of one machine; paths are relative to the root"),
     ("/roo", "t/", "a path of one machine; paths are relative to the root"),

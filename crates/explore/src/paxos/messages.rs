@@ -1,11 +1,11 @@
-//! Messages of Multi-Paxos: which part each plays, and what it vouches for.
+//! Classifies Multi-Paxos messages and checks them against the sender's disk.
 
 use crate::disk::DurableState;
 use crate::class::MessageClass;
 use base::{Ballot, Index, NodeId};
 use consensus::paxos::message::{Accepted, Content, Message};
 
-/// The part that it plays.
+/// The class of a message.
 #[must_use]
 pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
@@ -19,7 +19,7 @@ pub const fn class(message: &Message) -> MessageClass {
     }
 }
 
-/// The yes to a canvass.
+/// A response that grants the pre-vote.
 #[must_use]
 pub const fn grant_pre_vote(question: &Message) -> Message {
     Message {
@@ -29,8 +29,7 @@ pub const fn grant_pre_vote(question: &Message) -> Message {
     }
 }
 
-/// What it vouches for and is not on the disk when it leaves. `chosen`: up to where
-/// the sender knows what is chosen.
+/// Reports a violation if the message asserts state that is not durable. `chosen` is the sender's commit index.
 #[must_use]
 pub fn check_durability(id: NodeId, disk: &DurableState, chosen: Index, message: &Message) -> Option<String> {
     let Message { ballot, content, .. } = message;
@@ -50,7 +49,7 @@ pub fn check_durability(id: NodeId, disk: &DurableState, chosen: Index, message:
         Content::Promise { from, upto, slots, .. } => {
             incomplete(id, disk, *ballot, (*from, *upto), slots)
         }
-        // Only that it is there: nothing is held against it.
+        // Only a sign of liveness; it acknowledges nothing.
         Content::LearnAnswer { matched: Index::ZERO, .. } => None,
         Content::Accepted { .. } | Content::LearnAnswer { .. } if promised != *ballot => {
             Some(format!("{id} confirms something under {ballot}, and its disk has {promised}"))
@@ -66,7 +65,7 @@ pub fn check_durability(id: NodeId, disk: &DurableState, chosen: Index, message:
     }
 }
 
-/// A promise tells everything that was accepted under lower ballots.
+/// A promise must report everything that was accepted under lower ballots.
 fn incomplete(
     id: NodeId,
     disk: &DurableState,

@@ -1,4 +1,4 @@
-//! What is peculiar to Multi-Paxos.
+//! Contains the parts of the model checker that are specific to Multi-Paxos.
 
 pub mod messages;
 pub mod rules;

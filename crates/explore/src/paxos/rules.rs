@@ -1,4 +1,4 @@
-//! What must be true where Multi-Paxos is spoken (Lamport, "Paxos made simple", 2.2).
+//! Checks the safety properties of Multi-Paxos (Lamport, "Paxos made simple", 2.2).
 
 use crate::disk::{DurableState, LogSlot};
 use crate::ghost::Ghost;
@@ -39,7 +39,7 @@ pub fn settled<'a>(disks: &[&'a DurableState], below: Ballot) -> Vec<&'a Entry> 
     settled.map(|slot| &slot.entry).collect()
 }
 
-/// The first entry that is chosen behind one of a later leader. No-ops are nobody's word.
+/// Reports the first entry that is chosen after one of a later leader. No-ops belong to no leader.
 #[must_use]
 pub fn late(ghost: &Ghost) -> Option<String> {
     let mut before = Ballot::ZERO;

@@ -1,10 +1,10 @@
-//! What messages of Multi-Paxos say, in words.
+//! Formats Multi-Paxos messages for traces.
 
 use crate::words::{entries, entry, yes};
 use base::Ballot;
 use consensus::paxos::message::{Accepted, Content, Message};
 
-/// The message, as it is told in a story.
+/// Describes a message.
 #[must_use]
 pub fn message(message: &Message) -> String {
     let Message { ballot, non_voting, content } = message;
@@ -12,7 +12,7 @@ pub fn message(message: &Message) -> String {
     format!("\"{}\" (ballot {}{non_voting})", self::content(content), ballot.round)
 }
 
-/// A promise, as its record is told.
+/// Describes a promise record.
 #[must_use]
 pub fn promise(ballot: Ballot) -> String {
     format!("its promise of ballot {} to {}", ballot.round, ballot.node)

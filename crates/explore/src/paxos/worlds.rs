@@ -1,4 +1,4 @@
-//! The worlds in which Multi-Paxos is spoken.
+//! Defines the worlds for Multi-Paxos.
 
 use crate::quorums::Quorums;
 use crate::scope::{Budget, NOTHING, QUIET as SILENT, Scope, Start, Sync};
@@ -230,5 +230,5 @@ pub const LONG: &[Scope] = &[
     },
 ];
 
-/// Worlds that are too large to be looked at whole: bugs are hunted there.
+/// Worlds too large to exhaust, used only to search for bugs.
 pub const VAST: &[Scope] = &[];

@@ -1,4 +1,4 @@
-//! Raft's messages: which part each plays, and what it vouches for.
+//! Classifies Raft messages and checks them against the sender's disk.
 
 use crate::disk::DurableState;
 use crate::class::MessageClass;
@@ -6,7 +6,7 @@ use base::{Ballot, Index, NodeId};
 use consensus::entry::Place;
 use consensus::raft::message::{Content, Message};
 
-/// The part that it plays.
+/// The class of a message.
 #[must_use]
 pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
@@ -20,21 +20,21 @@ pub const fn class(message: &Message) -> MessageClass {
     }
 }
 
-/// The yes to a pre-vote.
+/// A response that grants the pre-vote.
 #[must_use]
 pub fn grant_pre_vote(question: &Message) -> Message {
     let content = Content::PreVoteAnswer { granted: true, last: Place::default() };
     Message { term: question.term, non_voting: false, content }
 }
 
-/// The no of somebody whose log ends farther than any, in this term.
+/// A pre-vote rejection in this term from a node whose log is ahead of all others.
 #[must_use]
 pub const fn refusal(from: NodeId, term: u64) -> Message {
     let last = Place { ballot: Ballot::new(u64::MAX, from), index: Index(u64::MAX) };
     Message { term, non_voting: false, content: Content::PreVoteAnswer { granted: false, last } }
 }
 
-/// What it vouches for and is not on the disk when it leaves.
+/// Reports a violation if the message asserts state that is not durable.
 #[must_use]
 pub fn check_durability(id: NodeId, disk: &DurableState, to: NodeId, message: &Message) -> Option<String> {
     let Message { term, content, .. } = message;

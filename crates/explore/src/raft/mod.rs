@@ -1,4 +1,4 @@
-//! What is peculiar to Raft.
+//! Contains the parts of the model checker that are specific to Raft.
 
 pub mod messages;
 pub mod rules;

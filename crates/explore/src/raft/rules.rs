@@ -1,4 +1,4 @@
-//! What must be true where Raft is spoken (Ongaro and Ousterhout, 2014, figure 3).
+//! Checks the safety properties of Raft (Ongaro and Ousterhout, 2014, figure 3).
 
 use crate::disk::DurableState;
 use crate::net::SentMessage;
@@ -20,7 +20,7 @@ pub const RULES: &[&str] = &[
     "who pulls has its term on its disk before it asks",
 ];
 
-/// Whether whoever of these can be elected by the others has the entry.
+/// Whether every node that this quorum could elect has the entry.
 #[must_use]
 pub fn survives(entry: &Entry, disks: &[&DurableState]) -> bool {
     let best = disks.iter().map(|disk| disk.last()).max();

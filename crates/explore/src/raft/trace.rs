@@ -1,10 +1,10 @@
-//! What Raft's messages say, in words.
+//! Formats Raft messages for traces.
 
 use crate::words::{at, entries, yes};
 use base::{Ballot, NodeId};
 use consensus::raft::message::{Content, Message};
 
-/// The message, as it is told in a story.
+/// Describes a message.
 #[must_use]
 pub fn message(message: &Message) -> String {
     let Message { term, non_voting, content } = message;
@@ -12,7 +12,7 @@ pub fn message(message: &Message) -> String {
     format!("\"{}\" (term {term}{non_voting})", self::content(content))
 }
 
-/// A promise, as its record is told.
+/// Describes a vote record.
 #[must_use]
 pub fn promise(ballot: Ballot) -> String {
     match ballot.node {

@@ -1,4 +1,4 @@
-//! The worlds in which Raft is spoken.
+//! Defines the worlds for Raft.
 
 use crate::scope::{Budget, NOTHING, QUIET, Scope, Start, Sync};
 
@@ -222,7 +222,7 @@ pub const LONG: &[Scope] = &[
     },
 ];
 
-/// Worlds that are too large to be looked at whole: bugs are hunted there.
+/// Worlds too large to exhaust, used only to search for bugs.
 pub const VAST: &[Scope] = &[Scope {
     name: "two-ballots",
     about: "two more ballots and a command, the second leader's disk syncs write by write",

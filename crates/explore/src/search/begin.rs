@@ -1,5 +1,4 @@
-//! Where a search begins: cold, or behind what a scope wants to have happened
-//! already. That is made by the same steps as everything else.
+//! Builds the initial state of a scope from empty disks, with the same steps that the search uses.
 
 use super::moves::pending;
 use super::{Move, Search, GlobalState};
@@ -85,7 +84,7 @@ impl Search<'_> {
         })
     }
 
-    /// Some get some messages, each once, and all disks sync.
+    /// Delivers once each message that `gets` selects, and syncs all disks.
     fn hear(
         &mut self,
         state: &mut GlobalState,
@@ -142,13 +141,13 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// All messages are lost, and nothing is spent.
+    /// Drops all messages and resets the budget.
     fn quiet(&mut self, state: GlobalState) -> GlobalState {
         let net = self.nets.number(MessageSet::default());
         GlobalState { net, ..self.pause(state) }
     }
 
-    /// Nothing is spent.
+    /// Resets the budget.
     fn pause(&mut self, state: GlobalState) -> GlobalState {
         let mut ghost = self.ghosts.get(state.ghost).as_ref().clone();
         ghost.left = self.scope.budget;

@@ -1,5 +1,4 @@
-//! What can happen next: messages that come, disks that sync, and what is left of the
-//! budget.
+//! Enumerates the enabled steps: message deliveries, disk syncs and actions within the remaining budget.
 
 use super::{Move, Search, GlobalState};
 use crate::action::Action;
@@ -36,8 +35,8 @@ impl Search<'_> {
         moves
     }
 
-    /// A question that comes again begins a round again, without end: a leader
-    /// that has begun enough of them hears no more questions.
+    /// Every redelivered read request starts another heartbeat round. To keep the search finite, a leader that has
+    /// started enough rounds receives no more.
     fn asked_often(&self, net: &MessageSet, sent: &SentMessage) -> bool {
         let MessageClass::Read(term) = dispatch::class(&sent.message) else { return false };
         let round = |number| {
@@ -97,7 +96,7 @@ impl Search<'_> {
         }
     }
 
-    /// Whether it is whole again, if all others answer at this moment.
+    /// Whether the node would count as repaired if all others responded now.
     fn is_whole(&self, state: &GlobalState, node: &ModelNode) -> bool {
         let mut healing = Healing::new(0, node.id, Members::new(self.scope.quorums.voters()));
         for other in state.nodes.iter().map(|number| self.kernel.nodes.get(*number)) {
@@ -108,8 +107,8 @@ impl Search<'_> {
         healing.is_whole(&node.replica.status())
     }
 
-    /// Which rounds they may name who would support this node. Only Zab's do: what they
-    /// have promised, or had when they answered.
+    /// The rounds that pre-vote responses may report. Only Zab's carry one: the sender's promised epoch, now or when
+    /// it responded.
     fn named(&self, state: &GlobalState, node: &ModelNode) -> Vec<u64> {
         if self.scope.protocol != ProtocolKind::Zab || self.scope.pre_votes {
             return vec![0];
@@ -136,8 +135,8 @@ pub(super) fn pending(node: &ModelNode) -> u8 {
     u8::try_from(node.pending.len()).unwrap_or(u8::MAX)
 }
 
-/// A claim is refused in silence while a leader is heard, so only the late one is of
-/// interest; a question is refused with an answer.
+/// A campaign is ignored while a leader is heard, so only its late delivery matters. A rejected pre-vote gets a
+/// response.
 const fn lateness(message: &ProtocolMessage) -> &'static [bool] {
     match dispatch::class(message) {
         MessageClass::Claim => &[true],

@@ -1,4 +1,4 @@
-//! Zab's messages: which part each plays, and what it vouches for.
+//! Classifies Zab messages and checks them against the sender's disk.
 
 use super::rules::history;
 use crate::disk::DurableState;
@@ -6,7 +6,7 @@ use crate::class::MessageClass;
 use base::{Ballot, Index, NodeId};
 use consensus::zab::message::{Content, Message};
 
-/// The part that it plays.
+/// The class of a message.
 #[must_use]
 pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
@@ -21,7 +21,7 @@ pub const fn class(message: &Message) -> MessageClass {
     }
 }
 
-/// CEPOCH of somebody who has promised the epoch `named`.
+/// CEPOCH from a node that has promised the epoch `named`.
 #[must_use]
 pub const fn grant_pre_vote(named: u64) -> Message {
     Message {
@@ -31,7 +31,7 @@ pub const fn grant_pre_vote(named: u64) -> Message {
     }
 }
 
-/// What it vouches for and is not on the disk when it leaves.
+/// Reports a violation if the message asserts state that is not durable.
 #[must_use]
 pub fn check_durability(id: NodeId, disk: &DurableState, message: &Message) -> Option<String> {
     let Message { ballot, content, .. } = message;
@@ -49,7 +49,7 @@ pub fn check_durability(id: NodeId, disk: &DurableState, message: &Message) -> O
         {
             Some(format!("{id} speaks as the owner of {ballot}, and its disk has {promised}"))
         }
-        // Only that it is there: nothing is held against it.
+        // Only a sign of liveness; it acknowledges nothing.
         Content::Ack { matched: Index::ZERO } => None,
         Content::AckEpoch { .. }
         | Content::Ack { .. }

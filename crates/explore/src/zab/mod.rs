@@ -1,4 +1,4 @@
-//! What is peculiar to Zab.
+//! Contains the parts of the model checker that are specific to Zab.
 
 pub mod messages;
 pub mod rules;

@@ -1,4 +1,4 @@
-//! What must be true where Zab is spoken (Junqueira, Reed and Serafini, DSN 2011, III).
+//! Checks the safety properties of Zab (Junqueira, Reed and Serafini, DSN 2011, III).
 
 use crate::disk::{DurableState, LogSlot};
 use crate::ghost::Ghost;
@@ -62,7 +62,7 @@ pub const fn proposed(sent: &SentMessage) -> Option<(Ballot, &Vec<Entry>)> {
     }
 }
 
-/// What breaks the order of primaries, once somebody has told something.
+/// Checks primary order and primary integrity after a turn of the node with this status.
 #[must_use]
 pub fn disorder(ghost: &Ghost, status: &Status) -> Option<String> {
     let epochs = ghost.committed.windows(2);

@@ -1,11 +1,11 @@
-//! What Zab's messages say, in words.
+//! Formats Zab messages for traces.
 
 use crate::words::{at, entries};
 use bytes::Bytes;
 use consensus::zab::message::{Content, History, Message};
 use consensus::zab::recover::read_vote;
 
-/// The message, as it is told in a story.
+/// Describes a message.
 #[must_use]
 pub fn message(message: &Message) -> String {
     let Message { ballot, non_voting, content } = message;
@@ -18,7 +18,7 @@ pub fn message(message: &Message) -> String {
     )
 }
 
-/// A promise, as its record is told: f.p and f.a.
+/// Describes a promise record: f.p and f.a.
 #[must_use]
 pub fn promise(body: &Bytes) -> String {
     let (promised, accepted) = read_vote(body.clone()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The worlds in which Zab is spoken.
+//! Defines the worlds for Zab.
 
 use crate::scope::{Budget, NOTHING, QUIET as SILENT, Scope, Start, Sync};
 use consensus::protocol::ProtocolKind;
@@ -207,5 +207,5 @@ pub const LONG: &[Scope] = &[
     },
 ];
 
-/// Worlds that are too large to be looked at whole: bugs are hunted there.
+/// Worlds too large to exhaust, used only to search for bugs.
 pub const VAST: &[Scope] = &[];

@@ -335,10 +335,10 @@ mod tests {
         let answer = StatusResponse { errors, ..StatusResponse::default() };
         let one = [EndpointStatus { endpoint: "h:1".into(), answer, protocol: None }];
         let printed = |format| String::from_utf8_lossy(&statuses(format, &one)).into_owned();
-        let join_all = "etcdserver: no leader, memberID:5 alarm:NOSPACE";
+        let together = "etcdserver: no leader, memberID:5 alarm:NOSPACE";
         for (format, part) in [
-            (Format::Lines(Lines::Simple), format!(", 0, 0, 0, {join_all}\n")),
-            (Format::Table, format!("| {join_all} |\n")),
+            (Format::Lines(Lines::Simple), format!(", 0, 0, 0, {together}\n")),
+            (Format::Table, format!("| {together} |\n")),
             (
                 Format::Lines(Lines::Fields),
                 "\"Errors\" : [etcdserver: no leader memberID:5 alarm:NOSPACE]\n".into(),

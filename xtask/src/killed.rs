@@ -1,5 +1,4 @@
-//! Which deliberate bug was killed by what. The hunts write it down as they go;
-//! in the end it is printed, with how many there are and how many died.
+//! Records which test killed each mutant (a deliberate bug), and prints the summary.
 
 use crate::Outcome;
 use crate::shell::root;
@@ -7,39 +6,39 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 
-/// Where the hunts write a line for each bug that dies: its name, a tab, by what.
+/// The tests append a line per killed mutant: its name, a tab, the killer.
 const FILE: &str = "target/mutants/killed.txt";
 
-/// How a line begins that tells of a world of the simulator.
+/// The prefix of a killer that is a simulator run.
 const WORLD: &str = "seed ";
 
-/// In which world each died last, for the simulator's hunt.
+/// The simulator run that last killed each mutant.
 const WORLDS: &str = "crates/sim/mutants.txt";
 
-/// Where all of them stand.
+/// The file that declares all mutants.
 const SOURCE: &str = "crates/base/src/mutant.rs";
 
-/// Nothing is dead yet.
+/// Clears the record.
 pub(crate) fn begin() -> Outcome {
     let file = root().join(FILE);
     let made = file.parent().map_or(Ok(()), fs::create_dir_all);
     made.and_then(|()| fs::write(&file, "")).map_err(|why| format!("{FILE}: {why}"))
 }
 
-/// One more is dead.
+/// Records a killed mutant.
 pub(crate) fn add(name: &str, by: &str) -> Outcome {
     let opened = fs::OpenOptions::new().append(true).open(root().join(FILE));
     let written = opened.and_then(|mut file| writeln!(file, "{name}\t{by}"));
     written.map_err(|why| format!("{FILE}: {why}"))
 }
 
-/// What is known of the bugs.
+/// The mutants and the record of their kills.
 pub(crate) struct Killed {
-    /// The list of all.
+    /// The contents of `SOURCE`.
     source: String,
-    /// The lines of those that are dead.
-    told: String,
-    /// In which world each died last, of those that worlds show.
+    /// The contents of `FILE`.
+    kills: String,
+    /// The contents of `WORLDS`.
     worlds: String,
 }
 
@@ -49,7 +48,7 @@ impl Killed {
         let read = |name: &str| {
             fs::read_to_string(root().join(name)).map_err(|why| format!("{name}: {why}"))
         };
-        Ok(Self { source: read(SOURCE)?, told: read(FILE)?, worlds: read(WORLDS)? })
+        Ok(Self { source: read(SOURCE)?, kills: read(FILE)?, worlds: read(WORLDS)? })
     }
 
     /// Refuses a name that no bug has.
@@ -61,10 +60,10 @@ impl Killed {
         }
     }
 
-    /// Those that worlds have to show, of those that are named or of all: whoever died in
-    /// one before, and whoever is alive.
+    /// The mutants to run in the simulator, among `names` or all: those that it has killed before, and those still
+    /// alive.
     pub(crate) fn for_worlds(&self, names: &[&str]) -> Vec<&str> {
-        let is_dead = |name: &str| self.told.lines().any(|line| is_of(line, name));
+        let is_dead = |name: &str| self.kills.lines().any(|line| is_of(line, name));
         let dies = |name: &str| self.worlds.lines().any(|line| is_of(line, name));
         let mut all = mutants(&self.source);
         all.retain(|name| names.is_empty() || names.contains(name));
@@ -72,7 +71,7 @@ impl Killed {
         all
     }
 
-    /// From now on the hunt begins where each has just died.
+    /// Saves the killing runs, where the next search begins.
     pub(crate) fn write_worlds(&self) -> Outcome {
         fs::write(root().join(WORLDS), self.new_worlds()).map_err(|why| format!("{WORLDS}: {why}"))
     }
@@ -81,7 +80,7 @@ impl Killed {
         let head =
             self.worlds.lines().filter(|line| line.starts_with('#')).map(ToString::to_string);
         let all = mutants(&self.source).into_iter().filter_map(|name| {
-            let now = self.told.lines().filter(|line| is_of(line, name));
+            let now = self.kills.lines().filter(|line| is_of(line, name));
             let now =
                 now.filter_map(|line| line.split_once('\t')?.1.strip_prefix(WORLD)).next_back();
             let before = self.worlds.lines().find(|line| is_of(line, name));
@@ -90,11 +89,10 @@ impl Killed {
         head.chain(all).map(|line| line + "\n").collect()
     }
 
-    /// Prints who was killed by what, of those that are named or of all; whoever
-    /// survived is an error.
+    /// Prints the killers of the named mutants, or of all. Fails if one survived.
     pub(crate) fn sum(&self, names: &[&str]) -> Outcome {
         let all = if names.is_empty() { mutants(&self.source) } else { names.to_vec() };
-        let table = table(&all, &self.told);
+        let table = table(&all, &self.kills);
         println!("{}", table.text);
         println!("mutants: {} of {} killed", all.len() - table.survived.len(), all.len());
         if table.survived.is_empty() {
@@ -123,9 +121,9 @@ struct Table<'a> {
     survived: Vec<&'a str>,
 }
 
-fn table<'a>(all: &[&'a str], told: &str) -> Table<'a> {
+fn table<'a>(all: &[&'a str], kills: &str) -> Table<'a> {
     let mut killed: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (name, by) in told.lines().filter_map(|line| line.split_once('\t')) {
+    for (name, by) in kills.lines().filter_map(|line| line.split_once('\t')) {
         killed.entry(name).or_default().push(by);
     }
     let line = |name: &&str| {
@@ -155,7 +153,7 @@ mod tests {
     #[test]
     fn a_name_that_no_bug_has_is_refused() {
         let source = "\nmutants! {\n    One,\n    Two,\n}\n".into();
-        let killed = Killed { source, told: String::new(), worlds: String::new() };
+        let killed = Killed { source, kills: String::new(), worlds: String::new() };
         assert_eq!(killed.know(&["Two", "One"]), Ok(()));
         assert!(killed.know(&["One", "Three"]).is_err_and(|why| why.contains("`Three`")));
     }
@@ -163,9 +161,9 @@ mod tests {
     #[test]
     fn the_hunt_begins_where_each_died_last() {
         let source = "\nmutants! {\n    One,\n    Two,\n    Three,\n}\n".into();
-        let told = "One\tthe world one-read\nTwo\tseed raft/mixed/7: linear\n".into();
+        let kills = "One\tthe world one-read\nTwo\tseed raft/mixed/7: linear\n".into();
         let worlds = "# Head.\nOne raft/mixed/1: live\nTwo zab/mixed/2: live\n".into();
-        let killed = Killed { source, told, worlds };
+        let killed = Killed { source, kills, worlds };
         let all = "# Head.\nOne raft/mixed/1: live\nTwo raft/mixed/7: linear\n";
         assert_eq!(killed.new_worlds(), all);
         assert_eq!(killed.for_worlds(&[]), ["One", "Two", "Three"]);

@@ -1,32 +1,31 @@
-//! Can the checkers see? The deliberate bugs, built in and let loose.
+//! Mutation testing: verifies that the tests detect each deliberate bug (mutant).
 
 mod built;
-mod room;
+mod targeted;
 
 use crate::Outcome;
 use crate::killed::{self, Killed};
-use built::{NAMED, Tests};
-use room::Room;
+use built::{NAMED, TestBinaries};
+use targeted::TargetedMutant;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-/// The simulator's hunt: a world for each bug that worlds show.
+/// The simulator test, with one run for each mutant that it detects.
 const WORLDS: &str = "crates/sim/tests/mutants.rs";
 
-/// Every state of small worlds. It says how each bug of the protocol is met.
+/// The model checker test, which reports how each protocol mutant is detected.
 const STATES: &str = "crates/explore/tests/mutants.rs";
 
-/// Every mutant must be caught, or every one that is named: by a seed of the
-/// simulator, in a world that is looked at whole, or in its own room. With
-/// `--write` the table of the simulator's worlds says from now on where each died.
+/// Every mutant, or every named one, must be killed by a simulator seed, the model checker or a test of its own
+/// crate. `--write` updates the table of the killing simulator runs.
 pub(crate) fn run(words: &[&str]) -> Outcome {
     let names: Vec<&str> = words.iter().copied().filter(|word| *word != "--write").collect();
     killed::begin()?;
     Killed::read()?.know(&names)?;
-    let rooms = room::ROOMS.iter().filter(|room| names.is_empty() || names.contains(&room.name));
+    let targeted = targeted::MUTANTS.iter().filter(|mutant| names.is_empty() || names.contains(&mutant.name));
     let tests =
-        Tests::build([WORLDS, STATES].into_iter().chain(rooms.clone().map(|room| room.test)))?;
-    let hunted = hunt(&tests, &names, rooms);
+        TestBinaries::build([WORLDS, STATES].into_iter().chain(targeted.clone().map(|mutant| mutant.test)))?;
+    let hunted = hunt(&tests, &names, targeted);
     let killed = Killed::read()?;
     if words.contains(&"--write") {
         killed.write_worlds()?;
@@ -36,20 +35,20 @@ pub(crate) fn run(words: &[&str]) -> Outcome {
 }
 
 fn hunt(
-    tests: &Tests,
+    tests: &TestBinaries,
     names: &[&str],
-    rooms: impl Iterator<Item = &'static Room> + Send,
+    targeted: impl Iterator<Item = &'static TargetedMutant> + Send,
 ) -> Outcome {
-    let jobs = [Job::States].into_iter().chain(rooms.map(Job::Room));
-    let elsewhere = at_once(jobs, |job| match job {
-        Job::States => {
+    let jobs = [MutantJob::States].into_iter().chain(targeted.map(MutantJob::Targeted));
+    let elsewhere = run_parallel(jobs, |job| match job {
+        MutantJob::States => {
             let named = names.join(",");
             let env = Some((NAMED, named.as_str())).filter(|_| !names.is_empty());
             tests.passes(STATES, env)
         }
-        Job::Room(room) => room.catch(tests),
+        MutantJob::Targeted(mutant) => mutant.catch(tests),
     });
-    // Worlds are tried with all that they are known to show, and with what nobody has seen.
+    // The simulator gets the mutants that it is known to kill, and all survivors.
     let killed = Killed::read()?;
     let wanted = killed.for_worlds(names).join(",");
     let worlds =
@@ -57,13 +56,13 @@ fn hunt(
     elsewhere.and(worlds)
 }
 
-enum Job {
+enum MutantJob {
     States,
-    Room(&'static Room),
+    Targeted(&'static TargetedMutant),
 }
 
-/// Does all jobs, as many at a time as there are processors; tells what was wrong with any.
-fn at_once<T: Send>(
+/// Runs all jobs on one thread per processor and collects their errors.
+fn run_parallel<T: Send>(
     jobs: impl Iterator<Item = T> + Send,
     does: impl Fn(T) -> Outcome + Sync,
 ) -> Outcome {
@@ -88,8 +87,8 @@ mod tests {
     #[test]
     fn all_jobs_are_done_whatever_is_wrong_with_some() {
         let odd = |job: u32| if job % 2 == 1 { Err(job.to_string()) } else { Ok(()) };
-        let wrong = at_once(0..5, odd).unwrap_err();
+        let wrong = run_parallel(0..5, odd).unwrap_err();
         assert!(wrong == "1\n3" || wrong == "3\n1", "{wrong}");
-        assert_eq!(at_once([0, 2].into_iter(), odd), Ok(()));
+        assert_eq!(run_parallel([0, 2].into_iter(), odd), Ok(()));
     }
 }

@@ -1,6 +1,6 @@
-//! The environment, read in one place: our own names first, then etcd's.
+//! Resolves options from environment variables: Trimaran's names first, then etcd's.
 
-/// Who knows the variables. Tests bring their own.
+/// A source of environment variables, replaceable in tests.
 pub(crate) trait Environment {
     /// The value of a variable that is set; one that is set to nothing is not.
     fn get(&self, name: &str) -> Option<String>;
@@ -10,9 +10,9 @@ pub(crate) trait Environment {
 }
 
 /// The environment of this process.
-pub(crate) struct Process;
+pub(crate) struct ProcessEnv;
 
-impl Environment for Process {
+impl Environment for ProcessEnv {
     fn get(&self, name: &str) -> Option<String> {
         std::env::var(name).ok().filter(|value| !value.is_empty())
     }
@@ -23,9 +23,8 @@ impl Environment for Process {
     }
 }
 
-/// What was said about one option, strongest first: flag, `TRIMARAN_…`, then
-/// etcd's variable.
-pub(crate) fn strongest(
+/// The value of an option, by precedence: flag, `TRIMARAN_…`, etcd's variable.
+pub(crate) fn resolve_option(
     flag: Option<&str>,
     option: &str,
     theirs: &str,
@@ -70,7 +69,7 @@ pub(crate) mod tests {
     fn a_flag_beats_our_variable_beats_theirs() {
         let both = Made::of(&[("TRIMARAN_DATA_DIR", "ours"), ("ETCD_DATA_DIR", "theirs")]);
         let theirs = Made::of(&[("ETCD_DATA_DIR", "theirs")]);
-        let ask = |flag, made| strongest(flag, "data-dir", "ETCD_", made);
+        let ask = |flag, made| resolve_option(flag, "data-dir", "ETCD_", made);
         assert_eq!(ask(Some("flag"), &both).as_deref(), Some("flag"));
         assert_eq!(ask(None, &both).as_deref(), Some("ours"));
         assert_eq!(ask(None, &theirs).as_deref(), Some("theirs"));

@@ -1,28 +1,28 @@
-//! How a command ends badly: what it says, and etcdctl's exit code for it.
+//! Defines the error of a command: a message and etcdctl's exit code.
 
 use crate::note::note;
 use std::process::ExitCode;
 
-/// Why a command ended. Said on stderr.
+/// The error of a command, printed on stderr.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) code: u8,
-    pub(crate) text: Text,
+    pub(crate) text: FailureText,
 }
 
 #[derive(Debug)]
-pub(crate) enum Text {
+pub(crate) enum FailureText {
     /// Written as `Error: …`, as etcdctl does.
     Plain(String),
     /// clap's own words, which may also be a help page.
     Clap(clap::Error),
-    /// Everything was said already.
-    Output,
+    /// The error has already been printed.
+    Reported,
 }
 
 impl Failure {
     fn new(code: u8, text: impl Into<String>) -> Self {
-        Self { code, text: Text::Plain(text.into()) }
+        Self { code, text: FailureText::Plain(text.into()) }
     }
 
     /// Something went wrong.
@@ -30,22 +30,22 @@ impl Failure {
         Self::new(1, text)
     }
 
-    /// A command that was run did not end well: its own code.
+    /// A child process failed with this exit code.
     pub(crate) fn ended(code: u8, text: impl Into<String>) -> Self {
         Self::new(code, text)
     }
 
-    /// Something went wrong, and it was said where it happened.
-    pub(crate) fn output() -> Self {
-        Self { code: 1, text: Text::Output }
+    /// An error that has already been printed.
+    pub(crate) fn reported() -> Self {
+        Self { code: 1, text: FailureText::Reported }
     }
 
-    /// Nobody could be reached.
+    /// No endpoint could be reached.
     pub(crate) fn connection(text: impl Into<String>) -> Self {
         Self::new(2, text)
     }
 
-    /// What was read makes no sense.
+    /// Invalid input.
     pub(crate) fn input(text: impl Into<String>) -> Self {
         Self::new(3, text)
     }
@@ -55,50 +55,50 @@ impl Failure {
         Self::new(4, text)
     }
 
-    /// The cluster does not serve, and that was said already.
+    /// The cluster is unhealthy; the details have already been printed.
     pub(crate) fn unhealthy() -> Self {
-        Self { code: 5, text: Text::Output }
+        Self { code: 5, text: FailureText::Reported }
     }
 
-    /// The server ended what was to go on.
+    /// A long-running operation was interrupted.
     pub(crate) fn interrupted(text: impl Into<String>) -> Self {
         Self::new(5, text)
     }
 
-    /// A file, a process or a pipe would not.
+    /// An I/O error of a file, process or pipe.
     pub(crate) fn io(what: &str, error: &std::io::Error) -> Self {
         Self::new(6, format!("cannot {what}: {error}"))
     }
 
-    /// The words after the verb do not fit.
+    /// Invalid arguments.
     pub(crate) fn arguments(text: impl Into<String>) -> Self {
         Self::new(128, text)
     }
 
-    /// The same, and at what it happened.
+    /// Adds the failed operation to the message.
     pub(crate) fn while_doing(self, what: &str) -> Self {
         match self.text {
-            Text::Plain(text) => Self::new(self.code, format!("failed to {what} ({text})")),
+            FailureText::Plain(text) => Self::new(self.code, format!("failed to {what} ({text})")),
             text => Self { code: self.code, text },
         }
     }
 
-    /// The words, for a prompt that goes on.
+    /// The message, for callers that continue after the error.
     pub(crate) fn words(&self) -> String {
         match &self.text {
-            Text::Plain(text) => format!("Error: {text}"),
-            Text::Clap(error) => error.render().to_string().trim_end().to_owned(),
-            Text::Output => String::new(),
+            FailureText::Plain(text) => format!("Error: {text}"),
+            FailureText::Clap(error) => error.render().to_string().trim_end().to_owned(),
+            FailureText::Reported => String::new(),
         }
     }
 
-    /// Says it and turns into the exit code of the process.
+    /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         match &self.text {
-            Text::Plain(text) => note!("Error: {text}"),
+            FailureText::Plain(text) => note!("Error: {text}"),
             // A help page goes to stdout, and a closed pipe is nobody's fault.
-            Text::Clap(error) => drop(error.print()),
-            Text::Output => (),
+            FailureText::Clap(error) => drop(error.print()),
+            FailureText::Reported => (),
         }
         ExitCode::from(self.code)
     }
@@ -106,7 +106,7 @@ impl Failure {
 
 impl From<clap::Error> for Failure {
     fn from(error: clap::Error) -> Self {
-        Self { code: u8::from(error.use_stderr()), text: Text::Clap(error) }
+        Self { code: u8::from(error.use_stderr()), text: FailureText::Clap(error) }
     }
 }
 

@@ -46,8 +46,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// `server`, `dev`, `sim`, `certs`, `ring` and `unsafe-recover` read their own words, so that the options of the
-/// client verbs do not mix with theirs.
+/// `server`, `dev`, `sim`, `certs`, `ring` and `unsafe-recover` have their own parsers, so that the client options do
+/// not mix with theirs.
 fn run(words: &[OsString]) -> Result<(), Failure> {
     match words.split_first() {
         Some((first, rest)) if first == "server" => server::run(rest),
@@ -63,7 +63,7 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
 fn verb(words: &[OsString]) -> Result<(), Failure> {
     let words = std::iter::once(OsString::from("trimaran")).chain(words.iter().cloned());
     let args = args::Root::try_parse_from(words)?;
-    let caller = caller::Caller::resolve(&args.caller, &env::Process)?;
+    let caller = caller::ClientContext::resolve(&args.caller, &env::ProcessEnv)?;
     let mut stdout = std::io::stdout();
     async_run(command::run(&args.verb, &caller, &mut stdout, command::Stdin::Readable))
 }

@@ -1,42 +1,42 @@
-//! A node in one state is fed one input once, however many worlds it is in.
+//! Memoizes node transitions, so that each (node state, action) pair runs only once.
 
 use crate::action::Action;
 use crate::intern::{Interner, Map};
-use crate::net::Flight;
-use crate::node::{Node, Turn};
+use crate::net::SentMessage;
+use crate::node::{ModelNode, TurnEffects};
 use crate::rules;
 use crate::scope::Scope;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-/// What a cue makes of a node.
+/// The result of applying an action to a node.
 #[derive(Debug)]
-pub struct Outcome {
-    /// The node that comes of it, by number.
+pub struct Transition {
+    /// The number of the resulting node state.
     pub node: u32,
-    /// What else.
-    pub turn: Turn,
+    /// The effects of the turn.
+    pub turn: TurnEffects,
     /// Whether what a recovery would find changed.
     pub disk: bool,
-    /// Whether the observer must hear of it.
+    /// Whether the ghost state must be updated.
     pub news: bool,
     /// Whether the node came to lead.
     pub leads: bool,
 }
 
-/// All nodes and messages that were met, and what came of every cue.
+/// All node states and messages seen so far, and the cached transitions.
 #[derive(Debug, Default)]
 pub struct Kernel {
     /// The nodes.
-    pub nodes: Interner<Node>,
+    pub nodes: Interner<ModelNode>,
     /// The messages.
-    pub messages: Interner<Flight>,
-    outcomes: Map<(u32, Action), Rc<Outcome>>,
+    pub messages: Interner<SentMessage>,
+    outcomes: Map<(u32, Action), Rc<Transition>>,
 }
 
 impl Kernel {
-    /// What `action` makes of the node.
-    pub fn outcome(&mut self, node: u32, action: Action, scope: &Scope) -> Rc<Outcome> {
+    /// The transition of `node` under `action`.
+    pub fn outcome(&mut self, node: u32, action: Action, scope: &Scope) -> Rc<Transition> {
         if let Some(outcome) = self.outcomes.get(&(node, action)) {
             return Rc::clone(outcome);
         }
@@ -51,7 +51,7 @@ impl Kernel {
         self.outcomes.len()
     }
 
-    fn run(&mut self, number: u32, action: Action, scope: &Scope) -> Outcome {
+    fn run(&mut self, number: u32, action: Action, scope: &Scope) -> Transition {
         let before = Rc::clone(self.nodes.get(number));
         let messages = &mut self.messages;
         let act = AssertUnwindSafe(|| {
@@ -63,8 +63,8 @@ impl Kernel {
             Ok(done) => done,
             Err(panic) => {
                 let fault = text(panic.as_ref());
-                let turn = Turn::broken(fault);
-                return Outcome { node: number, turn, disk: false, news: false, leads: false };
+                let turn = TurnEffects::broken(fault);
+                return Transition { node: number, turn, disk: false, news: false, leads: false };
             }
         };
         let asked = match action {
@@ -79,11 +79,11 @@ impl Kernel {
         let news = !turn.committed.is_empty() || turn.restored.is_some();
         let news = leads || serves || news || !turn.answers.is_empty();
         let disk = before.disk != after.disk || before.lost != after.lost;
-        Outcome { node: self.nodes.number(after), turn, disk, news, leads }
+        Transition { node: self.nodes.number(after), turn, disk, news, leads }
     }
 }
 
-/// What a panic said: an invariant's name and text, usually.
+/// The message of a panic: usually an invariant's name and text.
 fn text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());

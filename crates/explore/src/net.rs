@@ -1,29 +1,27 @@
-//! The messages on their way: a set that only grows.
+//! Models the network as a set of messages that only grows.
 //!
-//! No message ever leaves it, and any may be delivered at any time, again, or
-//! never: that is loss, repetition and disorder at once. So whatever can happen
-//! with fewer messages can happen with more, and of two worlds that differ in
-//! nothing else the one with fewer needs no look.
+//! Any message may be delivered at any time, repeatedly or never, which covers loss, duplication and reordering. A
+//! state therefore subsumes every state that differs only by having a subset of its messages.
 
 use base::NodeId;
 use consensus::message::ProtocolMessage;
 
-/// A message on its way.
+/// A message in the network.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Flight {
-    /// Who sent it.
+pub struct SentMessage {
+    /// The sender.
     pub from: NodeId,
-    /// To whom.
+    /// The receiver.
     pub to: NodeId,
-    /// What it says.
+    /// The payload.
     pub message: ProtocolMessage,
 }
 
-/// Messages by number.
+/// A bit set of message numbers.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Net(Vec<u64>);
+pub struct MessageSet(Vec<u64>);
 
-impl Net {
+impl MessageSet {
     /// Adds a message.
     pub fn add(&mut self, message: u32) {
         let (word, bit) = place(message);
@@ -68,18 +66,18 @@ const fn place(message: u32) -> (usize, u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::Net;
+    use super::MessageSet;
 
     #[test]
     fn a_net_is_a_set() {
-        let (mut a, mut b) = (Net::default(), Net::default());
+        let (mut a, mut b) = (MessageSet::default(), MessageSet::default());
         for message in [3, 64, 200] {
             a.add(message);
             b.add(message);
         }
         assert_eq!(a, b);
         b.add(5);
-        assert!(a.within(&b) && !b.within(&a) && Net::default().within(&a));
+        assert!(a.within(&b) && !b.within(&a) && MessageSet::default().within(&a));
         assert_eq!(b.messages().collect::<Vec<_>>(), [3, 5, 64, 200]);
         assert!(b.has(64) && !b.has(63) && !b.has(1000));
     }

@@ -1,5 +1,4 @@
-//! Breadth first through all states, so that the first way to a broken rule is a
-//! shortest one.
+//! Searches the state space breadth first, so that the first counterexample is a shortest one.
 
 mod begin;
 mod moves;
@@ -7,9 +6,9 @@ mod moves;
 use crate::action::Action;
 use crate::ghost::Ghost;
 use crate::intern::{Interner, Map, Set};
-use crate::kernel::{Kernel, Outcome};
-use crate::net::{Flight, Net};
-use crate::node::Node;
+use crate::kernel::{Kernel, Transition};
+use crate::net::{SentMessage, MessageSet};
+use crate::node::ModelNode;
 use crate::rules;
 use crate::scope::Scope;
 use consensus::protocol::ProtocolKind;
@@ -19,33 +18,33 @@ use std::time::{Duration, Instant};
 
 /// A state of the world, by the numbers of its parts. Equal states have equal numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct State {
+pub struct GlobalState {
     nodes: [u32; 3],
     net: u32,
     ghost: u32,
 }
 
-/// One step of the world: to which node what happens.
+/// One step: a node and an action.
 #[derive(Clone, Copy, Debug)]
 pub struct Move {
-    /// Where the node stands among the nodes.
+    /// The index of the node.
     pub at: usize,
     /// What happens to it.
     pub action: Action,
 }
 
-/// A way from the start to a broken rule.
+/// A path from the initial state to a violation.
 #[derive(Debug)]
-pub struct Violation {
-    /// The rule's own words.
+pub struct Counterexample {
+    /// The description of the violation.
     pub what: String,
     /// The steps, the last of which breaks it.
     pub steps: Vec<Move>,
 }
 
-/// What an exploration came to.
+/// The result of a search.
 #[derive(Debug)]
-pub struct Report {
+pub struct SearchReport {
     /// Distinct states.
     pub states: usize,
     /// Steps that were looked at.
@@ -56,13 +55,13 @@ pub struct Report {
     pub took: Duration,
     /// Distinct nodes, messages, and steps of the production code.
     pub parts: (usize, usize, usize),
-    /// Whether no state is left whose steps were not looked at.
+    /// Whether every reachable state was explored.
     pub exhausted: bool,
     /// The first broken rule.
-    pub violation: Option<Violation>,
+    pub violation: Option<Counterexample>,
 }
 
-impl Report {
+impl SearchReport {
     /// The figures in one line.
     #[must_use]
     pub fn line(&self, scope: &Scope) -> String {
@@ -82,28 +81,27 @@ impl Report {
 #[derive(Debug)]
 pub struct Search<'a> {
     scope: &'a Scope,
-    /// By the places of the nodes, whoever is enough to elect and to commit.
+    /// The election and commit quorums, as node indices.
     claims: Vec<Vec<usize>>,
     commits: Vec<Vec<usize>>,
     kernel: Kernel,
-    nets: Interner<Net>,
+    nets: Interner<MessageSet>,
     ghosts: Interner<Ghost>,
-    states: Vec<State>,
+    states: Vec<GlobalState>,
     /// How each state was reached first.
-    ways: Vec<(u32, Move, u32)>,
-    /// The nets that were met with these nodes and this memory, but for those
-    /// that are within another.
+    parents: Vec<(u32, Move, u32)>,
+    /// The maximal message sets seen for each combination of nodes and ghost state.
     seen: Map<([u32; 3], u32), Vec<u32>>,
     matched: Set<(u32, u32)>,
     joined: Map<(u32, Box<[u32]>), u32>,
     transitions: u64,
     expanded: usize,
     /// What broke before the start was reached.
-    broken: Option<Violation>,
+    broken: Option<Counterexample>,
 }
 
 impl<'a> Search<'a> {
-    /// Nothing but the start is known.
+    /// Creates a search that holds only the initial state.
     #[must_use]
     pub fn new(scope: &'a Scope) -> Self {
         let mut search = Self {
@@ -114,7 +112,7 @@ impl<'a> Search<'a> {
             nets: Interner::default(),
             ghosts: Interner::default(),
             states: Vec::new(),
-            ways: Vec::new(),
+            parents: Vec::new(),
             seen: Map::default(),
             matched: Set::default(),
             joined: Map::default(),
@@ -128,25 +126,25 @@ impl<'a> Search<'a> {
             Ok(start) => search.push(start, 0, Move { at: 0, action: Action::Tick }),
             Err(what) => {
                 search.push(cold, 0, Move { at: 0, action: Action::Tick });
-                search.broken = Some(Violation { what, steps });
+                search.broken = Some(Counterexample { what, steps });
             }
         }
         search
     }
 
     /// Looks at everything, up to `states_max` states.
-    pub fn run(&mut self, states_max: usize) -> Report {
+    pub fn run(&mut self, states_max: usize) -> SearchReport {
         let begun = Instant::now();
         let mut violation = self.broken.take();
         let mut at = 0;
         while violation.is_none() && at < self.states.len() && self.states.len() <= states_max {
             if let Err((what, last)) = self.expand(at) {
-                violation = Some(Violation { what, steps: self.way(at, last) });
+                violation = Some(Counterexample { what, steps: self.path_to(at, last) });
             }
             at += 1;
         }
-        let depth = self.ways.last().map(|(.., depth)| *depth);
-        Report {
+        let depth = self.parents.last().map(|(.., depth)| *depth);
+        SearchReport {
             states: self.expanded,
             transitions: self.transitions,
             depth: depth.unwrap_or(0),
@@ -157,7 +155,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// What is spoken.
+    /// The consensus protocol.
     #[must_use]
     pub const fn protocol(&self) -> ProtocolKind {
         self.scope.protocol
@@ -165,19 +163,19 @@ impl<'a> Search<'a> {
 
     /// The message with this number.
     #[must_use]
-    pub fn message(&self, number: u32) -> Flight {
+    pub fn message(&self, number: u32) -> SentMessage {
         self.kernel.messages.get(number).as_ref().clone()
     }
 
     /// Takes the steps again from the start, and says what each node did; with
     /// answers to messages that changed nothing, where a later step needs them.
-    pub fn replay(&mut self, steps: &[Move]) -> Vec<(Move, Rc<Outcome>)> {
+    pub fn replay(&mut self, steps: &[Move]) -> Vec<(Move, Rc<Transition>)> {
         let mut outcomes = Vec::new();
         let Some(mut state) = self.states.first().copied() else { return Vec::new() };
         for step in steps {
-            if let Ok((spoken, moves)) = self.saturate(state) {
+            if let Ok((saturated, moves)) = self.saturate(state) {
                 outcomes.extend(moves.into_iter().map(|it| self.outcomes(state, it, true)));
-                state = spoken;
+                state = saturated;
             }
             outcomes.push(self.outcomes(state, *step, false));
             state = self.step(state, *step).unwrap_or(state);
@@ -185,15 +183,15 @@ impl<'a> Search<'a> {
         needed(outcomes)
     }
 
-    fn outcomes(&mut self, state: State, step: Move, beside: bool) -> (Move, Rc<Outcome>, bool) {
+    fn outcomes(&mut self, state: GlobalState, step: Move, beside: bool) -> (Move, Rc<Transition>, bool) {
         let node = state.nodes.get(step.at).copied().unwrap_or_default();
         (step, self.kernel.outcome(node, step.action, self.scope), beside)
     }
 
-    fn way(&self, mut at: usize, last: Move) -> Vec<Move> {
+    fn path_to(&self, mut at: usize, last: Move) -> Vec<Move> {
         let mut steps = vec![last];
         while at != 0 {
-            let Some((from, step, _)) = self.ways.get(at) else { break };
+            let Some((from, step, _)) = self.parents.get(at) else { break };
             steps.push(*step);
             at = *from as usize;
         }
@@ -207,35 +205,35 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         let (state, _) = self.saturate(state)?;
-        if !self.is_greatest(state) && !self.is_news(state) {
+        if !self.is_greatest(state) && !self.insert_if_new(state) {
             return Ok(());
         }
         self.expanded += 1;
         for step in self.moves(state) {
             self.transitions += 1;
             let next = self.step(state, step).map_err(|what| (what, step))?;
-            if next != state && self.is_news(next) {
+            if next != state && self.insert_if_new(next) {
                 self.push(next, at, step);
             }
         }
         Ok(())
     }
 
-    fn push(&mut self, state: State, from: usize, step: Move) {
+    fn push(&mut self, state: GlobalState, from: usize, step: Move) {
         self.states.push(state);
-        let depth = self.ways.get(from).map_or(0, |(.., depth)| depth + 1);
-        self.ways.push((u32::try_from(from).unwrap_or(u32::MAX), step, depth));
-        self.is_news(state);
+        let depth = self.parents.get(from).map_or(0, |(.., depth)| depth + 1);
+        self.parents.push((u32::try_from(from).unwrap_or(u32::MAX), step, depth));
+        self.insert_if_new(state);
     }
 
-    /// Whether no state that was met has all its messages and more.
-    fn is_greatest(&self, state: State) -> bool {
+    /// Whether no visited state subsumes this one.
+    fn is_greatest(&self, state: GlobalState) -> bool {
         let nets = self.seen.get(&(state.nodes, state.ghost));
         nets.is_some_and(|nets| nets.contains(&state.net))
     }
 
-    /// Notes the state, unless one that was met has all its messages.
-    fn is_news(&mut self, state: State) -> bool {
+    /// Records the state, unless a visited one subsumes it.
+    fn insert_if_new(&mut self, state: GlobalState) -> bool {
         let nets = self.seen.entry((state.nodes, state.ghost)).or_default();
         let net = self.nets.get(state.net);
         if nets.iter().any(|old| net.within(self.nets.get(*old))) {
@@ -246,10 +244,10 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// Messages that change nothing where they come but are answered: the
-    /// answers may as well be on their way.
-    fn saturate(&mut self, mut state: State) -> Result<(State, Vec<Move>), (String, Move)> {
-        let mut spoken = Vec::new();
+    /// Delivers every message that causes a response but no state change: those responses may as well be in the
+    /// network already.
+    fn saturate(&mut self, mut state: GlobalState) -> Result<(GlobalState, Vec<Move>), (String, Move)> {
+        let mut saturated = Vec::new();
         loop {
             let before = state.net;
             for step in self.moves(state) {
@@ -259,17 +257,17 @@ impl<'a> Search<'a> {
                 let next = self.step(state, step).map_err(|what| (what, step))?;
                 if next.nodes == state.nodes && next.ghost == state.ghost && next.net != state.net {
                     state = next;
-                    spoken.push(step);
+                    saturated.push(step);
                 }
             }
             if state.net == before {
-                return Ok((state, spoken));
+                return Ok((state, saturated));
             }
         }
     }
 
     /// Where a step leads, if it breaks no rule.
-    fn step(&mut self, state: State, step: Move) -> Result<State, String> {
+    fn step(&mut self, state: GlobalState, step: Move) -> Result<GlobalState, String> {
         let Move { at, action } = step;
         let before = state.nodes.get(at).copied().unwrap_or_default();
         let outcome = self.kernel.outcome(before, action, self.scope);
@@ -294,7 +292,7 @@ impl<'a> Search<'a> {
         Ok(next)
     }
 
-    /// The messages of a turn join those on their way.
+    /// Adds the messages of a turn to the network.
     fn join(&mut self, net: u32, messages: &[u32]) -> Result<u32, String> {
         if messages.is_empty() {
             return Ok(net);
@@ -317,13 +315,13 @@ impl<'a> Search<'a> {
         Ok(joined)
     }
 
-    /// What the observer makes of a step.
+    /// Updates the ghost state after a step and checks the global rules.
     fn observe(
         &mut self,
-        next: &State,
+        next: &GlobalState,
         at: usize,
         action: Action,
-        outcome: &Outcome,
+        outcome: &Transition,
     ) -> Result<u32, String> {
         let free =
             matches!(action, Action::ProtocolMessage { .. } | Action::Sync(_) | Action::QuorumLost);
@@ -332,14 +330,14 @@ impl<'a> Search<'a> {
         }
         let old = Rc::clone(self.ghosts.get(next.ghost));
         let mut ghost = old.as_ref().clone();
-        pay(&mut ghost, action);
+        spend_budget(&mut ghost, action);
         if let Action::Read(number) = action {
-            let least = ghost.chosen.len() as u64;
+            let least = ghost.committed.len() as u64;
             ghost.reads.push((crate::node::read_id(number).0, least));
         }
         let all = next.nodes.map(|node| Rc::clone(self.kernel.nodes.get(node)));
         let [a, b, c] = &all;
-        let nodes: [&Node; 3] = [a, b, c];
+        let nodes: [&ModelNode; 3] = [a, b, c];
         if outcome.news {
             let Some(node) = nodes.get(at) else { return Ok(next.ghost) };
             let kind = self.scope.protocol;
@@ -347,14 +345,14 @@ impl<'a> Search<'a> {
             let fault = rules::note(kind, enough, &mut ghost, nodes, node, &outcome.turn);
             fault.map_or(Ok(()), Err)?;
         }
-        if outcome.disk || ghost.chosen.len() > old.chosen.len() {
+        if outcome.disk || ghost.committed.len() > old.committed.len() {
             let kind = self.scope.protocol;
             rules::survives(kind, &self.claims, nodes, &ghost).map_or(Ok(()), Err)?;
         }
         Ok(if ghost == *old { next.ghost } else { self.ghosts.number(ghost) })
     }
 
-    fn match_logs(&mut self, next: &State, at: usize) -> Result<(), String> {
+    fn match_logs(&mut self, next: &GlobalState, at: usize) -> Result<(), String> {
         let changed = next.nodes.get(at).copied().unwrap_or_default();
         for other in next.nodes {
             let pair = (changed.min(other), changed.max(other));
@@ -367,8 +365,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// What happened beside the way counts only if a message of it came later.
-fn needed(outcomes: Vec<(Move, Rc<Outcome>, bool)>) -> Vec<(Move, Rc<Outcome>)> {
+/// Keeps a saturation step only if one of its messages is delivered later.
+fn needed(outcomes: Vec<(Move, Rc<Transition>, bool)>) -> Vec<(Move, Rc<Transition>)> {
     let mut came: Set<u32> = Set::default();
     let mut kept = Vec::new();
     for (step, outcome, beside) in outcomes.into_iter().rev() {
@@ -384,8 +382,7 @@ fn needed(outcomes: Vec<(Move, Rc<Outcome>, bool)>) -> Vec<(Move, Rc<Outcome>)> 
     kept
 }
 
-/// What happens is taken from what may happen.
-const fn pay(ghost: &mut Ghost, action: Action) {
+const fn spend_budget(ghost: &mut Ghost, action: Action) {
     let left = &mut ghost.left;
     let spent = match action {
         Action::Timer { .. } => &mut left.stands,

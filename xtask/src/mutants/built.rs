@@ -1,27 +1,26 @@
-//! The one build in which the deliberate bugs are, and its programs.
+//! Builds and runs the test binaries that contain the mutants.
 
 use crate::Outcome;
-use crate::built::{in_room, programs};
+use crate::built::{in_crate_dir, programs};
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The one build in which the bugs are. It has a target folder of its own, so that none is taken for
-/// the program.
+/// The only build with mutants. Its separate target folder keeps its binaries from being mistaken for the real
+/// program.
 const BUILD: &str = "env CARGO_TARGET_DIR=target/mutants cargo test --no-run --release \
      --features base/mutants --message-format json-render-diagnostics \
      -p sim -p explore -p consensus -p journal -p kv -p node";
 
-/// Which bugs a test is to let loose.
+/// The environment variable that enables mutants.
 pub(super) const NAMED: &str = "TRIMARAN_MUTANT";
 
-/// What one test may take: a bug may well be that something never ends or is never let go, and
-/// the machine shall outlive it. In KiB of address space, and in seconds of processor time.
+/// Resource limits per test, because a mutant may loop or leak: KiB of address space and seconds of CPU time.
 const BOUNDS: &str = "ulimit -v 6000000; ulimit -t 1800; exec \"$0\" \"$@\"";
 
 /// The programs that were built, each with the file that it was made of.
-pub(super) struct Tests(Vec<(String, String)>);
+pub(super) struct TestBinaries(Vec<(String, String)>);
 
-impl Tests {
+impl TestBinaries {
     /// Builds these files, and others that are called the same.
     pub(super) fn build(files: impl Iterator<Item = &'static str>) -> Result<Self, String> {
         let names: BTreeSet<&str> = files.map(name).collect();
@@ -38,8 +37,8 @@ impl Tests {
         let mut command = Command::new("sh");
         command.args(["-c", BOUNDS, program]);
         command.env_remove(NAMED);
-        let room = file.split_once("/tests/").map_or("", |(room, _)| room);
-        Ok(in_room(command, room))
+        let folder = file.split_once("/tests/").map_or("", |(folder, _)| folder);
+        Ok(in_crate_dir(command, folder))
     }
 
     /// Runs a test with its output passed through.

@@ -1,4 +1,4 @@
-//! `certs`: an authority and its certificates, in one directory.
+//! `certs`: manages a certificate authority (CA) and its certificates in one directory.
 
 mod args;
 mod store;
@@ -9,17 +9,17 @@ use clap::Parser;
 use std::ffi::OsString;
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
-pub(crate) use store::Store;
+pub(crate) use store::CertStore;
 use tls::Certificate;
 
-/// How long an authority lasts, and what it signs.
+/// Default validity of a CA and of the certificates that it signs.
 const AUTHORITY_DAYS: u16 = 3650;
 pub(crate) const DAYS: u16 = 365;
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let words = std::iter::once(OsString::from("trimaran certs")).chain(words.iter().cloned());
     let args = CertsArgs::try_parse_from(words)?;
-    let store = Store { dir: args.dir };
+    let store = CertStore { dir: args.dir };
     let text = match args.verb {
         CertsVerb::Init { name, making } => {
             let name = name.unwrap_or_else(new_name);
@@ -48,13 +48,13 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     std::io::stdout().write_all(text.as_bytes()).map_err(|why| Failure::io("write", &why))
 }
 
-/// A name that no other authority has: lists of revoked certificates belong to the authority of that name.
+/// A unique CA name, because a revocation list identifies its CA by name.
 pub(crate) fn new_name() -> String {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("trimaran authority {:x}", since.as_millis())
 }
 
-fn made(store: &Store, name: &str) -> String {
+fn made(store: &CertStore, name: &str) -> String {
     let dir = store.dir.display();
     format!("{dir}/{name}.crt\n{dir}/{name}.key\n")
 }

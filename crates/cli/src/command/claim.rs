@@ -1,7 +1,7 @@
-//! What `lock` and `elect` have in common: to be the first in a queue, and to stay so.
+//! Acquires and holds the first position in a wait queue, for `lock` and `elect`.
 
 use super::write;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::stop::Stop;
 use client::wire::RangeRequest;
@@ -14,7 +14,7 @@ use std::os::unix::ffi::OsStrExt;
 pub(super) async fn claim(
     ttl: i64,
     (name, value): (&OsStr, &OsStr),
-    caller: &Caller,
+    caller: &ClientContext,
     stop: &mut Stop,
 ) -> Result<(Session, Claim), Failure> {
     let session = caller.client.session(ttl).await?;
@@ -26,18 +26,18 @@ pub(super) async fn claim(
     match claim {
         Ok(claim) => Ok((session, claim)),
         Err(failure) => {
-            // Whoever comes next need not wait until the lease runs out.
+            // End the session, so that the next waiter need not wait for the lease to expire.
             drop(session.end().await);
             Err(failure)
         }
     }
 }
 
-/// Prints what says that this caller is first, and stays so until a signal comes.
+/// Prints the owned key and holds it until a signal arrives.
 pub(super) async fn stay(
     session: &Session,
     claim: &Claim,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
     stop: &mut Stop,
 ) -> Result<(), Failure> {

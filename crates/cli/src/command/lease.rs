@@ -2,20 +2,19 @@
 
 use super::{number, write};
 use crate::args::{KeepAliveArgs, LeaseVerb, TimeToLiveArgs};
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use client::wire::{LeaseGrantRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest};
 use std::io::Write;
 use std::time::Duration;
 
-/// etcd's client keeps a lease three times in its life, so that two renewals may
-/// be lost; and no more than twice a second.
-const RENEWALS_PER_LIFE: u32 = 3;
+/// etcd's client renews a lease three times per TTL, so that two renewals may be lost, and at most twice a second.
+const RENEWALS_PER_TTL: u32 = 3;
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(
     verb: &LeaseVerb,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     match verb {
@@ -33,7 +32,7 @@ pub(super) async fn run(
 
 async fn grant(
     words: &[String],
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let [ttl] = words else {
@@ -49,7 +48,7 @@ async fn grant(
 
 async fn revoke(
     words: &[String],
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let id = id_of(words, "lease revoke command needs 1 argument")?;
@@ -61,7 +60,7 @@ async fn revoke(
 
 async fn time_to_live(
     args: &TimeToLiveArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let id = id_of(&args.words, "lease timetolive command needs lease ID as argument")?;
@@ -71,10 +70,10 @@ async fn time_to_live(
     write(out, &printer.time_to_live(&answer, args.keys))
 }
 
-/// The code of a refusal is the odd one of etcdctl.
+/// A missing lease exits with the connection error code, as in etcdctl.
 async fn keep_alive_once(
     args: &KeepAliveArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let id = keep_alive_id(args)?;
@@ -88,7 +87,7 @@ async fn keep_alive_once(
 
 async fn keep_alive(
     args: &KeepAliveArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
     let id = keep_alive_id(args)?;
@@ -104,8 +103,8 @@ async fn keep_alive(
 }
 
 fn pause(answer: &LeaseKeepAliveResponse) -> Duration {
-    let life = Duration::from_secs(u64::try_from(answer.ttl).unwrap_or_default());
-    (life / RENEWALS_PER_LIFE).max(RENEWAL_PAUSE_MIN)
+    let ttl = Duration::from_secs(u64::try_from(answer.ttl).unwrap_or_default());
+    (ttl / RENEWALS_PER_TTL).max(RENEWAL_PAUSE_MIN)
 }
 
 fn keep_alive_id(args: &KeepAliveArgs) -> Result<i64, Failure> {

@@ -2,7 +2,7 @@
 
 use super::{Stdin, number, write};
 use crate::args::PutArgs;
-use crate::caller::Caller;
+use crate::caller::ClientContext;
 use crate::failure::Failure;
 use client::wire::PutRequest;
 use std::ffi::OsString;
@@ -11,7 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 
 pub(super) async fn run(
     args: &PutArgs,
-    caller: &Caller,
+    caller: &ClientContext,
     out: &mut (dyn Write + Send),
     stdin: Stdin,
 ) -> Result<(), Failure> {
@@ -20,7 +20,7 @@ pub(super) async fn run(
     write(out, &printer.put(&answer))
 }
 
-/// What is asked for.
+/// Builds the request.
 pub(super) fn request(args: &PutArgs, stdin: Stdin) -> Result<PutRequest, Failure> {
     let lease = match args.lease.as_deref() {
         Some(id) => number::hex(id).map_err(|why| {

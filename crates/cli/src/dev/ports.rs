@@ -1,13 +1,13 @@
-//! Which ports a dev cluster stands on, and whether they are free.
+//! Selects the ports of a dev cluster and checks that they are free.
 
-use super::node::Node;
+use super::node::DevNode;
 use crate::failure::Failure;
 use std::net::{Ipv4Addr, TcpListener};
 
 /// Client and peer port of one node.
 pub(super) type Pair = (u16, u16);
 
-/// Nodes after the third go on by so many.
+/// The port distance between consecutive nodes.
 const STRIDE: u16 = 10_000;
 /// Where free ports are looked for: below those that the system gives to
 /// outgoing connections, so that a node that comes back finds its own still free.
@@ -55,8 +55,8 @@ pub(super) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
     read(count, &ports.join(","))
 }
 
-/// Names the first port that somebody else listens on.
-pub(super) fn check_free(nodes: &[Node]) -> Result<(), Failure> {
+/// Fails with the first port that is in use.
+pub(super) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
     for node in nodes {
         for (port, what) in [(node.client_port, "clients"), (node.peer_port, "peers")] {
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
@@ -90,7 +90,7 @@ mod tests {
         let holder = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let taken = holder.local_addr().expect("its number").port();
         let (_, peer_port) = free(1).expect("ports").remove(0);
-        let node = Node { name: "n1".into(), client_port: taken, peer_port, certificates: None };
+        let node = DevNode { name: "n1".into(), client_port: taken, peer_port, certificates: None };
         let output = check_free(&[node]).expect_err("it is taken").words();
         assert!(
             output.contains(&format!("port {taken}, where n1 would listen for clients")),

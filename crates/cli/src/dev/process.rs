@@ -1,11 +1,10 @@
-//! A process that is meant, and not another one that got its number later.
+//! Identifies and signals a process, guarding against pid reuse.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// A number and the time of birth (in the kernel's clock ticks): together they
-/// name one process for as long as the machine runs.
+/// A pid and a start time in kernel clock ticks. Together they identify a process until the next reboot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Process {
     pid: u32,
@@ -31,7 +30,7 @@ impl Process {
 
     /// The process that has this number now.
     pub(crate) fn of(pid: u32) -> Option<Self> {
-        let Seen { started_at, .. } = look(pid)?;
+        let ProcStat { started_at, .. } = read_stat(pid)?;
         Some(Self { pid, started_at })
     }
 
@@ -48,13 +47,13 @@ impl Process {
     /// A zombie is gone when its last other thread is: it only waits for its
     /// parent to look. Until then it may still hold files and ports.
     pub(crate) fn condition(self) -> Condition {
-        match look(self.pid) {
+        match read_stat(self.pid) {
             Some(seen) if seen.started_at != self.started_at => Condition::Gone,
             None
-            | Some(Seen { state: 'X' | 'x', .. } | Seen { state: 'Z', threads: 0..=1, .. }) => {
+            | Some(ProcStat { state: 'X' | 'x', .. } | ProcStat { state: 'Z', threads: 0..=1, .. }) => {
                 Condition::Gone
             }
-            Some(Seen { state: 'T' | 't', .. }) => Condition::Paused,
+            Some(ProcStat { state: 'T' | 't', .. }) => Condition::Paused,
             Some(_) => Condition::Running,
         }
     }
@@ -63,7 +62,7 @@ impl Process {
         self.condition() != Condition::Gone
     }
 
-    /// Sends a signal. False if there is nobody to get it.
+    /// Sends a signal. Returns false if the process is gone.
     pub(crate) fn signal(self, signal: Signal) -> bool {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
         self.alive() && pid.is_some_and(|pid| kill_process(pid, signal).is_ok())
@@ -89,13 +88,13 @@ impl fmt::Display for Process {
 }
 
 /// What the kernel says of a process: fields 3, 20 and 22 of proc(5) stat.
-struct Seen {
+struct ProcStat {
     state: char,
     threads: u64,
     started_at: u64,
 }
 
-fn look(pid: u32) -> Option<Seen> {
+fn read_stat(pid: u32) -> Option<ProcStat> {
     let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);
     // The name, field 2, may hold anything: fields are counted from where it ends.
@@ -104,7 +103,7 @@ fn look(pid: u32) -> Option<Seen> {
     let state = fields.next()?.chars().next()?;
     let threads = fields.nth(16)?.parse().ok()?;
     let started_at = fields.nth(1)?.parse().ok()?;
-    Some(Seen { state, threads, started_at })
+    Some(ProcStat { state, threads, started_at })
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! What is found, and how bad it is.
+//! Defines findings, their urgency and the report that collects them.
 
-/// When it hurts; what comes first is worse.
+/// The urgency of a finding, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum When {
     /// Something is wrong already.
@@ -11,16 +11,16 @@ pub(crate) enum When {
     OneDay,
 }
 
-/// One thing that needs a look.
+/// One problem that needs attention.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Finding {
     pub(crate) when: When,
-    /// What is so.
+    /// The observation.
     pub(crate) what: String,
-    /// Why that hurts.
+    /// Its consequence.
     pub(crate) why: String,
     /// What to do about it; a command where there is one.
-    pub(crate) cure: String,
+    pub(crate) remedy: String,
 }
 
 impl Finding {
@@ -28,34 +28,34 @@ impl Finding {
         when: When,
         what: impl Into<String>,
         why: impl Into<String>,
-        cure: impl Into<String>,
+        remedy: impl Into<String>,
     ) -> Self {
-        Self { when, what: what.into(), why: why.into(), cure: cure.into() }
+        Self { when, what: what.into(), why: why.into(), remedy: remedy.into() }
     }
 }
 
 /// What a check finds; `None` if too little is known to say anything.
 pub(super) type Found = Option<Vec<Finding>>;
 
-/// A question to the facts, with the name that scripts know it by.
+/// A check function and its name for scripts.
 pub(super) type Check<F> = (&'static str, fn(&F) -> Found);
 
-/// What all checks together say.
+/// The result of all checks.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Report {
+pub(crate) struct DoctorReport {
     /// How many checks there are.
     pub(crate) checks: usize,
     /// What they found, the worst first, each with the name of its check.
     pub(crate) findings: Vec<(&'static str, Finding)>,
     /// Those for which too little is known.
     pub(crate) unknown: Vec<&'static str>,
-    /// What is to be said of everything.
-    pub(crate) maintenance: Option<String>,
+    /// A remark for the summary line.
+    pub(crate) remark: Option<String>,
 }
 
-impl Report {
+impl DoctorReport {
     /// Makes every check.
-    pub(super) fn new<F>(checks: &[Check<F>], facts: &F, maintenance: Option<String>) -> Self {
+    pub(super) fn new<F>(checks: &[Check<F>], facts: &F, remark: Option<String>) -> Self {
         let (mut findings, mut unknown) = (Vec::new(), Vec::new());
         for (name, judge) in checks {
             match judge(facts) {
@@ -64,7 +64,7 @@ impl Report {
             }
         }
         findings.sort_by_key(|(_, finding)| finding.when);
-        Self { checks: checks.len(), findings, unknown, maintenance }
+        Self { checks: checks.len(), findings, unknown, remark }
     }
 
     /// How many checks found something.
@@ -76,7 +76,7 @@ impl Report {
     }
 
     /// Whether something is wrong already.
-    pub(crate) fn hurts_now(&self) -> bool {
+    pub(crate) fn has_urgent_finding(&self) -> bool {
         self.findings.iter().any(|(_, finding)| finding.when == When::Now)
     }
 }
@@ -97,11 +97,11 @@ mod tests {
             ("blind", |()| None),
             ("bad", |()| Some(vec![found(When::Now)])),
         ];
-        let report = Report::new(checks, &(), None);
+        let report = DoctorReport::new(checks, &(), None);
         let order: Vec<_> = report.findings.iter().map(|(name, it)| (*name, it.when)).collect();
         assert_eq!(order, [("bad", When::Now), ("calm", When::Soon), ("calm", When::OneDay)]);
-        assert_eq!((report.checks, report.failed(), report.hurts_now()), (4, 2, true));
+        assert_eq!((report.checks, report.failed(), report.has_urgent_finding()), (4, 2, true));
         assert_eq!(report.unknown, ["blind"]);
-        assert!(!Report::new(&checks[..3], &(), None).hurts_now());
+        assert!(!DoctorReport::new(&checks[..3], &(), None).has_urgent_finding());
     }
 }

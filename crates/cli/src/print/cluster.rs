@@ -1,4 +1,4 @@
-//! Members, how each of them is, and their alarms.
+//! Formats member lists, endpoint status, hashes, health and alarms.
 
 use super::format::{Format, Lines};
 use super::object::Object;
@@ -7,11 +7,11 @@ use super::{fields, go, json};
 use client::wire::{AlarmResponse, HashKvResponse, Member, MemberListResponse, StatusResponse};
 use std::time::Duration;
 
-/// What one member says of itself.
-pub(crate) struct Status {
+/// The status of one endpoint.
+pub(crate) struct EndpointStatus {
     pub(crate) endpoint: String,
     pub(crate) answer: StatusResponse,
-    /// What it speaks, if that was asked for: etcdctl has no such word.
+    /// The consensus protocol, if requested. etcdctl has no such field.
     pub(crate) protocol: Option<String>,
 }
 
@@ -91,7 +91,7 @@ pub(super) fn member_fields(out: &mut String, member: &Member) {
     out.push('\n');
 }
 
-pub(crate) fn statuses(format: Format, all: &[Status]) -> Vec<u8> {
+pub(crate) fn statuses(format: Format, all: &[EndpointStatus]) -> Vec<u8> {
     const TITLES: [&str; 10] = [
         "endpoint",
         "ID",
@@ -129,7 +129,7 @@ fn and_last<T>([a, b, c, d, e, f, g, h, i, j]: [T; 10], last: T) -> [T; 11] {
     [a, b, c, d, e, f, g, h, i, j, last]
 }
 
-fn status_row(status: &Status) -> [String; 10] {
+fn status_row(status: &EndpointStatus) -> [String; 10] {
     let answer = &status.answer;
     let id = answer.header.as_ref().map_or(0, |header| header.member_id);
     [
@@ -146,7 +146,7 @@ fn status_row(status: &Status) -> [String; 10] {
     ]
 }
 
-fn status_json(status: &Status) -> String {
+fn status_json(status: &EndpointStatus) -> String {
     let answer = &status.answer;
     let mut inner = json::with_header(answer.header.as_ref());
     inner.string("version", &answer.version);
@@ -167,7 +167,7 @@ fn status_json(status: &Status) -> String {
     object.text()
 }
 
-fn status_fields(status: &Status) -> String {
+fn status_fields(status: &EndpointStatus) -> String {
     let answer = &status.answer;
     let mut out = fields::header(answer.header.as_ref());
     fields::field(&mut out, "Version", fields::quoted(answer.version.as_bytes()));
@@ -217,7 +217,7 @@ fn hash_fields(hash: &Hash) -> String {
     out
 }
 
-/// Only those that are well with `simple`: the others are said on stderr.
+/// The `simple` format lists only healthy endpoints; the others go to stderr.
 pub(crate) fn health(format: Format, all: &[Health]) -> Vec<u8> {
     let rows: Vec<[String; 4]> = all.iter().map(health_row).collect();
     match format {
@@ -314,7 +314,7 @@ mod tests {
     fn the_protocol_is_the_last_word_and_only_if_asked_for() {
         let printed = |format, protocol: Option<&str>| {
             let (endpoint, answer) = ("h:1".into(), StatusResponse::default());
-            let one = [Status { endpoint, answer, protocol: protocol.map(String::from) }];
+            let one = [EndpointStatus { endpoint, answer, protocol: protocol.map(String::from) }];
             String::from_utf8_lossy(&statuses(format, &one)).into_owned()
         };
         for (format, part) in [
@@ -333,7 +333,7 @@ mod tests {
     fn the_errors_of_a_status_are_printed_as_etcdctl_prints_them() {
         let errors = vec!["etcdserver: no leader".into(), "memberID:5 alarm:NOSPACE".into()];
         let answer = StatusResponse { errors, ..StatusResponse::default() };
-        let one = [Status { endpoint: "h:1".into(), answer, protocol: None }];
+        let one = [EndpointStatus { endpoint: "h:1".into(), answer, protocol: None }];
         let printed = |format| String::from_utf8_lossy(&statuses(format, &one)).into_owned();
         let together = "etcdserver: no leader, memberID:5 alarm:NOSPACE";
         for (format, part) in [

@@ -1,4 +1,4 @@
-//! Joining a cluster that is there: any member of it says all that a new node must know.
+//! Joins an existing cluster through any of its members.
 
 use super::urls::is_loopback;
 use crate::failure::Failure;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tls::Files;
 
 /// How long the cluster may be out of reach before a node gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Asks the cluster that this node is to join.
@@ -25,22 +25,22 @@ pub(super) fn prepare(join: Option<&str>, config: &mut ServerConfig) -> Result<(
         .enable_all()
         .build()
         .map_err(|error| Failure::io("start the runtime", &error))?;
-    config.joining = Some(runtime.block_on(ask(endpoints, config))?);
+    config.joining = Some(runtime.block_on(request_join(endpoints, config))?);
     Ok(())
 }
 
 /// Asks until the cluster answers, for a while.
-async fn ask(endpoints: &str, config: &ServerConfig) -> Result<Joining, Failure> {
+async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining, Failure> {
     let all: Vec<&str> = endpoints.split(',').collect();
     let mut client = Client::connect_with(&all, Timeouts::default(), transport(config)?)?;
     if let Some(password) = config.root_password().map_err(|why| Failure::error(why.to_string()))? {
         client = client.as_user("root", &password);
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         match attempt((&client, endpoints), config).await {
             Ok(joining) => return joining,
-            // Its users decide who may do that.
+            // Retrying cannot fix a denied request.
             Err(why) if why.is_denied() => return Err(refused(&why)),
             Err(why) if Instant::now() >= until => {
                 return Err(Failure::from(why).while_doing("join the cluster"));
@@ -69,10 +69,10 @@ fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
     if own.is_none() {
         return Ok(Transport::default());
     }
-    transport::made_of(Files { own, authorities, revoked: None }, true)
+    transport::from_files(Files { own, authorities, revoked: None }, true)
 }
 
-/// One round. What would not change by waiting is said at once.
+/// One attempt. The inner error is permanent; the outer one may be retried.
 async fn attempt(
     (client, endpoints): (&Client, &str),
     config: &ServerConfig,
@@ -83,7 +83,7 @@ async fn attempt(
         member.peer_urls.iter().any(|url| config.initial_advertise_peer_urls.contains(url))
     };
     let (me, members) = match answer.members.iter().find(here) {
-        // Let in before, and not started: perhaps by this very command.
+        // Added earlier but never started, perhaps by this same command.
         Some(member) if member.name.is_empty() => (member.id, answer.members.clone()),
         Some(member) => return Ok(Err(known(member, "is reached where this node is", endpoints))),
         None => {
@@ -107,8 +107,7 @@ async fn attempt(
     Ok(Ok(Joining::new(cluster, me, protocol, members.into_iter().map(to_node).collect())))
 }
 
-/// A member that was started with another disk has made promises that this node does not
-/// know: it must go first.
+/// A member that ran with another disk has made promises that this node does not know, so it must be removed first.
 fn known(member: &Member, what: &str, endpoints: &str) -> Failure {
     let Member { id, name, .. } = member;
     Failure::error(format!(
@@ -118,8 +117,7 @@ fn known(member: &Member, what: &str, endpoints: &str) -> Failure {
     ))
 }
 
-/// Members on several machines must not call each other where every machine finds itself: one that was
-/// let in so would count and never be reached.
+/// Rejects a mix of loopback and other peer URLs: such a member would count in quorums but be unreachable.
 fn unreachable(members: &[Member], own: &[String]) -> Option<Failure> {
     let local = |urls: &[String]| urls.iter().all(|url| is_loopback(url));
     let (here, there) = (local(own), members.iter().find(|member| !local(&member.peer_urls)));

@@ -1,4 +1,4 @@
-//! etcd's URLs: where to listen, and where to be found.
+//! Parses etcd's listen and advertise URLs.
 
 use server::config::Listen;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -8,24 +8,24 @@ pub(crate) fn address_of(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
 }
 
-/// Whether an address, with or without `http://`, leads every machine to itself.
+/// Whether an address, with or without a scheme, is a loopback address.
 pub(crate) fn is_loopback(address: &str) -> bool {
     let address = address_of(address);
     ["localhost:", "127.", "[::1]"].iter().any(|host| address.starts_with(host))
 }
 
-/// What makes another node join the cluster that a member serves at `door`. On another machine it says
-/// its own address, so that the members find it there.
-pub(crate) fn joining(door: &str) -> String {
-    let start = format!("trimaran server --name NAME --join {door}");
-    if door.starts_with("https://") {
+/// The command that joins a new node through `endpoint`. A node on another machine must give its own address, so that
+/// the members can reach it.
+pub(crate) fn joining(endpoint: &str) -> String {
+    let start = format!("trimaran server --name NAME --join {endpoint}");
+    if endpoint.starts_with("https://") {
         return format!(
             "{start} --listen-client-urls https://ADDRESS:2379 --listen-peer-urls https://ADDRESS:2380, and \
              certificates as the other nodes have them; if the cluster has users, also --root-password-file with \
              the present password of root"
         );
     }
-    match is_loopback(door) {
+    match is_loopback(endpoint) {
         true => format!(
             "{start} --listen-client-urls http://127.0.0.1:12379 --listen-peer-urls \
              http://127.0.0.1:12380"

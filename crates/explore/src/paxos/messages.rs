@@ -1,27 +1,27 @@
-//! Messages of Multi-Paxos: which part each plays, and what it vouches for.
+//! Classifies Multi-Paxos messages and checks them against the sender's disk.
 
-use crate::disk::Disk;
-use crate::part::Part;
+use crate::disk::DurableState;
+use crate::class::MessageClass;
 use base::{Ballot, Index, NodeId};
 use consensus::paxos::message::{Accepted, Content, Message};
 
-/// The part that it plays.
+/// The class of a message.
 #[must_use]
-pub const fn part(message: &Message) -> Part {
+pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
-        Content::Canvass { .. } => Part::Question,
-        Content::CanvassAnswer { .. } => Part::Consent,
-        Content::Prepare { forced: false, .. } => Part::Claim,
-        Content::Promise { .. } => Part::Grant,
-        Content::ReadAsk { .. } => Part::Read(message.ballot.round),
-        Content::Learn { round, .. } => Part::Tick(message.ballot.round, *round),
-        _ => Part::Other,
+        Content::Canvass { .. } => MessageClass::PreVote,
+        Content::CanvassAnswer { .. } => MessageClass::PreVoteResponse,
+        Content::Prepare { forced: false, .. } => MessageClass::Claim,
+        Content::Promise { .. } => MessageClass::Grant,
+        Content::ReadAsk { .. } => MessageClass::Read(message.ballot.round),
+        Content::Learn { round, .. } => MessageClass::Tick(message.ballot.round, *round),
+        _ => MessageClass::Other,
     }
 }
 
-/// The yes to a canvass.
+/// A response that grants the pre-vote.
 #[must_use]
-pub const fn consent(question: &Message) -> Message {
+pub const fn grant_pre_vote(question: &Message) -> Message {
     Message {
         ballot: question.ballot,
         non_voting: false,
@@ -29,10 +29,9 @@ pub const fn consent(question: &Message) -> Message {
     }
 }
 
-/// What it vouches for and is not on the disk when it leaves. `chosen`: up to where
-/// the sender knows what is chosen.
+/// Reports a violation if the message asserts state that is not durable. `chosen` is the sender's commit index.
 #[must_use]
-pub fn unfounded(id: NodeId, disk: &Disk, chosen: Index, message: &Message) -> Option<String> {
+pub fn check_durability(id: NodeId, disk: &DurableState, chosen: Index, message: &Message) -> Option<String> {
     let Message { ballot, content, .. } = message;
     let promised = disk.vote.as_ref().map(|(ballot, _)| *ballot).unwrap_or_default();
     match content {
@@ -50,7 +49,7 @@ pub fn unfounded(id: NodeId, disk: &Disk, chosen: Index, message: &Message) -> O
         Content::Promise { from, upto, slots, .. } => {
             incomplete(id, disk, *ballot, (*from, *upto), slots)
         }
-        // Only that it is there: nothing is held against it.
+        // Only a sign of liveness; it acknowledges nothing.
         Content::LearnAnswer { matched: Index::ZERO, .. } => None,
         Content::Accepted { .. } | Content::LearnAnswer { .. } if promised != *ballot => {
             Some(format!("{id} confirms something under {ballot}, and its disk has {promised}"))
@@ -66,10 +65,10 @@ pub fn unfounded(id: NodeId, disk: &Disk, chosen: Index, message: &Message) -> O
     }
 }
 
-/// A promise tells everything that was accepted under lower ballots.
+/// A promise must report everything that was accepted under lower ballots.
 fn incomplete(
     id: NodeId,
-    disk: &Disk,
+    disk: &DurableState,
     ballot: Ballot,
     (from, upto): (Index, Index),
     seen: &[Accepted],
@@ -85,7 +84,7 @@ fn incomplete(
 /// A place that is confirmed was accepted under the ballot, or is known to be chosen.
 fn missing(
     id: NodeId,
-    disk: &Disk,
+    disk: &DurableState,
     chosen: Index,
     ballot: Ballot,
     mut stretches: impl Iterator<Item = (Index, Index)>,

@@ -1,6 +1,6 @@
-//! What is peculiar to Raft.
+//! Contains the parts of the model checker that are specific to Raft.
 
 pub mod messages;
 pub mod rules;
-pub mod story;
+pub mod trace;
 pub mod worlds;

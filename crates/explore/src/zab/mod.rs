@@ -1,6 +1,6 @@
-//! What is peculiar to Zab.
+//! Contains the parts of the model checker that are specific to Zab.
 
 pub mod messages;
 pub mod rules;
-pub mod story;
+pub mod trace;
 pub mod worlds;

@@ -1,4 +1,4 @@
-//! A compare: `value("key") = "text"`, `mod("key") > "5"`.
+//! Parses a comparison of a transaction: `value("key") = "text"`, `mod("key") > "5"`.
 
 use super::quoted;
 use crate::command::number;
@@ -6,15 +6,15 @@ use crate::print;
 use client::wire::Compare;
 use client::wire::compare::{CompareResult, CompareTarget, TargetUnion};
 
-/// Reads one; refuses in etcdctl's words.
+/// Errors use etcdctl's wording.
 pub(super) fn parse(line: &str) -> Result<Compare, String> {
     let malformed = || format!("malformed comparison: {line}");
     let (target, rest) = line.split_once('(').ok_or_else(malformed)?;
     if !rest.contains(')') || target.contains(')') {
         return Err(malformed());
     }
-    let got = Got::read(rest);
-    let Got { key, sign, value: Some(value) } = &got else {
+    let got = CompareParts::read(rest);
+    let CompareParts { key, sign, value: Some(value) } = &got else {
         return Err(format!("{}; got {}", malformed(), got.text(target)));
     };
     let result = result(sign).ok_or_else(|| format!("{} (unknown sign {sign})", malformed()))?;
@@ -34,13 +34,13 @@ pub(super) fn parse(line: &str) -> Result<Compare, String> {
 
 /// What stands behind the parenthesis, as far as it could be read.
 #[derive(Default)]
-struct Got {
+struct CompareParts {
     key: Vec<u8>,
     sign: String,
     value: Option<Vec<u8>>,
 }
 
-impl Got {
+impl CompareParts {
     /// `"key") sign "value"`; the blanks must be there.
     fn read(text: &str) -> Self {
         let mut got = Self::default();

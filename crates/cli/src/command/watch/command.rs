@@ -1,4 +1,4 @@
-//! The command that `watch … -- COMMAND` runs for every change.
+//! Runs the command of `watch … -- COMMAND` for every event.
 
 use crate::failure::Failure;
 use crate::note::note;
@@ -26,12 +26,12 @@ pub(super) fn run_for(answer: &WatchResponse, words: &[OsString]) -> Result<(), 
         };
         let words: Vec<String> = words.iter().map(|word| quoted(word.as_bytes())).collect();
         note!("command [{}] error ({why})", words.join(" "));
-        return Err(Failure::output());
+        return Err(Failure::reported());
     }
     Ok(())
 }
 
-/// What the command is told, quoted as Go does.
+/// The environment variables for the command, quoted as in Go.
 fn variables(revision: i64, event: &Event) -> [(&'static OsStr, String); 4] {
     let kind = match event.r#type() {
         EventType::Put => "PUT",

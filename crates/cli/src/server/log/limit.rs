@@ -1,23 +1,22 @@
-//! Limits how often one place in the program logs, so that no event that others can
-//! repeat at will fills a disk.
+//! Rate-limits each log call site, so that a remotely triggered event cannot fill a disk.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tracing::callsite::Identifier;
 
-/// A place may log so many lines at once, and then one in each [`INTERVAL`].
+/// A call site may log this many lines at once, and then one per [`INTERVAL`].
 const BURST: u64 = 100;
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// What each place in the program has logged. There are only as many as the program has.
+/// A token bucket per call site. The number of call sites bounds the map.
 #[derive(Debug, Default)]
 pub(super) struct Limit {
-    places: Mutex<HashMap<Identifier, Place>>,
+    places: Mutex<HashMap<Identifier, CallSite>>,
 }
 
 #[derive(Debug)]
-struct Place {
+struct CallSite {
     /// Lines that may be logged now.
     credit: u64,
     /// Up to when credit was given.
@@ -30,7 +29,7 @@ impl Limit {
     pub(super) fn admit(&self, place: Identifier, now: Instant) -> Option<u64> {
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
         let place =
-            places.entry(place).or_insert(Place { credit: BURST, credited: now, suppressed: 0 });
+            places.entry(place).or_insert(CallSite { credit: BURST, credited: now, suppressed: 0 });
         let passed = now.saturating_duration_since(place.credited).as_secs() / INTERVAL.as_secs();
         place.credited += INTERVAL * u32::try_from(passed).unwrap_or(u32::MAX);
         place.credit = place.credit.saturating_add(passed).min(BURST);

@@ -1,4 +1,4 @@
-//! A run told step by step, for somebody who reads it from top to bottom.
+//! Formats a simulation run as a chronological trace.
 
 use sim::history::name;
 use sim::recording::{Kind, Shot, words};
@@ -6,7 +6,7 @@ use sim::report::Report;
 
 /// Everything that can be seen, a line each; without `all`, the keyspace alone
 /// and no heartbeats and no syncs.
-pub(super) fn tell(report: &Report, all: bool) -> String {
+pub(super) fn render(report: &Report, all: bool) -> String {
     let mut lines = vec![format!("seed {} of trimaran {}", report.seed, sim::report::VERSION)];
     lines.push(report.draw.to_string());
     let wanted =

@@ -1,61 +1,60 @@
-//! How a keyspace is served: who of those that have its shards is there, and who leads them.
+//! Derives the health of a keyspace from the replicas and leaders of its shards.
 
-use super::node::{Node, leader};
+use super::node::{NodeHealth, leader};
 use crate::cluster_status::ClusterStatus;
 use client::own::{Keyspace, Shard};
 
 /// The group of the keyspace `default`, which every member holds.
 pub(super) const DEFAULT: u64 = 1;
 
-/// In a word; what comes later is worse.
+/// The overall health, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum State {
+pub(crate) enum HealthState {
     /// Everything is as it should be.
     Healthy,
     /// Everything can be written, and something is wrong.
     Degraded,
-    /// Nobody says whether everything can be written.
+    /// It is unknown whether all shards are writable.
     Unknown,
     /// Some shard refuses writes that need space.
     ReadOnly,
     /// Some shard has no leader: writes wait for one.
     NoLeader,
-    /// Of some shard no majority answers: it cannot be written.
+    /// Some shard has no responding majority and is not writable.
     NoQuorum,
 }
 
-/// How a keyspace is, counted in shards.
+/// The health of a keyspace, as counts of shards.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Served {
+pub(crate) struct KeyspaceHealth {
     pub(crate) name: String,
     pub(crate) protocol: String,
     pub(crate) shards: usize,
-    /// Those that have a leader which is there.
+    /// Shards with a reachable leader.
     pub(crate) led: usize,
     pub(crate) moving: usize,
     /// Those with fewer replicas than they should have.
-    pub(crate) thin: usize,
-    /// Those of which no majority can write.
+    pub(crate) under_replicated: usize,
+    /// Shards without a majority that can write.
     pub(crate) lost: usize,
-    /// Those of these of which a majority answers, and too few of its disks do.
+    /// The subset of `lost` in which a majority responds but too many disks are stalled.
     pub(crate) stalled: usize,
-    /// Those of which nobody says how they are.
+    /// Shards whose quorum is unknown.
     pub(crate) unknown: usize,
-    /// Those with a replica that is there and lacks what was written a while ago.
+    /// Shards with a reachable replica that lags.
     pub(crate) behind: usize,
-    /// Those with a replica that is there and whose disk has no space.
+    /// Shards with a reachable replica whose disk is full.
     pub(crate) full: usize,
     /// Those that the loss of one replica can stop, because others do not reach each other.
     pub(crate) divided: usize,
     /// Those that refuse writes that need space.
     pub(crate) read_only: usize,
-    /// So many nodes can be lost, whichever they are, and all of it can still be written.
+    /// How many arbitrary nodes can fail with all shards still writable.
     pub(crate) spare: usize,
-    /// How much is in it, as those who lead its shards say.
+    /// The data size, as reported by the shard leaders.
     pub(crate) bytes: u64,
 }
 
-/// How many of so many are a majority.
 const fn majority(of: usize) -> usize {
     of / 2 + 1
 }
@@ -66,37 +65,37 @@ struct Replicas {
     wanted: usize,
     /// How many have a vote now.
     voters: usize,
-    /// How many of those are there, and count.
+    /// Voters that are reachable and count towards a quorum.
     there: usize,
-    /// How many of those may be there.
+    /// Voters whose reachability is unknown.
     unknown: usize,
-    /// How many others are there, and their disks do not answer.
+    /// Further reachable voters whose disks are stalled.
     stalled: usize,
-    /// How many of those that are there lack recent writes: it takes time until they replace another.
+    /// Reachable voters that lag, and need time before they can replace another.
     behind: usize,
-    /// How many of those that are there have no space on their disks.
+    /// Reachable voters whose disks are full.
     full: usize,
-    /// Whether without some one of them no other reaches a majority.
+    /// Whether the loss of one replica can leave no replica that reaches a majority.
     divided: bool,
     led: bool,
     read_only: bool,
 }
 
 impl Replicas {
-    /// Of a group that these members should hold. While it moves others do, and those count: its
-    /// leader says who has a vote, and whom it reaches.
+    /// `planned` are the members that should hold the group. During a move the actual voters differ and count
+    /// instead: the leader reports them, and which of them it reaches.
     fn of(
         group: u64,
         planned: &[u64],
         cluster_status: Option<&ClusterStatus>,
-        nodes: &[Node],
+        nodes: &[NodeHealth],
     ) -> Self {
         let held = cluster_status.and_then(|cluster_status| cluster_status.of(group));
-        let told = held.filter(|held| !held.voters.is_empty());
-        let voters = told.map_or(planned, |held| &held.voters);
-        let answers = |id: u64| nodes.iter().any(|it| it.member.id == id && it.output.is_some());
-        let unseen = |id: u64| nodes.iter().any(|it| it.member.id == id && it.cannot_be_asked());
-        let is_there = |id: u64| told.map_or_else(|| answers(id), |it| it.reached.contains(&id));
+        let reported = held.filter(|held| !held.voters.is_empty());
+        let voters = reported.map_or(planned, |held| &held.voters);
+        let answers = |id: u64| nodes.iter().any(|it| it.member.id == id && it.status.is_some());
+        let unseen = |id: u64| nodes.iter().any(|it| it.member.id == id && it.has_no_usable_url());
+        let is_there = |id: u64| reported.map_or_else(|| answers(id), |it| it.reached.contains(&id));
         let counts = |id: u64| {
             !cluster_status.is_some_and(|cluster_status| cluster_status.is_non_voting(id, group))
         };
@@ -105,15 +104,15 @@ impl Replicas {
             let there: Vec<u64> = there.clone().copied().collect();
             is_divided(status, group, &there, majority(voters.len()))
         });
-        let is_stalled = |id: &&u64| told.is_some_and(|held| held.stalled.contains(id));
+        let is_stalled = |id: &&u64| reported.is_some_and(|held| held.stalled.contains(id));
         let stalled = there.clone().filter(is_stalled).count();
-        let is_full = |id: &&u64| told.is_some_and(|held| held.full.contains(id));
+        let is_full = |id: &&u64| reported.is_some_and(|held| held.full.contains(id));
         let full = there.clone().filter(|id| is_full(id) && !is_stalled(id)).count();
-        let is_behind = |id: &&u64| told.is_some_and(|held| held.behind.contains(id));
+        let is_behind = |id: &&u64| reported.is_some_and(|held| held.behind.contains(id));
         let is_behind = |id: &&u64| is_behind(id) && !is_full(id) && !is_stalled(id);
         let behind = there.clone().filter(is_behind).count();
         let there = there.count() - stalled;
-        let unknown = match told {
+        let unknown = match reported {
             Some(_) => 0,
             None => voters.iter().filter(|id| unseen(**id)).count(),
         };
@@ -136,7 +135,7 @@ impl Replicas {
     }
 }
 
-impl Served {
+impl KeyspaceHealth {
     fn new(name: &str, protocol: &str) -> Self {
         let (name, protocol) = (name.to_owned(), protocol.to_owned());
         Self { name, protocol, spare: usize::MAX, ..Self::default() }
@@ -151,7 +150,7 @@ impl Served {
         self.stalled += usize::from(lost && needed <= perhaps + it.stalled);
         self.unknown += usize::from(unknown);
         self.led += usize::from(it.led && !lost);
-        self.thin += usize::from(perhaps + it.stalled < it.wanted);
+        self.under_replicated += usize::from(perhaps + it.stalled < it.wanted);
         self.read_only += usize::from(it.read_only);
         self.behind += usize::from(it.behind > 0);
         self.full += usize::from(it.full > 0);
@@ -161,7 +160,7 @@ impl Served {
         self.spare = self.spare.min(spare);
     }
 
-    /// Shards that could be written if somebody led them.
+    /// The number of shards with a quorum but no leader.
     pub(crate) const fn leaderless(&self) -> usize {
         (self.shards - self.led).saturating_sub(self.lost + self.unknown)
     }
@@ -181,7 +180,7 @@ impl Served {
             of(self.leaderless(), "nobody leads"),
             of(self.read_only, "writes that need space are refused"),
             of(self.unknown, "it is unknown whether a majority is there"),
-            of(self.thin.saturating_sub(self.lost - self.stalled), "a replica is missing"),
+            of(self.under_replicated.saturating_sub(self.lost - self.stalled), "a replica is missing"),
             of(self.behind, "a replica lacks recent writes"),
             of(self.full, "a replica has no disk space"),
             of(
@@ -193,19 +192,19 @@ impl Served {
         .flatten()
     }
 
-    pub(super) fn state(&self) -> State {
+    pub(super) fn state(&self) -> HealthState {
         match self {
-            Self { lost: 1.., .. } => State::NoQuorum,
-            _ if self.leaderless() > 0 => State::NoLeader,
-            Self { read_only: 1.., .. } => State::ReadOnly,
-            Self { unknown: 1.., .. } => State::Unknown,
-            _ => State::Healthy,
+            Self { lost: 1.., .. } => HealthState::NoQuorum,
+            _ if self.leaderless() > 0 => HealthState::NoLeader,
+            Self { read_only: 1.., .. } => HealthState::ReadOnly,
+            Self { unknown: 1.., .. } => HealthState::Unknown,
+            _ => HealthState::Healthy,
         }
     }
 }
 
-/// Whether these are more than a majority, and the loss of some one of them leaves nobody who reaches a
-/// majority: a leader hears all of them, and cannot say whether they hear each other.
+/// Whether `there` is more than a majority, yet the loss of one replica leaves none that reaches a majority. The
+/// leader alone cannot detect this: it reaches all of them, but does not know whether they reach each other.
 fn is_divided(status: &ClusterStatus, group: u64, there: &[u64], needed: usize) -> bool {
     let heard = |lost: u64, by: u64| {
         let others = there.iter().filter(|id| **id != lost);
@@ -217,26 +216,26 @@ fn is_divided(status: &ClusterStatus, group: u64, there: &[u64], needed: usize) 
 
 /// `default`, which every member that votes holds.
 pub(super) fn default(
-    nodes: &[Node],
+    nodes: &[NodeHealth],
     protocol: &str,
     cluster_status: Option<&ClusterStatus>,
-) -> Served {
-    let mut served = Served::new("default", protocol);
+) -> KeyspaceHealth {
+    let mut served = KeyspaceHealth::new("default", protocol);
     let voters = nodes.iter().filter(|node| node.votes()).map(|node| node.member.id);
     let voters: Vec<u64> = voters.collect();
     served.add(&Replicas::of(DEFAULT, &voters, cluster_status, nodes));
-    let sizes = nodes.iter().filter_map(|node| Some(node.output.as_ref()?.db_size_in_use));
+    let sizes = nodes.iter().filter_map(|node| Some(node.status.as_ref()?.db_size_in_use));
     served.bytes = sizes.max().unwrap_or_default().try_into().unwrap_or_default();
     served
 }
 
-/// How a keyspace beside it is.
+/// The health of a keyspace other than `default`.
 pub(super) fn served(
     keyspace: &Keyspace,
     cluster_status: &ClusterStatus,
-    nodes: &[Node],
-) -> Served {
-    let mut served = Served::new(&keyspace.name, &keyspace.protocol);
+    nodes: &[NodeHealth],
+) -> KeyspaceHealth {
+    let mut served = KeyspaceHealth::new(&keyspace.name, &keyspace.protocol);
     for Shard { group, nodes: planned, moving, .. } in &keyspace.shards {
         served.add(&Replicas::of(*group, planned, Some(cluster_status), nodes));
         served.bytes += cluster_status.of(*group).map_or(0, |held| held.bytes);

@@ -1,17 +1,17 @@
-//! What of a member's page of numbers (`/metrics`) is of interest here.
+//! Parses the values that the checks need from a member's `/metrics` page.
 
-/// Nothing of what a page does not say: members may be older, or etcd's.
+/// Every value is optional, because a member may run an older version or etcd.
 #[derive(Clone, PartialEq, Default, Debug)]
-pub(crate) struct Numbers {
+pub(crate) struct MemberMetrics {
     pub(crate) version: Option<String>,
     pub(crate) clock: Option<Clock>,
     /// For how many seconds it has been running.
     pub(crate) age: Option<f64>,
-    /// Syncs of the log, by time: so many took no longer than so many seconds.
+    /// The histogram of log sync latency: (upper bound in seconds, cumulative count).
     pub(crate) syncs: Vec<(f64, f64)>,
     /// Bytes that a compaction would free.
     pub(crate) history: Option<f64>,
-    /// For how many seconds history is kept; 0: until somebody compacts it.
+    /// History retention in seconds; 0 if automatic compaction is off.
     pub(crate) history_kept: Option<f64>,
     /// Open files and sockets, and how many there may be.
     pub(crate) files: Option<(f64, f64)>,
@@ -21,21 +21,21 @@ pub(crate) struct Numbers {
     pub(crate) certificate: Option<i64>,
 }
 
-/// A member's clock beside that of whoever asked, in seconds.
+/// The offset of a member's clock from the local one, in seconds.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Clock {
     pub(crate) ahead: f64,
-    /// It may be so much more or less: the answer took its time.
+    /// The uncertainty: half the round-trip time.
     pub(crate) unsure: f64,
 }
 
-impl Numbers {
+impl MemberMetrics {
     /// Reads a page that was asked for and answered at these times, in seconds since 1970.
     pub(crate) fn read(page: &str, asked: f64, answered: f64) -> Self {
         let number = |name: &str| value(page, name)?.parse::<f64>().ok();
         let now = number("trimaran_clock_seconds");
-        let clock = now.map(|output| Clock {
-            ahead: output - (asked + answered) / 2.0,
+        let clock = now.map(|time| Clock {
+            ahead: time - (asked + answered) / 2.0,
             unsure: (answered - asked).abs() / 2.0,
         });
         Self {
@@ -109,7 +109,7 @@ trimaran_disk_bytes 9
 
     #[test]
     fn a_page_is_read() {
-        let read = Numbers::read(PAGE, 1000.0, 1001.0);
+        let read = MemberMetrics::read(PAGE, 1000.0, 1001.0);
         assert_eq!(read.version.as_deref(), Some("0.1.0"));
         assert_eq!(read.clock, Some(Clock { ahead: 3.0, unsure: 0.5 }));
         assert_eq!(read.age, Some(3.0));
@@ -123,7 +123,7 @@ trimaran_disk_bytes 9
     #[test]
     fn what_is_not_there_is_not_made_up() {
         for page in ["", "trimaran_clock_seconds", "trimaran_clock_seconds x\n\u{0}", "{}\" 1"] {
-            assert_eq!(Numbers::read(page, 0.0, 0.0), Numbers::default(), "{page:?}");
+            assert_eq!(MemberMetrics::read(page, 0.0, 0.0), MemberMetrics::default(), "{page:?}");
         }
     }
 }

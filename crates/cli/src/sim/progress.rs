@@ -1,5 +1,4 @@
-//! What a run costs, and how far it is: said on stderr, so that what is printed
-//! depends on the seed alone.
+//! Reports the progress and CPU cost of a simulation on stderr, so that stdout depends only on the seed.
 
 use crate::note;
 use rustix::time::{ClockId, clock_gettime};
@@ -12,9 +11,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The processor time of this process, counted from a moment on.
-pub(super) struct Effort(Duration);
+pub(super) struct CpuTimer(Duration);
 
-/// What was done, and for how much of it.
+/// The work done and its CPU time.
 pub(super) struct Spent {
     operations: u64,
     /// Operations that were answered with what was asked for, or with a true refusal.
@@ -24,7 +23,7 @@ pub(super) struct Spent {
     cpu: Duration,
 }
 
-impl Effort {
+impl CpuTimer {
     pub(super) fn begin() -> Self {
         Self(cpu())
     }
@@ -75,7 +74,7 @@ impl fmt::Display for Spent {
     }
 }
 
-/// A line on the terminal that says how far it is; silent elsewhere.
+/// A progress line, shown only on a terminal.
 pub(super) struct Ticker {
     terminal: bool,
     begun: Instant,
@@ -90,20 +89,20 @@ impl Ticker {
         Self { terminal: std::io::stderr().is_terminal(), begun, last: Mutex::new(begun) }
     }
 
-    pub(super) fn tell(&self, progress: Progress) {
-        self.say(|| line(progress, self.begun.elapsed()));
+    pub(super) fn show_progress(&self, progress: Progress) {
+        self.show(|| line(progress, self.begun.elapsed()));
     }
 
-    /// Says something now and then.
-    pub(super) fn say(&self, say: impl FnOnce() -> String) {
+    /// Updates the line, at most once per `TICK`.
+    pub(super) fn show(&self, show: impl FnOnce() -> String) {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if self.terminal && last.elapsed() >= TICK {
             *last = Instant::now();
-            note::write(format_args!("\r\x1b[K{}", say()));
+            note::write(format_args!("\r\x1b[K{}", show()));
         }
     }
 
-    /// The line goes.
+    /// Clears the line.
     pub(super) fn end(&self) {
         if self.terminal {
             note::write(format_args!("\r\x1b[K"));

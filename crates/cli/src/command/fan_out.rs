@@ -1,0 +1,71 @@
+//! Queries all members concurrently, so that an unresponsive one does not delay the others.
+
+use crate::caller::ClientContext;
+use client::Client;
+use client::wire::{Member, StatusResponse};
+use tokio::time::timeout;
+
+/// A member that was reached, and proved by its id that it is the one that was asked.
+pub(super) struct Reached {
+    /// A client of this member only.
+    pub(super) client: Client,
+    /// The address that leads to it from here.
+    pub(super) url: String,
+    pub(super) status: StatusResponse,
+    /// Its consensus protocol.
+    pub(super) protocol: Option<String>,
+}
+
+/// The responses in member order; `None` for a member that is unreachable or does not respond.
+pub(super) async fn query_members<T, F>(
+    caller: &ClientContext,
+    members: &[Member],
+    query: impl FnOnce(Reached) -> F + Clone + Send + 'static,
+) -> Vec<Option<T>>
+where
+    F: Future<Output = Option<T>> + Send + 'static,
+    T: Send + 'static,
+{
+    let queries = members.iter().map(|member| {
+        let (reaching, query) = (reach(caller, member), query.clone());
+        async move { query(reaching.await.ok()?).await }
+    });
+    join_all(queries).await.into_iter().map(Option::flatten).collect()
+}
+
+/// Tries a member's URLs in turn, each with the dial timeout, and verifies the member id: `localhost`, for example,
+/// leads to a different member on each machine. The error holds a URL at which another member responded, if any.
+pub(super) fn reach(
+    caller: &ClientContext,
+    member: &Member,
+) -> impl Future<Output = Result<Reached, Option<String>>> + Send + 'static {
+    let (id, time_limit) = (member.id, caller.timeouts.dial);
+    let client = |url: &String| Some((url.clone(), caller.of(url).ok()?));
+    let clients: Vec<(String, Client)> = member.client_urls.iter().filter_map(client).collect();
+    async move {
+        let mut misrouted_url = None;
+        for (url, client) in clients {
+            let answer = timeout(time_limit, client.status_and_protocol()).await;
+            let Ok(Ok((status, protocol))) = answer else { continue };
+            if status.header.as_ref().is_some_and(|header| header.member_id == id) {
+                return Ok(Reached { client, url, status, protocol });
+            }
+            misrouted_url = Some(url);
+        }
+        Err(misrouted_url)
+    }
+}
+
+/// Runs the futures concurrently and returns their results in order.
+pub(super) async fn join_all<T, F>(queries: impl Iterator<Item = F>) -> Vec<Option<T>>
+where
+    F: Future<Output = T> + Send + 'static,
+    T: Send + 'static,
+{
+    let asked: Vec<_> = queries.map(tokio::spawn).collect();
+    let mut answers = Vec::with_capacity(asked.len());
+    for asked in asked {
+        answers.push(asked.await.ok());
+    }
+    answers
+}

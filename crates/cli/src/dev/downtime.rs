@@ -1,0 +1,94 @@
+//! Reports how long writes were unavailable after a node failure.
+
+use super::node::DevNode;
+use super::probe::{LeaderInfo, Probe, leader};
+use super::plan::QuorumSizes;
+use crate::failure::Failure;
+use crate::outage::{LIMIT, TIMEOUT, first_write};
+use std::io::Write;
+use std::time::{Duration, Instant};
+use tokio::time::{sleep, timeout};
+
+/// A node failure and the remaining nodes.
+pub(super) struct Loss<'a> {
+    /// When it was done.
+    pub(super) at: Instant,
+    /// Who led before.
+    pub(super) before: Option<LeaderInfo>,
+    /// The nodes that run.
+    pub(super) left: &'a [DevNode],
+    /// How many nodes the cluster has.
+    pub(super) size: usize,
+    pub(super) quorums: QuorumSizes,
+}
+
+/// Prints when a new leader is elected and when writes are accepted again.
+pub(super) async fn report_recovery(loss: Loss<'_>, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+    let lives = |leader: &LeaderInfo| loss.left.iter().any(|node| node.name == leader.name);
+    let QuorumSizes { elect, commit } = loss.quorums;
+    let needed = if loss.before.as_ref().is_some_and(lives) { commit } else { elect.max(commit) };
+    if loss.left.len() < needed {
+        let (left, size) = (loss.left.len(), loss.size);
+        return print_line(
+            out,
+            &format!(
+                "          writes are out: {left} of {size} nodes run and {needed} are needed; \
+             `start` one"
+            ),
+        );
+    }
+    let probes: Vec<Probe> = loss.left.iter().map(|node| Probe::new(node, TIMEOUT)).collect();
+    let (own, at) = (probes.clone(), loss.at);
+    let writes = tokio::spawn(async move {
+        let tries: Vec<_> = own.iter().map(|probe| || writes(probe.clone())).collect();
+        first_write(&tries, at).await
+    });
+    let leads = match loss.before {
+        Some(ref before) if lives(before) => None,
+        ref before => timeout(LIMIT, next_leader(&probes, before.as_ref())).await.ok(),
+    };
+    let led_at = loss.at.elapsed();
+    let leads = leads.map(|LeaderInfo { name, term }| format!("{name} leads (term {term})"));
+    match (writes.await.ok().flatten(), leads) {
+        (Some(took), Some(leads)) if took < led_at => {
+            // The leader was observed after the first write, so the time of its election is unknown.
+            print_line(out, &format!("{} writes accepted again; {leads}", stamp(took)))
+        }
+        (took, leads) => {
+            if let Some(leads) = leads {
+                print_line(out, &format!("{} {leads}", stamp(led_at)))?;
+            }
+            match took {
+                Some(took) => print_line(out, &format!("{} writes accepted again", stamp(took))),
+                None => print_line(out, &format!("{} no write was accepted so far", since(loss.at))),
+            }
+        }
+    }
+}
+
+async fn writes(probe: Probe) -> bool {
+    probe.writes().await
+}
+
+/// Waits for a leader other than the one before.
+async fn next_leader(probes: &[Probe], before: Option<&LeaderInfo>) -> LeaderInfo {
+    loop {
+        match leader(probes).await {
+            Some(found) if Some(&found) != before => return found,
+            _ => sleep(Duration::from_millis(2)).await,
+        }
+    }
+}
+
+/// `+331 ms  `, as wide as it takes for columns to stand.
+pub(super) fn stamp(took: Duration) -> String {
+    format!("{:<9}", format!("+{} ms", took.as_millis()))
+}
+
+fn since(at: Instant) -> String {
+    stamp(at.elapsed())
+}
+
+fn print_line(out: &mut (dyn Write + Send), line: &str) -> Result<(), Failure> {
+    writeln!(out, "{line}").and_then(|()| out.flush()).map_err(|error| Failure::io("print", &error))
+}

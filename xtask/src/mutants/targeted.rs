@@ -1,0 +1,201 @@
+//! Lists the mutants that a specific test of their own crate must kill.
+//!
+//! The simulator's seeds miss some of them, which need a crash between two adjacent operations on an unusual log, or
+//! corruption at every position. The simulator finds the others too, but more slowly.
+
+use super::built::{NAMED, TestBinaries};
+use crate::Outcome;
+use crate::killed;
+
+/// A mutant and the test that must kill it.
+pub(super) struct TargetedMutant {
+    pub(super) name: &'static str,
+    /// The file of the test.
+    pub(super) test: &'static str,
+    /// The protocol to run, if the test supports several.
+    protocol: &'static str,
+}
+
+/// The random schedules of consensus.
+const fn schedules(protocol: &'static str, name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/random.rs", protocol }
+}
+
+/// Behaviour specific to Zab.
+const fn zab(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/zab.rs", protocol: "zab" }
+}
+
+/// What only Multi-Paxos does.
+const fn paxos(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/paxos.rs", protocol: "paxos" }
+}
+
+/// Disks that take longer than an election timeout.
+const fn slow_disks(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/slow_disks.rs", protocol: "" }
+}
+
+/// Replicas over high-latency connections.
+const fn far(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/consensus/tests/far.rs", protocol: "" }
+}
+
+/// Nodes whose connections are late, lost or dead.
+const fn lost(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/lost.rs", protocol: "" }
+}
+
+/// Writes that are under way when the leader changes.
+const fn writes(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/writes.rs", protocol: "" }
+}
+
+/// Every crash point of a log, across restarts.
+const fn crash_points(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/journal/tests/crash_points.rs", protocol: "" }
+}
+
+/// Every flipped bit of a log at rest.
+const fn flips(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/journal/tests/damage.rs", protocol: "" }
+}
+
+/// etcd's command semantics, rule by rule.
+const fn rules(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/kv/tests/rules/main.rs", protocol: "" }
+}
+
+/// Nodes that come and go, and shards that follow.
+const fn turnover(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/turnover.rs", protocol: "" }
+}
+
+/// Keyspaces that are deleted, and made anew.
+const fn deleted(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/deleted.rs", protocol: "" }
+}
+
+/// A node that comes back to a shard.
+const fn returns(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/returns.rs", protocol: "" }
+}
+
+/// Disks that are full, hang or fail.
+const fn sick(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/sick.rs", protocol: "" }
+}
+
+/// Quiescent groups.
+const fn rest(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/rest.rs", protocol: "" }
+}
+
+/// Nodes whose disks are slow or hang.
+const fn stall(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/stall.rs", protocol: "" }
+}
+
+/// Permissions that are granted and revoked.
+const fn users(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/users.rs", protocol: "" }
+}
+
+pub(super) const MUTANTS: &[TargetedMutant] = &[
+    schedules("raft", "RestoreForgetsStale"),
+    schedules("zab", "ZabOwnSyncEarly"),
+    schedules("zab", "ZabPromiseNotWritten"),
+    schedules("zab", "ZabAckEpochBeforeSync"),
+    schedules("zab", "ZabLeadsWithoutHistory"),
+    schedules("zab", "ZabNoTrunc"),
+    schedules("zab", "ZabAcceptsBeforeLog"),
+    schedules("zab", "ZabAckNewLeaderEarly"),
+    schedules("zab", "ZabServesUnaccepted"),
+    schedules("zab", "ZabPongUnsynced"),
+    schedules("zab", "ZabAckBeforeSync"),
+    zab("ZabEqualEpochTwice"),
+    zab("ZabLongestWins"),
+    paxos("PrepareBeforeSync"),
+    paxos("PromiseBeforeSync"),
+    schedules("paxos", "PromisesOfAMinority"),
+    paxos("LowestBallotWins"),
+    paxos("LateEntryKept"),
+    paxos("AgainNotWritten"),
+    paxos("PartsGiveNoTime"),
+    TargetedMutant { name: "SilentHeir", test: "crates/consensus/tests/transfer.rs", protocol: "" },
+    schedules("paxos", "InheritedAsNew"),
+    schedules("paxos", "AcceptedBeforeSync"),
+    schedules("paxos", "CommitOfAnyBallot"),
+    slow_disks("PromisesPileUp"),
+    slow_disks("SilentWhileWriting"),
+    slow_disks("TransferUnmeasured"),
+    stall("CandidateOvertaken"),
+    stall("StalledLeaderStays"),
+    stall("StalledSourceKept"),
+    stall("HungHeirAwaited"),
+    far("LostEntriesNotMissed"),
+    far("SilentLossNotMissed"),
+    far("LateTakenForLost"),
+    far("RoomNotHeeded"),
+    writes("LogNotSearched"),
+    lost("LostWriteNotSentAgain"),
+    lost("LostAnswersNotTold"),
+    lost("DeadConnectionKept"),
+    lost("DeafPeerNotDialled"),
+    lost("LivingConnectionReplaced"),
+    crash_points("TornWriteTakenForDamage"),
+    crash_points("PageCacheBelieved"),
+    crash_points("RestoreVoidsKept"),
+    flips("DamageTakenForTornWrite"),
+    rules("ExpiresAnother"),
+    lost("EarlierProcessIgnored"),
+    turnover("OldPromiseForgotten"),
+    turnover("ReplicaGoesEarly"),
+    turnover("LastCopyLeaves"),
+    returns("AnotherVotes"),
+    deleted("FloorKeepsDeleted"),
+    deleted("NameReusedAtOnce"),
+    sick("BurstEndsLeadership"),
+    users("LeaseKeysNotCompared"),
+    users("OldRightsBelieved"),
+    users("HeartbeatConfirmsRights"),
+    users("WatchKeepsRights"),
+    users("ElseBranchNotChecked"),
+    rest("RestsBeforeOthers"),
+    rest("SilenceSleptThrough"),
+];
+
+impl TargetedMutant {
+    /// Runs the test with the mutant enabled. The test must fail.
+    pub(super) fn catch(&self, tests: &TestBinaries) -> Outcome {
+        let Self { name, test, protocol } = self;
+        let mut command = tests.command(test)?;
+        command.env(NAMED, name).env("TRIMARAN_PROTOCOL", protocol);
+        let done = command.output().map_err(|why| format!("{test} does not start: {why}"))?;
+        if done.status.success() {
+            return Err(format!("{name} survived {test}"));
+        }
+        let output = String::from_utf8_lossy(&done.stderr) + String::from_utf8_lossy(&done.stdout);
+        let why = last_panic(&output);
+        println!("{name}: caught by {test}\n  {why}");
+        killed::add(name, &format!("{}: {why}", test.trim_start_matches("crates/")))
+    }
+}
+
+/// The message of the last panic, truncated.
+fn last_panic(output: &str) -> String {
+    let message = output.rsplit("panicked at ").next().and_then(|it| it.lines().nth(1));
+    message.unwrap_or("no word").chars().take(70).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_panic_says_why() {
+        let output = "thread 'x' panicked at a.rs:1:1:\nfirst\nthread 'x' panicked at b.rs:1:1:\n\
+                    zab fails with seed 7\nnote: more";
+        assert_eq!(last_panic(output), "zab fails with seed 7");
+    }
+}

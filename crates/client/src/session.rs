@@ -96,3 +96,17 @@ async fn keep_alive(client: Client, lease: i64, mut validity: LeaseValidity) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A slow grant leaves less of the TTL than the pause before the first renewal. The clock is simulated.
+    #[tokio::test(start_paused = true)]
+    async fn the_loss_of_a_lease_is_reported_when_it_may_have_expired() {
+        let client = Client::connect(&["127.0.0.1:1"], crate::Timeouts::default()).unwrap();
+        let until = Instant::now() + Duration::from_secs(1);
+        keep_alive(client, 1, LeaseValidity { length: Duration::from_secs(30), until }).await;
+        assert!(Instant::now() < until + RETRY_PAUSE);
+    }
+}

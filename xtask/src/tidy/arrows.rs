@@ -56,7 +56,7 @@ const SIDEWAYS: &[(&str, &[&str], &str)] = &[
     (
         "consensus",
         &["raft", "paxos", "zab"],
-        "a protocol stands on the shared rooms, never on another protocol",
+        "a protocol depends on the shared modules, never on another protocol",
     ),
     ("api", &["etcd", "zookeeper", "consul"], "no API may lean on another one's quirks"),
 ];
@@ -87,7 +87,7 @@ fn manifest(package: &Package) -> Vec<Diagnostic> {
     let fault = |message| Diagnostic::fault(&path, 1, "arrows", message);
     let Some(allowed) = row(DEPENDENCIES, from) else {
         let message =
-            "a new room needs its arrows in xtask/src/tidy/arrows.rs and a paper in docs/decisions";
+            "a new crate needs its allowed imports in xtask/src/tidy/arrows.rs and a page in docs/decisions";
         return vec![fault(format!("`{from}`: {message}"))];
     };
     let refused = package.dependencies.iter().filter_map(|dependency| {
@@ -100,7 +100,7 @@ fn manifest(package: &Package) -> Vec<Diagnostic> {
             return (!allowed.contains(&to) && !excused).then(message);
         }
         let message =
-            || format!("`{from}` may not link `{to}`: a room like this has few outside crates");
+            || format!("`{from}` may not link `{to}`: a crate like this has few outside crates");
         (!may_link(from, to, dependency.kind)).then(message)
     });
     refused.map(fault).collect()

@@ -6,16 +6,16 @@ use crate::metadata::CargoMetadata;
 
 /// Refused in the pure crates, tests apart: the name, the reason.
 const PURE: &[(&str, &str)] = &[
-    ("std::", "use core or alloc: a pure room has no clock, socket, disk or thread"),
-    ("extern crate std", "a pure room has no clock, socket, disk or thread"),
+    ("std::", "use core or alloc: a pure crate has no clock, socket, disk or thread"),
+    ("extern crate std", "a pure crate has no clock, socket, disk or thread"),
     ("HashMap", "its order differs between runs; use BTreeMap"),
     ("HashSet", "its order differs between runs; use BTreeSet"),
     ("f32", "use integers, so that a seed means the same on every machine"),
     ("f64", "use integers, so that a seed means the same on every machine"),
     ("SystemTime", "time is an argument: base::Time"),
     ("Instant", "time is an argument: base::Time"),
-    ("thread", "a pure room is stepped; threads belong to server"),
-    ("unsafe", "no room needs it"),
+    ("thread", "a pure crate is stepped; threads belong to server"),
+    ("unsafe", "no crate needs it"),
 ];
 
 /// Refused in every source file, tests apart.
@@ -71,7 +71,7 @@ fn calls(source: &SourceFile<'_>) -> Vec<Diagnostic> {
 
 fn head(source: &SourceFile<'_>) -> Option<Diagnostic> {
     let crate_head = source.module.is_empty() && PURE_CRATES.contains(&source.crate_name);
-    let message = || format!("the head of a pure room says `{HEAD}`");
+    let message = || format!("the head of a pure crate says `{HEAD}`");
     (crate_head && !source.file.text.lines().any(|line| line == HEAD))
         .then(|| Diagnostic::fault(&source.file.path, 1, "banned", message()))
 }

@@ -37,7 +37,7 @@ pub(crate) enum KeyspaceVerb {
 /// `keyspace create`.
 #[derive(Args, Debug)]
 pub(crate) struct KeyspaceCreateArgs {
-    /// 1 to 64 messages out of `a-z`, `0-9`, `.`, `-` and `_`
+    /// 1 to 64 characters out of `a-z`, `0-9`, `.`, `-` and `_`
     pub(crate) name: String,
     /// So many logs share its keys; one has etcd's exact semantics for all of them
     #[arg(long, value_name = "COUNT", default_value_t = 1)]

@@ -122,6 +122,14 @@ async fn remove(args: &KeyspaceRmArgs, caller: &ClientContext, out: Out<'_>) -> 
             "{name} has {keys}\n  try: --force deletes {them} with it, for good"
         )));
     }
+    let shards = cluster_status.keyspace(&args.name).into_iter().flat_map(|it| &it.shards);
+    let unknown = shards.filter(|shard| cluster_status.of(shard.group).is_none()).count();
+    if unknown > 0 && !args.force {
+        return Err(Failure::error(format!(
+            "{} may have keys: no member reports on {unknown} of its shards\n  try: --force deletes it anyway, for good",
+            args.name
+        )));
+    }
     caller.client.remove_keyspace(&args.name).await?;
     write(out, format!("deleted {}\n", args.name).as_bytes())
 }

@@ -11,7 +11,8 @@ pub(crate) fn address_of(url: &str) -> &str {
 /// Whether an address, with or without a scheme, is a loopback address.
 pub(crate) fn is_loopback(address: &str) -> bool {
     let address = address_of(address);
-    ["localhost:", "127.", "[::1]"].iter().any(|host| address.starts_with(host))
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 /// The command that joins a new node through `endpoint`. A node on another machine must give its own address, so that
@@ -86,7 +87,7 @@ mod tests {
         for url in ["http://localhost:1", "127.0.0.1:1", "http://127.9.9.9:1", "http://[::1]:1/"] {
             assert!(is_loopback(url), "{url}");
         }
-        for url in ["http://10.0.0.1:1", "http://localhost.example:1", "1.127.0.0:1"] {
+        for url in ["http://10.0.0.1:1", "http://localhost.example:1", "1.127.0.0:1", "127.example:1"] {
             assert!(!is_loopback(url), "{url}");
         }
     }

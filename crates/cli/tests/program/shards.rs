@@ -142,3 +142,15 @@ fn the_log_forgets_deleted_shards() {
         })
     });
 }
+
+/// A shard that no member reported on counted as empty.
+#[test]
+fn a_keyspace_that_may_have_keys_is_deleted_only_by_force() {
+    let cluster = Cluster::up("rm-unknown", 3);
+    at(&cluster, &["keyspace", "create", "orders", "--shards", "1", "--replicas", "1"]).ok();
+    let holder = holders(&cluster).pop_first().expect("a member holds the shard");
+    cluster.dev(&["kill", &holder]).ok();
+    let removal = at(&cluster, &["keyspace", "rm", "orders"]);
+    assert!(removal.err.contains("orders may have keys"), "{removal:?}");
+    at(&cluster, &["keyspace", "rm", "orders", "--force"]).ok();
+}

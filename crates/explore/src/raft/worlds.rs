@@ -82,15 +82,6 @@ pub const SHORT: &[Scope] = &[
 /// The worlds of `cargo xtask explore`, with the short ones.
 pub const LONG: &[Scope] = &[
     Scope {
-        name: "heal-and-stand",
-        about: "a disk is lost beside a command, its node is healed, and two more ballots",
-        budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
-        may_fail: &[3],
-        candidates: &[1, 2],
-        slow: &[3],
-        ..QUIET
-    },
-    Scope {
         name: "two-candidates",
         about: "two more ballots of any two nodes",
         budget: Budget { stands: 2, ..NOTHING },
@@ -223,7 +214,16 @@ pub const LONG: &[Scope] = &[
 ];
 
 /// Worlds too large to exhaust, used only to search for bugs.
-pub const VAST: &[Scope] = &[Scope {
+pub const VAST: &[Scope] = &[    Scope {
+        name: "heal-and-stand",
+        about: "a disk is lost beside a command, its node is healed, and two more ballots",
+        budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
+        may_fail: &[3],
+        candidates: &[1, 2],
+        slow: &[3],
+        ..QUIET
+    },
+Scope {
     name: "two-ballots",
     about: "two more ballots and a command, the second leader's disk syncs write by write",
     budget: Budget { stands: 2, proposals: 1, ..NOTHING },

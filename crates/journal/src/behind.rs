@@ -1,4 +1,4 @@
-//! Looks for durable records behind the end of the readable log. The witness tells.
+//! Lost-tail detection: searches past the end of the readable log for proof that durable records are missing.
 
 use crate::disk::{Disk, DiskError};
 use crate::files::{End, File};
@@ -14,15 +14,15 @@ use base::Lsn;
 pub(crate) struct Missing {
     /// The segment's file.
     pub(crate) file: String,
-    /// Where the first of them should stand.
+    /// The offset at which the first missing record should begin.
     pub(crate) offset: u64,
-    /// The first of them.
+    /// The first missing LSN.
     pub(crate) from: Lsn,
-    /// The last that is known.
+    /// The last LSN that is known to have been durable.
     pub(crate) to: Lsn,
 }
 
-/// Looks behind the end for proof that something durable is missing there.
+/// Returns the missing records, if the durable watermark lies past the end of the readable log.
 pub(crate) fn find_missing(
     disk: &mut dyn Disk,
     options: &Options,
@@ -48,8 +48,8 @@ pub(crate) fn find_missing(
     }
     let begun = options.must_exist && !later.is_empty() || floor.number > 1;
     if end.is_none() && begun {
-        // The first head was durable before the directory had an identity, and so
-        // was the one at the floor before the floor.
+        // The first segment head was durable before the identity file was written, and the head at the floor was
+        // durable before the floor file was written.
         behind.witness = behind.witness.max(floor.first);
     }
     if behind.witness <= history.tail.lsn {
@@ -64,11 +64,11 @@ pub(crate) fn find_missing(
     Ok(Some(Missing { file, offset, from, to }))
 }
 
-/// What stands behind the end of the readable log.
+/// The result of scanning past the end of the readable log.
 struct Behind {
-    /// The highest serial that was durable.
+    /// The durable watermark: the highest LSN that is proven to have been durable.
     witness: Lsn,
-    /// The file behind which nothing but its head is missing.
+    /// The file whose records continue the log but whose head is missing.
     headless: Option<String>,
     /// Number and generation of the newest segment that is known.
     newest: (u64, u64),
@@ -83,16 +83,15 @@ impl Behind {
         generation.saturating_add(number.saturating_sub(newest))
     }
 
-    /// Whether the head is what an earlier use of the file left: that segment is
-    /// below the floor, and this one was never opened.
+    /// Whether the head is left over from an earlier use of a recycled file: that segment is below the floor, and
+    /// this one was never opened.
     const fn is_reused(&self, head: &Head, number: u64) -> bool {
         head.number < self.floor && head.generation < self.expected(number)
     }
 
-    /// A file that the log does not reach. A head there was written when
-    /// everything before it was durable. A record there was written when the
-    /// head was durable, so if the head is gone that is damage, whatever the
-    /// record vouches for.
+    /// Scans a segment file that replay did not reach. A head is written only after everything before it is durable,
+    /// and a record only after its segment's head is durable. A record without a head therefore proves corruption,
+    /// whatever its `durable` field holds.
     fn look_into(
         &mut self,
         disk: &mut dyn Disk,
@@ -106,7 +105,7 @@ impl Behind {
                 self.expected(file.number)
             }
             FoundHead::Good(head) => {
-                // It does not follow what was read, although it is whole.
+                // The head is intact but does not continue the replayed log.
                 let last = history.tail.lsn.next().max(head.first.prev());
                 self.witness = self.witness.max(last);
                 head.generation
@@ -124,8 +123,8 @@ impl Behind {
     }
 }
 
-/// The valid headers at any aligned place from `offset` on. Only a record whose
-/// body is good is stepped over: a length is not believed without its bytes.
+/// Visits the valid headers at all aligned offsets from `offset` on. A record's body is skipped only if it is intact:
+/// the length field alone is not trusted.
 fn each_valid_link(
     mut file: Stretches<'_>,
     seal: &Seal,

@@ -1,4 +1,4 @@
-//! The write buffer: what arrives while the disk is busy becomes its next write.
+//! The write buffer for group commit: records that arrive while the disk is busy form the next write.
 
 use crate::record::{ALIGN, Link, Record, Seal, encode_header};
 use alloc::collections::VecDeque;
@@ -7,17 +7,15 @@ use base::Lsn;
 use base::limits::DISK_OP_BYTES_MAX;
 use bytes::Bytes;
 
-/// A body up to this size is copied beside its header: one longer part costs
-/// the kernel less than two short ones.
+/// A body up to this size is copied next to its header: one long part costs the kernel less than two short ones.
 const COPY_BYTES_MAX: usize = 512;
 
-/// As much room is made ahead for headers and copied bodies: what a busy group
-/// writes at a time.
+/// The most that is preallocated for headers and copied bodies: the size of a busy group's write.
 const SCRATCH_BYTES: usize = 64 << 10;
 
 static ZEROS: [u8; ALIGN] = [0; ALIGN];
 
-/// Records that wait for the disk, in the order of their serials.
+/// Records that wait for the disk, in LSN order.
 #[derive(Debug, Default)]
 pub(crate) struct Buffer {
     queue: VecDeque<Record>,
@@ -30,17 +28,17 @@ impl Buffer {
         self.queue.push_back(record);
     }
 
-    /// The bytes that all of them will take.
+    /// The encoded size of all records.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The bytes that the oldest will take.
+    /// The encoded size of the oldest record.
     pub(crate) fn next_bytes(&self) -> Option<usize> {
         self.queue.front().map(Record::stored_bytes)
     }
 
-    /// Takes the oldest, if it takes at most `room` bytes.
+    /// Removes the oldest record if it fits into `room` bytes.
     fn pop_within(&mut self, room: usize) -> Option<Record> {
         self.next_bytes().filter(|bytes| *bytes <= room)?;
         let record = self.queue.pop_front()?;
@@ -49,7 +47,7 @@ impl Buffer {
     }
 }
 
-/// Where the log stands: what the next record is chained to.
+/// The end of the log, to which the next record is chained.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Tail {
     /// The newest record that was encoded.
@@ -61,23 +59,21 @@ pub(crate) struct Tail {
 /// Encoded records that one operation writes.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
-    /// What is written, one part behind the other.
+    /// The buffers to write, in order.
     pub(crate) parts: Vec<Bytes>,
-    /// How many bytes that are.
+    /// The total size of `parts`.
     pub(crate) bytes: usize,
-    /// The newest serial in it.
+    /// The highest LSN in the batch.
     pub(crate) last: Lsn,
-    /// The newest serial in it that is no witness, if any.
+    /// The highest LSN of a record other than a watermark record, if any.
     pub(crate) last_wanted: Option<Lsn>,
     /// The `durable` that its records carry.
     pub(crate) durable: Lsn,
 }
 
 impl Batch {
-    /// Encodes what `buffer` holds, as far as one operation and `room` bytes of
-    /// the segment allow.
-    /// Each header is made here, at the last moment, so that `durable` is the
-    /// newest that is known, and made once; `note` is shown each record.
+    /// Encodes as many records from `buffer` as fit into one disk operation and into `room` bytes, and calls `note`
+    /// for each. Headers are encoded once, at this last moment, so that they carry the newest `durable`.
     pub(crate) fn fill(
         buffer: &mut Buffer,
         tail: &mut Tail,
@@ -87,7 +83,7 @@ impl Batch {
         note: &mut dyn FnMut(&Record),
     ) -> Self {
         let mut batch = Self { durable, last: tail.lsn, ..Self::default() };
-        // Most bodies are small, and copied here: one piece of memory for all of them.
+        // Most bodies are small and are copied into this one allocation.
         let mut scratch = Vec::with_capacity(buffer.bytes.min(room).min(SCRATCH_BYTES));
         let room = room.min(DISK_OP_BYTES_MAX);
         while let Some(record) = buffer.pop_within(room - batch.bytes) {

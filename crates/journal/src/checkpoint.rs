@@ -1,10 +1,8 @@
-//! The state of a group at one place of its log, as files: chunks that are named
-//! by their content, and a manifest that lists them. A checkpoint is there when
-//! its manifest is; that is one atomic change of the directory.
+//! Checkpoint files: a group's state at one log position, stored as content-addressed chunks and a manifest that
+//! lists them. Writing the manifest commits the checkpoint atomically.
 //!
-//! Two are kept, in two slots that share no file, so that rot in one of them costs
-//! a longer replay and no data. A chunk names its cluster and group but no node: it is the same on every
-//! replica, and a copy from a neighbour is as good as one's own.
+//! Two checkpoints are kept, in slots that share no file, so corruption of one costs a longer replay but no data. A
+//! chunk names its cluster and group but no node: it is identical on every replica and can be fetched from any.
 
 mod chunk;
 mod contents;

@@ -1,12 +1,12 @@
-//! Cutting a tear: what the lost end of the log left behind becomes zeros before
-//! the log goes on, so that no record of it can ever fit again.
+//! Erases a torn write: zeroes its remains before the log resumes, so that none of its records can become valid
+//! again.
 //!
-//! Only what could be taken for a record is cut. The last operation before a
-//! crash is the only one that can be torn, and one operation reaches only so far; and a header of another generation is
-//! never believed. So a file that was used before keeps the rest of what it held.
+//! Only bytes that could be mistaken for a record are zeroed. Only the last write before a crash can be torn, its
+//! size is bounded, and headers of another generation are never accepted. A recycled file therefore keeps the rest of
+//! its old content.
 //!
-//! A crash in the middle changes nothing: the end of the log is found where it
-//! was (or behind a record that was really written), and the cut is made again.
+//! A crash during this step is harmless: recovery finds the same end of the log (or one after a record that was
+//! really written) and repeats it.
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::record::{ALIGN, HEADER_BYTES, Seal, is_zero, looks_begun};
@@ -18,9 +18,8 @@ use bytes::Bytes;
 
 const SECTOR_BYTES: usize = 512;
 
-/// Makes the bytes of `file` from `offset` on zeros, as far as the lost end left a
-/// header there, and says how many were written. `rest` is what stands there: the longest
-/// write at least, if the file is as long.
+/// Zeroes `file` from `offset` through the last header of the torn write, and returns the number of bytes written.
+/// `rest` is the file's content from `offset`, and covers at least the largest write or the rest of the file.
 pub(crate) fn cut(
     disk: &mut dyn Disk,
     file: &str,
@@ -45,8 +44,7 @@ fn end_of_torn(rest: &[u8], seal: &Seal) -> usize {
     begun.next().map_or(0, |at| rest.len().min(at + HEADER_BYTES))
 }
 
-/// The spans of sectors of the file that are not zero in `rest`, which stands there from
-/// `offset` on; none is longer than a disk operation.
+/// The file ranges of the non-zero sectors in `rest`, which begins at `offset`. Each fits into one disk operation.
 fn dirty_spans(rest: &[u8], offset: usize) -> Vec<(usize, usize)> {
     let mut spans: Vec<(usize, usize)> = Vec::new();
     let (mut start, last) = (offset, offset + rest.len());

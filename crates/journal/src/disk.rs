@@ -1,5 +1,5 @@
-//! Disk operations as data. The real disk and the simulated one understand the
-//! same few words, and nothing else ever touches a data directory.
+//! Disk operations as data. The real and the simulated disk implement the same few operations, and all access to a
+//! data directory goes through them.
 
 use alloc::format;
 use alloc::string::String;
@@ -10,13 +10,12 @@ use bytes::Bytes;
 /// One operation inside a data directory. Names are plain file names, no paths.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskOp {
-    /// The names and sizes of the files whose names begin so, in the order of their names.
+    /// Lists the names and sizes of the files with a name prefix, sorted by name.
     List {
-        /// How the names begin; empty for all files.
+        /// The prefix; empty for all files.
         begins: String,
     },
-    /// `length` bytes at `offset`; fewer if the file ends before, none if there is
-    /// no such file.
+    /// Reads `length` bytes at `offset`: fewer at the end of the file, none if the file does not exist.
     Read {
         /// The file.
         file: String,
@@ -25,18 +24,16 @@ pub enum DiskOp {
         /// How many bytes, at most [`base::limits::DISK_FILE_BYTES_MAX`].
         length: usize,
     },
-    /// A new file of `size` zero bytes, really written so that later writes
-    /// change no metadata; the file and the directory are synced. A file of
-    /// that name that is there already is replaced.
+    /// Creates a file of `size` zero bytes, replacing any file of that name, and syncs the file and the directory.
+    /// The zeros are really written, so that later writes change no file metadata.
     Create {
         /// The file.
         file: String,
         /// Its size in bytes.
         size: u64,
     },
-    /// These bytes at `offset`, in place, then one `fdatasync`. Done means that
-    /// everything written to the file so far survives a power loss, by whatever
-    /// process it was written. Without parts it is the sync alone.
+    /// Writes in place at `offset`, then calls `fdatasync`. On completion, everything that any process has written to
+    /// the file is durable. With no parts, it only syncs.
     Write {
         /// The file.
         file: String,
@@ -46,27 +43,23 @@ pub enum DiskOp {
         /// each other.
         parts: Vec<Bytes>,
     },
-    /// The whole small file at once: a crash leaves the old one or the new one.
-    /// (Written beside it, synced, renamed, directory synced.)
+    /// Replaces a small file atomically (write a temporary file, sync, rename, sync the directory).
     Replace {
         /// The file.
         file: String,
         /// Its whole content, at most [`base::limits::DISK_FILE_BYTES_MAX`].
         content: Bytes,
     },
-    /// The files are gone, and stay so after a power loss; a crash may leave any of them. One
-    /// sync of the directory, however many there are. Well done too if there was none.
+    /// Removes files durably, with one directory sync; a crash may leave any subset. A missing file is not an error.
     Remove {
         /// The files.
         files: Vec<String>,
     },
-    /// The file has another name, and what had that name is gone: a crash leaves
-    /// the old names or the new one. Nothing is said about bytes that no other
-    /// operation has synced.
+    /// Renames a file atomically, replacing the target. It does not make unsynced content durable.
     Rename {
-        /// Its name so far.
+        /// The old name.
         from: String,
-        /// Its name from now on.
+        /// The new name.
         to: String,
     },
 }
@@ -82,7 +75,7 @@ impl DiskOp {
     }
 }
 
-/// How an operation ended.
+/// The result of a disk operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskDone {
     /// What `List` found.
@@ -92,21 +85,20 @@ pub enum DiskDone {
     /// `Create`, `Write`, `Replace`, `Remove` or `Rename` is done and survives a
     /// power loss.
     Synced,
-    /// It failed. Unless that was for want of room ([`DiskError::full`]), what is
-    /// on disk is unknown: the operation is never repeated on the same
-    /// descriptor, and the lane stops.
+    /// The operation failed. Unless the disk was full ([`DiskError::full`]), the state on disk is unknown: the
+    /// operation is never retried on the same descriptor, and the lane stops.
     Failed(DiskError),
 }
 
-/// What the disk said when it failed.
+/// A failed disk operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DiskError {
-    /// The operation and its file, for people.
+    /// The operation and its file, in human-readable form.
     pub what: String,
-    /// The system's reason, for people.
+    /// The operating system's error message.
     pub why: String,
-    /// A file could not be made or named for want of room. Nothing has changed,
-    /// and the operation may be tried again. Never so after a `Write`.
+    /// There was no space to create or rename a file. Nothing has changed, and the operation may be retried. Never
+    /// set for a `Write`.
     pub full: bool,
 }
 
@@ -118,14 +110,12 @@ impl core::fmt::Display for DiskError {
 
 impl core::error::Error for DiskError {}
 
-/// A data directory that performs operations one after another: how recovery
-/// reads it. While a node serves, its writes go through the driver instead.
+/// Synchronous access to a data directory, as used by recovery. A running node writes through the driver instead.
 ///
-/// Whoever opens a real directory syncs the directory itself first, and reads
-/// past the page cache where the system allows it: what the last process left
-/// in memory is not what the disk holds.
+/// An implementation for a real directory must sync the directory first and bypass the page cache where the system
+/// allows it: the previous process may have left data in memory that is not on disk.
 pub trait Disk {
-    /// Performs `op` and says how it ended.
+    /// Performs `op` and returns its result.
     fn perform(&mut self, op: DiskOp) -> DiskDone;
 
     /// The names and sizes of all files, in the order of their names.
@@ -141,7 +131,7 @@ pub trait Disk {
         self.read_from(file, 0, usize::try_from(length).unwrap_or(usize::MAX))
     }
 
-    /// The same from `offset` on.
+    /// Like [`Self::read`], starting at `offset`.
     fn read_from(&mut self, file: &str, offset: u64, length: usize) -> Result<Bytes, DiskError> {
         let (mut parts, mut read) = (Vec::new(), 0);
         while read < length {

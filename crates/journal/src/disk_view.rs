@@ -1,7 +1,7 @@
-//! A disk that is looked at and stays as it is: what is written stands in memory and goes with it.
+//! A copy-on-write view of a disk: writes stay in memory and are dropped with the view.
 //!
-//! Recovery mends what a crash has left, so it writes. Whoever only wants to know what a data
-//! directory holds reads it through this.
+//! Recovery writes, because it repairs what a crash left. This view lets it run on a data directory that must not be
+//! modified.
 
 use crate::disk::{Disk, DiskDone, DiskError, DiskOp};
 use alloc::collections::BTreeMap;
@@ -10,10 +10,10 @@ use alloc::vec;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// A disk and what would have changed on it.
+/// A disk with an in-memory overlay of changes.
 pub struct DiskView<'a> {
     below: &'a mut dyn Disk,
-    /// Files that were written to, as they would be; `None` is one that would be gone.
+    /// The content of modified files; `None` marks a removed file.
     changed: BTreeMap<String, Option<Vec<u8>>>,
 }
 
@@ -24,7 +24,7 @@ impl core::fmt::Debug for DiskView<'_> {
 }
 
 impl<'a> DiskView<'a> {
-    /// Looks at this disk.
+    /// Creates a view of `below`.
     pub const fn new(below: &'a mut dyn Disk) -> Self {
         Self { below, changed: BTreeMap::new() }
     }
@@ -84,7 +84,7 @@ impl<'a> DiskView<'a> {
         Ok(DiskDone::Synced)
     }
 
-    /// The whole file as it would be.
+    /// Takes the file's content out of the overlay, or reads it from the disk.
     fn take(&mut self, file: &str) -> Result<Vec<u8>, DiskError> {
         match self.changed.remove(file) {
             Some(now) => Ok(now.unwrap_or_default()),

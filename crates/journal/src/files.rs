@@ -1,4 +1,4 @@
-//! The files of a lane, as recovery finds them.
+//! Lists and syncs the log files of a lane for recovery.
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::floor;
@@ -8,7 +8,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// One file of the lane.
 pub(crate) struct File {
     pub(crate) name: String,
     pub(crate) number: u64,
@@ -18,21 +17,21 @@ pub(crate) struct File {
 /// Where the readable log ends.
 pub(crate) struct End {
     pub(crate) file: String,
-    /// Bytes of it that can hold records.
+    /// The usable size of the file.
     pub(crate) size: u64,
     pub(crate) segment: Segment,
 }
 
-/// What a lane has in its directory.
+/// The log files of a lane, all synced.
 pub(crate) struct Settled {
-    /// Where the log begins, if a file says so.
+    /// The content of the floor file, if it exists.
     pub(crate) floor: Option<Bytes>,
-    /// The files of its segments in the order of their numbers.
+    /// The segment files, sorted by number.
     pub(crate) segments: Vec<File>,
 }
 
-/// The lane's files, each synced: what a process that died left in the page cache
-/// is on disk before it is believed.
+/// Lists the lane's files and syncs each. A crashed process may have left data in the page cache only, and recovery
+/// must not take that for durable.
 pub(crate) fn settle(disk: &mut dyn Disk, lane: u16) -> Result<Settled, DiskError> {
     let listed = disk.list()?;
     let mut segments: Vec<File> = listed

@@ -1,8 +1,7 @@
-//! Where the log begins: the file that takes the place of the segments that are
-//! no longer needed. Replaced whole, so it says the old beginning or the new one.
+//! The floor file, which records the log start offset (the "floor") and stands in for the discarded segments. It is
+//! replaced atomically.
 //!
-//! It holds what all records before the beginning add up to, apart from entries:
-//! a promise outlives the segment it was written in.
+//! It summarises all records before the start, except entries: a vote must outlive the segment it was written in.
 
 use crate::record::Owner;
 use crate::reserved::{Opened, open, put_owner, take_owner};
@@ -19,27 +18,27 @@ const MAGIC: &[u8; 8] = b"TRIMFLR\0";
 const FLAG_VOTE: u8 = 1;
 const FLAG_BASE: u8 = 2;
 
-/// The beginning of a lane's log.
+/// The start of a lane's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Floor {
     /// The first segment.
     pub(crate) number: u64,
     /// Its generation.
     pub(crate) generation: u64,
-    /// The serial of its first record.
+    /// The LSN of its first record.
     pub(crate) first: Lsn,
     /// What that record carries as `prev_hash`.
     pub(crate) prev_hash: u64,
     /// Everything up to here was durable when this was written.
     pub(crate) durable: Lsn,
-    /// What the records before `first` add up to.
+    /// A summary per group of the records before `first`.
     pub(crate) groups: BTreeMap<GroupId, Summary>,
 }
 
-/// What some records of one group add up to, apart from its entries.
+/// The combined effect of a range of one group's records, without its entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Summary {
-    /// The replica's life: what an earlier one wrote does not count.
+    /// The replica's incarnation. Records of earlier incarnations are ignored.
     pub(crate) incarnation: Incarnation,
     pub(crate) era: Era,
     pub(crate) vote: Option<(Ballot, Bytes)>,
@@ -53,7 +52,7 @@ impl Summary {
         Self { incarnation, era, vote: None, base: None, released: Index::ZERO }
     }
 
-    /// Adds what `later` says, which is about newer records.
+    /// Merges in a summary of newer records.
     pub(crate) fn add(&mut self, later: &Self) {
         if self.incarnation != later.incarnation {
             *self = Self::new(later.incarnation, later.era);
@@ -67,14 +66,14 @@ impl Summary {
 }
 
 impl Default for Floor {
-    /// The beginning of every log.
+    /// The start of a new log.
     fn default() -> Self {
         let (first, durable, groups) = (Lsn(1), Lsn::ZERO, BTreeMap::new());
         Self { number: 1, generation: 1, first, prev_hash: 0, durable, groups }
     }
 }
 
-/// What stands in a floor's file.
+/// The result of decoding a floor file.
 pub(crate) enum FoundFloor {
     Good { owner: Owner, lane: u16, floor: Floor },
     Newer { what: &'static str, got: u64 },
@@ -87,8 +86,8 @@ pub(crate) fn file_name(lane: u16) -> String {
     format!("wal-{lane}.floor")
 }
 
-/// The content of the file. It has no limit of its own, so that no number of groups can keep a node
-/// from starting; the directory bounds how many there are.
+/// Encodes a floor file. It has no size limit, so that no number of groups can keep a node from starting; the
+/// metadata group bounds that number.
 pub(crate) fn encode(owner: &Owner, lane: u16, floor: &Floor) -> Bytes {
     let mut out = Vec::new();
     put_owner(MAGIC, owner, &mut out);
@@ -129,7 +128,7 @@ fn put_ballot(ballot: Ballot, out: &mut Vec<u8>) {
     out.put_u64(ballot.node.0);
 }
 
-/// What the content of a floor's file says. Never panics.
+/// Decodes a floor file. Never panics.
 pub(crate) fn decode(content: &Bytes) -> FoundFloor {
     parse(content).unwrap_or_else(FoundFloor::Bad)
 }

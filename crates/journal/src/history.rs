@@ -1,5 +1,4 @@
-//! What the records of a log add up to: for every group its newest promise and
-//! its newest entry per index.
+//! Log replay: computes each group's latest vote and its latest entry at each index.
 
 use crate::buffer::Tail;
 use crate::disk::DiskError;
@@ -12,47 +11,43 @@ use alloc::collections::BTreeMap;
 use base::{Ballot, Era, GroupId, Incarnation, Index, Lsn};
 use bytes::Bytes;
 
-/// An entry as the log holds it.
+/// An entry read from the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoveredEntry {
-    /// Under which ballot it was proposed first.
+    /// The ballot under which it was first proposed.
     pub ballot: Ballot,
-    /// Under which ballot it was accepted: the same, unless its record says more.
+    /// The ballot under which it was accepted; equal to `ballot` unless a record states another.
     pub accepted: Ballot,
-    /// What it is for, in the protocol's own number.
+    /// The entry kind, as numbered by the protocol.
     pub entry_kind: u8,
     /// The leader's clock when it was proposed.
     pub clock: u64,
     /// The era that was in force when it was written.
     pub era: Era,
-    /// The group's own bytes.
+    /// The payload, opaque to the log.
     pub body: Bytes,
-    /// Its place in the lane's log.
+    /// Its position in the lane's log.
     pub lsn: Lsn,
 }
 
-/// What one group finds.
+/// The recovered log state of one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupRecovered {
-    /// The replica's life. What an earlier one wrote is not here.
+    /// The replica's incarnation. Records of earlier incarnations are discarded.
     pub incarnation: Incarnation,
     /// The era of the newest record.
     pub era: Era,
     /// The newest promise.
     pub vote: Option<(Ballot, Bytes)>,
-    /// The newest place behind which the log was said to begin, by a
-    /// [`RecordKind::Restore`].
+    /// The position after which the group's log begins, from the latest [`RecordKind::Restore`].
     pub base: Option<(Index, Ballot)>,
-    /// Entries up to here were released and are gone: whoever goes on without
-    /// them needs a checkpoint that is at least as new.
+    /// Entries up to this index were discarded. The group needs a checkpoint at this index or later.
     pub released: Index,
-    /// Entries that the log holds and that were not asked for: the lowest and the
-    /// highest index.
+    /// The lowest and highest index of the entries that were skipped because a checkpoint covers them.
     pub below: Option<(Index, Index)>,
-    /// Everything up to here is known to be chosen, with the entries that the log has.
+    /// The entries in this log are known to be committed up to this index.
     pub chosen: Index,
-    /// The newest entry of every index, from the one on that was asked for. There
-    /// may be gaps: what they mean is the protocol's to say.
+    /// The latest entry at each index, from the requested index on. There may be gaps, which the protocol interprets.
     pub entries: BTreeMap<Index, RecoveredEntry>,
 }
 
@@ -63,20 +58,20 @@ impl GroupRecovered {
         Self { incarnation, era, vote, base, released, below, chosen, entries: BTreeMap::new() }
     }
 
-    /// The lowest index of which the log holds an entry, handed up or not.
+    /// The lowest index of an entry in the log, including skipped entries.
     #[must_use]
     pub fn first(&self) -> Option<Index> {
         self.below.map(|(first, _)| first).or_else(|| self.entries.keys().next().copied())
     }
 
-    /// Entries from this index on are void.
+    /// Discards the entries from `index` on.
     fn cut(&mut self, index: Index) {
         self.entries.split_off(&index);
         let below = self.below.filter(|(first, _)| *first < index);
         self.below = below.map(|(first, last)| (first, last.min(index.prev())));
     }
 
-    /// Entries up to this index are void, and all of them unless some are kept.
+    /// Discards the entries up to `index`, or all entries unless `keep` is set.
     fn restore(&mut self, index: Index, ballot: Ballot, keep: bool) {
         self.base = Some((index, ballot));
         if !keep {
@@ -89,7 +84,7 @@ impl GroupRecovered {
         self.below = below.map(|(first, last)| (first.max(index.next()), last));
     }
 
-    /// An entry, unless it is below what was asked for.
+    /// Stores an entry, unless it is below the checkpoint index `held`.
     fn put(&mut self, index: Index, entry: RecoveredEntry, held: Option<&Index>) {
         if held.is_some_and(|held| index < *held) {
             return self.skip(index);
@@ -97,7 +92,7 @@ impl GroupRecovered {
         self.entries.insert(index, entry);
     }
 
-    /// Those below what was asked for need no ballot.
+    /// Updates the accepted ballot of a range of entries. Skipped entries need none.
     fn accept_again(&mut self, (first, last): (Index, Index), accepted: Ballot) {
         if first <= last {
             self.entries.range_mut(first..=last).for_each(|(_, entry)| entry.accepted = accepted);
@@ -117,23 +112,23 @@ impl From<&Summary> for GroupRecovered {
     }
 }
 
-/// All records up to one place of the log.
+/// The state accumulated by replaying the log up to some position.
 #[derive(Debug)]
 pub(crate) struct History {
-    /// Where the log stands.
+    /// The last replayed record.
     pub(crate) tail: Tail,
     /// The highest `durable` of any record or segment head.
     pub(crate) recorded: Lsn,
-    /// The newest serial that is no witness.
+    /// The highest LSN of a record other than a watermark record.
     pub(crate) wanted: Lsn,
     pub(crate) groups: BTreeMap<GroupId, GroupRecovered>,
     /// What each segment holds.
     pub(crate) segment_index: SegmentIndex,
-    /// Entries below these are not handed up.
+    /// Each group's checkpoint index. Entries below it are not returned.
     held: BTreeMap<GroupId, Index>,
 }
 
-/// A record that this build must not pass over.
+/// A record that this version does not understand and must not skip.
 pub(crate) struct Unknown {
     pub(crate) offset: usize,
     pub(crate) what: &'static str,
@@ -141,7 +136,7 @@ pub(crate) struct Unknown {
 }
 
 impl History {
-    /// Before the first record behind the floor.
+    /// The state before the first record after the floor.
     pub(crate) fn new(floor: Floor, held: &BTreeMap<GroupId, Index>) -> Self {
         let of = |(group, summary): (&GroupId, &Summary)| (*group, summary.into());
         Self {
@@ -154,8 +149,8 @@ impl History {
         }
     }
 
-    /// Adds the records that stand in a file from `offset` on, as far as each
-    /// follows the one before; says where the first that does not would stand.
+    /// Replays the records of a file from `offset` for as long as each is chained to the previous one. Returns the
+    /// offset after the last of them.
     pub(crate) fn replay(
         &mut self,
         file: &mut Stretches<'_>,

@@ -1,7 +1,7 @@
-//! Who a data directory belongs to: the file `node.id`.
+//! The identity file `node.id`, which records the node that owns a data directory.
 //!
-//! It is written once, after the lane's log was begun and before the node takes
-//! part in anything: a directory with an identity and without a log has lost it.
+//! It is written once, after the log is created and before the node participates in any group. A directory with an
+//! identity but no log has therefore lost its log.
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::record::Owner;
@@ -18,54 +18,52 @@ use core::fmt;
 /// The name of the file.
 pub const FILE: &str = "node.id";
 
-/// The name of the file that a directory has as long as its node may not vote: it
-/// is new, and whether the node had another one before is not known yet, or it had.
+/// The marker file that exists while the node may not vote: its data directory is new, and the node had, or may have
+/// had, an earlier one.
 pub const NON_VOTING_FILE: &str = "node.mute";
 
 const MAGIC: &[u8; 8] = b"TRIMARAN";
 
-/// The feature of an identity whose cluster does not decide by majorities: the quorums
-/// stand behind the members.
+/// Feature bit: the cluster uses non-majority quorums, which are encoded after the members.
 const QUORUMS: u64 = 1;
 
-/// The feature of an identity whose node came to a cluster that was there: the members
-/// are those that it was told of then, and say nothing of how the cluster began.
+/// Feature bit: the node joined an existing cluster. The members are those at that time, not the initial ones.
 const JOINED: u64 = 2;
 
-/// Who a data directory belongs to, and how its cluster began.
+/// The owner of a data directory and the initial configuration of its cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
-    /// The cluster, the node, and the life of its disk.
+    /// The cluster, the node, and the incarnation of its data directory.
     pub owner: Owner,
-    /// The node's name, for people.
+    /// The node's human-readable name.
     pub name: String,
-    /// How the cluster began.
+    /// The initial cluster configuration.
     pub bootstrap: Bootstrap,
 }
 
-/// What every first node of a cluster was told, and computes the first era from.
+/// The configuration given to every initial member, from which it computes the first era.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Bootstrap {
     /// Tells clusters with the same members apart.
     pub token: Bytes,
-    /// The protocol of the first era, in its own number.
+    /// The number of the first era's protocol.
     pub protocol: u8,
     /// The first members, in ascending order of their ids.
     pub members: Vec<Member>,
-    /// How much is enough, if it is not a majority of equal votes.
+    /// The quorums, unless they are majorities of equal votes.
     pub quorums: Option<Quorums>,
-    /// Whether the node came later: then these are the members that it was told of.
+    /// Whether the node joined later. If so, `members` are the members at that time.
     pub joined: bool,
 }
 
-/// How much is enough to elect and to commit.
+/// Weighted quorums for elections and commits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Quorums {
-    /// What the votes that elect a leader weigh, at the least.
+    /// The minimum total weight that elects a leader.
     pub claim: u32,
-    /// The same of those that commit.
+    /// The minimum total weight that commits an entry.
     pub commit: u32,
-    /// What each member's vote weighs, in the order of the members.
+    /// The weight of each member's vote, in member order.
     pub votes: Vec<u32>,
 }
 
@@ -80,21 +78,21 @@ pub struct Member {
     pub peer_urls: Vec<String>,
 }
 
-/// Why there is no identity to go by. Nothing was changed.
+/// Why the identity cannot be used. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IdentityError {
     /// The disk failed.
     Disk(DiskError),
-    /// The file does not begin as an identity does.
+    /// The file has the wrong magic number.
     NotOurs,
     /// A newer build wrote it.
     Newer {
-        /// The field.
+        /// The name of the unsupported field.
         what: &'static str,
-        /// What it holds.
+        /// Its value.
         got: u64,
     },
-    /// Its checksum does not fit, or its fields do not.
+    /// The checksum does not match, or a field is invalid.
     Damaged(CodecError),
 }
 
@@ -131,13 +129,13 @@ impl fmt::Display for IdentityError {
 
 impl core::error::Error for IdentityError {}
 
-/// Makes the node non-voting, before it has an identity.
+/// Marks the node as non-voting. Called before its identity is stored.
 pub fn mark_non_voting(disk: &mut dyn Disk, owner: &Owner) -> Result<(), IdentityError> {
     let content = Bytes::from(owner.incarnation.0.to_le_bytes().to_vec());
     Ok(disk.sync(DiskOp::Replace { file: NON_VOTING_FILE.into(), content })?)
 }
 
-/// Whether the node is non-voting. That the file is there says so, whatever is in it.
+/// Whether the non-voting marker file exists. Its content is ignored.
 pub fn is_non_voting(disk: &mut dyn Disk) -> Result<bool, IdentityError> {
     Ok(disk.list()?.iter().any(|(name, _)| name == NON_VOTING_FILE))
 }
@@ -150,13 +148,13 @@ pub fn load(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
     decode(&disk.read(FILE, DISK_OP_BYTES_MAX as u64)?).map(Some)
 }
 
-/// Gives the directory this identity.
+/// Writes the identity file.
 pub fn store(disk: &mut dyn Disk, identity: &Identity) -> Result<(), IdentityError> {
     let content = encode(identity);
     Ok(disk.sync(DiskOp::Replace { file: FILE.into(), content })?)
 }
 
-/// The content of the file.
+/// Encodes an identity file.
 #[must_use]
 pub fn encode(identity: &Identity) -> Bytes {
     let Identity { owner, name, bootstrap } = identity;
@@ -183,7 +181,7 @@ pub fn encode(identity: &Identity) -> Bytes {
     out.into()
 }
 
-/// What the content of the file says. Never panics.
+/// Decodes an identity file. Never panics.
 pub fn decode(content: &Bytes) -> Result<Identity, IdentityError> {
     let mut reader = Reader::new(content.clone());
     if reader.take(MAGIC.len()).is_ok_and(|magic| magic != MAGIC[..]) {

@@ -1,8 +1,7 @@
-//! The write-ahead log of a lane, its recovery, and the file that says to whom a data directory
-//! belongs.
+//! On-disk storage: the write-ahead log of a lane, its recovery, checkpoints, and the node's identity file.
 //!
-//! The format code is pure: it asks for [`disk::DiskOp`]s and is told how they
-//! ended. The real disk and the simulated one perform the same operations.
+//! The crate performs no I/O: it emits [`disk::DiskOp`]s and receives their results. The real and the simulated disk
+//! perform the same operations.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

@@ -1,9 +1,8 @@
-//! A log that lost something durable is no log any more: it is set aside, byte
-//! for byte, and the lane begins anew without a promise or an entry of its own.
+//! Quarantines a log that lost durable records: its files are renamed but not modified, and the lane starts a new log
+//! without votes or entries.
 //!
-//! The mark comes first and goes last. Segments are renamed from the oldest on,
-//! then the file that says where the log begins: whenever a crash comes, what is
-//! left has no beginning, so it is damaged still and this is done again.
+//! The marker file is written first and removed last. Segments are renamed oldest first, then the floor file. After a
+//! crash at any point the remaining log lacks its start, so it is still corrupt and is quarantined again.
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::floor;
@@ -13,17 +12,17 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// Says that this node lost part of what it promised, and is not whole yet.
+/// The marker file that exists from the loss of durable records until the node is repaired.
 pub const MARK_FILE: &str = "node.healing";
 
-/// More than is ever said of a damage.
+/// An upper bound on the length of the description in the marker file.
 const MARK_BYTES_MAX: u64 = 4096;
 
-/// What a file that was set aside has before its name.
+/// The name prefix of quarantined files.
 const SET_ASIDE: &str = "lost-";
 
-/// If the node is not whole, what it lost, for people. That the file is there says
-/// so, whatever is in it.
+/// Returns the description of the loss if the node awaits repair. The existence of the marker file decides that,
+/// whatever its content.
 pub fn marked(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
     if !disk.list()?.iter().any(|(name, _)| name == MARK_FILE) {
         return Ok(None);
@@ -32,9 +31,8 @@ pub fn marked(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
     Ok(Some(String::from_utf8_lossy(&text).into_owned()))
 }
 
-/// Marks the node and sets the files of this lane's log aside. What was set aside
-/// before stays, and so does what was said of it: a log that was begun since holds
-/// nothing that counts.
+/// Writes the marker file and quarantines the lane's log files. An earlier marker and earlier quarantined files are
+/// kept: a log started since then holds nothing of value.
 pub fn set_aside(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskError> {
     if !base::mutant!(HealingUnmarked, marked(disk)?.is_some(), true) {
         let content = Bytes::copy_from_slice(why.as_bytes());
@@ -56,7 +54,7 @@ pub fn set_aside(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskEr
     Ok(())
 }
 
-/// What removes all traces, in this order, once the node is whole again.
+/// Returns the operations, in order, that remove the quarantined files and the marker after repair.
 #[must_use]
 pub fn forget(files: &[(String, u64)]) -> Vec<DiskOp> {
     let maintenance = files.iter().map(|(name, _)| name).filter(|name| name.starts_with(SET_ASIDE));

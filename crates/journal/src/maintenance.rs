@@ -1,6 +1,5 @@
-//! What is done beside the log, so that the log never waits for it longer than it
-//! must: the next segment's file is made, the beginning of the log rises, and
-//! what is no longer of the log is used again or removed.
+//! Log file maintenance, kept off the write path: preallocates the next segment, advances the floor, and recycles or
+//! removes obsolete segment files.
 
 use crate::disk::DiskOp;
 use crate::floor::{self, Floor};
@@ -11,16 +10,16 @@ use alloc::vec;
 use alloc::vec::Vec;
 use base::{Lsn, sometimes};
 
-/// The files beside the log, and what is under way there.
+/// The segment files outside the log, and the task in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Maintenance {
-    /// Bytes of the next segment's file, if it is there.
+    /// The size of the next segment's file, if it exists.
     next: Option<u64>,
-    /// A file below the floor that will be a segment again.
+    /// A file below the floor that will be recycled.
     spare: Option<Loose>,
-    /// Files below the floor that nobody needs.
+    /// Files below the floor that will be removed.
     stale: Vec<Loose>,
-    /// There was no room for the next segment's file.
+    /// There was no space for the next segment's file.
     short: bool,
     /// I39: at most one job is under way.
     job: Option<Job>,
@@ -28,18 +27,16 @@ pub(crate) struct Maintenance {
 
 #[derive(Debug)]
 enum Job {
-    /// The next segment's file is made, with so many bytes; what was there
-    /// before, if it comes to nothing.
+    /// Creates or recycles the next segment's file. `next` and `spare` are restored if the disk is full.
     Prepare { size: u64, next: Option<u64>, spare: Option<Loose> },
-    /// The log begins at this floor. Until then what is below belongs to it.
+    /// Writes a new floor. Until that completes, the segments below it still belong to the log.
     Raise(Floor),
     /// Files below the floor are removed.
     Remove,
 }
 
 impl Maintenance {
-    /// What recovery found beside the log: the next segment's file, and what is
-    /// below the floor.
+    /// Starts from what recovery found: the size of the next segment's file, and the files below the floor.
     pub(crate) fn new(options: &Options, next: Option<u64>, below: Vec<Loose>) -> Self {
         let next = next.filter(|size| *size >= options.segment_bytes);
         let mut maintenance = Self { next, ..Self::default() };
@@ -47,7 +44,7 @@ impl Maintenance {
         maintenance
     }
 
-    /// Bytes of the next segment's file, if it is there and no job touches it.
+    /// The size of the next segment's file, if it exists and no task is changing it.
     pub(crate) const fn next(&self) -> Option<u64> {
         self.next
     }
@@ -61,14 +58,13 @@ impl Maintenance {
         self.job.is_some()
     }
 
-    /// Whether there was no room for the next segment's file, and still is none.
+    /// Whether the last attempt to prepare the next segment failed because the disk was full.
     pub(crate) const fn is_short(&self) -> bool {
         self.short
     }
 
-    /// The next job: first what the log may wait for, unless room must be made for
-    /// it. `number` is that of the next segment, and `needed` the least size of its
-    /// file.
+    /// Starts the next task. Preparing the next segment comes first, because the log may be waiting for it, unless
+    /// space must be freed. `number` and `needed` are that segment's number and minimum size.
     pub(crate) fn begin(
         &mut self,
         options: &Options,
@@ -95,8 +91,7 @@ impl Maintenance {
         lacks.then(|| vec![self.prepare(options, number, needed)])
     }
 
-    /// One sync for all of them: the log may need its next segment meanwhile, whose file is made
-    /// after that.
+    /// Removes all stale files with one sync, because preparing the next segment has to wait for this task.
     fn remove(&mut self, options: &Options) -> DiskOp {
         self.job = Some(Job::Remove);
         let stale = core::mem::take(&mut self.stale).into_iter();
@@ -116,7 +111,7 @@ impl Maintenance {
         DiskOp::Create { file: to, size }
     }
 
-    /// The job is done.
+    /// Completes the current task.
     pub(crate) fn end(&mut self, options: &Options, segment_index: &mut SegmentIndex) {
         match self.job.take() {
             Some(Job::Prepare { size, .. }) => (self.next, self.short) = (Some(size), false),
@@ -130,8 +125,7 @@ impl Maintenance {
         }
     }
 
-    /// The job came to nothing for want of room, and everything is as before it: it
-    /// is begun again when it is asked for. What is removed needs no room.
+    /// Rolls back a task that failed because the disk was full, so that it can be retried. Removal needs no space.
     pub(crate) fn give_up(&mut self) {
         match self.job.take() {
             Some(Job::Prepare { next, spare, .. }) => {
@@ -142,7 +136,7 @@ impl Maintenance {
         }
     }
 
-    /// One file of the usual size is kept to be a segment again.
+    /// Keeps one file of the standard size for recycling and marks the others for removal.
     fn set_aside(&mut self, options: &Options, below: Vec<Loose>) {
         for loose in below {
             if self.spare.is_none() && loose.size == options.segment_bytes {

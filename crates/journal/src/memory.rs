@@ -1,9 +1,8 @@
-//! A data directory in memory that can lose power: what was synced stays, what
-//! was not is lost, kept, torn or filled with zeros, sector by sector.
+//! An in-memory data directory that simulates power loss: synced data survives, and each unsynced sector is lost,
+//! kept or zeroed.
 //!
-//! An operation may be begun and finished apart, so that a world can crash in
-//! between. Readers see begun writes at once, as through a page cache; only
-//! [`MemoryDisk::crash`] tells them apart from synced ones.
+//! Beginning and finishing an operation are separate steps, so that a simulation can crash between them. Readers see
+//! begun writes at once, as through a page cache; only [`MemoryDisk::crash`] distinguishes them from synced ones.
 
 mod content;
 mod effect;
@@ -28,7 +27,7 @@ use torn_write::TornWrite;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct OpId(u64);
 
-/// What a loss of power took of the writes in place that were not synced.
+/// Counts the unsynced in-place writes that a power loss affected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Toll {
     /// Writes of which nothing is left.
@@ -45,11 +44,11 @@ pub struct MemoryDisk {
     seen: Files,
     /// What survives a power loss, whatever happens.
     stable: Files,
-    /// The rest, in the order in which it was begun.
+    /// Unsynced operations, oldest first.
     unsynced: Vec<(OpId, DiskOp)>,
-    /// Operations for which there was no room when they were begun.
+    /// Operations for which there was no space when they were begun.
     refused: Vec<(OpId, DiskOp)>,
-    /// How many bytes all files may have together.
+    /// The limit on the total size of all files.
     room: Option<u64>,
     tickets: u64,
 }
@@ -74,9 +73,8 @@ impl MemoryDisk {
         op_id
     }
 
-    /// From now on all files together may have so many bytes: what would make them
-    /// more ends in [`DiskError::full`] and changes nothing. Every file is made
-    /// beside the one whose name it gets.
+    /// Limits the total size of all files. An operation that would exceed it fails with [`DiskError::full`] and
+    /// changes nothing. Replacing a file needs space for both versions.
     pub const fn limit(&mut self, room: Option<u64>) {
         self.room = room;
     }
@@ -108,8 +106,8 @@ impl MemoryDisk {
         self.room.is_none_or(|room| self.used() + needed <= room)
     }
 
-    /// Ends an operation well. Its file is now synced, with everything that was
-    /// begun on it before. A ticket from before a crash ends in an error.
+    /// Completes an operation and syncs its file, including earlier operations on that file. An id from before a
+    /// crash yields an error.
     pub fn finish(&mut self, op_id: OpId) -> DiskDone {
         if let Some((_, op)) = self.refused.extract_if(.., |(it, _)| *it == op_id).next() {
             let (what, why) = (describe(&op), "no room on the disk".into());
@@ -119,7 +117,7 @@ impl MemoryDisk {
         match &op {
             DiskOp::List { begins } => DiskDone::Listed(self.sizes(begins)),
             DiskOp::Read { file, offset, length } => self.read_at(file, *offset, *length),
-            // Whoever has opened a file writes it whatever its name is meanwhile.
+            // A write goes to the open file, even if that was renamed meanwhile.
             DiskOp::Write { file, .. } => {
                 self.sync(file, op_id);
                 if self.stable.contains_key(file) { self.settle(&op) } else { no_file(file) }
@@ -132,7 +130,7 @@ impl MemoryDisk {
                 files.iter().for_each(|file| self.sync(file, op_id));
                 self.settle(&op)
             }
-            // More than a real disk must do: there the bytes need a sync of their own.
+            // Stronger than a real disk, where the content needs its own sync.
             DiskOp::Rename { from, to } => {
                 self.sync(from, op_id);
                 self.sync(to, op_id);
@@ -146,8 +144,8 @@ impl MemoryDisk {
         DiskDone::Synced
     }
 
-    /// Another process opens the directory: whatever the one before it left is
-    /// synced before it is looked at, as the real directory does.
+    /// Simulates a new process opening the directory: as with a real one, everything that the previous process left
+    /// is synced first.
     pub fn reopen(&mut self) {
         for (_, op) in &core::mem::take(&mut self.unsynced) {
             align(&mut self.stable, &mut self.seen, op);
@@ -157,7 +155,7 @@ impl MemoryDisk {
         self.refused.clear();
     }
 
-    /// Ends an operation badly: what it wrote stays unsynced, for a crash to decide.
+    /// Fails an operation. Its data stays unsynced, so a crash may keep or lose it.
     pub fn fail(&mut self, op_id: OpId, why: &str) -> DiskDone {
         let begun = self.unsynced.iter().chain(&self.refused);
         let what = match begun.rev().find(|(other, _)| *other == op_id) {
@@ -172,11 +170,11 @@ impl MemoryDisk {
         self.unsynced.iter().map(|(_, op)| op)
     }
 
-    /// The power goes. For every unsynced operation `prng` decides how much of
-    /// it the disk has; tickets that are out are void.
+    /// Simulates a power loss. `prng` decides how much of each unsynced operation survives. Outstanding ids become
+    /// invalid.
     pub fn crash(&mut self, prng: &mut Prng) -> Toll {
         let mut modes: Vec<(usize, TornWrite)> = Vec::new();
-        // Of each write in place, how many sectors the disk has and lacks.
+        // For each in-place write, the numbers of sectors kept and not kept.
         let writes = |(_, op): &(OpId, DiskOp)| matches!(op, DiskOp::Write { .. });
         let mut sectors: Vec<Option<(u64, u64)>> =
             self.unsynced.iter().map(|it| writes(it).then_some((0, 0))).collect();
@@ -198,7 +196,7 @@ impl MemoryDisk {
         })
     }
 
-    /// The power goes, and `fate` decides for each sector of each unsynced
+    /// Simulates a power loss. `fate` decides for each sector of each unsynced
     /// operation, both counted from 0. The first sector decides for a whole
     /// `Replace` or `Rename`, and for a `Create` (`Zeroed`: the file is there, half as
     /// long). Each file of a `Remove` counts as a sector.
@@ -211,8 +209,7 @@ impl MemoryDisk {
         self.refused.clear();
     }
 
-    /// What a disk does in silence that writes to the wrong place: one file has the
-    /// content of another one, synced as it is. Says whether that changed it.
+    /// Simulates a misdirected write: durably overwrites `to` with the content of `from`. Returns whether it changed.
     pub fn misplace(&mut self, from: &str, to: &str) -> bool {
         let content = |file: &str| self.seen.get(file).map(Content::bytes);
         let (Some(new), Some(old)) = (content(from), content(to)) else { return false };
@@ -224,8 +221,7 @@ impl MemoryDisk {
         true
     }
 
-    /// Flips the bits of `mask` in one byte, synced as it is: what a disk does
-    /// in silence. Says whether the byte is there.
+    /// Simulates bit rot: durably flips the bits of `mask` in one byte. Returns whether the byte exists.
     pub fn rot(&mut self, file: &str, offset: u64, mask: u8) -> bool {
         let flip = |files: &mut Files| {
             let content = files.get_mut(file).map(Content::own);
@@ -235,19 +231,19 @@ impl MemoryDisk {
         flip(&mut self.seen) | flip(&mut self.stable)
     }
 
-    /// Where the heads and records of a lane's log stand.
+    /// The locations of the segment heads and records of a lane's log.
     #[must_use]
     pub fn pieces(&self, lane: u16) -> Vec<Piece> {
         pieces::pieces(&self.seen, lane)
     }
 
-    /// The groups of which there are files of checkpoints.
+    /// The groups that have checkpoint files.
     #[must_use]
     pub fn groups_with_checkpoints(&self) -> BTreeSet<GroupId> {
         self.seen.keys().filter_map(|name| checkpoint::group_of(name)).collect()
     }
 
-    /// The groups that are named where a lane's log begins.
+    /// The groups listed in a lane's floor file.
     #[must_use]
     pub fn groups_in_floor(&self, lane: u16) -> BTreeSet<GroupId> {
         pieces::groups_in_floor(&self.seen, lane)
@@ -259,7 +255,7 @@ impl MemoryDisk {
         self.seen.get(file).map(Content::bytes)
     }
 
-    /// The directory with this file as its whole content, synced.
+    /// Sets the whole content of a file, durably.
     pub fn put(&mut self, file: &str, content: &[u8]) {
         let content = Content::Own(content.to_vec());
         self.seen.insert(file.into(), content.clone());

@@ -1,13 +1,13 @@
-//! What a log is told when it is opened.
+//! Options for opening a log.
 
 use crate::record::Owner;
 
-/// Whose log it is, and how large its files are.
+/// The owner and the segment size of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// Whose log it is.
+    /// The owner of the log.
     pub owner: Owner,
-    /// Which lane of the node.
+    /// The lane number.
     pub lane: u16,
     /// Bytes of a segment; one that begins with a larger record is larger.
     pub segment_bytes: u64,

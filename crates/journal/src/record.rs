@@ -1,8 +1,7 @@
-//! What one record of the log says, and to whom it belongs.
+//! Log records and their encoding.
 //!
-//! Every record names its place (generation, serial, the hash of the record
-//! before it) and its owner (group, replica, era), so a block that was written
-//! to the wrong place, or left over from an earlier life, is never believed.
+//! Every record carries its position (generation, LSN, hash of the previous record) and its owner (group, replica,
+//! era), so a misdirected write or a leftover from an earlier incarnation is never accepted.
 
 mod layout;
 mod said;

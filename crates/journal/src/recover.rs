@@ -1,10 +1,8 @@
-//! From the files of a lane to its log: what was written, where it ends, and
-//! whether it ends there because of a crash or because the disk lost something.
+//! Log recovery: replays a lane's files, finds the end of the log, and distinguishes a torn write from corruption.
 //!
-//! The highest `durable` of any valid record or segment head, wherever it
-//! stands, is the witness. What is missing at or below it was durable and is
-//! damage: it is named, and nothing is changed. What is bad above it was never
-//! known durable: it is a tear, and it is cut before the log goes on.
+//! The durable watermark is the highest `durable` of any valid record or segment head, at any offset. A record
+//! missing at or below it is corruption: recovery reports it and changes nothing. Invalid data above it was never
+//! known to be durable: it is a torn write and is erased before the log resumes.
 
 use crate::behind::{Missing, find_missing};
 use crate::cut::cut;
@@ -30,11 +28,11 @@ use core::fmt;
 /// What recovery found.
 #[derive(Debug)]
 pub struct Recovered {
-    /// The log, ready to go on. Everything in it is durable.
+    /// The log, ready for appends. Everything in it is durable.
     pub wal: Wal,
-    /// What each group finds.
+    /// The recovered state of each group.
     pub groups: BTreeMap<GroupId, GroupRecovered>,
-    /// For people and tests.
+    /// Statistics for operators and tests.
     pub report: Report,
 }
 
@@ -45,18 +43,17 @@ pub struct Report {
     pub segments: u64,
     /// Records in them.
     pub records: u64,
-    /// The serial that some record or head proves durable.
+    /// The durable watermark: the highest LSN that a record or segment head proves durable.
     pub witness: Lsn,
-    /// Bytes behind the end of the log that were made zeros.
+    /// The number of bytes zeroed after the end of the log.
     pub cut_bytes: u64,
-    /// There was no log, and one was begun.
+    /// Whether a new log was created.
     pub fresh: bool,
     /// The number of the segment that the log begins with.
     pub floor: u64,
 }
 
-/// Why the log cannot be used. Nothing on disk was changed, except by a disk
-/// that failed while a tear was cut.
+/// Why the log cannot be used. Nothing on disk was changed, unless the disk failed while a torn write was erased.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RecoverError {
     /// The disk failed.
@@ -65,36 +62,36 @@ pub enum RecoverError {
     Damage {
         /// The segment's file.
         file: String,
-        /// Where the first of them should stand.
+        /// The offset at which the first missing record should begin.
         offset: u64,
-        /// The first serial that is missing.
+        /// The first LSN that is missing.
         from: Lsn,
-        /// The last serial that is known to have been durable.
+        /// The last LSN that is known to have been durable.
         to: Lsn,
     },
-    /// The log belongs to somebody else.
+    /// The log has a different owner.
     Foreign {
         /// The segment's file.
         file: String,
         /// The field that differs: `cluster id`, `node id`, `incarnation` or `lane`.
         what: &'static str,
-        /// What it is here.
+        /// The expected value.
         expected: u64,
-        /// What it is there.
+        /// The value in the file.
         got: u64,
     },
     /// A newer build wrote this.
     Newer {
         /// The segment's file.
         file: String,
-        /// Where it stands.
+        /// The offset in the file.
         offset: u64,
-        /// The field.
+        /// The name of the unsupported field.
         what: &'static str,
-        /// What it holds.
+        /// Its value.
         got: u64,
     },
-    /// The file that says where the log begins cannot be read.
+    /// The floor file, which records the log start offset, is corrupt.
     Floor {
         /// The file.
         file: String,
@@ -154,9 +151,8 @@ impl fmt::Display for RecoverError {
 
 impl core::error::Error for RecoverError {}
 
-/// Reads the log of a lane, cuts a torn end, and gives the log back ready to go
-/// on. A tear never makes it fail. `held` says what the groups' checkpoints hold:
-/// entries below that index are read, and not handed up.
+/// Replays a lane's log, erases a torn tail, and returns the log ready for appends. A torn write never causes an
+/// error. `held` has each group's checkpoint index: entries below it are read but not returned.
 pub fn recover(
     disk: &mut dyn Disk,
     options: &Options,
@@ -207,7 +203,7 @@ fn read_floor(content: &Bytes, options: &Options) -> Result<Floor, RecoverError>
     }
 }
 
-/// The head of `file`, if the log goes on there.
+/// The head of `file`, if that segment continues the log.
 fn next_head(
     disk: &mut dyn Disk,
     file: &File,
@@ -272,7 +268,7 @@ fn replay(
     Ok(End { file: file.name.clone(), size, segment })
 }
 
-/// Cuts what stands behind the end, and gives the log back.
+/// Erases a torn tail and returns the log.
 fn finish(
     disk: &mut dyn Disk,
     options: &Options,
@@ -301,7 +297,7 @@ fn finish(
     Ok(recovered(options, history, end.segment, maintenance, report))
 }
 
-/// Begins a log where there was none, or where the first head never came to be.
+/// Creates a log if there was none, or if its first head was never written.
 fn begin(
     disk: &mut dyn Disk,
     options: &Options,
@@ -332,7 +328,7 @@ fn recovered(
     report: Report,
 ) -> Recovered {
     let History { tail, recorded, wanted, groups, segment_index, .. } = history;
-    // What was read back is durable, and nothing on disk says so yet.
+    // The replayed records are durable, but no watermark on disk may record that yet.
     let due = (wanted > recorded).then_some(Time::ZERO);
     let witness = Witness { wanted, recorded, due };
     let wal = Wal::new(*options, Begun { segment, segment_index, maintenance, tail, witness });

@@ -1,4 +1,4 @@
-//! What every file but a segment begins with: fields that cannot be added later.
+//! The common header of all files except segments. It reserves fields that could not be added later.
 
 use crate::record::Owner;
 use alloc::vec::Vec;
@@ -9,12 +9,12 @@ use bytes::Bytes;
 
 const FORMAT: u16 = 1;
 
-/// What every file begins with, up to the cluster, if it needs no feature.
+/// Writes the common header, up to the cluster id, without feature bits.
 pub fn put_reserved(magic: &[u8; 8], cluster: ClusterId, out: &mut Vec<u8>) {
     put_featured(magic, 0, cluster, out);
 }
 
-/// The same, and what whoever reads the file must know beside its format.
+/// Writes the common header with the features that a reader must support.
 pub(crate) fn put_featured(magic: &[u8; 8], features: u64, cluster: ClusterId, out: &mut Vec<u8>) {
     out.extend_from_slice(magic);
     out.put_u16(FORMAT);
@@ -27,13 +27,13 @@ pub(crate) fn put_featured(magic: &[u8; 8], features: u64, cluster: ClusterId, o
     out.put_u64(cluster.0);
 }
 
-/// Takes what stands between the magic and the cluster; the first field that only
-/// a newer build can have written, if there is one.
+/// Reads the fields between the magic number and the cluster id. Returns the first that needs a newer version, if
+/// any.
 pub fn take_newer(reader: &mut Reader) -> Result<Option<(&'static str, u64)>, CodecError> {
     take_features(reader, 0).map(Result::err)
 }
 
-/// The same of a file for which this build knows some features: says which it needs.
+/// Like [`take_newer`], but accepts the `known` features and returns those that the file uses.
 pub(crate) fn take_features(
     reader: &mut Reader,
     known: u64,
@@ -52,19 +52,19 @@ pub(crate) fn take_features(
     Ok(newer.map_or(Ok(features), |(what, got, _)| Err((what, got))))
 }
 
-/// What a file of one node begins with: the same, and whose it is.
+/// Writes the common header, followed by the owner's node id and incarnation.
 pub(crate) fn put_owner(magic: &[u8; 8], owner: &Owner, out: &mut Vec<u8>) {
     put_featured_owner(magic, 0, owner, out);
 }
 
-/// The same of a file that needs features.
+/// Like [`put_owner`], with feature bits.
 pub(crate) fn put_featured_owner(magic: &[u8; 8], features: u64, owner: &Owner, out: &mut Vec<u8>) {
     put_featured(magic, features, owner.cluster, out);
     out.put_u64(owner.node.0);
     out.put_u64(owner.incarnation.0);
 }
 
-/// Takes the owner from behind the reserved fields.
+/// Reads the owner, which follows the reserved fields.
 pub(crate) fn take_owner(reader: &mut Reader) -> Result<Owner, CodecError> {
     Ok(Owner {
         cluster: ClusterId(reader.u64()?),
@@ -73,9 +73,9 @@ pub(crate) fn take_owner(reader: &mut Reader) -> Result<Owner, CodecError> {
     })
 }
 
-/// A file that ends with its checksum, once that fits.
+/// A file whose trailing checksum matches.
 pub(crate) enum Opened {
-    /// What stands between the reserved fields and the checksum.
+    /// The bytes between the reserved fields and the checksum.
     Fields(Reader),
     /// A field that only a newer build can have written.
     Newer { what: &'static str, got: u64 },

@@ -1,4 +1,4 @@
-//! The files of a log: their names, and the block that each begins with.
+//! Segment files: their names and their header block (the "head").
 
 use crate::record::{Owner, is_zero};
 use alloc::format;
@@ -16,51 +16,50 @@ const MAGIC: &[u8; 8] = b"TRIMWAL\0";
 const FORMAT: u16 = 1;
 const CRC_AT: usize = HEAD_BYTES - 4;
 
-/// What a segment says about itself.
+/// The header block of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Head {
-    /// Whose log it is.
+    /// The owner of the log.
     pub owner: Owner,
-    /// Which lane of the node.
+    /// The lane number.
     pub lane: u16,
     /// The number in its name.
     pub number: u64,
-    /// Which use of a file this is: one more than that of the segment before
-    /// it in the log. Records of another generation do not count.
+    /// Distinguishes the uses of a recycled file: one more than that of the previous segment. Records of another
+    /// generation are ignored.
     pub generation: u64,
-    /// Bytes of the file.
+    /// The size of the file.
     pub size: u64,
-    /// The serial of its first record. Everything before it is durable, for the
-    /// head is written after that was synced.
+    /// The LSN of its first record. All earlier records are durable, because the head is written after their sync.
     pub first: Lsn,
     /// The hash that its first record carries as `prev_hash`.
     pub prev_hash: u64,
 }
 
-/// A file of a segment that is no longer of the log.
+/// A segment file that is no longer part of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Loose {
     /// The number in its name.
     pub(crate) number: u64,
-    /// Bytes of the file.
+    /// The size of the file.
     pub(crate) size: u64,
 }
 
-/// What stands where a head should be.
+/// The result of decoding a segment head.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FoundHead {
     /// Zeros: the file was made and never opened.
     Nothing,
-    /// Bytes that are no head.
+    /// Malformed or corrupt.
     Bad,
-    /// A good head that this build must not read on from.
+    /// An intact head that needs a newer version.
     Newer {
-        /// The field.
+        /// The name of the unsupported field.
         what: &'static str,
-        /// What stands there.
+        /// Its value.
         got: u64,
     },
-    /// A head.
+    /// A valid head.
     Good(Head),
 }
 
@@ -78,7 +77,7 @@ pub fn number_of(lane: u16, name: &str) -> Option<u64> {
     (file_name(lane, number) == name).then_some(number)
 }
 
-/// The block that a segment begins with.
+/// Encodes a segment head.
 #[must_use]
 pub fn encode(head: &Head) -> Bytes {
     let mut block = Vec::with_capacity(HEAD_BYTES);
@@ -103,7 +102,7 @@ pub fn encode(head: &Head) -> Bytes {
     block.into()
 }
 
-/// What `block`, the first [`HEAD_BYTES`] of a file, says. Never panics.
+/// Decodes the first [`HEAD_BYTES`] of a file. Never panics.
 #[must_use]
 pub fn decode(block: &[u8]) -> FoundHead {
     if is_zero(block) {

@@ -1,5 +1,5 @@
-//! Which segments the log still needs: what each of them holds of every group,
-//! and up to where checkpoints hold it too.
+//! Decides which segments the log still needs, by tracking each group's records per segment and how far checkpoints
+//! cover them.
 
 use crate::floor::{Floor, Summary};
 use crate::record::{Record, RecordKind};
@@ -12,21 +12,21 @@ use bytes::Bytes;
 /// The segments of the log, oldest first; records go to the last.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SegmentIndex {
-    /// Where the log begins, as the disk says.
+    /// The floor that is on disk.
     floor: Floor,
     segments: VecDeque<Live>,
     /// Checkpoints hold the entries up to here.
     released: BTreeMap<GroupId, Index>,
-    /// What is released once the log is durable up to a record. I150: the entry at the place of a
-    /// checkpoint that was taken over outlives the moment in which the log says that it was, for it
-    /// alone shows that what stands behind it is void.
+    /// Releases that take effect once the log is durable up to an LSN. I150: the entry at the index of an installed
+    /// checkpoint is kept until the restore record is durable, because only that entry shows that the entries after
+    /// it are invalid.
     releasing: BTreeMap<GroupId, (Lsn, Index)>,
-    /// The newest life of each replica: what was released is of that life.
+    /// The latest incarnation of each replica, to which `released` refers.
     lives: BTreeMap<GroupId, Incarnation>,
-    /// Deleted groups, each with the newest record that there was when it was deleted. They are
-    /// left out of the next floor, and forgotten here once no segment has a record of them.
+    /// Deleted groups, each with the last LSN at the time of deletion. They are left out of the next floor, and
+    /// removed from this map once no segment has a record of them.
     deleted: BTreeMap<GroupId, Lsn>,
-    /// No segment can go, and nothing has happened since that was found.
+    /// Caches that no segment can be discarded, until something changes.
     settled: bool,
 }
 
@@ -36,17 +36,17 @@ struct Live {
     groups: BTreeMap<GroupId, Share>,
 }
 
-/// What one segment holds of one group.
+/// A summary of one group's records in one segment.
 #[derive(Clone, Debug)]
 struct Share {
     summary: Summary,
     /// The highest index of an entry.
     highest: Option<Index>,
-    /// Entries in older segments are void from here on.
+    /// Entries in older segments are invalid from here on.
     voids: Option<Index>,
 }
 
-/// What newer segments say about the entries of an older one.
+/// The effect of newer segments on the entries of an older one.
 #[derive(Clone, Copy)]
 struct Later {
     incarnation: Incarnation,
@@ -72,13 +72,13 @@ impl SegmentIndex {
         self.segments.iter().map(|live| live.head.size).sum()
     }
 
-    /// The log goes on in the segment that `head` begins.
+    /// Adds a new active segment.
     pub(crate) fn open(&mut self, head: &Head) {
         self.settled = false;
         self.segments.push_back(Live { head: *head, groups: BTreeMap::new() });
     }
 
-    /// The newest segment holds this record.
+    /// Accounts for a record in the active segment.
     pub(crate) fn note(&mut self, record: &Record) {
         if record.kind.is_witness() {
             return;
@@ -95,27 +95,26 @@ impl SegmentIndex {
         }
     }
 
-    /// Entries of `group` up to `index` need not be kept; this never goes back.
+    /// Allows the entries of `group` up to `index` to be discarded. The released index never decreases.
     pub(crate) fn release(&mut self, group: GroupId, index: Index) {
         let released = self.released.entry(group).or_default();
         self.settled &= index <= *released;
         *released = index.max(*released);
     }
 
-    /// The same, as soon as the log is durable up to `last`.
+    /// Like [`Self::release`], once the log is durable up to `last`.
     pub(crate) fn release_behind(&mut self, group: GroupId, index: Index, last: Lsn) {
         self.releasing.insert(group, (last, index));
     }
 
-    /// No checkpoint of `group` is here: nobody needs what the segments have of it. What is written from
-    /// now on may be needed.
+    /// Releases all current entries of a group that has no checkpoint on this node. Later entries may be needed.
     pub(crate) fn release_held(&mut self, group: GroupId) {
         let shares = self.segments.iter().filter_map(|live| live.groups.get(&group));
         let highest = shares.filter_map(|share| share.highest).max();
         highest.into_iter().for_each(|index| self.release(group, index));
     }
 
-    /// `group` was deleted for ever: no record after `last` is of it, and nobody asks for those before.
+    /// Marks `group` as permanently deleted: it has no record after `last`, and its earlier ones are not needed.
     pub(crate) fn delete(&mut self, group: GroupId, last: Lsn) {
         self.deleted.insert(group, last);
         self.settled = false;
@@ -130,8 +129,8 @@ impl SegmentIndex {
         }
     }
 
-    /// A later beginning of the log, if its oldest segments are not needed. What a segment voids or promises counts only when the
-    /// next one is open, for then it is durable.
+    /// Returns a higher floor if the oldest segments are not needed. A segment's truncations and votes count only
+    /// once the next segment is open, because then they are durable.
     pub(crate) fn rise(&mut self, durable: Lsn) -> Option<Floor> {
         self.let_go(durable);
         if self.settled {
@@ -156,7 +155,7 @@ impl SegmentIndex {
         Some(Floor { number, generation, first, prev_hash, durable, groups })
     }
 
-    /// The disk says so: the segments before `floor` are no longer of the log.
+    /// Adopts a floor that has become durable, and returns the segments below it.
     pub(crate) fn raise(&mut self, floor: Floor) -> Vec<Loose> {
         let below = |live: &&Live| live.head.number < floor.number;
         let loose = |live: &Live| Loose { number: live.head.number, size: live.head.size };
@@ -167,7 +166,7 @@ impl SegmentIndex {
         gone
     }
 
-    /// Forgets the deleted groups of which neither the floor nor a segment says anything any more.
+    /// Forgets the deleted groups that no longer appear in the floor or in any segment.
     fn forget_deleted(&mut self) {
         let Self { floor, segments, released, lives, deleted, .. } = self;
         deleted.retain(|group, last| {
@@ -237,7 +236,7 @@ impl Share {
                 }
             }
             RecordKind::Cut { index } => self.void(index),
-            // It says nothing without the slots that it is about, and these are older.
+            // `Again` has no effect without the slot records that it refers to, and those are older.
             RecordKind::Again { .. } | RecordKind::Witness | RecordKind::Committed { .. } => {}
         }
     }
@@ -246,7 +245,7 @@ impl Share {
         self.voids = Some(self.voids.map_or(from, |voids| voids.min(from)));
     }
 
-    /// The highest index of an entry that counts, given what newer segments say.
+    /// The highest index of an entry that newer segments have not invalidated.
     fn highest_valid(&self, later: Option<&Later>) -> Option<Index> {
         let Some(later) = later else { return self.highest };
         if later.incarnation != self.summary.incarnation || later.voids == Some(Index::ZERO) {
@@ -256,12 +255,12 @@ impl Share {
         self.highest.map(|highest| highest.min(bound))
     }
 
-    /// What this segment and the newer ones say together about older ones.
+    /// The combined effect of this segment and the newer ones on older segments.
     fn and_later(&self, later: Option<Later>) -> Later {
         let incarnation = self.summary.incarnation;
         match later {
             None => Later { incarnation, voids: self.voids },
-            // A newer life voids all that is older.
+            // A newer incarnation invalidates all older entries.
             Some(later) if later.incarnation != incarnation => {
                 Later { incarnation: later.incarnation, voids: Some(Index::ZERO) }
             }

@@ -1,9 +1,8 @@
-//! Entries of a log whose places are filled in any order, each of them under more
-//! than one ballot perhaps: what their records say beside what the header holds.
+//! Encodes the entries of a log that is filled in any order and in which an entry may be accepted under several
+//! ballots (Multi-Paxos).
 //!
-//! A value is told from others by the ballot under which it was proposed first.
-//! That is the ballot under which it was accepted, as a rule, and then it is not
-//! written twice; where it differs, the body begins with it.
+//! A value is identified by the ballot under which it was first proposed. That usually equals the accepted ballot and
+//! is then stored once; otherwise it is stored as a prefix of the body.
 
 use crate::record::{ORIGIN_BYTES, RecordKind};
 use alloc::vec::Vec;
@@ -11,22 +10,22 @@ use base::codec::{Reader, Writer};
 use base::{Ballot, Index, NodeId};
 use bytes::Bytes;
 
-/// One entry at one place.
+/// An entry accepted at one index.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Slot {
     /// Its position in the group's log.
     pub index: Index,
-    /// Under which ballot it was proposed first.
+    /// The ballot under which it was first proposed.
     pub ballot: Ballot,
-    /// Under which ballot it was accepted.
+    /// The ballot under which it was accepted.
     pub accepted: Ballot,
-    /// What the entry is for, in the protocol's own number.
+    /// The entry kind, as numbered by the protocol.
     pub entry_kind: u8,
-    /// The leader's clock when it was proposed first.
+    /// The leader's clock when it was first proposed.
     pub clock: u64,
-    /// Everything up to here is known to be chosen as it is written on this disk.
+    /// The entries on this disk are known to be committed up to this index.
     pub chosen: Index,
-    /// The group's own bytes.
+    /// The payload, opaque to the log.
     pub body: Bytes,
 }
 
@@ -49,20 +48,19 @@ impl Slot {
     }
 }
 
-/// What says that the entries at these places are accepted once more.
+/// Returns the record kind that accepts the entries `first..=last` again.
 #[must_use]
 pub fn again((first, last): (Index, Index), accepted: Ballot, chosen: Index) -> RecordKind {
     RecordKind::Again { first, last, accepted, distance: distance(last, chosen) }
 }
 
-/// How far below `index` everything is chosen, if that fits its field.
+/// The distance from `index` down to the commit index, or 0 if it does not fit its field.
 #[must_use]
 pub fn distance(index: Index, chosen: Index) -> u32 {
     u32::try_from(index.0.saturating_sub(chosen.0)).unwrap_or(0)
 }
 
-/// Under which ballot an inherited entry was proposed first, and its body. Shorter
-/// bodies are refused where records are read.
+/// Splits an inherited entry into its original ballot and its body. The record decoder rejects shorter bodies.
 pub(crate) fn open(body: &Bytes) -> (Ballot, Bytes) {
     let mut reader = Reader::new(body.clone());
     let (round, node) = (reader.u64().unwrap_or_default(), reader.u64().unwrap_or_default());

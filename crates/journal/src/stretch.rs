@@ -1,5 +1,5 @@
-//! A file of the log, read a stretch at a time: a segment is larger than many a state, and a
-//! start must not take much more memory than what follows.
+//! Reads a segment file through a sliding window. A segment is often larger than the state, and recovery must not
+//! need much more memory than normal operation.
 
 use crate::disk::{Disk, DiskError};
 use crate::record::{ORIGIN_BYTES, stored_bytes};
@@ -12,16 +12,15 @@ const _: () = assert!(
     "whoever sees a whole write sees a whole record"
 );
 
-/// What is read at once.
 const STRETCH_BYTES: usize = 2 * DISK_OP_BYTES_MAX;
 
-/// A file and the stretch of it that is in memory.
+/// A file and the window of it that is in memory.
 pub(crate) struct Stretches<'a> {
     disk: &'a mut dyn Disk,
     file: String,
-    /// Where the file ends, or what is asked of it.
+    /// The end of the file, or of the requested range.
     end: usize,
-    /// Where the stretch begins.
+    /// The offset of the window.
     start: usize,
     bytes: Bytes,
 }
@@ -33,7 +32,7 @@ impl<'a> Stretches<'a> {
         Self { disk, file: file.into(), end, start: 0, bytes: Bytes::new() }
     }
 
-    /// The file from `offset` on: the longest write at least, or all that there is.
+    /// Returns the content from `offset`: at least the size of the largest write, or the rest of the file.
     pub(crate) fn from(&mut self, offset: usize) -> Result<Bytes, DiskError> {
         let read = self.start + self.bytes.len();
         if offset < self.start || offset >= self.reach().min(read) {
@@ -47,7 +46,7 @@ impl<'a> Stretches<'a> {
         Ok(self.bytes.slice(offset - self.start..))
     }
 
-    /// Before this place whatever begins in the stretch is whole in it, as far as the file has it.
+    /// Any write that begins in the window before this offset lies completely in it, unless the file ends first.
     pub(crate) fn reach(&self) -> usize {
         let read = self.start + self.bytes.len();
         if read >= self.end { self.end } else { (read + 1).saturating_sub(DISK_OP_BYTES_MAX) }

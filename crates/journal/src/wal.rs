@@ -1,10 +1,8 @@
-//! The write-ahead log of one lane: every write of every group of the lane, in
-//! one order, with one sync for all that arrived meanwhile.
+//! The write-ahead log of one lane. It orders the writes of all the lane's groups and syncs them in batches.
 //!
-//! The log asks for one disk operation at a time and is told how it ended. So
-//! everything before an operation is durable when the operation begins: that is
-//! what the `durable` of a record, and the head of a segment, vouch for. What
-//! takes long and concerns other files is done beside it, one job at a time.
+//! The log has at most one disk operation in flight, so all earlier writes are durable when an operation begins. The
+//! `durable` field of a record and the head of a segment attest to that. Slow work on other files runs separately as
+//! maintenance, one task at a time.
 
 use crate::buffer::{Batch, Buffer, Tail};
 use crate::disk::{DiskDone, DiskError, DiskOp};
@@ -22,7 +20,7 @@ use base::time::earliest;
 use base::{GroupId, Incarnation, Index, Lsn, Time, invariant, sometimes};
 use core::time::Duration;
 
-/// An idle lane waits no longer than this with its witness, however slow its disk was.
+/// The longest that an idle lane delays its watermark record, however slow the disk is.
 const WITNESS_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// The log of one lane. Made by [`crate::recover::recover`].
@@ -32,11 +30,9 @@ pub struct Wal {
     segment: Segment,
     /// The name of its file.
     file: String,
-    /// What the segments hold.
     segment_index: SegmentIndex,
-    /// What is done beside the log.
     maintenance: Maintenance,
-    /// The newest record that was appended. I30: the k-th append is serial k.
+    /// The newest record that was appended. I30: the k-th append is LSN k.
     last: Lsn,
     /// I32: `durable <= tail.lsn <= last`, and `durable` never goes back.
     durable: Lsn,
@@ -44,7 +40,7 @@ pub struct Wal {
     buffer: Buffer,
     /// I33: at most one operation is under way.
     flight: Option<Flight>,
-    /// When the last write began, and how long the last one took that has ended.
+    /// The start time of the last write, and the duration of the last completed write.
     begun: Time,
     took: Duration,
     witness: Witness,
@@ -52,7 +48,7 @@ pub struct Wal {
     failed: Option<DiskError>,
 }
 
-/// The segment that records go to.
+/// The active segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Segment {
     pub(crate) number: u64,
@@ -79,11 +75,11 @@ impl Segment {
 enum Flight {
     /// The next segment's head is written.
     Open(Head),
-    /// These records are written. Their parts are with the disk.
+    /// Records are being written. The batch's `parts` were moved into the disk operation.
     Write(Batch),
 }
 
-/// What recovery found.
+/// The state that recovery passes to a new [`Wal`].
 pub(crate) struct Begun {
     pub(crate) segment: Segment,
     pub(crate) segment_index: SegmentIndex,
@@ -92,27 +88,27 @@ pub(crate) struct Begun {
     pub(crate) witness: Witness,
 }
 
-/// What the log still owes its own recovery.
+/// Tracks whether the durable watermark on disk covers all durable records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Witness {
-    /// The newest durable serial that is not itself a witness.
+    /// The highest durable LSN of a record other than a watermark record.
     pub(crate) wanted: Lsn,
     /// The highest `durable` that a durable record or head carries.
     pub(crate) recorded: Lsn,
-    /// When an idle lane makes `wanted` recorded.
+    /// When an idle lane writes a watermark record that covers `wanted`.
     pub(crate) due: Option<Time>,
 }
 
-/// What groups know to be committed and no record says.
+/// Commit indexes that no record carries yet.
 #[derive(Debug, Default)]
 struct Commits {
     unwritten: BTreeMap<GroupId, (Incarnation, Index)>,
-    /// When records of their own are made for them.
+    /// When to write dedicated records for them.
     due: Option<Time>,
 }
 
 impl Commits {
-    /// An entry says as much of its group as was known when it was appended.
+    /// Drops a pending commit index if `record` carries it.
     fn on_record(&mut self, record: &Record) {
         let said = (record.incarnation, record.kind.committed());
         if self.unwritten.get(&record.group).is_some_and(|known| *known == said) {
@@ -155,8 +151,7 @@ impl Wal {
         }
     }
 
-    /// Adds a record to what is written next, and says its serial: always one
-    /// more than [`Self::last_lsn`].
+    /// Queues a record and returns its LSN, which is always one more than [`Self::last_lsn`].
     pub fn append(&mut self, record: Record) -> Lsn {
         invariant!(I35, record.body.len() <= ENTRY_BYTES_MAX + ORIGIN_BYTES);
         self.last = self.last.next();
@@ -165,23 +160,21 @@ impl Wal {
         self.last
     }
 
-    /// The replica `incarnation` of a group knows that everything up to `index` is committed, as
-    /// it was appended here. The next entry of the group says so in its record; if none comes
-    /// soon, a record of its own does, with whatever else is written then.
+    /// Notes that the entries that this replica appended are committed up to `index`. The group's next entry carries
+    /// the commit index; if none comes soon, the log appends a dedicated record.
     pub fn committed(&mut self, now: Time, group: GroupId, incarnation: Incarnation, index: Index) {
         self.commits.unwritten.insert(group, (incarnation, index));
         let due = now + self.witness_delay();
         self.commits.due.get_or_insert(due);
     }
 
-    /// How long an idle lane waits before it writes what nobody waits for. What comes meanwhile
-    /// stands behind that write: on a slow disk each step of an election would.
+    /// How long an idle lane delays watermark records. It grows with disk latency, because new records queue behind
+    /// that write: on a slow disk, every step of an election would.
     fn witness_delay(&self) -> Duration {
         (self.took * 8).clamp(WITNESS_DELAY, WITNESS_DELAY_MAX)
     }
 
-    /// The serial of the newest record, durable or not. The log itself appends
-    /// witnesses in [`Self::next_op`], so ask before every step, never remember.
+    /// The LSN of the newest record, durable or not. Do not cache it: [`Self::next_op`] appends watermark records.
     #[must_use]
     pub const fn last_lsn(&self) -> Lsn {
         self.last
@@ -209,38 +202,37 @@ impl Wal {
         self.flight.is_some()
     }
 
-    /// Why the log stopped for ever, if it did.
+    /// The error that stopped the log permanently, if any.
     #[must_use]
     pub const fn failed(&self) -> Option<&DiskError> {
         self.failed.as_ref()
     }
 
-    /// A checkpoint that stays holds the entries of `group` up to `index`: the log
-    /// need not keep them. This never goes back.
+    /// Allows the log to discard the entries of `group` up to `index`, which a retained checkpoint covers. The
+    /// released index never decreases.
     pub fn release(&mut self, group: GroupId, index: Index) {
         self.segment_index.release(group, index);
     }
 
-    /// The same, once all that was appended so far is durable: for a checkpoint of another node,
-    /// whose [`RecordKind::Restore`](crate::record::RecordKind::Restore) says what the entries are
-    /// worth that stay.
+    /// Like [`Self::release`], once everything appended so far is durable. Used for a checkpoint from another node,
+    /// whose [`RecordKind::Restore`](crate::record::RecordKind::Restore) decides whether the remaining entries are
+    /// valid.
     pub fn release_behind(&mut self, group: GroupId, index: Index) {
         self.segment_index.release_behind(group, index, self.last);
     }
 
-    /// No checkpoint of `group` is here: the log need not keep what it has of it.
+    /// Releases all current entries of a group that has no checkpoint on this node.
     pub fn release_held(&mut self, group: GroupId) {
         self.segment_index.release_held(group);
     }
 
-    /// The group was deleted for ever, and its checkpoints are gone: the log forgets it.
+    /// Forgets a permanently deleted group whose checkpoints have been removed.
     pub fn delete(&mut self, group: GroupId) {
         self.segment_index.delete(group, self.last);
     }
 
-    /// What is to be done beside the log, in this order, if none of it is under way
-    /// and there is something to do. Its end must be told to [`Self::on_maintenance`];
-    /// [`Self::next_op`] goes on meanwhile.
+    /// Returns the operations of the next maintenance task, in order, unless one is in progress. The caller reports
+    /// the result to [`Self::on_maintenance`] and may call [`Self::next_op`] meanwhile.
     pub fn next_maintenance(&mut self) -> Option<Vec<DiskOp>> {
         if self.failed.is_some() || self.maintenance.is_busy() || self.is_opening() {
             return None;
@@ -249,8 +241,8 @@ impl Wal {
         self.maintenance.begin(&self.options, &mut self.segment_index, next, self.durable)
     }
 
-    /// Learns how it ended. After an error the log asks for nothing any more, unless
-    /// there was no room: then [`Self::next_maintenance`] may be asked again, best later.
+    /// Handles the result of a maintenance task. An error stops the log, unless the disk was full: then the caller
+    /// may retry [`Self::next_maintenance`], preferably after a delay.
     pub fn on_maintenance(&mut self, done: Result<(), DiskError>) {
         match done {
             Ok(()) => self.maintenance.end(&self.options, &mut self.segment_index),
@@ -271,8 +263,7 @@ impl Wal {
             && self.maintenance.next().is_none_or(|size| size < needs)
     }
 
-    /// Whether there was no room on the disk for the next segment, and none was
-    /// made since.
+    /// Whether the last attempt to prepare the next segment failed because the disk was full.
     #[must_use]
     pub const fn is_short(&self) -> bool {
         self.maintenance.is_short()
@@ -299,7 +290,7 @@ impl Wal {
         earliest(self.witness.due, self.commits.due).filter(|_| idle)
     }
 
-    /// What nobody asked for and recovery is glad of.
+    /// Appends the watermark and commit records that are due. Only recovery uses them.
     fn append_witnesses(&mut self, now: Time) {
         let idle = self.deadline().is_some_and(|due| due <= now);
         if !idle && self.commits.due.is_none_or(|due| due > now) {
@@ -309,7 +300,7 @@ impl Wal {
         if idle {
             sometimes!(WitnessWritten);
             self.witness.due = None;
-            // Any record says what is durable.
+            // Every record carries the watermark.
             if records.is_empty() {
                 records.push(Record::witness());
             }
@@ -319,8 +310,7 @@ impl Wal {
         }
     }
 
-    /// The next operation, if none is under way and there is something to do.
-    /// Its end must be told to [`Self::on_done`].
+    /// Returns the next operation, unless one is in flight. The caller reports the result to [`Self::on_done`].
     pub fn next_op(&mut self, now: Time) -> Option<DiskOp> {
         if self.failed.is_some() || self.flight.is_some() {
             return None;
@@ -333,8 +323,7 @@ impl Wal {
         }
     }
 
-    /// Learns how the operation ended, and says up to where the log is now
-    /// durable. After an error the log never asks for an operation again.
+    /// Handles the result of an operation and returns the durable LSN. An error stops the log permanently.
     pub fn on_done(&mut self, now: Time, done: DiskDone) -> Result<Lsn, DiskError> {
         let flight = self.flight.take();
         match (done, flight) {
@@ -372,7 +361,7 @@ impl Wal {
         witness.due = (witness.wanted > witness.recorded).then_some(due);
     }
 
-    /// All that waits, as far as the segment and one operation have room.
+    /// Writes as many buffered records as fit into the segment and into one operation.
     fn write(&mut self, now: Time) -> DiskOp {
         self.begun = now;
         let room = self.segment.room();
@@ -392,22 +381,21 @@ impl Wal {
         matches!(self.flight, Some(Flight::Open(_)))
     }
 
-    /// The least bytes of the next segment's file: a head, and the record that has
-    /// no room in this one.
+    /// The minimum size of the next segment: a head, plus the record that does not fit into the active segment.
     fn next_segment_needs(&self) -> u64 {
         let waits = self.buffer.next_bytes().filter(|bytes| *bytes > self.segment.room());
         HEAD_BYTES as u64 + waits.unwrap_or_default() as u64
     }
 
-    /// The next segment, if its file is there. The log itself makes none: that
-    /// takes long, and a write that has room would wait for it.
+    /// Opens the next segment if maintenance has prepared its file. Creating the file here would be slow and would
+    /// delay writes that still fit.
     fn open_next(&mut self) -> Option<DiskOp> {
         let needs = self.next_segment_needs();
         self.maintenance.next().filter(|size| *size >= needs).map(|size| self.write_head(size))
     }
 
-    /// The head is an operation of its own, before the first record: a segment
-    /// with records and no head was damaged, never torn.
+    /// Writes the head in its own operation before the first record, so a segment with records but no head is always
+    /// corrupt, never torn.
     fn write_head(&mut self, size: u64) -> DiskOp {
         invariant!(I37, self.durable == self.tail.lsn);
         let head = Head {

@@ -1,5 +1,5 @@
-//! A chunk's file: what every file begins with, then the plain bytes. It says
-//! whose state it is part of, not who wrote it.
+//! The chunk file format: the common file header, then the payload. The header names the cluster and the group, but
+//! not the node that wrote it.
 
 use super::contents::Chunk;
 use super::slot::Slot;
@@ -16,7 +16,7 @@ use base::{ChunkId, GroupId, invariant};
 use bytes::Bytes;
 use core::fmt;
 
-/// Bytes that stand before the plain bytes in a chunk's file.
+/// The size of a chunk file's header.
 pub const CHUNK_HEAD_BYTES: usize = 64;
 
 const MAGIC: &[u8; 8] = b"TRIMCHNK";
@@ -25,28 +25,28 @@ const CRC_AT: usize = CHUNK_HEAD_BYTES - 4;
 const _: () =
     assert!(CHUNK_BYTES_MAX + CHUNK_HEAD_BYTES <= DISK_FILE_BYTES_MAX, "a chunk is one file");
 
-/// Why a chunk's file is not the chunk.
+/// Why a chunk file is invalid.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChunkError {
-    /// It is not as it was written.
+    /// The file is corrupt.
     Damaged {
-        /// What does not fit.
+        /// The part that failed validation.
         what: &'static str,
     },
     /// It belongs to another cluster or group.
     Foreign {
         /// The field that differs.
         what: &'static str,
-        /// What it is here.
+        /// The expected value.
         expected: u64,
-        /// What it is there.
+        /// The value in the file.
         got: u64,
     },
     /// A newer build wrote it.
     Newer {
-        /// The field.
+        /// The name of the unsupported field.
         what: &'static str,
-        /// What it holds.
+        /// Its value.
         got: u64,
     },
 }
@@ -79,8 +79,7 @@ pub fn chunk_name(group: GroupId, slot: Slot, id: ChunkId) -> String {
     format!("state-{}-{}-{id}.chunk", group.0, slot.message())
 }
 
-/// Puts a chunk under its name. Once more under the same name does no harm: it
-/// is the same bytes.
+/// Returns the operation that writes a chunk. It is idempotent, because the name determines the content.
 #[must_use]
 pub fn write_chunk(
     owner: &Owner,
@@ -112,8 +111,7 @@ pub fn file_bytes(chunk: &Chunk) -> u64 {
     CHUNK_HEAD_BYTES as u64 + u64::from(chunk.bytes)
 }
 
-/// The plain bytes in a chunk's file, without a copy, if they are what the name
-/// says. Never panics.
+/// Validates a chunk file against the chunk's id and returns its payload without copying. Never panics.
 pub fn open_chunk(
     owner: &Owner,
     group: GroupId,

@@ -1,4 +1,4 @@
-//! What a checkpoint holds: where it stands, and the chunks that make it up.
+//! The description of a checkpoint: its log position and its list of chunks.
 
 use alloc::vec::Vec;
 use base::checksum::content_id;
@@ -8,21 +8,21 @@ use base::{Ballot, ChunkId, GroupId, Index, NodeId};
 use bytes::Bytes;
 
 const FORMAT: u16 = 1;
-/// The same, with what the group speaks and who took part there.
+/// The format that adds the group's protocol and membership.
 const FORMAT_OF_GROUP: u16 = 2;
-/// Of one chunk in the list.
+/// The encoded size of one entry in the chunk list.
 const LISTED_BYTES: usize = 36;
 
 /// One chunk, as a manifest lists it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Chunk {
-    /// Its name: the hash of its plain bytes.
+    /// The hash of the payload.
     pub id: ChunkId,
-    /// How many plain bytes it has.
+    /// The size of the payload.
     pub bytes: u32,
 }
 
-/// What a checkpoint holds: the same on every replica of the group.
+/// The description of a checkpoint, identical on every replica of the group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Contents {
     /// The group.
@@ -33,19 +33,17 @@ pub struct Contents {
     pub ballot: Ballot,
     /// The log time of that entry.
     pub clock: u64,
-    /// The state, chunk behind chunk; at most [`CHUNKS_MAX`].
+    /// The chunks of the state, in order; at most [`CHUNKS_MAX`].
     pub chunks: Vec<Chunk>,
-    /// Which protocol the group speaks, in the number that `consensus` gives it; 0 in a backup,
-    /// and in a checkpoint of a version in which all groups of a cluster spoke one.
+    /// The group's protocol, as numbered by `consensus`. 0 in a backup, and in checkpoints from versions in which all
+    /// groups of a cluster used the same protocol.
     pub protocol: u8,
-    /// Who took part in the group at that entry, in the words of the entries that say so;
-    /// empty if it does not say.
+    /// The group's membership at that entry, encoded as in membership entries; empty if not recorded.
     pub members: Bytes,
 }
 
 impl Contents {
-    /// The contents as bytes: in a manifest and in a message alike, one encoding
-    /// for one checkpoint.
+    /// Returns the canonical encoding, used in both manifests and messages.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(64 + self.chunks.len() * LISTED_BYTES);
@@ -67,7 +65,7 @@ impl Contents {
         out.into()
     }
 
-    /// What the bytes say. Never panics, and takes no more memory than they have.
+    /// Decodes the contents. Never panics; the size of the input bounds the allocation.
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let format = reader.u16()?;
@@ -98,18 +96,18 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Whether it says nothing of the group but its state.
+    /// Whether neither protocol nor membership is recorded.
     const fn is_anonymous(&self) -> bool {
         self.protocol == 0 && self.members.is_empty()
     }
 
-    /// The checkpoint by its content: two replicas that name it alike have the same.
+    /// The content hash: checkpoints with equal ids are identical.
     #[must_use]
     pub fn id(&self) -> ChunkId {
         content_id(&self.encode())
     }
 
-    /// The plain bytes of all chunks.
+    /// The total payload size of all chunks.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.chunks.iter().map(|chunk| u64::from(chunk.bytes)).sum()

@@ -1,4 +1,4 @@
-//! Which checkpoints a data directory has, and which files none of them needs.
+//! Finds the checkpoints in a data directory, and the files that no checkpoint needs.
 
 use super::chunk::{chunk_name, file_bytes};
 use super::contents::{Chunk, Contents};
@@ -17,26 +17,26 @@ use base::{GroupId, Index};
 use core::cmp::Reverse;
 use core::fmt;
 
-/// How the names of all files of checkpoints begin.
+/// The name prefix of all checkpoint files.
 const PREFIX: &str = "state-";
 
 /// Files that one operation removes.
 const REMOVED_AT_ONCE: usize = 256;
 
-/// One checkpoint of a group. Its chunks are there and as long as they should
-/// be; whether they hold what they should is seen when they are opened.
+/// A checkpoint found on disk. Only the existence and length of its chunks are checked here; their content is checked
+/// when they are opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Found {
-    /// One that may be used.
+    /// A usable checkpoint.
     Good {
-        /// Where it is.
+        /// Its slot.
         slot: Slot,
-        /// What it holds.
+        /// Its log position and chunks.
         contents: Contents,
     },
-    /// One that may not.
+    /// An unusable checkpoint.
     Damaged {
-        /// Where it is.
+        /// Its slot.
         slot: Slot,
         /// The file that is wrong: the manifest, or a chunk that it lists.
         file: String,
@@ -48,17 +48,17 @@ pub enum Found {
 /// What is wrong with a file of a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Why {
-    /// It is no manifest, or not as it was written.
+    /// The manifest is malformed or corrupt.
     Manifest(CodecError),
-    /// The manifest is one of another group than its name says.
+    /// The group in the manifest differs from the group in its file name.
     Misnamed,
-    /// The chunk is not there.
+    /// The chunk file is missing.
     Missing,
-    /// The chunk's file has another length.
+    /// The chunk file has the wrong length.
     Length {
-        /// How many bytes it should have.
+        /// The expected length in bytes.
         expected: u64,
-        /// How many it has.
+        /// The actual length in bytes.
         got: u64,
     },
 }
@@ -79,24 +79,24 @@ impl fmt::Display for Why {
 pub enum CheckpointError {
     /// The disk failed.
     Disk(DiskError),
-    /// A manifest belongs to somebody else.
+    /// A manifest has a different owner.
     Foreign {
         /// The manifest's file.
         file: String,
         /// The field that differs: `cluster id`, `node id` or `incarnation`.
         what: &'static str,
-        /// What it is here.
+        /// The expected value.
         expected: u64,
-        /// What it is there.
+        /// The value in the file.
         got: u64,
     },
     /// A newer build wrote a manifest.
     Newer {
         /// The manifest's file.
         file: String,
-        /// The field.
+        /// The name of the unsupported field.
         what: &'static str,
-        /// What it holds.
+        /// Its value.
         got: u64,
     },
 }
@@ -127,7 +127,6 @@ impl fmt::Display for CheckpointError {
 
 impl core::error::Error for CheckpointError {}
 
-/// How the names of a group's files begin.
 fn beginning(group: GroupId) -> String {
     format!("{PREFIX}{}-", group.0)
 }
@@ -138,21 +137,21 @@ pub(crate) fn group_of(name: &str) -> Option<GroupId> {
     number.parse().ok().map(GroupId)
 }
 
-/// What lists the files of a group's checkpoints.
+/// Returns the operation that lists a group's checkpoint files.
 #[must_use]
 pub fn list(group: GroupId) -> DiskOp {
     DiskOp::List { begins: beginning(group) }
 }
 
-/// What lists the files of the checkpoints of all groups.
+/// Returns the operation that lists the checkpoint files of all groups.
 #[must_use]
 pub fn list_all() -> DiskOp {
     DiskOp::List { begins: PREFIX.into() }
 }
 
-/// What removes every checkpoint of these groups, in this order: manifests first, so that none is
-/// ever without its chunks. A few operations for any number of small groups, and others get their
-/// turn between those of a large one.
+/// Returns the operations that remove all checkpoints of these groups. Manifests go first, so that none is left
+/// without its chunks. Removals are batched: many small groups need few operations, and other work can run between
+/// the operations for a large group.
 #[must_use]
 pub fn forget(files: &[(String, u64)], groups: &BTreeSet<GroupId>) -> Vec<DiskOp> {
     let names = files.iter().map(|(name, _)| name);
@@ -162,14 +161,13 @@ pub fn forget(files: &[(String, u64)], groups: &BTreeSet<GroupId>) -> Vec<DiskOp
     [&manifests, &chunks].into_iter().flat_map(|all| remove(all)).collect()
 }
 
-/// What removes these files: one sync for many of them.
+/// Returns the operations that remove these files, with one sync per batch.
 pub fn remove(files: &[String]) -> impl Iterator<Item = DiskOp> {
     files.chunks(REMOVED_AT_ONCE).map(|files| DiskOp::Remove { files: files.to_vec() })
 }
 
-/// The checkpoints of every group, newest first; before them those that are
-/// damaged, for how new they are nobody can say. What a crash left of a shard that
-/// was about to begin, or to go, is removed.
+/// Returns each group's checkpoints, newest first. Corrupt ones come before all others, because their index is
+/// unknown. Also removes chunks left by a crash during the creation or deletion of a shard.
 pub fn find(
     disk: &mut dyn Disk,
     owner: &Owner,
@@ -192,8 +190,8 @@ pub fn find(
     Ok(found)
 }
 
-/// The shards that have chunks and no manifest. Nobody else would ever remove these: the first two
-/// groups clear up with their next checkpoint, and these may have none.
+/// The shards that have chunks but no manifest. Nothing else would remove these chunks: the metadata and default
+/// groups clean up at their next checkpoint, but these shards may never write one.
 fn orphans(files: &[(String, u64)], manifests: &[(GroupId, Slot)]) -> BTreeSet<GroupId> {
     let known: BTreeSet<GroupId> = manifests.iter().map(|(group, _)| *group).collect();
     let groups = files.iter().filter_map(|(name, _)| group_of(name));
@@ -201,7 +199,7 @@ fn orphans(files: &[(String, u64)], manifests: &[(GroupId, Slot)]) -> BTreeSet<G
 }
 
 impl Found {
-    /// Of which place it is; beyond every other if nobody can say.
+    /// The checkpoint's index, or the maximum if it is unknown.
     const fn index(&self) -> Index {
         match self {
             Self::Good { contents, .. } => contents.index,
@@ -218,7 +216,7 @@ fn look_at(
     sizes: &BTreeMap<String, u64>,
 ) -> Result<Found, CheckpointError> {
     let file = manifest_name(group, slot);
-    // What a process that died left in the page cache is on disk before it is believed.
+    // Sync before reading: a crashed process may have left the file in the page cache only.
     disk.sync(DiskOp::Write { file: file.clone(), offset: 0, parts: Vec::new() })?;
     let content = disk.read(&file, DISK_FILE_BYTES_MAX as u64 + 1)?;
     let (whose, contents) = match manifest::decode(&content) {
@@ -258,7 +256,7 @@ fn wrong_file(
     }
 }
 
-/// The chunks in a slot of this group that a checkpoint of these does not need.
+/// Returns the chunk files in this group's slot that are not among `chunks`.
 #[must_use]
 pub fn leftovers(
     files: &[(String, u64)],

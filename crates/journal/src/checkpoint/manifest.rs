@@ -1,4 +1,4 @@
-//! A manifest's file: what every file begins with, then the contents.
+//! The manifest file format: the common file header, then the checkpoint's contents.
 
 use super::contents::Contents;
 use super::slot::Slot;
@@ -16,13 +16,13 @@ use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMCKPT";
 
-/// What stands in a manifest's file.
+/// The result of decoding a manifest file.
 pub(super) enum FoundManifest {
-    /// A whole one, and whose it is.
+    /// A valid manifest and its owner.
     Good(Owner, Contents),
-    /// One that this build must not read on from.
+    /// A manifest that needs a newer version.
     Newer { what: &'static str, got: u64 },
-    /// Something else.
+    /// Malformed or corrupt.
     Bad(CodecError),
 }
 
@@ -46,8 +46,8 @@ pub(super) fn manifest_of(name: &str) -> Option<(GroupId, Slot)> {
     Some((group, slot))
 }
 
-/// Makes the checkpoint current, all of whose chunks are durable already, in the
-/// place of the one that the slot had.
+/// Returns the operation that commits a checkpoint, replacing the previous one in the slot. All its chunks must
+/// already be durable.
 #[must_use]
 pub fn write_manifest(owner: &Owner, slot: Slot, contents: &Contents) -> DiskOp {
     let mut out = Vec::new();
@@ -59,7 +59,7 @@ pub fn write_manifest(owner: &Owner, slot: Slot, contents: &Contents) -> DiskOp 
     DiskOp::Replace { file, content: out.into() }
 }
 
-/// What the content of a manifest's file says. Never panics.
+/// Decodes a manifest file. Never panics.
 pub(super) fn decode(content: &Bytes) -> FoundManifest {
     parse(content).unwrap_or_else(FoundManifest::Bad)
 }

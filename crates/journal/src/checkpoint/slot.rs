@@ -1,7 +1,7 @@
-//! The two places that a group's checkpoints have.
+//! The two slots in which a group stores its checkpoints.
 
-/// Where a checkpoint lives. The newest and the older one are in different
-/// slots and share no file: one bad sector never takes both.
+/// The location of a checkpoint. The two retained checkpoints use different slots and share no file, so one bad
+/// sector cannot destroy both.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Slot {
     /// The first.
@@ -14,7 +14,7 @@ impl Slot {
     /// Both.
     pub const ALL: [Self; 2] = [Self::A, Self::B];
 
-    /// The one that is not this one.
+    /// The other slot.
     #[must_use]
     pub const fn other(self) -> Self {
         match self {
@@ -23,7 +23,7 @@ impl Slot {
         }
     }
 
-    /// As it stands in the names of files.
+    /// The slot's letter in file names.
     pub(super) const fn message(self) -> char {
         match self {
             Self::A => 'a',

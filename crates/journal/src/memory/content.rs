@@ -1,25 +1,23 @@
-//! The bytes of one file in memory.
+//! The copy-on-write content of an in-memory file.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// The bytes of one file. One that was written as a whole shares them with its
-/// writer until one of them changes: checkpoints are large, and never written again.
+/// The bytes of one file. A file written as a whole shares its buffer with the writer until it is modified:
+/// checkpoints are large and are never modified.
 #[derive(Clone, Debug)]
 pub(super) enum Content {
-    /// As they were given.
+    /// An immutable, shared buffer.
     Shared(Bytes),
-    /// To be written into.
+    /// A mutable buffer.
     Own(Vec<u8>),
 }
 
 impl Content {
-    /// So many zeros.
     pub(super) fn zeros(size: u64) -> Self {
         Self::Own(alloc::vec![0; size as usize])
     }
 
-    /// All of them.
     pub(super) fn bytes(&self) -> &[u8] {
         match self {
             Self::Shared(bytes) => bytes,
@@ -27,7 +25,7 @@ impl Content {
         }
     }
 
-    /// Those from `start` on and before `end`, as far as there are any.
+    /// Returns `start..end`, clamped to the length of the file.
     pub(super) fn read(&self, start: usize, end: usize) -> Bytes {
         let end = end.min(self.bytes().len());
         let start = start.min(end);
@@ -37,14 +35,14 @@ impl Content {
         }
     }
 
-    /// From now on whoever reads or clones it shares its bytes, until one of them changes.
+    /// Makes reads and clones share the buffer until the next modification.
     pub(super) fn share(&mut self) {
         if let Self::Own(bytes) = self {
             *self = Self::Shared(core::mem::take(bytes).into());
         }
     }
 
-    /// The same bytes, to be changed.
+    /// Returns the bytes for modification.
     pub(super) fn own(&mut self) -> &mut Vec<u8> {
         if let Self::Shared(bytes) = self {
             *self = Self::Own(core::mem::take(bytes).into());
@@ -55,7 +53,7 @@ impl Content {
         }
     }
 
-    /// Puts bytes at a place; a file that is too short gets longer.
+    /// Writes at offset `at`, extending the file if necessary.
     pub(super) fn put(&mut self, at: usize, piece: &[u8]) {
         let bytes = self.own();
         bytes.resize(bytes.len().max(at + piece.len()), 0);

@@ -1,4 +1,4 @@
-//! What an operation does to files, whole or sector by sector.
+//! Applies disk operations to in-memory files, completely or sector by sector.
 
 use super::content::Content;
 use crate::disk::DiskOp;
@@ -7,13 +7,13 @@ use alloc::string::String;
 use alloc::vec;
 use core::slice;
 
-/// What a power loss leaves whole or does not: the old bytes or the new.
+/// The size of a sector, the unit that is written atomically.
 pub const SECTOR_BYTES: u64 = 512;
 
 /// Contents by name.
 pub(super) type Files = BTreeMap<String, Content>;
 
-/// What becomes of one sector of an unsynced operation when the power goes.
+/// The effect of a power loss on one sector of an unsynced operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
     /// It is as before.
@@ -24,7 +24,7 @@ pub enum Fate {
     Zeroed,
 }
 
-/// Does to `files` all that `op` does.
+/// Applies `op` completely.
 pub(super) fn keep(files: &mut Files, op: &DiskOp) {
     let DiskOp::Write { file, offset, parts } = op else {
         return apply(files, op, &mut |_| Fate::Kept);
@@ -37,7 +37,7 @@ pub(super) fn keep(files: &mut Files, op: &DiskOp) {
     }
 }
 
-/// Does to `files` what `op` does, sector by sector as `fate` allows.
+/// Applies `op` sector by sector, as `fate` decides.
 pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) -> Fate) {
     match op {
         DiskOp::List { .. } | DiskOp::Read { .. } => {}
@@ -90,7 +90,7 @@ fn write(file: &mut Content, offset: u64, new: &[u8], fate: &mut dyn FnMut(u64) 
     }
 }
 
-/// The names under which `op` changes something.
+/// The names of the files that `op` changes.
 pub(super) fn names(op: &DiskOp) -> impl Iterator<Item = &String> {
     let (some, other): (&[String], _) = match op {
         DiskOp::List { .. } | DiskOp::Read { .. } => (&[], None),

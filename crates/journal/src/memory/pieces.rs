@@ -1,5 +1,4 @@
-//! Where in a directory the heads and records of a log stand, and what each of them
-//! vouches for: for worlds whose disks go bad in silence.
+//! Locates the segment heads and records of a log, so that simulations can inject silent corruption.
 
 use super::content::Content;
 use crate::floor::{self, Floor, FoundFloor};
@@ -11,16 +10,16 @@ use alloc::vec::Vec;
 use base::{GroupId, Lsn};
 use bytes::Bytes;
 
-/// A head or a record.
+/// The location of a segment head or a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Piece {
-    /// In which file.
+    /// The file name.
     pub file: String,
-    /// Where it begins there.
+    /// The start offset.
     pub begin: usize,
-    /// Where it ends.
+    /// The end offset.
     pub end: usize,
-    /// Its serial; a head's is that of the first record behind it.
+    /// Its LSN; for a head, that of the segment's first record.
     pub lsn: Lsn,
     /// Everything up to here was durable when it was written.
     pub durable: Lsn,
@@ -34,12 +33,12 @@ fn floor(files: &BTreeMap<String, Content>, lane: u16) -> Option<Floor> {
     }
 }
 
-/// The groups that are named there.
+/// The groups listed in the floor file.
 pub(super) fn groups_in_floor(files: &BTreeMap<String, Content>, lane: u16) -> BTreeSet<GroupId> {
     floor(files, lane).into_iter().flat_map(|floor| floor.groups.into_keys()).collect()
 }
 
-/// The heads and records of a lane's log as a start would read them.
+/// The heads and records of a lane's log, as recovery would read them.
 pub(super) fn pieces(files: &BTreeMap<String, Content>, lane: u16) -> Vec<Piece> {
     let first = floor(files, lane).map_or(1, |floor| floor.number);
     let number = |name: &str| segment::number_of(lane, name).filter(|it| *it >= first);
@@ -56,7 +55,7 @@ fn pieces_of(file: &str, number: u64, content: &Content) -> Vec<Piece> {
     let block = content.get(..HEAD_BYTES).unwrap_or_default();
     let FoundHead::Good(head) = segment::decode(block) else { return Vec::new() };
     if head.number != number {
-        // What an earlier use of the file left.
+        // Left over from an earlier use of a recycled file.
         return Vec::new();
     }
     let seal = Seal::new(&head.owner, head.lane, head.generation);

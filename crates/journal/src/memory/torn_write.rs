@@ -1,4 +1,4 @@
-//! How much of an operation a disk has when the power goes, as chance will have it.
+//! Chooses at random which sectors of an operation survive a power loss.
 
 use super::effect::Fate;
 use base::prng::Prng;
@@ -9,7 +9,7 @@ pub(super) enum TornWrite {
     All(Fate),
     /// The sectors before this one are kept, the others have this fate.
     Prefix(u64, Fate),
-    /// Each sector for itself.
+    /// Each sector is decided independently.
     Each,
 }
 

@@ -1,5 +1,4 @@
-//! How a record looks: a fixed header, then the body, both checked. Drawn to the byte in
-//! docs/formats.md.
+//! The record format: a fixed-size header, then the body, each with a checksum. See docs/formats.md.
 
 use super::said::{Link, Record, RecordKind, Seal};
 use alloc::vec::Vec;
@@ -14,8 +13,8 @@ pub const FORMAT: u8 = 1;
 /// Bytes of a header.
 pub const HEADER_BYTES: usize = 112;
 
-/// What stands before the body of an inherited entry: round and node of the ballot
-/// under which it was proposed first (see [`crate::slot`]).
+/// The size of the prefix of an inherited entry's body: round and node of the ballot under which it was first
+/// proposed (see [`crate::slot`]).
 pub const ORIGIN_BYTES: usize = 16;
 
 /// Records begin at multiples of this many bytes.
@@ -51,32 +50,32 @@ pub const fn stored_bytes(body: usize) -> usize {
     HEADER_BYTES + body.next_multiple_of(ALIGN)
 }
 
-/// What stands at a place where a record may begin.
+/// The result of decoding at an offset where a record may begin.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Found {
     /// Zeros: nothing was written here.
     Nothing,
-    /// Bytes that are no header of this segment.
+    /// Not a valid header of this segment.
     BadHeader,
-    /// A good header whose body is not what was written. It says whose it was.
+    /// A valid header with a corrupt body.
     BadBody {
-        /// Its place in the log.
+        /// Its position in the log.
         link: Link,
         /// The bytes it takes, or would take.
         stored: usize,
     },
     /// A good header of a kind that this build does not know.
     Unknown {
-        /// The field.
+        /// The name of the unsupported field.
         what: &'static str,
-        /// What stands there.
+        /// Its value.
         got: u64,
     },
     /// A record.
     Good {
-        /// Its place in the log.
+        /// Its position in the log.
         link: Link,
-        /// What it says. The body is a slice of the bytes given to [`decode`].
+        /// The record. Its body is a slice of the bytes given to [`decode`].
         record: Record,
         /// The hash that the next record carries as `prev_hash`.
         hash: u64,
@@ -85,7 +84,7 @@ pub enum Found {
     },
 }
 
-/// Writes the header of `record` to `out` and says its hash.
+/// Writes the header of `record` to `out` and returns its hash.
 pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8>) -> u64 {
     base::invariant!(I31, link.durable < link.lsn);
     let mut distance = 0;
@@ -106,7 +105,7 @@ pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8
             let flags = if inherited { FLAG_INHERITED } else { 0 };
             (KIND_SLOT, entry_kind, index, accepted, clock, flags)
         }
-        // The first place stands where others have their clock.
+        // The first index is stored in the clock field.
         RecordKind::Again { first, last, accepted, distance: below } => {
             distance = below;
             (KIND_AGAIN, 0, last, accepted, first.0, 0)
@@ -142,8 +141,7 @@ pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8
     hash64(header)
 }
 
-/// What stands at the front of `bytes`, which reach to the end of the segment.
-/// Never panics, whatever the bytes are.
+/// Decodes the record at the start of `bytes`, which extend to the end of the segment. Never panics.
 #[must_use]
 pub fn decode(bytes: &Bytes, seal: &Seal) -> Found {
     let Some(header) = header_of(bytes, seal) else {
@@ -157,14 +155,12 @@ pub fn decode(bytes: &Bytes, seal: &Seal) -> Found {
     }
 }
 
-/// Whether a header may stand at the front of `bytes`: a cheap comparison, for
-/// recovery asks at every eighth byte of a segment.
+/// Whether `bytes` may start with a header. Must be cheap: recovery calls it at every eighth byte of a segment.
 pub(crate) fn may_begin(bytes: &[u8], seal: &Seal) -> bool {
     bytes.get(8..16).is_some_and(|generation| generation == seal.generation.to_le_bytes())
 }
 
-/// Whether a header of this generation was begun at the front of `bytes`, whole or
-/// not: its first sixteen bytes say so.
+/// Whether `bytes` start with a possibly incomplete header of this generation, judging by the first sixteen bytes.
 pub(crate) fn looks_begun(bytes: &[u8], seal: &Seal) -> bool {
     may_begin(bytes, seal) && bytes.get(4..6) == Some(&[FORMAT, HEADER_WORDS])
 }

@@ -1,4 +1,4 @@
-//! What a record says, and whose it is.
+//! The types that describe a record: its kind, its link to the previous record, and its owner.
 
 use alloc::vec::Vec;
 use base::checksum::hash64;
@@ -6,108 +6,103 @@ use base::codec::Writer;
 use base::{Ballot, ClusterId, Era, GroupId, Incarnation, Index, Lsn, NodeId};
 use bytes::Bytes;
 
-/// What a record is for.
+/// The kind of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordKind {
     /// One entry of a group's log.
     Entry {
         /// Its position in the group's log.
         index: Index,
-        /// Under which ballot it was proposed.
+        /// The ballot under which it was proposed.
         ballot: Ballot,
-        /// What the entry is for, in the protocol's own number.
+        /// The entry kind, as numbered by the protocol.
         entry_kind: u8,
         /// The leader's clock when it was proposed.
         clock: u64,
-        /// How far below this index everything is known to be committed, as it is
-        /// written here; 0: nothing is said.
+        /// The entries in this log are known to be committed up to `index - distance`; 0 means unknown.
         distance: u32,
-        /// Entries of this group with an older serial, at this index or above, are void.
+        /// Entries of this group with an older LSN, at this index or above, are invalid.
         cut: bool,
     },
-    /// What a replica promised. The newest counts.
+    /// A replica's vote or promise. It supersedes earlier ones.
     Vote {
         /// The ballot that the promise is about.
         ballot: Ballot,
     },
-    /// Nothing but the `durable` of its header. Written by the log itself.
+    /// A watermark record: it carries only the `durable` of its header. Written by the log itself.
     Witness,
-    /// A witness that also says of a group that everything up to this index is committed,
-    /// as it is written here. Written by the log itself, if no entry says it in time.
+    /// A watermark record that also carries a group's commit index. Written by the log itself if no entry carries
+    /// that index in time.
     Committed {
         /// The last index that is known to be committed.
         index: Index,
     },
-    /// The group's log begins behind this place: a checkpoint holds what is up to
-    /// it. Entries of this group with an older serial are void as far as they
-    /// stand at this index or below; without `keep`, all of them are.
+    /// The group's log begins after this position, and a checkpoint covers the rest. Invalidates the group's earlier
+    /// entries up to this index, or all of them unless `keep` is set.
     Restore {
         /// The last index that the checkpoint holds.
         index: Index,
         /// The ballot of the entry there.
         ballot: Ballot,
-        /// Older entries behind this index stay.
+        /// Whether earlier entries above this index stay valid.
         keep: bool,
     },
-    /// Entries of this group with an older serial, at this index or above, are void,
-    /// and nothing takes their place.
+    /// Truncation: invalidates the group's earlier entries at this index and above, without replacing them.
     Cut {
-        /// The first index that is void.
+        /// The first index that is invalid.
         index: Index,
     },
-    /// One entry of a log whose places are filled in any order: it takes the place
-    /// of what was written at this index before, and voids nothing else.
+    /// One entry of a log that is filled in any order. It replaces only the earlier entry at this index.
     Slot {
         /// Its position in the group's log.
         index: Index,
-        /// Under which ballot it was accepted.
+        /// The ballot under which it was accepted.
         accepted: Ballot,
-        /// What the entry is for, in the protocol's own number.
+        /// The entry kind, as numbered by the protocol.
         entry_kind: u8,
-        /// The leader's clock when it was proposed first.
+        /// The leader's clock when it was first proposed.
         clock: u64,
-        /// How far below this index everything is known to be chosen, with what is
-        /// written here; 0: nothing is said.
+        /// The entries in this log are known to be committed up to `index - distance`; 0 means unknown.
         distance: u32,
-        /// It was proposed first under another ballot: the body begins with that
+        /// It was first proposed under another ballot: the body begins with that
         /// (see [`crate::slot`]).
         inherited: bool,
     },
-    /// What was written at these places, in [`RecordKind::Slot`]s, is accepted once more.
+    /// Accepts a range of earlier [`RecordKind::Slot`] entries again under a new ballot.
     Again {
-        /// The first of them.
+        /// The first index.
         first: Index,
-        /// The last.
+        /// The last index.
         last: Index,
-        /// Under which ballot they are accepted now.
+        /// The ballot under which they are accepted now.
         accepted: Ballot,
-        /// How far below the last everything is known to be chosen; 0: nothing is said.
+        /// Entries are known to be committed up to `last - distance`; 0 means unknown.
         distance: u32,
     },
 }
 
-/// What is written for a group.
+/// One log record of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
     /// The group.
     pub group: GroupId,
-    /// The life of the replica that writes.
+    /// The incarnation of the replica that writes.
     pub incarnation: Incarnation,
     /// The era that is in force.
     pub era: Era,
-    /// What it is for.
+    /// The kind, with its header fields.
     pub kind: RecordKind,
-    /// The group's own bytes.
+    /// The payload, opaque to the log.
     pub body: Bytes,
 }
 
 impl RecordKind {
-    /// Whether nothing is lost with the record: no group asked for it.
+    /// Whether this is a watermark record. No group requested it, so losing it loses no data.
     pub(crate) const fn is_witness(self) -> bool {
         matches!(self, Self::Witness | Self::Committed { .. })
     }
 
-    /// Up to where the record says that everything is committed.
+    /// The commit index that the record carries, or zero.
     pub(crate) fn committed(self) -> Index {
         let below = |index: Index, distance: u32| match distance {
             0 => Index::ZERO,
@@ -137,10 +132,10 @@ impl Record {
     }
 }
 
-/// How a record hangs in the lane's log.
+/// A record's position in the hash chain of the lane's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Link {
-    /// Its place: one more than the record before.
+    /// One more than the LSN of the previous record.
     pub lsn: Lsn,
     /// Everything up to here was known durable when this was written.
     ///
@@ -151,19 +146,19 @@ pub struct Link {
     pub prev_hash: u64,
 }
 
-/// Who owns a log: the first thing that every segment says.
+/// The owner of a log, recorded in every segment head.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Owner {
     /// The cluster.
     pub cluster: ClusterId,
     /// The node.
     pub node: NodeId,
-    /// The life of the node's disk.
+    /// The incarnation of the node's disk.
     pub incarnation: Incarnation,
 }
 
 impl Owner {
-    /// The first field in which `other` differs, what it is here, and what there.
+    /// The first field in which `other` differs: its name, this value, and the other value.
     pub(crate) fn differs(&self, other: &Self) -> Option<(&'static str, u64, u64)> {
         let fields = [
             ("cluster id", self.cluster.0, other.cluster.0),
@@ -174,10 +169,9 @@ impl Owner {
     }
 }
 
-/// What the header checksums of one segment begin with, so that a header is
-/// valid in its own segment, lane, node and life only. Clients are never told
-/// the incarnation, which is random: they cannot store a value that looks like
-/// a record of the segment it lies in.
+/// The seed of a segment's header checksums. It makes a header valid only in its own segment, lane, node and
+/// incarnation. The incarnation is random and never revealed to clients, so they cannot store a value that looks like
+/// a record of the segment that contains it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Seal {
     pub(super) generation: u64,

@@ -1,10 +1,9 @@
-//! The backup of a keyspace: its whole state at one place of its log as one file,
-//! from which a new cluster can begin. The bytes are in docs/formats.md.
+//! The backup format: a keyspace's whole state at one log position as one file, from which a new cluster can be
+//! restored. See docs/formats.md.
 //!
-//! The file is a stream: it is written and read from the first byte to the last,
-//! and neither side holds more of it than a chunk. It ends as etcd's snapshots do,
-//! with the SHA-256 of everything before, behind a multiple of 512 bytes, so that
-//! etcd's programs keep it too.
+//! The file is written and read sequentially, and neither side holds more than one chunk. Like an etcd snapshot, it
+//! is padded to a multiple of 512 bytes and ends with the SHA-256 of all preceding bytes, so that etcd's tools can
+//! save it too.
 
 mod error;
 mod head;

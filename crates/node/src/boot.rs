@@ -1,5 +1,5 @@
-//! From a data directory to a lane: who we are, what the log says, and the
-//! replicas that go on from there. Used alike by the real world and the simulated one.
+//! Node startup: loads the identity, checkpoints and log from a data directory and builds the lane with its replicas.
+//! Shared by the server and the simulator.
 
 mod error;
 mod log;
@@ -41,78 +41,75 @@ use journal::recover::Recovered;
 use journal::wal::Wal;
 pub(crate) use log::{Found, Log};
 
-/// The file of a data directory that says which node it is of: there from its first start on.
+/// The name of the file that identifies a data directory's node. It exists from the first start on.
 pub const IDENTITY_FILE: &str = journal::identity::FILE;
 
-/// What a node was called when it began, from the content of [`IDENTITY_FILE`]. Nothing if that
-/// cannot be read: [`boot`] says why.
+/// Returns the node's original name from the content of [`IDENTITY_FILE`], or `None` if that cannot be decoded
+/// ([`boot`] reports why).
 #[must_use]
 pub fn name_in(identity: &Bytes) -> Option<String> {
     identity::decode(identity).ok().map(|identity| identity.name)
 }
 
-/// What a node is told when it starts.
+/// The startup options of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BootOptions {
     /// Its name; one of the members'.
     pub name: String,
-    /// Sets apart clusters with the same members; not used if the directory has a node.
+    /// Distinguishes clusters with the same members. Ignored if the data directory has an identity.
     pub token: String,
-    /// The members of the new cluster, in any order; not used if the directory has a node.
+    /// The initial members, in any order. Ignored if the data directory has an identity.
     pub members: Vec<MemberSpec>,
-    /// The protocol of its groups. `None`: the one that the directory has, and Raft
-    /// if it is new.
+    /// The protocol of its groups. `None` selects the stored one, or Raft for a new data directory.
     pub protocol: Option<ProtocolKind>,
-    /// How much is enough to elect and to commit. `None`: what the directory has, and
-    /// majorities if it is new.
+    /// The election and commit quorums. `None` selects the stored ones, or majorities for a new data directory.
     pub quorums: Option<QuorumSpec>,
-    /// What the cluster said that this node is to join, if its directory is new.
+    /// The cluster to join, if the data directory is new.
     pub joining: Option<Joining>,
     /// Where clients reach this node.
     pub client_urls: Vec<String>,
     /// How often to tick and how long to wait for a leader.
     pub timing: Timing,
-    /// How long an ask may take.
+    /// How long a request may take.
     pub request_timeout: Duration,
     /// Bytes of data and history that a keyspace may hold; `None` is no limit.
     pub quota: Option<u64>,
-    /// How long history is kept; `None`: until somebody compacts it.
+    /// How long history is kept; `None`: until a client compacts it.
     pub keep_history: Option<Duration>,
-    /// After so much silence the shards of a node are held elsewhere; `None`: never.
+    /// How long a node may be silent before its shards are moved to other nodes; `None`: never.
     pub replace_after: Option<Duration>,
     /// The size of a segment of the log, in bytes.
     pub segment_bytes: u64,
-    /// Bytes of the log behind a group's newest checkpoint that make another one
-    /// due, if that is more than half of what that checkpoint takes.
+    /// The log growth since a group's newest checkpoint that triggers the next one, if it also exceeds half the size
+    /// of that checkpoint.
     pub checkpoint_bytes: u64,
-    /// Bytes of the log that stay in memory behind that checkpoint once all have them.
+    /// Bytes of the log after that checkpoint that stay in memory once all replicas have them.
     pub held_bytes: usize,
     /// Changes that one turn takes out of a compacted keyspace.
     pub sweep_per_turn: usize,
-    /// Record bytes that wait for the disk before a leader hands over and proposes
-    /// nothing more.
+    /// The record bytes that may wait for the disk before a leader transfers leadership and stops proposing.
     pub pending_bytes: usize,
-    /// Decides every random choice of this life; another one each time.
+    /// Seeds all random choices of this process. Must differ at each start.
     pub seed: u64,
-    /// Names a new data directory's life; not used if the directory has one.
+    /// The incarnation for a new data directory. Ignored if the directory has one.
     pub incarnation: u64,
 }
 
-/// What a cluster says to a node that is about to join it.
+/// The information that a cluster gives to a joining node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Joining {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The id under which the node was let in, and under which none ever started.
+    /// The id under which the node was added. No node has started with it yet.
     pub me: NodeId,
-    /// What its groups speak.
+    /// The protocol of its groups.
     pub protocol: ProtocolKind,
     /// The members, with this node.
     pub members: Vec<Member>,
 }
 
 impl Joining {
-    /// What the cluster with this id said to the node with this one.
+    /// Creates the join information from raw cluster and node ids.
     #[must_use]
     pub const fn new(cluster: u64, me: u64, protocol: ProtocolKind, members: Vec<Member>) -> Self {
         Self { cluster: ClusterId(cluster), me: NodeId(me), protocol, members }
@@ -122,23 +119,23 @@ impl Joining {
 /// A node that is ready to be driven.
 #[derive(Debug)]
 pub struct Booted {
-    /// The machine.
+    /// The lane with its replicas.
     pub lane: Lane,
     /// Its cluster.
     pub cluster: ClusterId,
     /// Its id.
     pub me: NodeId,
-    /// The life of its data directory.
+    /// The incarnation of its data directory.
     pub incarnation: Incarnation,
-    /// What its groups speak.
+    /// The protocol of its groups.
     pub protocol: ProtocolKind,
     /// The other members.
     pub peers: Vec<Peer>,
-    /// One line for people: what recovery found.
+    /// A one-line recovery report for operators.
     pub report: String,
 }
 
-/// Opens the data directory, makes it if it is new, and puts the lane together.
+/// Opens the data directory, initialises it if it is new, and builds the lane.
 pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Booted, BootError> {
     let known = identity::load(disk).map_err(BootError::Identity)?;
     let bootstrap = resolve::bootstrap(known.as_ref(), options)?;
@@ -170,7 +167,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     for (group, state) in &states {
         recovered.wal.release(*group, state.stored.released());
     }
-    // These shards were deleted or moved away, or are about to begin.
+    // These shards were deleted, were moved away, or are being created.
     recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));
     let ready = Ready { owner, non_voting, healing, wal: recovered.wal, stables, retained_votes };
     let lane = assemble(ready, &mut states, bootstrap, options, now)?;
@@ -178,14 +175,14 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report })
 }
 
-/// The states of all groups as their checkpoints have them.
+/// Restores the states of all groups from their checkpoints.
 pub(crate) fn restore_all(
     disk: &mut dyn Disk,
     owner: &Owner,
 ) -> Result<BTreeMap<GroupId, Restored>, BootError> {
     let mut found = checkpoint::find(disk, owner).map_err(BootError::Checkpoint)?;
     let mut states = BTreeMap::new();
-    // Every other group has one from its first moment on.
+    // All other groups have a checkpoint from their creation on.
     found.entry(GroupId::METADATA).or_default();
     found.entry(GroupId::DEFAULT).or_default();
     for (group, found) in found {
@@ -194,7 +191,7 @@ pub(crate) fn restore_all(
     Ok(states)
 }
 
-/// One line for people: what was found.
+/// Formats a one-line recovery report for operators.
 fn report(
     recovered: &Recovered,
     states: &BTreeMap<GroupId, Restored>,
@@ -251,7 +248,7 @@ fn quorums(voters: &Voters) -> identity::Quorums {
     }
 }
 
-/// What a lane is put together from, beside the states.
+/// The inputs for building a lane, apart from the group states.
 struct Ready {
     owner: Owner,
     non_voting: bool,
@@ -290,8 +287,8 @@ fn assemble(
         },
     };
     for (group, state) in core::mem::take(states) {
-        // A shard's first members stand in its first checkpoint, and who joins reads in the log who
-        // took part before.
+        // A shard's initial members are in its first checkpoint, and a joining node learns earlier memberships from
+        // the log.
         let named = group > GroupId::DEFAULT || bootstrap.joined.is_some();
         let voters = if named { Voters::majority([]) } else { bootstrap.voters.clone() };
         let (stable, first) = (stables.remove(&group).unwrap_or_default(), Members::new(voters));
@@ -313,16 +310,16 @@ fn assemble(
     ))
 }
 
-/// What stays in memory below a checkpoint: not more than half of the log that
-/// makes one due, or followers would never need one.
+/// How much of the log below a checkpoint stays in memory: at most half the checkpoint threshold, or followers would
+/// never need a checkpoint.
 fn retention(options: &BootOptions) -> Retention {
     let usual = Retention::default();
     let half = usize::try_from(options.checkpoint_bytes / 2).unwrap_or(usize::MAX);
     Retention { bytes: usual.bytes.min(half), held_bytes: options.held_bytes, ..usual }
 }
 
-/// The least time of a lease: one and a half election timeouts, in whole
-/// seconds (etcd's rule), so that a change of leader ends none by itself.
+/// The minimum lease TTL: 1.5 election timeouts, rounded up to seconds (etcd's rule), so that a leader change alone
+/// expires no lease.
 fn lease_floor_s(election: Duration) -> u64 {
     (election * 3 / 2).as_nanos().div_ceil(1_000_000_000).try_into().unwrap_or(u64::MAX)
 }

@@ -1,5 +1,5 @@
-//! The bootstrap record: what every node of a new cluster computes alone, and
-//! all compute alike: who is in it, and what everything is called.
+//! The bootstrap record: the members and ids of a new cluster, which every initial member computes independently and
+//! identically.
 
 use crate::response::Member;
 use alloc::string::String;
@@ -11,7 +11,7 @@ use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, QuorumError, Voters};
 use core::fmt;
 
-/// A node as its cluster is told of it at the start.
+/// A member as listed in the initial cluster configuration.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MemberSpec {
     /// Its name, unique in the cluster.
@@ -20,35 +20,34 @@ pub struct MemberSpec {
     pub peer_urls: Vec<String>,
 }
 
-/// How much is enough in the groups of a cluster, where it is not a majority.
+/// The configured quorums of a cluster's groups, where they differ from majorities.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct QuorumSpec {
-    /// What the votes that elect a leader weigh together, at the least; a majority if it
-    /// is not said.
+    /// The minimum total weight that elects a leader; a majority by default.
     pub claim: Option<u32>,
-    /// The same of those that commit a write.
+    /// The minimum total weight that commits a write; a majority by default.
     pub commit: Option<u32>,
-    /// What the votes of these members weigh; 1 if it is not said.
+    /// Vote weights by member name; 1 by default.
     pub votes: Vec<(String, u32)>,
 }
 
-/// Token, sorted members and their ids; the same on every node that was told the same.
+/// Token, sorted members and their ids; identical on all nodes with the same configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Bootstrap {
-    /// Sets apart clusters that have the same members.
+    /// Distinguishes clusters that have the same members.
     pub token: String,
-    /// What its groups speak.
+    /// The protocol of its groups.
     pub protocol: ProtocolKind,
     /// The members, ascending by id, without client addresses.
     pub members: Vec<Member>,
-    /// How they vote.
+    /// Their vote weights and quorums.
     pub voters: Voters,
-    /// The cluster, if it was there before this node: then these are the members that
-    /// the node was told of, and who votes is for the others to say.
+    /// The cluster id, if this node joined an existing cluster. Then `members` are the members at that time, and the
+    /// node learns the voters from its peers.
     pub joined: Option<ClusterId>,
 }
 
-/// Why a list of members makes no cluster. Nothing was changed.
+/// Why an initial cluster configuration is invalid. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BootstrapError {
     /// No member is named.
@@ -59,9 +58,9 @@ pub enum BootstrapError {
     NameTwice(String),
     /// The node's own name is not among the members.
     NotAMember(String),
-    /// Somebody has a vote who is no member.
+    /// A vote weight is given for a name that is not a member.
     NoSuchVoter(String),
-    /// The votes make no quorums.
+    /// The weights and thresholds do not form valid quorums.
     Quorums(QuorumError),
     /// Quorums other than majorities, which this protocol does not allow.
     OnlyMajorities(ProtocolKind),
@@ -147,9 +146,9 @@ impl Bootstrap {
         found.ok_or_else(|| BootstrapError::NotAMember(name.into()))
     }
 
-    /// The id of the cluster: a hash of the whole record, never 0. Nodes that speak
-    /// different protocols, or count differently, are no cluster. What Raft's first
-    /// clusters had is left out: they were there before the others.
+    /// The cluster id: a hash of the whole record, never 0, so nodes with different protocols or quorums cannot form
+    /// a cluster. Raft and majority quorums are left out of the hash to keep the ids of clusters that predate the
+    /// alternatives.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
         if let Some(cluster) = self.joined {
@@ -170,7 +169,7 @@ impl Bootstrap {
     }
 }
 
-/// A member's id is a hash of what it was called at the start: never 0.
+/// A member's id is a hash of the token and its initial name and peer URLs; never 0.
 fn member(token: &str, spec: &MemberSpec) -> Member {
     let mut bytes = Vec::new();
     bytes.put_bytes(token.as_bytes());

@@ -1,12 +1,11 @@
-//! A data directory for a member of a new cluster that begins with a state: what
-//! `boot` opens as it opens any other.
+//! Imports a backup into a data directory for one member of a new cluster. `boot` opens the result like any other
+//! data directory.
 //!
-//! It holds a checkpoint of each group that the member takes part in, and a log that says
-//! two things of each: that its log begins behind that, and the promise that belongs to it.
-//! Every member begins with the same states, so whoever is elected has them. The place of a
-//! state keeps its index, for the state names indices, and gets the ballot of a new cluster:
-//! those of the old one mean nothing here. The directory of the cluster begins empty, or with
-//! the keyspaces whose shards are there.
+//! The directory gets a checkpoint of each group that the member replicates, and a log with two records per group:
+//! its initial vote, and that its log begins after the checkpoint. All members start with the same states, so any
+//! elected leader has them. A state keeps its log index, because it refers to indexes, but gets the initial ballot of
+//! a new cluster: old ballots are meaningless there. The metadata group starts empty, or with the keyspaces whose
+//! shards are in the backup.
 
 mod error;
 
@@ -35,51 +34,50 @@ use journal::record::{Owner, Record, RecordKind};
 use journal::recover::recover;
 use journal::wal::Options;
 
-/// The only checkpoint of a new directory is there.
+/// The slot of a group's only checkpoint in a new data directory.
 pub(crate) const SLOT: Slot = Slot::A;
 
-/// Which member of which cluster.
+/// The member and the new cluster for which a backup is imported.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FoundOptions {
     /// Its name; one of the members'.
     pub name: String,
-    /// Sets apart clusters with the same members.
+    /// Distinguishes clusters with the same members.
     pub token: String,
     /// The members of the new cluster, in any order.
     pub members: Vec<MemberSpec>,
     /// The protocol of its groups.
     pub protocol: ProtocolKind,
-    /// How much is enough to elect and to commit.
+    /// The election and commit quorums.
     pub quorums: QuorumSpec,
     /// The size of a segment of the log, in bytes.
     pub segment_bytes: u64,
-    /// Names the new directory's life; another one each time.
+    /// The incarnation of the new data directory. Must differ each time.
     pub incarnation: u64,
-    /// The only keyspace that the cluster is to begin with; `None`: all that there are.
+    /// The only keyspace to import; `None` imports all.
     pub keyspace: Option<String>,
-    /// Whether it is to have the users and roles of the backup.
+    /// Whether to import the users and roles of the backup.
     pub users: bool,
 }
 
-/// A directory that is being made. Without its last file, which
-/// [`Founding::finish`] writes, it must not be started from.
+/// An import in progress. The data directory must not be used before [`Founding::finish`] has written its last file.
 #[derive(Debug)]
 pub struct Founding {
     owner: Owner,
     name: String,
     bootstrap: Bootstrap,
     segment_bytes: u64,
-    /// The only keyspace that is wanted, if not all are.
+    /// The only keyspace to import; `None` imports all.
     only: Option<String>,
-    /// Whether users are.
+    /// Whether to import users.
     users: bool,
-    /// There were users where the states are from.
+    /// Whether the source cluster had users.
     had_users: bool,
-    /// What it will say of keyspaces beside `default`.
+    /// The new cluster's metadata, which lists the keyspaces other than `default`.
     metadata: Metadata,
-    /// The groups whose states were there, whoever holds them.
+    /// The imported groups, including those that this member does not replicate.
     states: BTreeSet<GroupId>,
-    /// Those that this member holds, the life of its replica, and the promise that this has given.
+    /// The groups that this member replicates, each with the replica's incarnation and initial vote.
     groups: Vec<(Contents, Incarnation, Bytes)>,
     open: Option<Open>,
 }
@@ -91,25 +89,25 @@ struct Open {
     contents: Contents,
     incarnation: Incarnation,
     promise: Bytes,
-    /// The state itself: what makes none is refused here, not at the first start.
+    /// Rebuilds the state, so that invalid chunks are rejected now and not at the first start.
     restoring: StateRestore,
     /// Whether the first chunk was seen.
     has_head: bool,
 }
 
-/// Who a new directory belongs to.
+/// The result of an import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Founded {
     /// The new cluster.
     pub cluster: ClusterId,
     /// The member.
     pub node: NodeId,
-    /// Authentication was enabled where the states are from, and is not here.
+    /// Authentication was enabled in the source cluster and is disabled in the new one.
     pub lost_users: bool,
 }
 
 impl Founding {
-    /// A directory in `disk`, which is empty.
+    /// Starts an import into `disk`, which must be empty.
     pub fn begin(disk: &mut dyn Disk, options: &FoundOptions) -> Result<Self, FoundError> {
         let bootstrap = Bootstrap::new(&options.token, options.protocol, &options.members)?
             .with_quorums(&options.quorums)?;
@@ -133,8 +131,7 @@ impl Founding {
         })
     }
 
-    /// The next state is the one whose backup begins so. Its chunks follow, and then
-    /// [`Founding::close`].
+    /// Starts the state whose backup has this header. Add its chunks, then call [`Founding::close`].
     pub fn open(&mut self, head: Head) -> Result<(), FoundError> {
         if self.owner.cluster == head.cluster {
             return Err(FoundError::SameCluster(head.cluster));
@@ -177,7 +174,7 @@ impl Founding {
         Ok(())
     }
 
-    /// Whether a group is of the keyspace that is wanted, or all are.
+    /// Whether the group is selected for import.
     fn wants(&self, group: GroupId) -> bool {
         let name = match group {
             GroupId::METADATA => return true,
@@ -187,14 +184,14 @@ impl Founding {
         self.only.is_none() || self.only.as_deref() == name
     }
 
-    /// The next chunk of the state, in canonical order.
+    /// Adds the next chunk of the state, in canonical order.
     pub fn add(&mut self, disk: &mut dyn Disk, chunk: &Bytes) -> Result<(), FoundError> {
-        // Other members hold the shard, or nobody wants it.
+        // Skip a shard that only other members replicate or that is not selected.
         let Some(Open { contents, restoring, has_head, .. }) = &mut self.open else {
             return Ok(());
         };
         restoring.add(chunk)?;
-        // The first one is written when the state is known.
+        // The first chunk is written once the state is complete.
         if contents.group == GroupId::METADATA || !core::mem::replace(has_head, true) {
             return Ok(());
         }
@@ -202,7 +199,7 @@ impl Founding {
         Ok(())
     }
 
-    /// That was all of the state, and its backup was whole.
+    /// Completes the current state. The caller has verified its backup.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), FoundError> {
         let Some(open) = self.open.take() else { return Ok(()) };
         let Open { revision, mut contents, incarnation, promise, restoring, .. } = open;
@@ -226,7 +223,7 @@ impl Founding {
         Ok(())
     }
 
-    /// There is no further state: the directory is finished, its identity last.
+    /// Completes the data directory after the last state. The identity file is written last.
     pub fn finish(mut self, disk: &mut dyn Disk) -> Result<Founded, FoundError> {
         if let Some(missing) = self.metadata.keep(&self.states) {
             return Err(FoundError::Missing(missing));
@@ -249,7 +246,7 @@ impl Founding {
         Ok(Founded { cluster: owner.cluster, node: owner.node, lost_users })
     }
 
-    /// The directory begins with what it says of keyspaces and users; without any it begins empty.
+    /// Writes the metadata group's first checkpoint, with the imported keyspaces and users.
     fn begin_directory(&mut self, disk: &mut dyn Disk) -> Result<(), FoundError> {
         let (group, protocol) = (GroupId::METADATA, self.bootstrap.protocol);
         let (ballot, promise) = Protocol::founding(protocol);
@@ -276,8 +273,8 @@ fn write_chunk(
     Ok(Chunk { id, bytes })
 }
 
-/// A log with the place behind which each group begins, the life of its replica, and the promise
-/// that this has given. Without the place a lost checkpoint would look like a group without entries.
+/// Creates a log with each group's start position, replica incarnation and initial vote. Without the start position,
+/// a lost checkpoint would look like a group without entries.
 pub(crate) fn begin_log(
     disk: &mut dyn Disk,
     owner: Owner,

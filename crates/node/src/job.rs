@@ -1,11 +1,10 @@
-//! What is done behind the lane's back: long jobs that are handed out, each a machine
-//! that wants one disk operation after another and tells the lane how it ended.
+//! Background jobs: long-running work outside the lane's event loop. Each job is a state machine that emits one disk
+//! operation at a time and reports its result to the lane.
 //!
-//! The lane starts a job with [`crate::event::Action::Job`]. Whoever drives the
-//! lane performs its operations, one at a time and in order, beside those of the
-//! log, and hands [`Job::finish`] back as [`crate::event::Event::JobDone`]. What
-//! costs time (encoding a state, hashing, building one) happens inside
-//! [`Job::next_op`] and [`Job::on_done`], so outside of the lane's turns.
+//! The lane starts a job with [`crate::event::Action::Job`]. The driver performs the job's operations in order,
+//! concurrently with those of the log, and passes [`Job::finish`] back as [`crate::event::Event::JobDone`]. Expensive
+//! work (encoding, hashing, building a state) happens in [`Job::next_op`] and [`Job::on_done`], outside the lane's
+//! turns.
 
 mod checkpoint;
 mod install;
@@ -30,41 +29,40 @@ use journal::checkpoint as kept;
 use journal::disk::{DiskDone, DiskError, DiskOp};
 use journal::{identity, lost};
 
-/// One job.
+/// A background job.
 #[derive(Debug)]
 pub struct Job {
     kind: Kind,
     failed: Option<DiskError>,
 }
 
-/// What a job is about.
 #[derive(Debug)]
 enum Kind {
-    /// The log's files: some operations in order.
+    /// Performs log file maintenance operations in order.
     Maintenance(VecDeque<DiskOp>),
-    /// A group's state becomes chunks and a manifest.
+    /// Writes a group's state as chunks and a manifest.
     Checkpoint(Box<Checkpoint>),
-    /// A chunk is read for another node.
+    /// Reads a chunk for another node.
     Load(Load),
-    /// Which chunks are here already?
+    /// Finds the chunks that must be fetched.
     ChunkSearch(ChunkSearch),
-    /// A chunk of another node is kept.
+    /// Writes a fetched chunk.
     Save(Save),
-    /// Chunks that were fetched become a state.
+    /// Builds a state from fetched chunks.
     Install(Box<Install>),
-    /// What made this node non-voting is removed.
+    /// Removes the non-voting marker file.
     RegainVote(Option<DiskOp>),
-    /// What a damaged log left behind is removed.
+    /// Removes a quarantined log and its marker file.
     Healed(Option<VecDeque<DiskOp>>),
-    /// A state that nobody needs any more is taken apart.
+    /// Frees the memory of an obsolete state.
     Drop(Option<Box<Machine>>),
-    /// The checkpoints of groups that are no more are removed.
+    /// Removes the checkpoints of removed groups.
     Clear(BTreeSet<GroupId>, Option<VecDeque<DiskOp>>),
-    /// The shards of a new keyspace get their places.
+    /// Computes shard placement.
     Plan(Box<Planning>),
 }
 
-/// How a job ended.
+/// The result of a job.
 #[derive(Clone, Debug)]
 pub struct JobDone(pub(crate) Result<Outcome, DiskError>);
 
@@ -117,8 +115,8 @@ impl Job {
         Self::new(Kind::Drop(Some(Box::new(machine))))
     }
 
-    /// The next operation; nothing once the job is done or has failed. Its end
-    /// must be told to [`Job::on_done`] before this is asked again.
+    /// Returns the next operation, or `None` once the job has finished or failed. The caller must report the result
+    /// to [`Job::on_done`] before calling this again.
     pub fn next_op(&mut self) -> Option<DiskOp> {
         if self.failed.is_some() {
             return None;
@@ -142,7 +140,7 @@ impl Job {
         }
     }
 
-    /// Learns how the operation ended.
+    /// Handles the result of an operation.
     pub fn on_done(&mut self, done: DiskDone) {
         match (done, &mut self.kind) {
             (DiskDone::Failed(error), kind) => self.failed = kind.on_failed(error),
@@ -160,7 +158,7 @@ impl Job {
         }
     }
 
-    /// What the lane is told.
+    /// Returns the result for the lane.
     #[must_use]
     pub fn finish(self) -> JobDone {
         if let Some(why) = self.failed {
@@ -186,8 +184,8 @@ impl Job {
 }
 
 impl Kind {
-    /// What ends the job of an error, if anything does: a chunk that cannot be
-    /// read is as good as damaged, and a checkpoint without room is cleared away.
+    /// Returns the error if it ends the job. An unreadable chunk is treated as corrupt, and a checkpoint that meets a
+    /// full disk goes on to clean up.
     fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         match self {
             Self::Load(_) => None,
@@ -197,7 +195,7 @@ impl Kind {
         }
     }
 
-    /// What has found no room, if the node can go on without it.
+    /// The write that this job performs, if the node can continue without it when the disk is full.
     const fn wanted(&self) -> Option<Wanted> {
         match self {
             Self::Maintenance(_) => Some(Wanted::Maintenance),

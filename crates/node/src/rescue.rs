@@ -1,15 +1,14 @@
-//! After most voters were lost for good: what the data directories of the others hold, and a new
-//! cluster of one node that goes on with it.
+//! Disaster recovery after a permanent loss of quorum: builds a new single-node cluster from the surviving data
+//! directories.
 //!
 //! ```text
 //!   directory --look--> Survivor --+
 //!   directory --look--> Survivor --+--choose--> of each group the best copy --make--> a new directory
 //! ```
 //!
-//! A majority that is lost may have acknowledged writes that nobody else has, and nobody can know. So this
-//! never happens by itself. The old directories stay as they are. The new cluster has an id of its own: if the
-//! lost ones were only away, they and the new one do not take each other for their own. Revisions go on far
-//! above those that clients may have seen.
+//! The lost majority may have acknowledged writes that no survivor has, and that cannot be detected, so a rescue is
+//! never automatic. The old directories are not modified. The new cluster has a new id, so it does not accept the
+//! lost nodes if they return. Revisions resume far above those that clients may have seen.
 
 mod best;
 mod copy;

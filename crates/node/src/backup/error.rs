@@ -1,29 +1,29 @@
-//! Why bytes are no backup.
+//! Errors from reading a backup.
 
 use base::codec::CodecError;
 use core::fmt;
 
-/// Why bytes are no backup. Nothing that was read from them may be used.
+/// Why the input is not a valid backup. Nothing that was read from it may be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BackupError {
-    /// It is a snapshot of etcd, which holds a database of another kind.
+    /// The file is an etcd snapshot, which has a different format.
     Etcd,
-    /// It does not begin as a backup does.
+    /// The file has the wrong magic number.
     NotOurs,
     /// A newer build wrote it.
     Newer {
-        /// The field.
+        /// The name of the unsupported field.
         what: &'static str,
-        /// What it holds.
+        /// Its value.
         got: u64,
     },
-    /// It ends too early.
+    /// The file is truncated.
     Short,
-    /// It goes on behind its end.
+    /// The file has trailing bytes.
     Long,
-    /// It is not as it was written.
+    /// The file is corrupt.
     Damaged {
-        /// What does not fit.
+        /// The part that failed validation.
         what: &'static str,
     },
 }

@@ -1,4 +1,4 @@
-//! What a backup begins with: whose state it is, and of when.
+//! The header of a backup, which identifies its origin and log position.
 
 use super::error::BackupError;
 use alloc::vec::Vec;
@@ -15,18 +15,18 @@ pub(super) const HEAD_BYTES: usize = 112;
 const MAGIC: &[u8; 8] = b"TRIMSNAP";
 const CRC_AT: usize = 104;
 
-/// What a bbolt database, which is what etcd's snapshots are, has in its first page.
+/// The magic number in the first page of a bbolt database, the format of etcd's snapshots.
 const BOLT_MAGIC: [u8; 4] = 0xed0c_daed_u32.to_le_bytes();
 const BOLT_MAGIC_AT: usize = 16;
 
-/// Whose state a backup is, and of when.
+/// The header of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Head {
     /// The cluster that it was made in.
     pub cluster: ClusterId,
     /// The keyspace.
     pub keyspace: KeyspaceId,
-    /// The place of its log.
+    /// The log position of the state.
     pub place: Place,
     /// The log time there.
     pub clock: u64,
@@ -34,8 +34,7 @@ pub struct Head {
     pub revision: Revision,
     /// How many keys exist.
     pub keys: u64,
-    /// No majority was there to confirm that this is all: writes may have been acknowledged
-    /// after the newest revision here.
+    /// No quorum confirmed that the state is current: writes after its newest revision may have been acknowledged.
     pub partial: bool,
 }
 

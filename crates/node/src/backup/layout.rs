@@ -1,15 +1,15 @@
-//! How long the parts of a backup are.
+//! The sizes of the parts of a backup.
 
-/// What stands before the sum is a multiple of this.
+/// The data before the final SHA-256 is padded to a multiple of this.
 const ALIGN_BYTES: u64 = 512;
 
 /// Length and id, before each chunk.
 pub(super) const LISTED_BYTES: usize = 36;
 
-/// Count, bytes and the checkpoint's id, behind the length that ends the list.
+/// Chunk count, total size and checkpoint id, which follow the zero length that ends the chunk list.
 pub(super) const TOTALS_BYTES: usize = 48;
 
-/// Zeros between the totals, which end at `end`, and the sum.
+/// The number of zero bytes between the totals, which end at `end`, and the SHA-256.
 pub(super) const fn padding(end: u64) -> usize {
     (end.next_multiple_of(ALIGN_BYTES) - end) as usize
 }

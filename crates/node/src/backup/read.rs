@@ -1,5 +1,4 @@
-//! From bytes to the chunks of a backup. Nothing is believed: every byte is
-//! covered by a checksum of its part and by the sum of all.
+//! Decodes and verifies a backup as a stream. Every byte is covered by a check of its part and by the final SHA-256.
 
 use super::error::BackupError;
 use super::head::{HEAD_BYTES, Head};
@@ -13,22 +12,22 @@ use base::sha256::{SHA256_BYTES, Sha256};
 use bytes::Bytes;
 use journal::checkpoint::{Chunk, Contents};
 
-/// A backup that is being read: it says how many bytes it wants, and is given them.
+/// An incremental backup decoder. The caller passes [`Self::wants`] bytes at a time to [`Self::take`].
 #[derive(Debug)]
 pub struct Reading {
     stage: Stage,
     sum: Sha256,
     read: u64,
-    /// What was listed so far.
+    /// The list of the chunks read so far.
     contents: Option<Contents>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     Head,
-    /// How long the next chunk is; zero behind the last one.
+    /// The length of the next chunk; zero after the last one.
     Length,
-    /// The id of a chunk of so many bytes, and the chunk.
+    /// The id and payload of a chunk of this length.
     Chunk(u32),
     Totals,
     Padding(Totals),
@@ -37,25 +36,25 @@ enum Stage {
     Error(BackupError),
 }
 
-/// What was found.
+/// A decoded part of a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Found {
-    /// The head, the first of all.
+    /// The header, which comes first.
     Head(Head),
     /// The next chunk, in canonical order.
     Chunk(Bytes),
-    /// The end. The file is whole, if no byte follows.
+    /// The end. The file is valid if no byte follows.
     End(Totals),
 }
 
-/// What all chunks come to.
+/// The totals at the end of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Totals {
-    /// How many there are.
+    /// The number of chunks.
     pub chunks: u64,
-    /// Their bytes.
+    /// Their total size.
     pub bytes: u64,
-    /// The id of the checkpoint that they are, equal on every replica.
+    /// The id of the checkpoint that they form, equal on every replica.
     pub id: ChunkId,
     /// The SHA-256 of everything before itself.
     pub sum: [u8; SHA256_BYTES],
@@ -68,13 +67,13 @@ impl Default for Reading {
 }
 
 impl Reading {
-    /// Nothing was read yet.
+    /// Creates a reader at the start of a backup.
     #[must_use]
     pub fn new() -> Self {
         Self { stage: Stage::Head, sum: Sha256::new(), read: 0, contents: None }
     }
 
-    /// How many bytes to give next; none if there is nothing more to read.
+    /// The number of bytes to pass next; zero if there is nothing more to read.
     #[must_use]
     pub const fn wants(&self) -> usize {
         match self.stage {
@@ -88,8 +87,8 @@ impl Reading {
         }
     }
 
-    /// Takes as many bytes as it wants; fewer are the end of the file. What was
-    /// refused once stays refused. Never panics.
+    /// Consumes the number of bytes given by [`Self::wants`]; fewer mean the end of the file. Errors are sticky.
+    /// Never panics.
     pub fn take(&mut self, bytes: &Bytes) -> Result<Option<Found>, BackupError> {
         let taken = self.try_take(bytes);
         if let Err(why) = taken {
@@ -100,7 +99,7 @@ impl Reading {
 
     fn try_take(&mut self, bytes: &Bytes) -> Result<Option<Found>, BackupError> {
         match self.stage {
-            // What it is can be said before its length matters.
+            // Identify the file type before checking the length.
             Stage::Head => drop(Head::decode(bytes)?),
             Stage::Done if !bytes.is_empty() => return Err(BackupError::Long),
             Stage::Done => return Ok(None),
@@ -157,7 +156,7 @@ impl Reading {
         self.contents.iter_mut()
     }
 
-    /// Checked before so much is asked for.
+    /// Bounds the length before the caller is asked to read that many bytes.
     fn check_length(&self, length: u32) -> Result<u32, BackupError> {
         let chunks = self.contents.as_ref().map_or(0, |contents| contents.chunks.len());
         check(length as usize <= CHUNK_BYTES_MAX, "chunk length")?;

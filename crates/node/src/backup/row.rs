@@ -1,5 +1,5 @@
-//! A file of several backups: the directory's first, which says what the others are of, and an
-//! end that says how many there are.
+//! Files that contain several backups: first that of the metadata group, which describes the others, and last a
+//! trailer with their count.
 
 use super::error::BackupError;
 use super::head::HEAD_BYTES;
@@ -14,21 +14,21 @@ use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMSEND";
 
-/// A shard that the directory names.
+/// A shard listed in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardOf {
-    /// The keyspace that it is of.
+    /// The name of its keyspace.
     pub keyspace: String,
-    /// Which of its shards it is, from 0 on.
+    /// Its zero-based number within the keyspace.
     pub number: usize,
     /// The group that replicates it.
     pub group: GroupId,
-    /// Where clients reach those who hold it, best first.
+    /// The client URLs of its replicas, in order of preference.
     pub holders: Vec<String>,
 }
 
-/// The shards of all keyspaces beside `default`, as the one chunk of the directory's backup
-/// says, and whether there are users.
+/// Decodes the single chunk of the metadata group's backup. Returns the shards of all keyspaces except `default`, and
+/// whether there are users.
 pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
     let metadata =
         Metadata::decode(chunk).map_err(|_| BackupError::Damaged { what: "directory" })?;
@@ -39,7 +39,7 @@ pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
     };
     let all = metadata.keyspaces().all().flat_map(|keyspace| {
         keyspace.shards.iter().enumerate().map(|(number, shard)| {
-            // Until it has moved, those have it who had it before.
+            // Until a move completes, the previous holders have the data.
             let holders = shard.holders.iter().map(|holder| holder.node);
             let mut nodes = Vec::from([shard.leader]);
             for node in shard.nodes.iter().copied().chain(holders) {
@@ -54,7 +54,7 @@ pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
     Ok((all.collect(), !metadata.users().is_untouched()))
 }
 
-/// What stands behind the last of so many backups: as long as the head of another one.
+/// Encodes the trailer that follows `count` backups. It has the same length as a backup header.
 #[must_use]
 pub fn end(count: u64) -> Bytes {
     let mut out = Vec::with_capacity(HEAD_BYTES);
@@ -65,7 +65,7 @@ pub fn end(count: u64) -> Bytes {
     out.into()
 }
 
-/// How many backups stand before these bytes, if they are the end and no head.
+/// Returns the number of backups if `bytes` are a trailer and not another header.
 pub fn read_end(bytes: &Bytes) -> Result<Option<u64>, BackupError> {
     if !bytes.starts_with(MAGIC) {
         return Ok(None);

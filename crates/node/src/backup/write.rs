@@ -1,4 +1,4 @@
-//! From a state at rest to the bytes of its backup.
+//! Encodes a state snapshot as a backup stream.
 
 use super::head::{HEAD_BYTES, Head};
 use super::layout::{LISTED_BYTES, TOTALS_BYTES, padding};
@@ -13,19 +13,17 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use journal::checkpoint::{Chunk, Contents};
 
-/// A backup that is being written. Each call makes a chunk at the most; what is
-/// between two calls costs nothing.
+/// An incremental backup encoder. Each call encodes at most one chunk, and no work happens between calls.
 #[derive(Debug)]
 pub struct Writing {
-    /// The same state once more, to see how long its chunks are: a receiver is told
-    /// beforehand, and to make a chunk twice is cheaper than to keep all of them.
+    /// A second copy of the snapshot, to measure it: the receiver needs the size in advance, and encoding each chunk
+    /// twice is cheaper than keeping all of them.
     ahead: Option<Snapshot>,
-    /// Bytes of what was seen ahead.
+    /// Bytes measured so far.
     ahead_bytes: u64,
     snapshot: Snapshot,
     head: Head,
     contents: Contents,
-    /// Bytes so far.
     written: u64,
     stage: Stage,
 }
@@ -34,7 +32,7 @@ pub struct Writing {
 enum Stage {
     Head,
     Chunks,
-    /// A chunk whose length and id were said.
+    /// A chunk whose length and id have been emitted.
     Chunk(Bytes),
     End,
 }
@@ -53,8 +51,7 @@ impl Writing {
         Self { ahead, ahead_bytes, snapshot, head, contents, written, stage: Stage::Head }
     }
 
-    /// Looks at one chunk more. Once all were looked at: the size of the whole
-    /// file, with the sum at its end.
+    /// Measures one more chunk. After the last, returns the size of the whole file including the final SHA-256.
     pub fn measure(&mut self) -> Option<u64> {
         if let Some(chunk) = self.ahead.as_mut().and_then(Snapshot::next_chunk) {
             self.ahead_bytes += (LISTED_BYTES + chunk.len()) as u64;
@@ -65,7 +62,7 @@ impl Writing {
         Some(end + padding(end) as u64 + SHA256_BYTES as u64)
     }
 
-    /// What comes next; nothing once only the sum of all is missing.
+    /// Returns the next part of the file, or `None` when only the final SHA-256 remains.
     pub fn next_part(&mut self) -> Option<Bytes> {
         let (part, stage) = match core::mem::replace(&mut self.stage, Stage::End) {
             Stage::Head => (self.head.encode(), Stage::Chunks),
@@ -91,7 +88,7 @@ impl Writing {
         out.into()
     }
 
-    /// No chunk has no bytes: that says that it was the last one.
+    /// Encodes the totals after a zero length, which marks the end because no chunk is empty.
     fn end(&self) -> Bytes {
         let mut out = vec![0; 4];
         out.put_u64(self.contents.chunks.len() as u64);
@@ -103,8 +100,8 @@ impl Writing {
     }
 }
 
-/// The checkpoint that the backup is, without its chunks. It says nothing of who took
-/// part: whoever begins with it are others.
+/// Describes the backup as a checkpoint, without its chunks. It omits the membership, because a restored cluster has
+/// different members.
 pub(super) const fn contents(head: &Head) -> Contents {
     let Place { ballot, index } = head.place;
     let group = GroupId(head.keyspace.0);

@@ -1,4 +1,4 @@
-//! Why a node does not start.
+//! Errors that prevent a node from starting.
 
 use crate::bootstrap::BootstrapError;
 use alloc::string::String;
@@ -16,7 +16,7 @@ use journal::recover::RecoverError;
 /// the log may have been cut.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BootError {
-    /// The members make no cluster.
+    /// The initial cluster configuration is invalid.
     Bootstrap(BootstrapError),
     /// The identity of the data directory cannot be read.
     Identity(IdentityError),
@@ -31,28 +31,28 @@ pub enum BootError {
         /// The name of the protocol that it was made for, or its number if this
         /// version does not know it.
         is: String,
-        /// The one that was given, if one was.
+        /// The configured protocol, if any.
         given: Option<ProtocolKind>,
     },
     /// The data directory was made for other quorums.
     Quorums {
-        /// Those that it was made for.
+        /// The quorums stored in the data directory.
         is: String,
-        /// Those that were given.
+        /// The configured quorums.
         given: String,
     },
-    /// A group's protocol cannot go on from its log.
+    /// A group's protocol cannot resume from its log.
     Open {
         /// The group.
         group: GroupId,
-        /// Why.
+        /// The protocol's error.
         error: OpenError,
     },
     /// A group's log holds what this version cannot read.
     Log {
         /// The group.
         group: GroupId,
-        /// Where.
+        /// The index of the affected entry.
         index: Index,
         /// What is wrong.
         why: &'static str,
@@ -62,8 +62,7 @@ pub enum BootError {
 }
 
 impl BootError {
-    /// Whether there was no room on the disk for something that a start makes. Nothing
-    /// is lost, and it starts when there is room.
+    /// Whether startup failed because the disk is full. Nothing is lost, and the node starts once there is space.
     #[must_use]
     pub const fn wants_room(&self) -> bool {
         match self {

@@ -1,5 +1,5 @@
-//! From the log of a lane to what each group's protocol finds. A log that lost
-//! something is set aside where there are others to be healed from.
+//! Opens the lane's log at startup and derives each group's stable protocol state. A corrupt log is quarantined if
+//! there are peers to repair it from.
 
 use super::error::BootError;
 use crate::restore::Restored;
@@ -21,32 +21,30 @@ use journal::wal::Options;
 
 const MISSING: &str = "an entry before it is missing";
 
-/// The log that is to be opened.
+/// The parameters for opening the log.
 #[derive(Clone, Copy)]
 pub(crate) struct Log {
-    /// What groups speak whose checkpoint does not say.
+    /// The protocol of groups whose checkpoint does not record one.
     pub(crate) protocol: ProtocolKind,
     pub(crate) segment_bytes: u64,
-    /// The directory had one.
+    /// Whether the data directory had a log before.
     pub(crate) must_exist: bool,
-    /// There are other nodes.
     pub(crate) others: bool,
 }
 
-/// A log that was opened.
 pub(crate) struct Found {
     pub(crate) recovered: Recovered,
     pub(crate) owner: Owner,
     pub(crate) stables: BTreeMap<GroupId, Stable>,
-    /// What the log has of each group that was ever here.
+    /// The incarnation and vote of every group that appears in the log.
     pub(crate) retained_votes: BTreeMap<GroupId, RetainedVote>,
-    /// What was wrong with one before it, which is set aside until the node is whole.
+    /// The corruption of an earlier log, which stays quarantined until the node is repaired.
     pub(crate) healing: Option<String>,
 }
 
 impl Log {
-    /// Opens the log. If it has lost something, and there are others, it is set
-    /// aside, and the groups go on from their checkpoints without their promises.
+    /// Opens the log. If it is corrupt and the node has peers, it is quarantined, and the groups resume from their
+    /// checkpoints without their votes.
     pub(crate) fn open(
         self,
         disk: &mut dyn Disk,
@@ -92,9 +90,8 @@ impl Log {
         Ok(Found { recovered, owner, stables, retained_votes, healing })
     }
 
-    /// Recovers the log. A directory with a log and without an identity was left
-    /// by a first start that did not get far enough to take part in anything: its
-    /// incarnation is taken over.
+    /// Recovers the log. A log without an identity file comes from a first start that crashed before it participated
+    /// in any group; its incarnation is adopted.
     fn recover(
         self,
         disk: &mut dyn Disk,
@@ -115,13 +112,13 @@ impl Log {
     }
 }
 
-/// What is wrong, without the advice for those who are alone.
+/// Strips the advice from an error message: it applies only to nodes without peers.
 fn brief(why: &str) -> &str {
     let whole = |cut| why.split_once(cut).map(|(what, _)| what);
     whole("; restore").or_else(|| whole("; let this node")).unwrap_or(why)
 }
 
-/// Whether something that was durable is gone, and not merely out of reach.
+/// Whether durable data is lost, and not merely inaccessible.
 fn is_damage(why: &BootError) -> bool {
     match why {
         BootError::Recover(why) => matches!(
@@ -133,8 +130,7 @@ fn is_damage(why: &BootError) -> bool {
     }
 }
 
-/// What the log says about a group behind its checkpoint, in the words of the
-/// protocol.
+/// Converts a group's log after its checkpoint into the protocol's stable state.
 fn stable(
     (kind, group): (ProtocolKind, GroupId),
     found: Option<GroupRecovered>,
@@ -145,8 +141,8 @@ fn stable(
     let (base, base_clock) = (state.place, state.clock);
     let empty = Stable { base, base_clock, durable, ..Stable::default() };
     let Some(mut found) = found else {
-        // A log that was begun anew does not reach back to an older checkpoint: it
-        // says so, or it would seem whole if the newest went bad.
+        // A new log does not reach back to the older checkpoint. It must record that, or it would appear complete if
+        // the newest checkpoint became corrupt.
         let stale = Some(base.index).filter(|index| healing && *index > Index::ZERO);
         return Ok(Stable { stale, ..empty });
     };
@@ -159,8 +155,8 @@ fn stable(
     let last = found.entries.keys().next_back().copied();
     let at_base = found.entries.remove(&base.index);
     if !kind.has_gaps() && at_base.is_some_and(|entry| entry.ballot != base.ballot) {
-        // A checkpoint of another node was taken over, and a crash kept the log
-        // from saying so: what it holds behind that place never was chosen.
+        // A checkpoint from another node was installed, and the node crashed before logging that. The entries after
+        // that position were never committed.
         base::sometimes!(LogVoidAtBoot);
         return Ok(Stable { vote, stale: last, ..empty });
     }

@@ -1,4 +1,4 @@
-//! What a node is told, and what its data directory has: that counts, if there is one.
+//! Reconciles the startup options with the identity in the data directory, which takes precedence.
 
 use super::{BootError, BootOptions, Joining};
 use crate::bootstrap::{Bootstrap, QuorumSpec};
@@ -11,8 +11,8 @@ use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
 use journal::identity::{self, Identity, Quorums};
 
-/// How the cluster began. If the directory has a node, the directory says so alone: members may have
-/// joined, left or moved since, and the node must start whatever it is told of the beginning.
+/// Determines the bootstrap record. A stored identity overrides the options: members may have joined, left or moved
+/// since, and the node must start whatever initial cluster it is given.
 pub(super) fn bootstrap(
     known: Option<&Identity>,
     options: &BootOptions,
@@ -30,8 +30,8 @@ pub(super) fn bootstrap(
         .map_err(BootError::Bootstrap)
 }
 
-/// Quorums cannot be changed yet, and to ignore other ones would be a lie. A node that joined was
-/// never told of any.
+/// Rejects quorums that differ from the stored ones: they cannot be changed yet, and ignoring them would mislead the
+/// operator. A node that joined has none stored.
 fn same_quorums(is: &Bootstrap, given: Option<&QuorumSpec>) -> Result<(), BootError> {
     let Some(given) = given.filter(|_| is.joined.is_none()) else { return Ok(()) };
     let given = is.clone().with_quorums(given).map_err(BootError::Bootstrap)?;
@@ -57,7 +57,7 @@ pub(super) fn me(
     }
 }
 
-/// What a cluster says that was there before this node.
+/// The bootstrap record of a node that joins an existing cluster.
 fn of_cluster(joining: &Joining, options: &BootOptions) -> Bootstrap {
     Bootstrap {
         token: options.token.clone(),
@@ -68,7 +68,7 @@ fn of_cluster(joining: &Joining, options: &BootOptions) -> Bootstrap {
     }
 }
 
-/// What the directory has of how its node began.
+/// The bootstrap record stored in the identity file.
 fn of_metadata(known: &Identity, protocol: ProtocolKind) -> Result<Bootstrap, BootError> {
     let identity::Bootstrap { token, members, quorums, joined, .. } = &known.bootstrap;
     let member = |it: &identity::Member| Member {
@@ -94,7 +94,7 @@ fn of_metadata(known: &Identity, protocol: ProtocolKind) -> Result<Bootstrap, Bo
     }
 }
 
-/// The protocol of the directory, or of a new one.
+/// The protocol stored in the data directory, or the configured one if the directory is new.
 fn protocol(
     known: Option<&Identity>,
     given: Option<ProtocolKind>,

@@ -1,4 +1,4 @@
-//! Why no data directory is made of a backup.
+//! Errors from creating a data directory from a backup.
 
 use crate::bootstrap::BootstrapError;
 use crate::job::StateRestoreError;
@@ -9,26 +9,26 @@ use journal::disk::DiskError;
 use journal::identity::IdentityError;
 use journal::recover::RecoverError;
 
-/// Why no directory is made.
+/// Why a backup cannot be imported into a new data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FoundError {
-    /// The members make no cluster.
+    /// The initial cluster configuration is invalid.
     Bootstrap(BootstrapError),
-    /// It would be the cluster that the state was taken from.
+    /// The new cluster would have the same id as the one that the backup came from.
     SameCluster(ClusterId),
-    /// There is something in the directory.
+    /// The data directory is not empty.
     NotEmpty,
-    /// The state is of a keyspace that no group is for.
+    /// The state belongs to no known group.
     Keyspace(KeyspaceId),
-    /// There are other shards of its keyspace, and not this one.
+    /// The backup has other shards of a keyspace, but not this one.
     Missing(GroupId),
-    /// There is no state of the keyspace that is wanted.
+    /// The backup does not contain the requested keyspace.
     Nothing(String),
-    /// The chunks make no state.
+    /// The chunks do not form a valid state.
     State(String),
     /// The disk failed.
     Disk(DiskError),
-    /// The log could not be begun.
+    /// The log could not be created.
     Log(RecoverError),
     /// The identity could not be written.
     Identity(IdentityError),

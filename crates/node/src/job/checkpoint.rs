@@ -1,5 +1,5 @@
-//! From a state at rest to a checkpoint on disk: its chunks, then the manifest
-//! that makes it current at once, then what no kept checkpoint needs any more goes.
+//! The job that writes a snapshot as a checkpoint: it writes the chunks, commits them with the manifest, and removes
+//! obsolete chunks.
 
 use super::outcome::{Outcome, StoredCheckpoint, Wanted};
 use crate::snapshot::Source;
@@ -14,37 +14,35 @@ use journal::checkpoint::{self, Chunk, Contents, Slot};
 use journal::disk::{DiskError, DiskOp};
 use journal::record::Owner;
 
-/// A checkpoint that is being made.
+/// A checkpoint that is being written.
 #[derive(Clone, Debug)]
 pub(crate) struct Checkpoint {
     owner: Owner,
     slot: Slot,
     contents: Contents,
-    /// The chunks of the checkpoint that is in the slot so far; none if what is
-    /// there is of no use.
+    /// The chunks of the slot's previous checkpoint, if that is usable.
     older: Option<Vec<Chunk>>,
     source: Source,
     stage: Stage,
-    /// There was no room for it: what was written of it goes.
+    /// Set when the disk is full: the chunks written so far are then removed.
     full: Option<DiskError>,
-    /// Whether nobody needs it any more. What was written of it stays: chunks of another node's
-    /// checkpoint may be among that, and the next one in this slot removes the rest.
+    /// Set when the checkpoint is no longer needed. The written chunks stay, because chunks fetched from another node
+    /// may be among them; the next checkpoint in this slot removes the rest.
     cancelled: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Debug)]
 enum Stage {
     Chunks,
-    /// Of the deliberate bug `ManifestBeforeChunks`: the last chunk.
+    /// The delayed last chunk of the deliberate bug `ManifestBeforeChunks`.
     Late(DiskOp),
     List,
     Remove(VecDeque<DiskOp>),
 }
 
 impl Checkpoint {
-    /// The state of `source` goes to `slot`, where the older of the two kept
-    /// checkpoints is, with these chunks, if one is kept there. `contents` says of
-    /// what place the new one is, and has no chunks yet.
+    /// Creates a job that writes `source` to `slot`. `older` lists the chunks of the checkpoint retained there, if
+    /// any. `contents` gives the new log position and has no chunks yet.
     pub(crate) fn new(
         owner: Owner,
         (slot, older): (Slot, Option<Vec<Chunk>>),
@@ -55,7 +53,7 @@ impl Checkpoint {
         Self { owner, slot, contents, older, source, stage, full, cancelled }
     }
 
-    /// It ends early if this is set.
+    /// Makes the job end early once `cancelled` is set.
     pub(crate) fn unless(self, cancelled: Arc<AtomicBool>) -> Self {
         Self { cancelled, ..self }
     }
@@ -112,15 +110,14 @@ impl Checkpoint {
         let manifest = checkpoint::manifest_name(*group, self.slot);
         let useless = self.full.is_some() && self.older.is_none();
         if useless && files.iter().any(|(name, _)| *name == manifest) {
-            // First: without its chunks it would be taken for a damaged checkpoint.
+            // Remove the manifest first: without its chunks it would look like a corrupt checkpoint.
             ops.push_front(DiskOp::remove(manifest));
         }
         self.stage = Stage::Remove(ops);
     }
 
-    /// Without room nothing has changed for the checkpoint that is kept in the slot:
-    /// what is not of it goes, so that there is room for the log. What is there
-    /// and not kept goes as well, its manifest first.
+    /// A full disk leaves the slot's retained checkpoint intact. Everything else in the slot is removed to free space
+    /// for the log, including a checkpoint that is not retained (manifest first).
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         let (Stage::Chunks | Stage::List) = self.stage else { return Some(error) };
         if !error.full || self.full.is_some() {
@@ -201,7 +198,7 @@ mod tests {
         assert_eq!(files(&mut disk), before);
     }
 
-    /// Found by a seed of the simulator: a node took over a checkpoint, had no room for
+    /// Found by a seed of the simulator: a node took over a checkpoint, had no space for
     /// the next one of its own, and cleared away the chunks of the one from before, but
     /// not its manifest. Its next start took that for damage.
     #[test]

@@ -1,6 +1,5 @@
-//! From chunks that were fetched to a state, and to a checkpoint that is current:
-//! each chunk is read back and checked, so what becomes the state is what the
-//! disk holds.
+//! The job that installs a fetched checkpoint: it builds the state and writes the manifest. Each chunk is read back
+//! and verified, so the state matches what is on disk.
 
 use super::outcome::{Outcome, StoredCheckpoint, Unfit};
 use super::state_restore::{StateRestore, StateRestoreError};
@@ -13,7 +12,7 @@ use journal::checkpoint::{self, Chunk, Contents, Slot};
 use journal::disk::{DiskError, DiskOp};
 use journal::record::Owner;
 
-/// A checkpoint that is being taken over.
+/// A checkpoint that is being installed.
 #[derive(Debug)]
 pub(crate) struct Install {
     owner: Owner,
@@ -35,7 +34,7 @@ enum State {
 }
 
 impl Install {
-    /// All chunks of `contents` are in `slot`, as far as names tell.
+    /// Expects a file for each chunk of `contents` in `slot`; their content is not yet verified.
     pub(crate) fn new(owner: Owner, slot: Slot, contents: Contents) -> Self {
         let state = State::Building(StateRestore::new(contents.group));
         Self { owner, slot, contents, read: 0, damaged: Vec::new(), state }

@@ -1,4 +1,4 @@
-//! What comes of a job, for the lane.
+//! The results that background jobs report to the lane.
 
 use super::state_restore::StateRestoreError;
 use crate::keyspace::NewKeyspace;
@@ -13,10 +13,10 @@ use cluster::plan::PlanError;
 use journal::checkpoint::{Chunk, Contents, Slot};
 use journal::disk::DiskError;
 
-/// What came of a job.
+/// The result of a job.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
-    /// The log's files are as it wanted.
+    /// Log file maintenance is complete.
     Maintenance,
     /// A checkpoint is on disk and current.
     Checkpoint(StoredCheckpoint),
@@ -24,37 +24,36 @@ pub(crate) enum Outcome {
     Cancelled(GroupId),
     /// A chunk for `to`; nothing if it cannot be read any more.
     Loaded { group: GroupId, to: NodeId, id: ChunkId, plain: Option<Bytes> },
-    /// The chunks that are not here.
+    /// The chunks that are missing from the local disk.
     Surveyed { group: GroupId, lacking: Vec<Chunk> },
-    /// A chunk is on disk, or was not what its name says.
+    /// A fetched chunk was written, or (unless `good`) did not match its id.
     Saved { group: GroupId, chunk: Chunk, good: bool },
-    /// A state was built, and its checkpoint is current; or these chunks must be
-    /// fetched again; or nothing can be made of them.
+    /// A fetched checkpoint was installed, or could not be.
     Installed { group: GroupId, result: Result<(StoredCheckpoint, Box<Machine>), Unfit> },
-    /// There was no room on the disk: nothing that counts has changed.
+    /// The disk is full. No retained data has changed.
     NoRoom { wanted: Wanted, why: DiskError },
-    /// This node is non-voting no more.
+    /// This node may vote again.
     VoteRegained,
-    /// This node is whole again.
+    /// This node's repair is complete.
     Healed,
-    /// Groups that are no more have no checkpoints any more.
+    /// The checkpoints of these removed groups are deleted.
     Cleared(BTreeSet<GroupId>),
-    /// The shards of a new keyspace have their places, or there are none for them.
+    /// The placement of a new keyspace's shards, or why there is none.
     Planned { id: RequestId, new: NewKeyspace, placed: Result<Vec<Placed>, PlanError> },
-    /// These shards should be elsewhere, or have another leader.
+    /// These shards should move or change their leader.
     Balanced(Vec<(GroupId, Placed)>),
-    /// There is nothing to tell.
+    /// There is nothing to report.
     Nothing,
 }
 
-/// What found no room.
+/// The write that failed because the disk was full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wanted {
     /// A file of the log.
     Maintenance,
     /// A checkpoint of a group; what was written of it is removed.
     Checkpoint(GroupId),
-    /// A chunk of another node.
+    /// A chunk fetched from another node.
     Save(GroupId),
     /// The manifest that makes another node's checkpoint current.
     Install(GroupId),
@@ -63,17 +62,15 @@ pub(crate) enum Wanted {
 /// A checkpoint on this node's disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct StoredCheckpoint {
-    /// What it holds.
     pub(crate) contents: Contents,
-    /// Where it is.
     pub(crate) slot: Slot,
 }
 
-/// Why fetched chunks make no state.
+/// Why fetched chunks do not form a state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Unfit {
-    /// These are damaged or gone.
+    /// These chunks are corrupt or missing.
     Damaged(Vec<Chunk>),
-    /// All are whole, and this version cannot read them.
+    /// All chunks are intact, but this version cannot decode them.
     Unreadable(StateRestoreError),
 }

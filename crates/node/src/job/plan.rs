@@ -1,5 +1,4 @@
-//! Where shards go: thought about beside everything else, for with many nodes and shards it
-//! takes a while.
+//! The job that computes shard placement. It runs in the background because it is slow with many nodes and shards.
 
 use super::outcome::Outcome;
 use crate::keyspace::NewKeyspace;
@@ -8,27 +7,27 @@ use base::{GroupId, RequestId};
 use cluster::place::{Node, Placed};
 use cluster::plan::{PlanError, plan};
 
-/// Something to think about.
+/// The input of a placement job.
 #[derive(Clone, Debug)]
 pub(crate) struct Planning {
-    /// The voters, and who of them is to hold something.
+    /// The voters, and whether each may hold shards.
     pub(crate) nodes: Vec<Node>,
     pub(crate) wanted: Places,
 }
 
-/// What is to get its place.
+/// The shards to place.
 #[derive(Clone, Debug)]
 pub(crate) enum Places {
     /// The shards of a new keyspace.
     New {
-        /// Who waits for it.
+        /// The request that waits for the result.
         id: RequestId,
         new: NewKeyspace,
-        /// The shards that are there already.
+        /// The existing shards.
         there: Vec<Placed>,
         replicas: usize,
     },
-    /// The shards that are there: those of keyspaces that want as many replicas together.
+    /// The existing shards, grouped by replication factor.
     There(Vec<(usize, Vec<(GroupId, Placed)>)>),
 }
 
@@ -42,7 +41,7 @@ impl Planning {
             }
             Places::There(all) => {
                 let changes = all.into_iter().flat_map(|(replicas, shards)| {
-                    // Where there is no plan everything stays where it is.
+                    // If no plan exists, no shard moves.
                     changes(&nodes, &shards, replicas).unwrap_or_default()
                 });
                 Outcome::Balanced(changes.collect())
@@ -61,11 +60,11 @@ fn place(
     let new = core::iter::repeat_n(Placed::default(), count);
     let all: Vec<Placed> = there.into_iter().chain(new).collect();
     let mut planned = plan(nodes, &all, replicas)?.shards;
-    // What is there stays where it is.
+    // Existing shards do not move.
     Ok(planned.split_off(old.min(planned.len())))
 }
 
-/// The shards that should be elsewhere, or be led by another one of those who hold them.
+/// The shards that should move or transfer leadership to another of their replicas.
 fn changes(
     nodes: &[Node],
     shards: &[(GroupId, Placed)],

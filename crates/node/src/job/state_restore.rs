@@ -1,4 +1,4 @@
-//! A group's state, restored from chunks.
+//! Rebuilds a group's state from checkpoint chunks.
 
 use crate::machine::Machine;
 use crate::metadata::Metadata;
@@ -8,27 +8,25 @@ use bytes::Bytes;
 use core::fmt;
 use service::state::{Restore, RestoreError};
 
-/// A state that is put together from chunks.
+/// A state that is being rebuilt from chunks.
 #[derive(Debug)]
 pub(crate) enum StateRestore {
-    /// The directory.
+    /// The metadata group.
     Metadata(Option<Metadata>),
     /// A shard.
     Service(KeyspaceId, Restore),
 }
 
-/// Why chunks make no state.
+/// Why chunks do not form a valid state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum StateRestoreError {
-    /// Of the directory.
+    /// The metadata group's state cannot be decoded.
     Metadata(CodecError),
-    /// Of a service.
+    /// A service's state cannot be decoded.
     Service(RestoreError),
-    /// The state is that of another place of the log.
+    /// The state is at the wrong log index.
     Place {
-        /// Where it should be.
         expected: Index,
-        /// Where it is.
         got: Index,
     },
 }
@@ -44,7 +42,6 @@ impl fmt::Display for StateRestoreError {
 }
 
 impl StateRestore {
-    /// Nothing yet, of this group.
     pub(crate) fn new(group: GroupId) -> Self {
         match group {
             GroupId::METADATA => Self::Metadata(None),
@@ -55,7 +52,7 @@ impl StateRestore {
         }
     }
 
-    /// The next chunk, in canonical order.
+    /// Adds the next chunk, in canonical order.
     pub(crate) fn add(&mut self, chunk: &Bytes) -> Result<(), StateRestoreError> {
         match self {
             Self::Metadata(metadata) => {

@@ -1,4 +1,4 @@
-//! Chunks on their way between nodes: read for a peer, looked for, kept.
+//! The jobs of a checkpoint transfer: reading a chunk for a peer, finding missing chunks, and saving a fetched chunk.
 
 use super::outcome::Outcome;
 use alloc::collections::BTreeMap;
@@ -11,14 +11,14 @@ use journal::checkpoint::{self, Chunk, Slot};
 use journal::disk::DiskOp;
 use journal::record::Owner;
 
-/// A chunk is read for another node.
+/// Reads a chunk for another node.
 #[derive(Clone, Debug)]
 pub(crate) struct Load {
     pub(crate) owner: Owner,
     pub(crate) group: GroupId,
     pub(crate) slot: Slot,
     pub(crate) chunk: Chunk,
-    /// Who wants it.
+    /// The requesting node.
     pub(crate) to: NodeId,
     pub(crate) plain: Option<Bytes>,
     pub(crate) begun: bool,
@@ -40,7 +40,7 @@ impl Load {
     }
 }
 
-/// Which chunks of a checkpoint are in a slot already?
+/// Finds the chunks of a checkpoint that a slot lacks.
 #[derive(Clone, Debug)]
 pub(crate) struct ChunkSearch {
     pub(crate) group: GroupId,
@@ -72,14 +72,14 @@ impl ChunkSearch {
     }
 }
 
-/// A chunk of another node is kept.
+/// Verifies and writes a chunk fetched from another node.
 #[derive(Clone, Debug)]
 pub(crate) struct Save {
     pub(crate) owner: Owner,
     pub(crate) group: GroupId,
     pub(crate) slot: Slot,
     pub(crate) chunk: Chunk,
-    /// What came; taken when it is written.
+    /// The received payload; taken when it is written.
     pub(crate) plain: Option<Bytes>,
     pub(crate) good: bool,
 }

@@ -1,4 +1,4 @@
-//! The best that several data directories hold together.
+//! Selects the most up-to-date state of each group from several data directories.
 
 use super::copy::{self, Copy};
 use super::report::{Chosen, RescueError};
@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use base::GroupId;
 use consensus::kind::ProtocolKind;
 
-/// The best of what they hold, which the new cluster would go on with.
+/// Reports the state with which each shard of the new cluster would start.
 pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
     let best = Best::of(survivors)?;
     let held = |group| best.groups.get(&group).and_then(|(node, copy)| copy.held(node));
@@ -35,9 +35,9 @@ pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
     Ok(all)
 }
 
-/// Of each group the best that all of them hold together, and whose it is.
+/// The most up-to-date state of each group, with the name of the node that it came from.
 pub(super) struct Best {
-    /// What the cluster was made with.
+    /// The cluster's initial protocol.
     pub(super) protocol: ProtocolKind,
     pub(super) groups: BTreeMap<GroupId, (String, Copy)>,
 }

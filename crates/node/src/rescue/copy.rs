@@ -1,4 +1,4 @@
-//! One group as one data directory has it, and the best of several.
+//! One data directory's copy of a group, and the merging of several copies.
 
 use super::report::{Held, RescueError};
 use crate::keyspace::ServiceKind;
@@ -13,23 +13,22 @@ use consensus::contract::Stable;
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
 
-/// A state, and the log behind it: chosen or not, for the only one that is left it counts.
+/// A checkpointed state and the log after it. In a rescue, uncommitted entries count too.
 #[derive(Clone, Debug)]
 pub(super) struct Copy {
-    /// What its group speaks.
     pub(super) protocol: ProtocolKind,
     machine: Machine,
     place: Place,
     clock: u64,
-    /// Whether it was there when its group began, or has got something since. Who was added to a group and has
-    /// got nothing yet does not know what that held.
+    /// Whether the replica was an initial member or has received the group's state since. A newly added replica that
+    /// has received nothing does not know what the group held.
     knows: bool,
-    /// Under which ballot each was accepted last.
+    /// The entries, each with the ballot under which it was last accepted.
     entries: Vec<(Ballot, Entry)>,
 }
 
 impl Copy {
-    /// Of a group that speaks `protocol` unless its state says otherwise.
+    /// `protocol` applies unless the checkpoint records another.
     pub(super) fn new(
         group: GroupId,
         protocol: ProtocolKind,
@@ -46,7 +45,7 @@ impl Copy {
         Self { protocol, machine, place, clock, knows, entries }
     }
 
-    /// Nothing, of a group of which nothing is left.
+    /// An empty state, for a group of which no copy survived.
     pub(super) fn empty(group: GroupId, service: ServiceKind, protocol: ProtocolKind) -> Self {
         let mut machine = Machine::new(group, service);
         let index = machine.applied().next();
@@ -55,7 +54,7 @@ impl Copy {
         Self { protocol, machine, place, clock: 0, knows: false, entries: Vec::new() }
     }
 
-    /// Where it ends; the order is the one that decides elections.
+    /// The last log position, ordered as in elections.
     fn last(&self) -> Place {
         let last = self.entries.last();
         last.map_or(self.place, |(ballot, entry)| Place { ballot: *ballot, index: entry.index })
@@ -74,7 +73,7 @@ impl Copy {
         self.place.index == Index::ZERO
     }
 
-    /// What it holds, if it knows.
+    /// Summarises the state, unless the replica never received any.
     pub(super) fn held(&self, node: &str) -> Option<Held> {
         let state = self.machine.service().filter(|_| self.knows || !self.is_untouched())?;
         Some(Held {
@@ -104,9 +103,9 @@ impl Copy {
     }
 }
 
-/// The best that these copies hold together, and whose most of it is. One of them has all that
-/// they have, by the rule of elections; but where each place of the log is decided for itself, each
-/// is taken from whoever accepted it last.
+/// Returns the most up-to-date state and the node that supplied most of it. Without gaps, the election rule picks one
+/// copy. Where each index is decided separately, each entry comes from the copy that accepted it under the highest
+/// ballot.
 pub(super) fn best(copies: &[(&str, &Copy)]) -> Result<Option<(String, Copy)>, RescueError> {
     let Some((node, longest)) = copies.iter().max_by_key(|(_, copy)| copy.last()) else {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! The data directory of a cluster of one node that goes on with what was chosen.
+//! Creates the data directory of a single-node cluster from the surviving states.
 
 use super::best::Best;
 use super::copy::Copy;
@@ -25,7 +25,7 @@ use journal::disk::Disk;
 use journal::identity;
 use journal::record::Owner;
 
-/// Fills `disk`, which is empty, with the best that these hold.
+/// Fills the empty `disk` with the most up-to-date states of `survivors`.
 pub fn make(
     disk: &mut dyn Disk,
     survivors: &[Survivor],
@@ -52,7 +52,7 @@ pub fn make(
     let mut copies = best.groups;
     for keyspace in metadata.keyspaces().all() {
         for shard in &keyspace.shards {
-            // Of one that nobody has clients may have seen revisions too.
+            // Clients may also have seen revisions of a shard of which no copy survived.
             let none =
                 || (String::new(), Copy::empty(shard.group, keyspace.service, keyspace.protocol));
             copies.entry(shard.group).or_insert_with(none);
@@ -66,7 +66,7 @@ pub fn make(
             continue; // it was deleted, or is of no keyspace that is known
         }
         let service = metadata.keyspaces().of_shard(group).map(|keyspace| keyspace.service);
-        // What begins anew begins with something: a checkpoint of nothing is no checkpoint.
+        // A checkpoint at index zero does not count as one, so an unused group starts at the next index.
         let copy = match copy.is_untouched() {
             true => Copy::empty(group, service.unwrap_or_default(), copy.protocol),
             false => copy,
@@ -95,7 +95,7 @@ pub fn make(
     Ok(Rescued { cluster, node })
 }
 
-/// Writes the checkpoint of one group.
+/// Writes the chunks of one group's checkpoint.
 fn keep(
     disk: &mut dyn Disk,
     owner: &Owner,

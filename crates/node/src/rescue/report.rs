@@ -1,4 +1,4 @@
-//! What is wanted of a rescue, what comes of it, and why it does not.
+//! The options, results and errors of a rescue.
 
 use crate::bootstrap::MemberSpec;
 use crate::found::FoundError;
@@ -8,20 +8,20 @@ use core::fmt;
 use journal::disk::DiskError;
 use journal::identity::IdentityError;
 
-/// Who the only member of the new cluster is.
+/// The configuration of the new single-node cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RescueOptions {
     /// Its name and where other nodes will reach it.
     pub member: MemberSpec,
-    /// How far revisions go on above the newest that is known.
+    /// How far to advance revisions beyond the newest known one.
     pub raise: u64,
     /// The size of a segment of the log, in bytes.
     pub segment_bytes: u64,
-    /// Draws the ids of cluster and node, and the life of the new directory.
+    /// Seeds the cluster id, the node id and the incarnation of the new data directory.
     pub seed: u64,
 }
 
-/// Of one keyspace, or shard of one, the copy that the new cluster goes on with.
+/// The copy of one shard with which the new cluster starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Chosen {
     /// The name of the keyspace.
@@ -30,18 +30,18 @@ pub struct Chosen {
     pub shard: usize,
     /// Its group.
     pub group: GroupId,
-    /// What there is of it; nothing if no directory holds any of it: then it begins empty.
+    /// The surviving state. `None` if no data directory has any: the shard then starts empty.
     pub held: Option<Held>,
 }
 
-/// What a copy holds.
+/// A summary of a surviving copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Held {
-    /// Whose it is, by its name.
+    /// The name of the node that it came from.
     pub node: String,
     /// The last entry of its log.
     pub index: Index,
-    /// The term of that.
+    /// The term of that entry.
     pub term: u64,
     /// Its newest revision.
     pub revision: Revision,
@@ -49,7 +49,7 @@ pub struct Held {
     pub keys: u64,
 }
 
-/// What was made.
+/// The ids of the new cluster and its member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rescued {
     /// The new cluster.
@@ -58,24 +58,24 @@ pub struct Rescued {
     pub node: NodeId,
 }
 
-/// Why nothing was made of what there is.
+/// Why a rescue failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RescueError {
-    /// No directory was named.
+    /// No data directory was given.
     Nobody,
-    /// The directory is of no node.
+    /// The data directory has no identity file.
     Empty,
-    /// Whose it is cannot be read.
+    /// The identity file cannot be read.
     Identity(IdentityError),
     /// This version does not know the protocol with this number.
     Protocol(u8),
-    /// They are of different clusters.
+    /// The data directories belong to different clusters.
     Strangers(ClusterId, ClusterId),
-    /// What it holds cannot be read.
+    /// A checkpoint or the log cannot be read.
     Unreadable(String),
-    /// No directory has the members of the cluster.
+    /// No copy of the metadata group lists any members.
     NoDirectory,
-    /// The new directory cannot be made.
+    /// The new data directory cannot be created.
     Found(FoundError),
 }
 

@@ -1,4 +1,4 @@
-//! What the data directory of one node holds that does not run.
+//! Reads the data directory of a stopped node without modifying it.
 
 use super::copy::Copy;
 use super::report::RescueError;
@@ -12,7 +12,7 @@ use journal::disk::Disk;
 use journal::disk_view::DiskView;
 use journal::identity;
 
-/// What a data directory holds.
+/// The contents of a surviving data directory.
 #[derive(Debug)]
 pub struct Survivor {
     pub(super) name: String,
@@ -35,14 +35,14 @@ impl Survivor {
         self.cluster
     }
 
-    /// What is wrong with its log, if something is: then only its checkpoints count.
+    /// The corruption in its log, if any. In that case only its checkpoints are used.
     #[must_use]
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
     }
 }
 
-/// Looks at the data directory of a node that does not run. Nothing on it changes.
+/// Reads the data directory of a stopped node without modifying it.
 pub fn look(disk: &mut dyn Disk, segment_bytes: u64) -> Result<Survivor, RescueError> {
     let mut disk = DiskView::new(disk);
     let known =

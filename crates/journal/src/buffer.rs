@@ -38,9 +38,9 @@ impl Buffer {
         self.queue.front().map(Record::stored_bytes)
     }
 
-    /// Removes the oldest record if it fits into `room` bytes.
-    fn pop_within(&mut self, room: usize) -> Option<Record> {
-        self.next_bytes().filter(|bytes| *bytes <= room)?;
+    /// Removes the oldest record if it fits into `free_bytes` bytes.
+    fn pop_within(&mut self, free_bytes: usize) -> Option<Record> {
+        self.next_bytes().filter(|bytes| *bytes <= free_bytes)?;
         let record = self.queue.pop_front()?;
         self.bytes -= record.stored_bytes();
         Some(record)
@@ -58,7 +58,7 @@ pub(crate) struct Tail {
 
 /// Encoded records that one operation writes.
 #[derive(Debug, Default)]
-pub(crate) struct Batch {
+pub(crate) struct WriteBatch {
     /// The buffers to write, in order.
     pub(crate) parts: Vec<Bytes>,
     /// The total size of `parts`.
@@ -66,35 +66,35 @@ pub(crate) struct Batch {
     /// The highest LSN in the batch.
     pub(crate) last: Lsn,
     /// The highest LSN of a record other than a watermark record, if any.
-    pub(crate) last_wanted: Option<Lsn>,
+    pub(crate) last_data: Option<Lsn>,
     /// The `durable` that its records carry.
     pub(crate) durable: Lsn,
 }
 
-impl Batch {
-    /// Encodes as many records from `buffer` as fit into one disk operation and into `room` bytes, and calls `note`
+impl WriteBatch {
+    /// Encodes as many records from `buffer` as fit into one disk operation and into `free_bytes` bytes, and calls `note`
     /// for each. Headers are encoded once, at this last moment, so that they carry the newest `durable`.
     pub(crate) fn fill(
         buffer: &mut Buffer,
         tail: &mut Tail,
         durable: Lsn,
         seal: &Seal,
-        room: usize,
+        free_bytes: usize,
         note: &mut dyn FnMut(&Record),
     ) -> Self {
         let mut batch = Self { durable, last: tail.lsn, ..Self::default() };
         // Most bodies are small and are copied into this one allocation.
-        let mut scratch = Vec::with_capacity(buffer.bytes.min(room).min(SCRATCH_BYTES));
-        let room = room.min(DISK_OP_BYTES_MAX);
-        while let Some(record) = buffer.pop_within(room - batch.bytes) {
+        let mut scratch = Vec::with_capacity(buffer.bytes.min(free_bytes).min(SCRATCH_BYTES));
+        let free_bytes = free_bytes.min(DISK_OP_BYTES_MAX);
+        while let Some(record) = buffer.pop_within(free_bytes - batch.bytes) {
             let durable = base::mutant!(TornWriteTakenForDamage, durable, tail.lsn);
             let link = Link { lsn: tail.lsn.next(), durable, prev_hash: tail.hash };
             tail.hash = encode_header(&record, &link, seal, &mut scratch);
             tail.lsn = link.lsn;
             batch.last = link.lsn;
             note(&record);
-            if !record.kind.is_witness() {
-                batch.last_wanted = Some(link.lsn);
+            if !record.kind.is_watermark() {
+                batch.last_data = Some(link.lsn);
             }
             batch.bytes += record.stored_bytes();
             batch.push_body(record.body, &mut scratch);

@@ -91,8 +91,7 @@ mod tests {
         assert_eq!(spans.iter().map(|(start, end)| end - start).sum::<usize>(), content.len() - 8);
     }
 
-    /// What an earlier use of the file left is not rewritten: only a header of this
-    /// generation, and what stands before it, is.
+    /// Only bytes up to the last header of this generation are zeroed, not the rest of a recycled file.
     #[test]
     fn what_another_generation_left_stays() {
         let mut rest = vec![1u8; DISK_OP_BYTES_MAX + 4096];

@@ -122,7 +122,7 @@ pub trait Disk {
     fn list(&mut self) -> Result<Vec<(String, u64)>, DiskError> {
         match self.perform(DiskOp::LIST) {
             DiskDone::Listed(files) => Ok(files),
-            other => Err(unfit("list", "", other)),
+            other => Err(into_error("list", "", other)),
         }
     }
 
@@ -143,7 +143,7 @@ pub trait Disk {
                     read += bytes.len();
                     parts.push(bytes);
                 }
-                other => return Err(unfit("read", file, other)),
+                other => return Err(into_error("read", file, other)),
             }
         }
         // Most reads are one operation, whose bytes need not be copied.
@@ -154,12 +154,12 @@ pub trait Disk {
     fn sync(&mut self, op: DiskOp) -> Result<(), DiskError> {
         match self.perform(op) {
             DiskDone::Synced => Ok(()),
-            other => Err(unfit("write", "", other)),
+            other => Err(into_error("write", "", other)),
         }
     }
 }
 
-fn unfit(verb: &str, file: &str, done: DiskDone) -> DiskError {
+fn into_error(verb: &str, file: &str, done: DiskDone) -> DiskError {
     match done {
         DiskDone::Failed(error) => error,
         _ => DiskError {

@@ -8,14 +8,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-pub(crate) struct File {
+pub(crate) struct SegmentFile {
     pub(crate) name: String,
     pub(crate) number: u64,
     pub(crate) size: u64,
 }
 
 /// Where the readable log ends.
-pub(crate) struct End {
+pub(crate) struct LogEnd {
     pub(crate) file: String,
     /// The usable size of the file.
     pub(crate) size: u64,
@@ -23,22 +23,22 @@ pub(crate) struct End {
 }
 
 /// The log files of a lane, all synced.
-pub(crate) struct Settled {
+pub(crate) struct LogFiles {
     /// The content of the floor file, if it exists.
     pub(crate) floor: Option<Bytes>,
     /// The segment files, sorted by number.
-    pub(crate) segments: Vec<File>,
+    pub(crate) segments: Vec<SegmentFile>,
 }
 
 /// Lists the lane's files and syncs each. A crashed process may have left data in the page cache only, and recovery
 /// must not take that for durable.
-pub(crate) fn settle(disk: &mut dyn Disk, lane: u16) -> Result<Settled, DiskError> {
+pub(crate) fn list_and_sync(disk: &mut dyn Disk, lane: u16) -> Result<LogFiles, DiskError> {
     let listed = disk.list()?;
-    let mut segments: Vec<File> = listed
+    let mut segments: Vec<SegmentFile> = listed
         .iter()
         .filter_map(|(name, size)| {
             let number = segment::number_of(lane, name)?;
-            Some(File { name: name.clone(), number, size: *size })
+            Some(SegmentFile { name: name.clone(), number, size: *size })
         })
         .collect();
     segments.sort_by_key(|file| file.number);
@@ -50,5 +50,5 @@ pub(crate) fn settle(disk: &mut dyn Disk, lane: u16) -> Result<Settled, DiskErro
         base::mutant!(PageCacheBelieved, disk.sync(sync)?, ());
     }
     let floor = floor_bytes.map(|bytes| disk.read(&floor, bytes)).transpose()?;
-    Ok(Settled { floor, segments })
+    Ok(LogFiles { floor, segments })
 }

@@ -4,7 +4,7 @@
 //! It summarises all records before the start, except entries: a vote must outlive the segment it was written in.
 
 use crate::record::Owner;
-use crate::reserved::{Opened, open, put_owner, take_owner};
+use crate::reserved::{CheckedFile, open, put_owner, take_owner};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -32,12 +32,12 @@ pub(crate) struct Floor {
     /// Everything up to here was durable when this was written.
     pub(crate) durable: Lsn,
     /// A summary per group of the records before `first`.
-    pub(crate) groups: BTreeMap<GroupId, Summary>,
+    pub(crate) groups: BTreeMap<GroupId, GroupSummary>,
 }
 
 /// The combined effect of a range of one group's records, without its entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Summary {
+pub(crate) struct GroupSummary {
     /// The replica's incarnation. Records of earlier incarnations are ignored.
     pub(crate) incarnation: Incarnation,
     pub(crate) era: Era,
@@ -47,7 +47,7 @@ pub(crate) struct Summary {
     pub(crate) released: Index,
 }
 
-impl Summary {
+impl GroupSummary {
     pub(crate) const fn new(incarnation: Incarnation, era: Era) -> Self {
         Self { incarnation, era, vote: None, base: None, released: Index::ZERO }
     }
@@ -74,7 +74,7 @@ impl Default for Floor {
 }
 
 /// The result of decoding a floor file.
-pub(crate) enum FoundFloor {
+pub(crate) enum DecodedFloor {
     Good { owner: Owner, lane: u16, floor: Floor },
     Newer { what: &'static str, got: u64 },
     Bad(CodecError),
@@ -106,7 +106,7 @@ pub(crate) fn encode(owner: &Owner, lane: u16, floor: &Floor) -> Bytes {
     out.into()
 }
 
-fn put_summary(summary: &Summary, out: &mut Vec<u8>) {
+fn put_summary(summary: &GroupSummary, out: &mut Vec<u8>) {
     out.put_u64(summary.incarnation.0);
     out.put_u64(summary.era.0);
     out.put_u64(summary.released.0);
@@ -129,14 +129,14 @@ fn put_ballot(ballot: Ballot, out: &mut Vec<u8>) {
 }
 
 /// Decodes a floor file. Never panics.
-pub(crate) fn decode(content: &Bytes) -> FoundFloor {
-    parse(content).unwrap_or_else(FoundFloor::Bad)
+pub(crate) fn decode(content: &Bytes) -> DecodedFloor {
+    parse(content).unwrap_or_else(DecodedFloor::Bad)
 }
 
-fn parse(content: &Bytes) -> Result<FoundFloor, CodecError> {
+fn parse(content: &Bytes) -> Result<DecodedFloor, CodecError> {
     let mut reader = match open(MAGIC, content)? {
-        Opened::Fields(reader) => reader,
-        Opened::Newer { what, got } => return Ok(FoundFloor::Newer { what, got }),
+        CheckedFile::Fields(reader) => reader,
+        CheckedFile::Newer { what, got } => return Ok(DecodedFloor::Newer { what, got }),
     };
     let owner = take_owner(&mut reader)?;
     let lane = reader.u16()?;
@@ -157,11 +157,11 @@ fn parse(content: &Bytes) -> Result<FoundFloor, CodecError> {
         floor.groups.insert(group, summary);
     }
     reader.finish()?;
-    Ok(FoundFloor::Good { owner, lane, floor })
+    Ok(DecodedFloor::Good { owner, lane, floor })
 }
 
-fn summary(reader: &mut Reader) -> Result<Summary, CodecError> {
-    let mut summary = Summary::new(Incarnation(reader.u64()?), Era(reader.u64()?));
+fn summary(reader: &mut Reader) -> Result<GroupSummary, CodecError> {
+    let mut summary = GroupSummary::new(Incarnation(reader.u64()?), Era(reader.u64()?));
     summary.released = Index(reader.u64()?);
     let flags = reader.u8()?;
     if flags & !(FLAG_VOTE | FLAG_BASE) != 0 {
@@ -194,8 +194,8 @@ mod tests {
         let vote = Some((Ballot::new(9, NodeId(2)), Bytes::from("a promise")));
         let base = Some((Index(7), Ballot::new(8, NodeId(1))));
         let with = |vote, base| {
-            let none = Summary::new(Incarnation(3), Era(1));
-            Summary { vote, base, released: Index(5), ..none }
+            let none = GroupSummary::new(Incarnation(3), Era(1));
+            GroupSummary { vote, base, released: Index(5), ..none }
         };
         let groups = [(0, with(None, None)), (1, with(vote, None)), (2, with(None, base))];
         Floor {
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn what_is_encoded_is_decoded() {
         for floor in [floor(), Floor::default()] {
-            let FoundFloor::Good { owner: whose, lane, floor: read } =
+            let DecodedFloor::Good { owner: whose, lane, floor: read } =
                 decode(&encode(&owner(), 7, &floor))
             else {
                 panic!("not good")
@@ -226,14 +226,14 @@ mod tests {
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.to_vec();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(matches!(decode(&bytes.into()), FoundFloor::Bad(_)), "bit {bit}");
+            assert!(matches!(decode(&bytes.into()), DecodedFloor::Bad(_)), "bit {bit}");
         }
         for cut in 0..whole.len() {
-            assert!(matches!(decode(&whole.slice(..cut)), FoundFloor::Bad(_)), "cut at {cut}");
+            assert!(matches!(decode(&whole.slice(..cut)), DecodedFloor::Bad(_)), "cut at {cut}");
         }
     }
 
-    /// What has a good checksum reaches the code behind it.
+    /// A valid checksum lets arbitrary input reach the parser.
     #[test]
     fn any_fields_are_read_or_refused() {
         let whole = encode(&owner(), 7, &floor());
@@ -247,8 +247,8 @@ mod tests {
             bytes.truncate(prng.below(2 * bytes.len() as u64) as usize);
             let crc = crc32c(&bytes).to_le_bytes();
             bytes.extend_from_slice(&crc);
-            if let FoundFloor::Good { owner, lane, floor } = decode(&bytes.clone().into()) {
-                // What nobody looks at, as in every file: the format and what is reserved.
+            if let DecodedFloor::Good { owner, lane, floor } = decode(&bytes.clone().into()) {
+                // As in every file, the format and reserved fields are ignored.
                 bytes[8..16].copy_from_slice(&whole[8..16]);
                 let end = bytes.len() - 4;
                 assert_eq!(encode(&owner, lane, &floor)[..end], bytes[..end]);
@@ -266,7 +266,7 @@ mod tests {
             bytes[end..].copy_from_slice(&crc);
             let found = decode(&bytes.into());
             assert!(
-                matches!(found, FoundFloor::Newer { what: it, got: 9 } if it == what),
+                matches!(found, DecodedFloor::Newer { what: it, got: 9 } if it == what),
                 "{what}"
             );
         }

@@ -2,11 +2,11 @@
 
 use crate::buffer::Tail;
 use crate::disk::DiskError;
-use crate::floor::{Floor, Summary};
+use crate::floor::{Floor, GroupSummary};
 use crate::record::{Found, Link, Record, RecordKind, Seal, decode};
 use crate::segment_index::SegmentIndex;
 use crate::slot;
-use crate::stretch::Stretches;
+use crate::window::WindowReader;
 use alloc::collections::BTreeMap;
 use base::{Ballot, Era, GroupId, Incarnation, Index, Lsn};
 use bytes::Bytes;
@@ -84,9 +84,9 @@ impl GroupRecovered {
         self.below = below.map(|(first, last)| (first.max(index.next()), last));
     }
 
-    /// Stores an entry, unless it is below the checkpoint index `held`.
-    fn put(&mut self, index: Index, entry: RecoveredEntry, held: Option<&Index>) {
-        if held.is_some_and(|held| index < *held) {
+    /// Stores an entry, unless it is below the checkpoint index `checkpointed`.
+    fn put(&mut self, index: Index, entry: RecoveredEntry, checkpointed: Option<&Index>) {
+        if checkpointed.is_some_and(|checkpointed| index < *checkpointed) {
             return self.skip(index);
         }
         self.entries.insert(index, entry);
@@ -105,9 +105,9 @@ impl GroupRecovered {
     }
 }
 
-impl From<&Summary> for GroupRecovered {
-    fn from(summary: &Summary) -> Self {
-        let Summary { incarnation, era, vote, base, released } = summary.clone();
+impl From<&GroupSummary> for GroupRecovered {
+    fn from(summary: &GroupSummary) -> Self {
+        let GroupSummary { incarnation, era, vote, base, released } = summary.clone();
         Self { vote, base, released, ..Self::new(incarnation, era) }
     }
 }
@@ -120,12 +120,12 @@ pub(crate) struct History {
     /// The highest `durable` of any record or segment head.
     pub(crate) recorded: Lsn,
     /// The highest LSN of a record other than a watermark record.
-    pub(crate) wanted: Lsn,
+    pub(crate) last_data: Lsn,
     pub(crate) groups: BTreeMap<GroupId, GroupRecovered>,
     /// What each segment holds.
     pub(crate) segment_index: SegmentIndex,
     /// Each group's checkpoint index. Entries below it are not returned.
-    held: BTreeMap<GroupId, Index>,
+    checkpointed: BTreeMap<GroupId, Index>,
 }
 
 /// A record that this version does not understand and must not skip.
@@ -137,14 +137,14 @@ pub(crate) struct Unknown {
 
 impl History {
     /// The state before the first record after the floor.
-    pub(crate) fn new(floor: Floor, held: &BTreeMap<GroupId, Index>) -> Self {
-        let of = |(group, summary): (&GroupId, &Summary)| (*group, summary.into());
+    pub(crate) fn new(floor: Floor, checkpointed: &BTreeMap<GroupId, Index>) -> Self {
+        let of = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.into());
         Self {
             tail: Tail { lsn: floor.first.prev(), hash: floor.prev_hash },
             recorded: floor.durable,
-            wanted: Lsn::ZERO,
+            last_data: Lsn::ZERO,
             groups: floor.groups.iter().map(of).collect(),
-            held: held.clone(),
+            checkpointed: checkpointed.clone(),
             segment_index: SegmentIndex::new(floor),
         }
     }
@@ -153,7 +153,7 @@ impl History {
     /// offset after the last of them.
     pub(crate) fn replay(
         &mut self,
-        file: &mut Stretches<'_>,
+        file: &mut WindowReader<'_>,
         seal: &Seal,
         mut offset: usize,
     ) -> Result<Result<usize, Unknown>, DiskError> {
@@ -180,12 +180,12 @@ impl History {
         self.recorded = self.recorded.max(link.durable);
         self.segment_index.note(&record);
         let Record { group, incarnation, era, kind, body } = record;
-        if kind.is_witness() {
+        if kind.is_watermark() {
             let of_it = self.groups.get_mut(&group).filter(|it| it.incarnation == incarnation);
             of_it.into_iter().for_each(|state| state.chosen = state.chosen.max(kind.committed()));
             return;
         }
-        self.wanted = link.lsn;
+        self.last_data = link.lsn;
         let fresh = || GroupRecovered::new(incarnation, era);
         let state = self.groups.entry(group).or_insert_with(fresh);
         if state.incarnation != incarnation {
@@ -200,14 +200,14 @@ impl History {
                 }
                 let (body, accepted, lsn) = (own_copy(&body), ballot, link.lsn);
                 let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
-                state.put(index, entry, self.held.get(&group));
+                state.put(index, entry, self.checkpointed.get(&group));
             }
             RecordKind::Slot { index, accepted, entry_kind, clock, inherited, .. } => {
                 let body = own_copy(&body);
                 let (ballot, body) = if inherited { slot::open(&body) } else { (accepted, body) };
                 let lsn = link.lsn;
                 let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
-                state.put(index, entry, self.held.get(&group));
+                state.put(index, entry, self.checkpointed.get(&group));
             }
             RecordKind::Again { first, last, accepted, .. } => {
                 state.accept_again((first, last), accepted);

@@ -6,7 +6,7 @@
 
 extern crate alloc;
 
-mod behind;
+mod lost_tail;
 mod buffer;
 pub mod checkpoint;
 mod cut;
@@ -26,5 +26,5 @@ pub mod reserved;
 pub mod segment;
 mod segment_index;
 pub mod slot;
-mod stretch;
+mod window;
 pub mod wal;

@@ -19,7 +19,7 @@ pub const MARK_FILE: &str = "node.healing";
 const MARK_BYTES_MAX: u64 = 4096;
 
 /// The name prefix of quarantined files.
-const SET_ASIDE: &str = "lost-";
+const QUARANTINE_PREFIX: &str = "lost-";
 
 /// Returns the description of the loss if the node awaits repair. The existence of the marker file decides that,
 /// whatever its content.
@@ -33,7 +33,7 @@ pub fn marked(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
 
 /// Writes the marker file and quarantines the lane's log files. An earlier marker and earlier quarantined files are
 /// kept: a log started since then holds nothing of value.
-pub fn set_aside(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskError> {
+pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskError> {
     if !base::mutant!(HealingUnmarked, marked(disk)?.is_some(), true) {
         let content = Bytes::copy_from_slice(why.as_bytes());
         disk.sync(DiskOp::Replace { file: MARK_FILE.into(), content })?;
@@ -47,7 +47,7 @@ pub fn set_aside(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskEr
     let beginning = floor::file_name(lane);
     let floors = files.iter().map(|(name, _)| name).filter(|name| **name == beginning);
     for from in segments.into_iter().map(|(_, name)| name).chain(floors).cloned() {
-        let to = format!("{SET_ASIDE}{from}");
+        let to = format!("{QUARANTINE_PREFIX}{from}");
         let taken = files.iter().any(|(name, _)| *name == to);
         disk.sync(if taken { DiskOp::remove(from) } else { DiskOp::Rename { from, to } })?;
     }
@@ -57,9 +57,9 @@ pub fn set_aside(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskEr
 /// Returns the operations, in order, that remove the quarantined files and the marker after repair.
 #[must_use]
 pub fn forget(files: &[(String, u64)]) -> Vec<DiskOp> {
-    let maintenance = files.iter().map(|(name, _)| name).filter(|name| name.starts_with(SET_ASIDE));
+    let quarantined = files.iter().map(|(name, _)| name).filter(|name| name.starts_with(QUARANTINE_PREFIX));
     let mark = String::from(MARK_FILE);
-    maintenance.chain([&mark]).map(DiskOp::remove).collect()
+    quarantined.chain([&mark]).map(DiskOp::remove).collect()
 }
 
 #[cfg(test)]
@@ -84,16 +84,16 @@ mod tests {
     fn what_was_set_aside_first_stays_until_it_is_forgotten() {
         let first = segment::file_name(0, 1);
         let mut disk = disk(&[&first, "wal-0.floor", "node.id"]);
-        set_aside(&mut disk, 0, "a bit").unwrap();
-        let maintenance = format!("lost-{first}");
-        let held = [maintenance.as_str(), "lost-wal-0.floor", MARK_FILE, "node.id"];
+        quarantine(&mut disk, 0, "a bit").unwrap();
+        let quarantined = format!("lost-{first}");
+        let held = [quarantined.as_str(), "lost-wal-0.floor", MARK_FILE, "node.id"];
         assert_eq!(names(&mut disk), held);
         let content = Bytes::from_static(b"begun since");
         disk.sync(DiskOp::Replace { file: first.clone(), content }).unwrap();
-        set_aside(&mut disk, 0, "more").unwrap();
+        quarantine(&mut disk, 0, "more").unwrap();
         assert_eq!(marked(&mut disk).unwrap().as_deref(), Some("a bit"));
         assert_eq!(names(&mut disk), held);
-        assert_eq!(disk.read(&maintenance, 100).unwrap(), first.as_bytes());
+        assert_eq!(disk.read(&quarantined, 100).unwrap(), first.as_bytes());
         let ops = forget(&disk.list().unwrap());
         assert!(matches!(ops.last(), Some(DiskOp::Remove { files }) if files == &[MARK_FILE]));
         ops.into_iter().for_each(|op| disk.sync(op).unwrap());

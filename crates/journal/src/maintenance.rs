@@ -4,7 +4,7 @@
 use crate::disk::DiskOp;
 use crate::floor::{self, Floor};
 use crate::options::Options;
-use crate::segment::{self, Loose};
+use crate::segment::{self, RetiredSegment};
 use crate::segment_index::SegmentIndex;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -16,19 +16,19 @@ pub(crate) struct Maintenance {
     /// The size of the next segment's file, if it exists.
     next: Option<u64>,
     /// A file below the floor that will be recycled.
-    spare: Option<Loose>,
+    spare: Option<RetiredSegment>,
     /// Files below the floor that will be removed.
-    stale: Vec<Loose>,
+    stale: Vec<RetiredSegment>,
     /// There was no space for the next segment's file.
-    short: bool,
+    disk_full: bool,
     /// I39: at most one job is under way.
-    job: Option<Job>,
+    task: Option<MaintenanceTask>,
 }
 
 #[derive(Debug)]
-enum Job {
+enum MaintenanceTask {
     /// Creates or recycles the next segment's file. `next` and `spare` are restored if the disk is full.
-    Prepare { size: u64, next: Option<u64>, spare: Option<Loose> },
+    Prepare { size: u64, next: Option<u64>, spare: Option<RetiredSegment> },
     /// Writes a new floor. Until that completes, the segments below it still belong to the log.
     Raise(Floor),
     /// Files below the floor are removed.
@@ -37,10 +37,10 @@ enum Job {
 
 impl Maintenance {
     /// Starts from what recovery found: the size of the next segment's file, and the files below the floor.
-    pub(crate) fn new(options: &Options, next: Option<u64>, below: Vec<Loose>) -> Self {
+    pub(crate) fn new(options: &Options, next: Option<u64>, below: Vec<RetiredSegment>) -> Self {
         let next = next.filter(|size| *size >= options.segment_bytes);
         let mut maintenance = Self { next, ..Self::default() };
-        maintenance.set_aside(options, below);
+        maintenance.retire(options, below);
         maintenance
     }
 
@@ -55,12 +55,12 @@ impl Maintenance {
     }
 
     pub(crate) const fn is_busy(&self) -> bool {
-        self.job.is_some()
+        self.task.is_some()
     }
 
     /// Whether the last attempt to prepare the next segment failed because the disk was full.
-    pub(crate) const fn is_short(&self) -> bool {
-        self.short
+    pub(crate) const fn is_disk_full(&self) -> bool {
+        self.disk_full
     }
 
     /// Starts the next task. Preparing the next segment comes first, because the log may be waiting for it, unless
@@ -73,16 +73,16 @@ impl Maintenance {
         durable: Lsn,
     ) -> Option<Vec<DiskOp>> {
         let lacks = self.next.is_none_or(|size| size < needed);
-        if lacks && !self.short {
+        if lacks && !self.disk_full {
             return Some(vec![self.prepare(options, number, needed)]);
         }
-        if self.short && !self.stale.is_empty() {
+        if self.disk_full && !self.stale.is_empty() {
             return Some(vec![self.remove(options)]);
         }
-        if let Some(floor) = segment_index.rise(durable) {
+        if let Some(floor) = segment_index.next_floor(durable) {
             let file = floor::file_name(options.lane);
             let content = floor::encode(&options.owner, options.lane, &floor);
-            self.job = Some(Job::Raise(floor));
+            self.task = Some(MaintenanceTask::Raise(floor));
             return Some(vec![DiskOp::Replace { file, content }]);
         }
         if !self.stale.is_empty() {
@@ -93,7 +93,7 @@ impl Maintenance {
 
     /// Removes all stale files with one sync, because preparing the next segment has to wait for this task.
     fn remove(&mut self, options: &Options) -> DiskOp {
-        self.job = Some(Job::Remove);
+        self.task = Some(MaintenanceTask::Remove);
         let stale = core::mem::take(&mut self.stale).into_iter();
         DiskOp::Remove { files: stale.map(|it| name(options, it.number)).collect() }
     }
@@ -103,46 +103,46 @@ impl Maintenance {
         let to = name(options, number);
         if let Some(spare) = self.spare.take_if(|spare| spare.size >= needed) {
             sometimes!(SegmentReused);
-            self.job = Some(Job::Prepare { size: spare.size, next, spare: Some(spare) });
+            self.task = Some(MaintenanceTask::Prepare { size: spare.size, next, spare: Some(spare) });
             return DiskOp::Rename { from: name(options, spare.number), to };
         }
         let size = needed.max(options.segment_bytes);
-        self.job = Some(Job::Prepare { size, next, spare: None });
+        self.task = Some(MaintenanceTask::Prepare { size, next, spare: None });
         DiskOp::Create { file: to, size }
     }
 
     /// Completes the current task.
     pub(crate) fn end(&mut self, options: &Options, segment_index: &mut SegmentIndex) {
-        match self.job.take() {
-            Some(Job::Prepare { size, .. }) => (self.next, self.short) = (Some(size), false),
-            Some(Job::Raise(floor)) => {
+        match self.task.take() {
+            Some(MaintenanceTask::Prepare { size, .. }) => (self.next, self.disk_full) = (Some(size), false),
+            Some(MaintenanceTask::Raise(floor)) => {
                 sometimes!(SegmentRetired);
                 let below = segment_index.raise(floor);
-                self.set_aside(options, below);
+                self.retire(options, below);
             }
-            Some(Job::Remove) => {}
+            Some(MaintenanceTask::Remove) => {}
             None => base::invariant!(I39, false, "nothing was under way beside the log"),
         }
     }
 
     /// Rolls back a task that failed because the disk was full, so that it can be retried. Removal needs no space.
-    pub(crate) fn give_up(&mut self) {
-        match self.job.take() {
-            Some(Job::Prepare { next, spare, .. }) => {
-                (self.next, self.spare, self.short) = (next, spare, true);
+    pub(crate) fn roll_back(&mut self) {
+        match self.task.take() {
+            Some(MaintenanceTask::Prepare { next, spare, .. }) => {
+                (self.next, self.spare, self.disk_full) = (next, spare, true);
             }
-            Some(Job::Raise(_)) => {}
-            Some(Job::Remove) | None => base::invariant!(I39, false, "nothing needed room"),
+            Some(MaintenanceTask::Raise(_)) => {}
+            Some(MaintenanceTask::Remove) | None => base::invariant!(I39, false, "nothing needed room"),
         }
     }
 
     /// Keeps one file of the standard size for recycling and marks the others for removal.
-    fn set_aside(&mut self, options: &Options, below: Vec<Loose>) {
-        for loose in below {
-            if self.spare.is_none() && loose.size == options.segment_bytes {
-                self.spare = Some(loose);
+    fn retire(&mut self, options: &Options, below: Vec<RetiredSegment>) {
+        for retired in below {
+            if self.spare.is_none() && retired.size == options.segment_bytes {
+                self.spare = Some(retired);
             } else {
-                self.stale.push(loose);
+                self.stale.push(retired);
             }
         }
     }

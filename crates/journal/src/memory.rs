@@ -17,10 +17,10 @@ use alloc::vec::Vec;
 use base::GroupId;
 use base::prng::Prng;
 use bytes::Bytes;
-use content::Content;
-pub use effect::{Fate, SECTOR_BYTES};
+use content::FileContent;
+pub use effect::{SectorFate, SECTOR_BYTES};
 use effect::{Files, align, apply, keep, names};
-pub use pieces::Piece;
+pub use pieces::LogExtent;
 use torn_write::TornWrite;
 
 /// Names an operation that was begun.
@@ -29,7 +29,7 @@ pub struct OpId(u64);
 
 /// Counts the unsynced in-place writes that a power loss affected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Toll {
+pub struct CrashLosses {
     /// Writes of which nothing is left.
     pub lost: u64,
     /// Writes of which a part is left.
@@ -49,8 +49,8 @@ pub struct MemoryDisk {
     /// Operations for which there was no space when they were begun.
     refused: Vec<(OpId, DiskOp)>,
     /// The limit on the total size of all files.
-    room: Option<u64>,
-    tickets: u64,
+    capacity: Option<u64>,
+    last_op_id: u64,
 }
 
 impl MemoryDisk {
@@ -62,8 +62,8 @@ impl MemoryDisk {
 
     /// Begins an operation: readers see what it writes, the disk has not synced it.
     pub fn begin(&mut self, op: DiskOp) -> OpId {
-        self.tickets += 1;
-        let op_id = OpId(self.tickets);
+        self.last_op_id += 1;
+        let op_id = OpId(self.last_op_id);
         if self.fits(&op) {
             keep(&mut self.seen, &op);
             self.unsynced.push((op_id, op));
@@ -75,14 +75,14 @@ impl MemoryDisk {
 
     /// Limits the total size of all files. An operation that would exceed it fails with [`DiskError::full`] and
     /// changes nothing. Replacing a file needs space for both versions.
-    pub const fn limit(&mut self, room: Option<u64>) {
-        self.room = room;
+    pub const fn limit(&mut self, capacity: Option<u64>) {
+        self.capacity = capacity;
     }
 
     /// Whether there is a limit.
     #[must_use]
     pub const fn is_limited(&self) -> bool {
-        self.room.is_some()
+        self.capacity.is_some()
     }
 
     /// Bytes of all files.
@@ -103,7 +103,7 @@ impl MemoryDisk {
             DiskOp::Replace { content, .. } => content.len() as u64,
             _ => return true,
         };
-        self.room.is_none_or(|room| self.used() + needed <= room)
+        self.capacity.is_none_or(|capacity| self.used() + needed <= capacity)
     }
 
     /// Completes an operation and syncs its file, including earlier operations on that file. An id from before a
@@ -151,7 +151,7 @@ impl MemoryDisk {
             align(&mut self.stable, &mut self.seen, op);
         }
         // The process will read its log.
-        self.seen.values_mut().for_each(Content::share);
+        self.seen.values_mut().for_each(FileContent::share);
         self.refused.clear();
     }
 
@@ -172,7 +172,7 @@ impl MemoryDisk {
 
     /// Simulates a power loss. `prng` decides how much of each unsynced operation survives. Outstanding ids become
     /// invalid.
-    pub fn crash(&mut self, prng: &mut Prng) -> Toll {
+    pub fn crash(&mut self, prng: &mut Prng) -> CrashLosses {
         let mut modes: Vec<(usize, TornWrite)> = Vec::new();
         // For each in-place write, the numbers of sectors kept and not kept.
         let writes = |(_, op): &(OpId, DiskOp)| matches!(op, DiskOp::Write { .. });
@@ -183,16 +183,16 @@ impl MemoryDisk {
                 modes.push((op, TornWrite::draw(prng)));
             }
             let fate =
-                modes.last().map_or(Fate::Lost, |(_, torn_write)| torn_write.fate(sector, prng));
+                modes.last().map_or(SectorFate::Lost, |(_, torn_write)| torn_write.fate(sector, prng));
             if let Some(Some((has, lacks))) = sectors.get_mut(op) {
-                *if fate == Fate::Kept { has } else { lacks } += 1;
+                *if fate == SectorFate::Kept { has } else { lacks } += 1;
             }
             fate
         });
         let writes = sectors.into_iter().flatten();
-        writes.fold(Toll::default(), |toll, (has, lacks)| Toll {
-            lost: toll.lost + u64::from(has == 0 && lacks > 0),
-            torn: toll.torn + u64::from(has > 0 && lacks > 0),
+        writes.fold(CrashLosses::default(), |losses, (has, lacks)| CrashLosses {
+            lost: losses.lost + u64::from(has == 0 && lacks > 0),
+            torn: losses.torn + u64::from(has > 0 && lacks > 0),
         })
     }
 
@@ -200,7 +200,7 @@ impl MemoryDisk {
     /// operation, both counted from 0. The first sector decides for a whole
     /// `Replace` or `Rename`, and for a `Create` (`Zeroed`: the file is there, half as
     /// long). Each file of a `Remove` counts as a sector.
-    pub fn crash_with(&mut self, fate: &mut dyn FnMut(usize, u64) -> Fate) {
+    pub fn crash_with(&mut self, fate: &mut dyn FnMut(usize, u64) -> SectorFate) {
         let unsynced = core::mem::take(&mut self.unsynced);
         for (place, (_, op)) in unsynced.iter().enumerate() {
             apply(&mut self.stable, op, &mut |sector| fate(place, sector));
@@ -211,7 +211,7 @@ impl MemoryDisk {
 
     /// Simulates a misdirected write: durably overwrites `to` with the content of `from`. Returns whether it changed.
     pub fn misplace(&mut self, from: &str, to: &str) -> bool {
-        let content = |file: &str| self.seen.get(file).map(Content::bytes);
+        let content = |file: &str| self.seen.get(file).map(FileContent::bytes);
         let (Some(new), Some(old)) = (content(from), content(to)) else { return false };
         if new == old {
             return false;
@@ -224,7 +224,7 @@ impl MemoryDisk {
     /// Simulates bit rot: durably flips the bits of `mask` in one byte. Returns whether the byte exists.
     pub fn rot(&mut self, file: &str, offset: u64, mask: u8) -> bool {
         let flip = |files: &mut Files| {
-            let content = files.get_mut(file).map(Content::own);
+            let content = files.get_mut(file).map(FileContent::own);
             let byte = content.and_then(|bytes| bytes.get_mut(offset as usize));
             byte.map(|byte| *byte ^= mask).is_some()
         };
@@ -233,7 +233,7 @@ impl MemoryDisk {
 
     /// The locations of the segment heads and records of a lane's log.
     #[must_use]
-    pub fn pieces(&self, lane: u16) -> Vec<Piece> {
+    pub fn pieces(&self, lane: u16) -> Vec<LogExtent> {
         pieces::pieces(&self.seen, lane)
     }
 
@@ -252,12 +252,12 @@ impl MemoryDisk {
     /// The content of a file as a reader sees it.
     #[must_use]
     pub fn content(&self, file: &str) -> Option<&[u8]> {
-        self.seen.get(file).map(Content::bytes)
+        self.seen.get(file).map(FileContent::bytes)
     }
 
     /// Sets the whole content of a file, durably.
     pub fn put(&mut self, file: &str, content: &[u8]) {
-        let content = Content::Own(content.to_vec());
+        let content = FileContent::Own(content.to_vec());
         self.seen.insert(file.into(), content.clone());
         self.stable.insert(file.into(), content);
     }
@@ -279,7 +279,7 @@ impl MemoryDisk {
     }
 
     fn sizes(&self, begins: &str) -> Vec<(String, u64)> {
-        let size = |content: &Content| content.bytes().len() as u64;
+        let size = |content: &FileContent| content.bytes().len() as u64;
         let named = self.seen.iter().filter(|(name, _)| name.starts_with(begins));
         named.map(|(name, content)| (name.clone(), size(content))).collect()
     }

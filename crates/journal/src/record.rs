@@ -4,10 +4,10 @@
 //! era), so a misdirected write or a leftover from an earlier incarnation is never accepted.
 
 mod layout;
-mod said;
+mod types;
 
 pub use layout::{
     ALIGN, FORMAT, Found, HEADER_BYTES, ORIGIN_BYTES, decode, encode_header, stored_bytes,
 };
 pub(crate) use layout::{is_zero, looks_begun, may_begin};
-pub use said::{Link, Owner, Record, RecordKind, Seal};
+pub use types::{Link, Owner, Record, RecordKind, Seal};

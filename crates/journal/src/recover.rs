@@ -4,18 +4,18 @@
 //! missing at or below it is corruption: recovery reports it and changes nothing. Invalid data above it was never
 //! known to be durable: it is a torn write and is erased before the log resumes.
 
-use crate::behind::{Missing, find_missing};
+use crate::lost_tail::{MissingRecords, find_missing};
 use crate::cut::cut;
 use crate::disk::{Disk, DiskError, DiskOp};
-use crate::files::{End, File, settle};
-use crate::floor::{self, Floor, FoundFloor};
+use crate::files::{LogEnd, SegmentFile, list_and_sync};
+use crate::floor::{self, Floor, DecodedFloor};
 use crate::history::{GroupRecovered, History};
 use crate::maintenance::Maintenance;
 use crate::options::Options;
 use crate::record::{Found, Owner, decode};
-use crate::segment::{self, FoundHead, HEAD_BYTES, Head, Loose};
-use crate::stretch::Stretches;
-use crate::wal::{Begun, Segment, Wal, Witness};
+use crate::segment::{self, FoundHead, HEAD_BYTES, Head, RetiredSegment};
+use crate::window::WindowReader;
+use crate::wal::{InitialState, Segment, Wal, Watermark};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
@@ -33,18 +33,18 @@ pub struct Recovered {
     /// The recovered state of each group.
     pub groups: BTreeMap<GroupId, GroupRecovered>,
     /// Statistics for operators and tests.
-    pub report: Report,
+    pub report: RecoveryReport,
 }
 
 /// What recovery did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Report {
+pub struct RecoveryReport {
     /// Segments that were read.
     pub segments: u64,
     /// Records in them.
     pub records: u64,
     /// The durable watermark: the highest LSN that a record or segment head proves durable.
-    pub witness: Lsn,
+    pub watermark: Lsn,
     /// The number of bytes zeroed after the end of the log.
     pub cut_bytes: u64,
     /// Whether a new log was created.
@@ -108,9 +108,9 @@ impl From<DiskError> for RecoverError {
     }
 }
 
-impl From<Missing> for RecoverError {
-    fn from(missing: Missing) -> Self {
-        let Missing { file, offset, from, to } = missing;
+impl From<MissingRecords> for RecoverError {
+    fn from(missing: MissingRecords) -> Self {
+        let MissingRecords { file, offset, from, to } = missing;
         Self::Damage { file, offset, from, to }
     }
 }
@@ -152,19 +152,19 @@ impl fmt::Display for RecoverError {
 impl core::error::Error for RecoverError {}
 
 /// Replays a lane's log, erases a torn tail, and returns the log ready for appends. A torn write never causes an
-/// error. `held` has each group's checkpoint index: entries below it are read but not returned.
+/// error. `checkpointed` has each group's checkpoint index: entries below it are read but not returned.
 pub fn recover(
     disk: &mut dyn Disk,
     options: &Options,
-    held: &BTreeMap<GroupId, Index>,
+    checkpointed: &BTreeMap<GroupId, Index>,
 ) -> Result<Recovered, RecoverError> {
-    let settled = settle(disk, options.lane)?;
-    let floor = settled.floor.as_ref().map(|content| read_floor(content, options)).transpose()?;
+    let synced = list_and_sync(disk, options.lane)?;
+    let floor = synced.floor.as_ref().map(|content| read_floor(content, options)).transpose()?;
     let floor = floor.unwrap_or_default();
-    let (below, files): (Vec<File>, Vec<File>) =
-        settled.segments.into_iter().partition(|file| file.number < floor.number);
-    let mut history = History::new(floor, held);
-    let mut end: Option<End> = None;
+    let (below, files): (Vec<SegmentFile>, Vec<SegmentFile>) =
+        synced.segments.into_iter().partition(|file| file.number < floor.number);
+    let mut history = History::new(floor, checkpointed);
+    let mut end: Option<LogEnd> = None;
     let mut read = 0;
     while let Some(file) = files.get(read)
         && let Some(head) = next_head(disk, file, options, end.as_ref(), &history)?
@@ -180,8 +180,8 @@ pub fn recover(
     }
     match end {
         Some(end) => {
-            let loose = |file: File| Loose { number: file.number, size: file.size };
-            let below = below.into_iter().map(loose).collect();
+            let retired = |file: SegmentFile| RetiredSegment { number: file.number, size: file.size };
+            let below = below.into_iter().map(retired).collect();
             let next = later.iter().find(|file| file.number == end.segment.number + 1);
             let maintenance = Maintenance::new(options, next.map(|file| file.size), below);
             finish(disk, options, history, &end, maintenance)
@@ -194,21 +194,21 @@ pub fn recover(
 fn read_floor(content: &Bytes, options: &Options) -> Result<Floor, RecoverError> {
     let file = floor::file_name(options.lane);
     match floor::decode(content) {
-        FoundFloor::Good { owner, lane, floor } => {
+        DecodedFloor::Good { owner, lane, floor } => {
             check_owner(&file, &owner, lane, options)?;
             Ok(floor)
         }
-        FoundFloor::Newer { what, got } => Err(RecoverError::Newer { file, offset: 0, what, got }),
-        FoundFloor::Bad(why) => Err(RecoverError::Floor { file, why }),
+        DecodedFloor::Newer { what, got } => Err(RecoverError::Newer { file, offset: 0, what, got }),
+        DecodedFloor::Bad(why) => Err(RecoverError::Floor { file, why }),
     }
 }
 
 /// The head of `file`, if that segment continues the log.
 fn next_head(
     disk: &mut dyn Disk,
-    file: &File,
+    file: &SegmentFile,
     options: &Options,
-    end: Option<&End>,
+    end: Option<&LogEnd>,
     history: &History,
 ) -> Result<Option<Head>, RecoverError> {
     let head = match segment::decode(&disk.read(&file.name, HEAD_BYTES as u64)?) {
@@ -250,22 +250,22 @@ fn check_owner(
 
 fn replay(
     disk: &mut dyn Disk,
-    file: &File,
+    file: &SegmentFile,
     head: &Head,
     history: &mut History,
-) -> Result<End, RecoverError> {
+) -> Result<LogEnd, RecoverError> {
     let size = file.size.min(head.size);
     let mut segment = Segment::new(head);
     history.recorded = history.recorded.max(head.first.prev());
     history.segment_index.open(head);
-    let mut records = Stretches::new(disk, &file.name, size);
+    let mut records = WindowReader::new(disk, &file.name, size);
     let read = history.replay(&mut records, &segment.seal, HEAD_BYTES)?;
     let offset = read.map_err(|unknown| {
         let (file, offset) = (file.name.clone(), unknown.offset as u64);
         RecoverError::Newer { file, offset, what: unknown.what, got: unknown.got }
     })?;
     segment.offset = offset as u64;
-    Ok(End { file: file.name.clone(), size, segment })
+    Ok(LogEnd { file: file.name.clone(), size, segment })
 }
 
 /// Erases a torn tail and returns the log.
@@ -273,11 +273,11 @@ fn finish(
     disk: &mut dyn Disk,
     options: &Options,
     history: History,
-    end: &End,
+    end: &LogEnd,
     maintenance: Maintenance,
 ) -> Result<Recovered, RecoverError> {
     let offset = end.segment.offset as usize;
-    let rest = Stretches::new(disk, &end.file, end.size).from(offset)?;
+    let rest = WindowReader::new(disk, &end.file, end.size).from(offset)?;
     let cut_bytes = cut(disk, &end.file, &rest, offset, &end.segment.seal)?;
     if cut_bytes > 0 {
         match decode(&rest, &end.segment.seal) {
@@ -286,10 +286,10 @@ fn finish(
         }
     }
     let floor = history.segment_index.floor();
-    let report = Report {
+    let report = RecoveryReport {
         segments: end.segment.number - floor.number + 1,
         records: history.tail.lsn.next().0 - floor.first.0,
-        witness: history.recorded,
+        watermark: history.recorded,
         cut_bytes,
         fresh: false,
         floor: floor.number,
@@ -315,7 +315,7 @@ fn begin(
     let file = segment::file_name(head.lane, head.number);
     disk.sync(DiskOp::Create { file: file.clone(), size: head.size })?;
     disk.sync(DiskOp::Write { file, offset: 0, parts: vec![segment::encode(&head)] })?;
-    let report = Report { fresh: true, segments: 1, floor: 1, ..Report::default() };
+    let report = RecoveryReport { fresh: true, segments: 1, floor: 1, ..RecoveryReport::default() };
     history.segment_index.open(&head);
     Ok(recovered(options, history, Segment::new(&head), Maintenance::default(), report))
 }
@@ -325,12 +325,12 @@ fn recovered(
     history: History,
     segment: Segment,
     maintenance: Maintenance,
-    report: Report,
+    report: RecoveryReport,
 ) -> Recovered {
-    let History { tail, recorded, wanted, groups, segment_index, .. } = history;
+    let History { tail, recorded, last_data, groups, segment_index, .. } = history;
     // The replayed records are durable, but no watermark on disk may record that yet.
-    let due = (wanted > recorded).then_some(Time::ZERO);
-    let witness = Witness { wanted, recorded, due };
-    let wal = Wal::new(*options, Begun { segment, segment_index, maintenance, tail, witness });
+    let due = (last_data > recorded).then_some(Time::ZERO);
+    let watermark = Watermark { last_data, recorded, due };
+    let wal = Wal::new(*options, InitialState { segment, segment_index, maintenance, tail, watermark });
     Recovered { wal, groups, report }
 }

@@ -74,7 +74,7 @@ pub(crate) fn take_owner(reader: &mut Reader) -> Result<Owner, CodecError> {
 }
 
 /// A file whose trailing checksum matches.
-pub(crate) enum Opened {
+pub(crate) enum CheckedFile {
     /// The bytes between the reserved fields and the checksum.
     Fields(Reader),
     /// A field that only a newer build can have written.
@@ -82,7 +82,7 @@ pub(crate) enum Opened {
 }
 
 /// Opens a file that begins with `magic` and ends with a checksum. Never panics.
-pub(crate) fn open(magic: &[u8; 8], content: &Bytes) -> Result<Opened, CodecError> {
+pub(crate) fn open(magic: &[u8; 8], content: &Bytes) -> Result<CheckedFile, CodecError> {
     let crc_at = content.len().saturating_sub(4);
     let fields = content.slice(..crc_at);
     let crc = content.get(crc_at..).unwrap_or_default();
@@ -96,7 +96,7 @@ pub(crate) fn open(magic: &[u8; 8], content: &Bytes) -> Result<Opened, CodecErro
         return Err(CodecError::Invalid { what: "magic", got });
     }
     Ok(match take_newer(&mut reader)? {
-        Some((what, got)) => Opened::Newer { what, got },
-        None => Opened::Fields(reader),
+        Some((what, got)) => CheckedFile::Newer { what, got },
+        None => CheckedFile::Fields(reader),
     })
 }

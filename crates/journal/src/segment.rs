@@ -38,7 +38,7 @@ pub struct Head {
 
 /// A segment file that is no longer part of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Loose {
+pub(crate) struct RetiredSegment {
     /// The number in its name.
     pub(crate) number: u64,
     /// The size of the file.

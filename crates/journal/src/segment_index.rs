@@ -1,9 +1,9 @@
 //! Decides which segments the log still needs, by tracking each group's records per segment and how far checkpoints
 //! cover them.
 
-use crate::floor::{Floor, Summary};
+use crate::floor::{Floor, GroupSummary};
 use crate::record::{Record, RecordKind};
-use crate::segment::{Head, Loose};
+use crate::segment::{Head, RetiredSegment};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, Index, Lsn, invariant};
@@ -14,7 +14,7 @@ use bytes::Bytes;
 pub(crate) struct SegmentIndex {
     /// The floor that is on disk.
     floor: Floor,
-    segments: VecDeque<Live>,
+    segments: VecDeque<LiveSegment>,
     /// Checkpoints hold the entries up to here.
     released: BTreeMap<GroupId, Index>,
     /// Releases that take effect once the log is durable up to an LSN. I150: the entry at the index of an installed
@@ -22,7 +22,7 @@ pub(crate) struct SegmentIndex {
     /// it are invalid.
     releasing: BTreeMap<GroupId, (Lsn, Index)>,
     /// The latest incarnation of each replica, to which `released` refers.
-    lives: BTreeMap<GroupId, Incarnation>,
+    incarnations: BTreeMap<GroupId, Incarnation>,
     /// Deleted groups, each with the last LSN at the time of deletion. They are left out of the next floor, and
     /// removed from this map once no segment has a record of them.
     deleted: BTreeMap<GroupId, Lsn>,
@@ -31,15 +31,15 @@ pub(crate) struct SegmentIndex {
 }
 
 #[derive(Clone, Debug)]
-struct Live {
+struct LiveSegment {
     head: Head,
-    groups: BTreeMap<GroupId, Share>,
+    groups: BTreeMap<GroupId, GroupUsage>,
 }
 
 /// A summary of one group's records in one segment.
 #[derive(Clone, Debug)]
-struct Share {
-    summary: Summary,
+struct GroupUsage {
+    summary: GroupSummary,
     /// The highest index of an entry.
     highest: Option<Index>,
     /// Entries in older segments are invalid from here on.
@@ -48,19 +48,19 @@ struct Share {
 
 /// The effect of newer segments on the entries of an older one.
 #[derive(Clone, Copy)]
-struct Later {
+struct Invalidation {
     incarnation: Incarnation,
     voids: Option<Index>,
 }
 
 impl SegmentIndex {
     pub(crate) fn new(floor: Floor) -> Self {
-        let of = |(group, summary): (&GroupId, &Summary)| (*group, summary.released);
+        let of = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.released);
         let released = floor.groups.iter().map(of).collect();
-        let life = |(group, summary): (&GroupId, &Summary)| (*group, summary.incarnation);
-        let lives = floor.groups.iter().map(life).collect();
+        let incarnation = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.incarnation);
+        let incarnations = floor.groups.iter().map(incarnation).collect();
         let (segments, releasing, deleted) = Default::default();
-        Self { floor, segments, released, releasing, lives, deleted, settled: false }
+        Self { floor, segments, released, releasing, incarnations, deleted, settled: false }
     }
 
     pub(crate) const fn floor(&self) -> &Floor {
@@ -75,22 +75,22 @@ impl SegmentIndex {
     /// Adds a new active segment.
     pub(crate) fn open(&mut self, head: &Head) {
         self.settled = false;
-        self.segments.push_back(Live { head: *head, groups: BTreeMap::new() });
+        self.segments.push_back(LiveSegment { head: *head, groups: BTreeMap::new() });
     }
 
     /// Accounts for a record in the active segment.
     pub(crate) fn note(&mut self, record: &Record) {
-        if record.kind.is_witness() {
+        if record.kind.is_watermark() {
             return;
         }
-        let life = self.lives.insert(record.group, record.incarnation);
-        if life.is_some_and(|life| life != record.incarnation) {
+        let incarnation = self.incarnations.insert(record.group, record.incarnation);
+        if incarnation.is_some_and(|incarnation| incarnation != record.incarnation) {
             self.settled = false;
             self.released.remove(&record.group);
             self.releasing.remove(&record.group);
         }
         if let Some(live) = self.segments.back_mut() {
-            let fresh = || Share::new(record, None);
+            let fresh = || GroupUsage::new(record, None);
             live.groups.entry(record.group).or_insert_with(fresh).note(record);
         }
     }
@@ -109,8 +109,8 @@ impl SegmentIndex {
 
     /// Releases all current entries of a group that has no checkpoint on this node. Later entries may be needed.
     pub(crate) fn release_held(&mut self, group: GroupId) {
-        let shares = self.segments.iter().filter_map(|live| live.groups.get(&group));
-        let highest = shares.filter_map(|share| share.highest).max();
+        let usages = self.segments.iter().filter_map(|live| live.groups.get(&group));
+        let highest = usages.filter_map(|usage| usage.highest).max();
         highest.into_iter().for_each(|index| self.release(group, index));
     }
 
@@ -120,7 +120,7 @@ impl SegmentIndex {
         self.settled = false;
     }
 
-    fn let_go(&mut self, durable: Lsn) {
+    fn apply_due_releases(&mut self, durable: Lsn) {
         let due = self.releasing.iter().filter(|(_, (last, _))| *last <= durable);
         let due: Vec<(GroupId, Index)> = due.map(|(group, (_, index))| (*group, *index)).collect();
         for (group, index) in due {
@@ -131,8 +131,8 @@ impl SegmentIndex {
 
     /// Returns a higher floor if the oldest segments are not needed. A segment's truncations and votes count only
     /// once the next segment is open, because then they are durable.
-    pub(crate) fn rise(&mut self, durable: Lsn) -> Option<Floor> {
-        self.let_go(durable);
+    pub(crate) fn next_floor(&mut self, durable: Lsn) -> Option<Floor> {
+        self.apply_due_releases(durable);
         if self.settled {
             return None;
         }
@@ -143,9 +143,9 @@ impl SegmentIndex {
         invariant!(I101, head.first.prev() <= durable, "what the floor sums up is durable");
         let mut groups = self.floor.groups.clone();
         for live in self.segments.iter().take(count) {
-            for (group, share) in &live.groups {
-                let gone = share.highest.unwrap_or_default().min(self.released_of(*group));
-                let later = Summary { released: gone, ..share.summary.clone() };
+            for (group, usage) in &live.groups {
+                let gone = usage.highest.unwrap_or_default().min(self.released_of(*group));
+                let later = GroupSummary { released: gone, ..usage.summary.clone() };
                 groups.entry(*group).or_insert_with(|| later.clone()).add(&later);
             }
         }
@@ -156,10 +156,10 @@ impl SegmentIndex {
     }
 
     /// Adopts a floor that has become durable, and returns the segments below it.
-    pub(crate) fn raise(&mut self, floor: Floor) -> Vec<Loose> {
-        let below = |live: &&Live| live.head.number < floor.number;
-        let loose = |live: &Live| Loose { number: live.head.number, size: live.head.size };
-        let gone = self.segments.iter().filter(below).map(loose).collect();
+    pub(crate) fn raise(&mut self, floor: Floor) -> Vec<RetiredSegment> {
+        let below = |live: &&LiveSegment| live.head.number < floor.number;
+        let retired = |live: &LiveSegment| RetiredSegment { number: live.head.number, size: live.head.size };
+        let gone = self.segments.iter().filter(below).map(retired).collect();
         self.segments.retain(|live| live.head.number >= floor.number);
         (self.floor, self.settled) = (floor, false);
         self.forget_deleted();
@@ -168,14 +168,14 @@ impl SegmentIndex {
 
     /// Forgets the deleted groups that no longer appear in the floor or in any segment.
     fn forget_deleted(&mut self) {
-        let Self { floor, segments, released, lives, deleted, .. } = self;
+        let Self { floor, segments, released, incarnations, deleted, .. } = self;
         deleted.retain(|group, last| {
             let stays = *last > floor.durable
                 || floor.groups.contains_key(group)
                 || segments.iter().any(|live| live.groups.contains_key(group));
             if !stays {
                 released.remove(group);
-                lives.remove(group);
+                incarnations.remove(group);
             }
             stays
         });
@@ -183,17 +183,17 @@ impl SegmentIndex {
 
     /// How many of the oldest segments hold no entry that is needed.
     fn unneeded(&self) -> usize {
-        let mut later: BTreeMap<GroupId, Later> = BTreeMap::new();
+        let mut later: BTreeMap<GroupId, Invalidation> = BTreeMap::new();
         let mut unneeded = 0;
         for live in self.segments.iter().rev().skip(1) {
-            let needed = live.groups.iter().any(|(group, share)| {
+            let needed = live.groups.iter().any(|(group, usage)| {
                 let released = self.released_of(*group);
-                share.highest_valid(later.get(group)).is_some_and(|highest| highest > released)
+                usage.highest_valid(later.get(group)).is_some_and(|highest| highest > released)
             });
             unneeded = if needed { 0 } else { unneeded + 1 };
-            for (group, share) in &live.groups {
+            for (group, usage) in &live.groups {
                 let newest = later.get(group).copied();
-                later.insert(*group, share.and_later(newest));
+                later.insert(*group, usage.and_later(newest));
             }
         }
         unneeded
@@ -207,9 +207,9 @@ impl SegmentIndex {
     }
 }
 
-impl Share {
+impl GroupUsage {
     const fn new(record: &Record, voids: Option<Index>) -> Self {
-        let summary = Summary::new(record.incarnation, record.era);
+        let summary = GroupSummary::new(record.incarnation, record.era);
         Self { summary, highest: None, voids }
     }
 
@@ -246,7 +246,7 @@ impl Share {
     }
 
     /// The highest index of an entry that newer segments have not invalidated.
-    fn highest_valid(&self, later: Option<&Later>) -> Option<Index> {
+    fn highest_valid(&self, later: Option<&Invalidation>) -> Option<Index> {
         let Some(later) = later else { return self.highest };
         if later.incarnation != self.summary.incarnation || later.voids == Some(Index::ZERO) {
             return None;
@@ -256,20 +256,20 @@ impl Share {
     }
 
     /// The combined effect of this segment and the newer ones on older segments.
-    fn and_later(&self, later: Option<Later>) -> Later {
+    fn and_later(&self, later: Option<Invalidation>) -> Invalidation {
         let incarnation = self.summary.incarnation;
         match later {
-            None => Later { incarnation, voids: self.voids },
+            None => Invalidation { incarnation, voids: self.voids },
             // A newer incarnation invalidates all older entries.
             Some(later) if later.incarnation != incarnation => {
-                Later { incarnation: later.incarnation, voids: Some(Index::ZERO) }
+                Invalidation { incarnation: later.incarnation, voids: Some(Index::ZERO) }
             }
             Some(later) => {
                 let voids = match (later.voids, self.voids) {
                     (Some(one), Some(other)) => Some(one.min(other)),
                     (one, other) => one.or(other),
                 };
-                Later { incarnation, voids }
+                Invalidation { incarnation, voids }
             }
         }
     }

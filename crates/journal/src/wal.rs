@@ -4,7 +4,7 @@
 //! `durable` field of a record and the head of a segment attest to that. Slow work on other files runs separately as
 //! maintenance, one task at a time.
 
-use crate::buffer::{Batch, Buffer, Tail};
+use crate::buffer::{WriteBatch, Buffer, Tail};
 use crate::disk::{DiskDone, DiskError, DiskOp};
 use crate::maintenance::Maintenance;
 pub use crate::options::Options;
@@ -39,12 +39,12 @@ pub struct Wal {
     tail: Tail,
     buffer: Buffer,
     /// I33: at most one operation is under way.
-    flight: Option<Flight>,
+    in_flight: Option<InFlightOp>,
     /// The start time of the last write, and the duration of the last completed write.
-    begun: Time,
-    took: Duration,
-    witness: Witness,
-    commits: Commits,
+    write_started: Time,
+    write_latency: Duration,
+    watermark: Watermark,
+    commits: PendingCommits,
     failed: Option<DiskError>,
 }
 
@@ -65,53 +65,53 @@ impl Segment {
         Self { number: head.number, size: head.size, offset: HEAD_BYTES as u64, seal }
     }
 
-    const fn room(&self) -> usize {
+    const fn free_bytes(&self) -> usize {
         self.size.saturating_sub(self.offset) as usize
     }
 }
 
 /// The operation that is under way.
 #[derive(Debug)]
-enum Flight {
+enum InFlightOp {
     /// The next segment's head is written.
     Open(Head),
     /// Records are being written. The batch's `parts` were moved into the disk operation.
-    Write(Batch),
+    Write(WriteBatch),
 }
 
 /// The state that recovery passes to a new [`Wal`].
-pub(crate) struct Begun {
+pub(crate) struct InitialState {
     pub(crate) segment: Segment,
     pub(crate) segment_index: SegmentIndex,
     pub(crate) maintenance: Maintenance,
     pub(crate) tail: Tail,
-    pub(crate) witness: Witness,
+    pub(crate) watermark: Watermark,
 }
 
 /// Tracks whether the durable watermark on disk covers all durable records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Witness {
+pub(crate) struct Watermark {
     /// The highest durable LSN of a record other than a watermark record.
-    pub(crate) wanted: Lsn,
+    pub(crate) last_data: Lsn,
     /// The highest `durable` that a durable record or head carries.
     pub(crate) recorded: Lsn,
-    /// When an idle lane writes a watermark record that covers `wanted`.
+    /// When an idle lane writes a watermark record that covers `last_data`.
     pub(crate) due: Option<Time>,
 }
 
 /// Commit indexes that no record carries yet.
 #[derive(Debug, Default)]
-struct Commits {
+struct PendingCommits {
     unwritten: BTreeMap<GroupId, (Incarnation, Index)>,
     /// When to write dedicated records for them.
     due: Option<Time>,
 }
 
-impl Commits {
+impl PendingCommits {
     /// Drops a pending commit index if `record` carries it.
     fn on_record(&mut self, record: &Record) {
-        let said = (record.incarnation, record.kind.committed());
-        if self.unwritten.get(&record.group).is_some_and(|known| *known == said) {
+        let carried = (record.incarnation, record.kind.committed());
+        if self.unwritten.get(&record.group).is_some_and(|known| *known == carried) {
             self.unwritten.remove(&record.group);
             self.due = self.due.filter(|_| !self.unwritten.is_empty());
         }
@@ -122,7 +122,7 @@ impl Commits {
         let unwritten = core::mem::take(&mut self.unwritten).into_iter();
         let record = |(group, (incarnation, index))| {
             let kind = RecordKind::Committed { index };
-            Record { group, incarnation, kind, ..Record::witness() }
+            Record { group, incarnation, kind, ..Record::watermark() }
         };
         unwritten.map(record).collect()
     }
@@ -130,8 +130,8 @@ impl Commits {
 
 impl Wal {
     /// The log as recovery found it: everything in it is durable.
-    pub(crate) fn new(options: Options, begun: Begun) -> Self {
-        let Begun { segment, segment_index, maintenance, tail, witness } = begun;
+    pub(crate) fn new(options: Options, initial: InitialState) -> Self {
+        let InitialState { segment, segment_index, maintenance, tail, watermark } = initial;
         Self {
             file: segment::file_name(options.lane, segment.number),
             options,
@@ -142,11 +142,11 @@ impl Wal {
             durable: tail.lsn,
             tail,
             buffer: Buffer::default(),
-            flight: None,
-            begun: Time::ZERO,
-            took: Duration::ZERO,
-            witness,
-            commits: Commits::default(),
+            in_flight: None,
+            write_started: Time::ZERO,
+            write_latency: Duration::ZERO,
+            watermark,
+            commits: PendingCommits::default(),
             failed: None,
         }
     }
@@ -164,14 +164,14 @@ impl Wal {
     /// the commit index; if none comes soon, the log appends a dedicated record.
     pub fn committed(&mut self, now: Time, group: GroupId, incarnation: Incarnation, index: Index) {
         self.commits.unwritten.insert(group, (incarnation, index));
-        let due = now + self.witness_delay();
+        let due = now + self.watermark_delay();
         self.commits.due.get_or_insert(due);
     }
 
     /// How long an idle lane delays watermark records. It grows with disk latency, because new records queue behind
     /// that write: on a slow disk, every step of an election would.
-    fn witness_delay(&self) -> Duration {
-        (self.took * 8).clamp(WITNESS_DELAY, WITNESS_DELAY_MAX)
+    fn watermark_delay(&self) -> Duration {
+        (self.write_latency * 8).clamp(WITNESS_DELAY, WITNESS_DELAY_MAX)
     }
 
     /// The LSN of the newest record, durable or not. Do not cache it: [`Self::next_op`] appends watermark records.
@@ -189,17 +189,17 @@ impl Wal {
     /// Record bytes that are not durable yet: the caller's bound on the buffer.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
-        let flying = match &self.flight {
-            Some(Flight::Write(batch)) => batch.bytes,
+        let in_flight_bytes = match &self.in_flight {
+            Some(InFlightOp::Write(batch)) => batch.bytes,
             _ => 0,
         };
-        self.buffer.bytes() + flying
+        self.buffer.bytes() + in_flight_bytes
     }
 
     /// Whether an operation is under way.
     #[must_use]
     pub const fn is_busy(&self) -> bool {
-        self.flight.is_some()
+        self.in_flight.is_some()
     }
 
     /// The error that stopped the log permanently, if any.
@@ -248,7 +248,7 @@ impl Wal {
             Ok(()) => self.maintenance.end(&self.options, &mut self.segment_index),
             Err(error) if error.full => {
                 sometimes!(SegmentWithoutRoom);
-                self.maintenance.give_up();
+                self.maintenance.roll_back();
             }
             Err(error) => self.failed = self.failed.take().or(Some(error)),
         }
@@ -258,23 +258,23 @@ impl Wal {
     #[must_use]
     pub fn waits_for_segment(&self) -> bool {
         let needs = self.next_segment_needs();
-        self.flight.is_none()
+        self.in_flight.is_none()
             && needs > HEAD_BYTES as u64
             && self.maintenance.next().is_none_or(|size| size < needs)
     }
 
     /// Whether the last attempt to prepare the next segment failed because the disk was full.
     #[must_use]
-    pub const fn is_short(&self) -> bool {
-        self.maintenance.is_short()
+    pub const fn is_disk_full(&self) -> bool {
+        self.maintenance.is_disk_full()
     }
 
     /// Bytes that can still be appended before another segment must be made.
     #[must_use]
-    pub fn room(&self) -> u64 {
+    pub fn free_bytes(&self) -> u64 {
         let next = self.maintenance.next().map_or(0, |size| size.saturating_sub(HEAD_BYTES as u64));
-        let room = self.segment.room() as u64 + next;
-        room.saturating_sub(self.pending_bytes() as u64)
+        let free_bytes = self.segment.free_bytes() as u64 + next;
+        free_bytes.saturating_sub(self.pending_bytes() as u64)
     }
 
     /// Bytes of the files that the log consists of.
@@ -286,12 +286,12 @@ impl Wal {
     /// When [`Self::next_op`] has something to do even if nothing is appended.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
-        let idle = self.failed.is_none() && self.flight.is_none() && self.last == self.durable;
-        earliest(self.witness.due, self.commits.due).filter(|_| idle)
+        let idle = self.failed.is_none() && self.in_flight.is_none() && self.last == self.durable;
+        earliest(self.watermark.due, self.commits.due).filter(|_| idle)
     }
 
     /// Appends the watermark and commit records that are due. Only recovery uses them.
-    fn append_witnesses(&mut self, now: Time) {
+    fn append_watermarks(&mut self, now: Time) {
         let idle = self.deadline().is_some_and(|due| due <= now);
         if !idle && self.commits.due.is_none_or(|due| due > now) {
             return;
@@ -299,10 +299,10 @@ impl Wal {
         let mut records = self.commits.take();
         if idle {
             sometimes!(WitnessWritten);
-            self.witness.due = None;
+            self.watermark.due = None;
             // Every record carries the watermark.
             if records.is_empty() {
-                records.push(Record::witness());
+                records.push(Record::watermark());
             }
         }
         for record in records {
@@ -312,28 +312,28 @@ impl Wal {
 
     /// Returns the next operation, unless one is in flight. The caller reports the result to [`Self::on_done`].
     pub fn next_op(&mut self, now: Time) -> Option<DiskOp> {
-        if self.failed.is_some() || self.flight.is_some() {
+        if self.failed.is_some() || self.in_flight.is_some() {
             return None;
         }
-        self.append_witnesses(now);
+        self.append_watermarks(now);
         match self.buffer.next_bytes() {
             None => None,
-            Some(bytes) if bytes > self.segment.room() => self.open_next(),
+            Some(bytes) if bytes > self.segment.free_bytes() => self.open_next(),
             Some(_) => Some(self.write(now)),
         }
     }
 
     /// Handles the result of an operation and returns the durable LSN. An error stops the log permanently.
     pub fn on_done(&mut self, now: Time, done: DiskDone) -> Result<Lsn, DiskError> {
-        let flight = self.flight.take();
-        match (done, flight) {
+        let in_flight = self.in_flight.take();
+        match (done, in_flight) {
             (DiskDone::Failed(error), _) => {
                 self.failed = Some(error.clone());
                 return Err(error);
             }
-            (DiskDone::Synced, Some(Flight::Open(head))) => self.on_opened(&head),
-            (DiskDone::Synced, Some(Flight::Write(batch))) => self.on_written(now, &batch),
-            (done, flight) => invariant!(I33, false, "{done:?} does not answer {flight:?}"),
+            (DiskDone::Synced, Some(InFlightOp::Open(head))) => self.on_opened(&head),
+            (DiskDone::Synced, Some(InFlightOp::Write(batch))) => self.on_written(now, &batch),
+            (done, in_flight) => invariant!(I33, false, "{done:?} does not answer {in_flight:?}"),
         }
         Ok(self.durable)
     }
@@ -344,46 +344,46 @@ impl Wal {
         self.file = segment::file_name(head.lane, head.number);
         self.segment_index.open(head);
         self.maintenance.opened();
-        self.witness.recorded = self.witness.recorded.max(head.first.prev());
+        self.watermark.recorded = self.watermark.recorded.max(head.first.prev());
     }
 
-    fn on_written(&mut self, now: Time, batch: &Batch) {
+    fn on_written(&mut self, now: Time, batch: &WriteBatch) {
         self.segment.offset += batch.bytes as u64;
-        self.took = now.since(self.begun);
+        self.write_latency = now.since(self.write_started);
         invariant!(I34, self.segment.offset <= self.segment.size);
         invariant!(I32, self.durable < batch.last);
         invariant!(I32, batch.last <= self.last);
         self.durable = batch.last;
-        let due = now + self.witness_delay();
-        let witness = &mut self.witness;
-        witness.recorded = witness.recorded.max(batch.durable);
-        witness.wanted = batch.last_wanted.unwrap_or(witness.wanted);
-        witness.due = (witness.wanted > witness.recorded).then_some(due);
+        let due = now + self.watermark_delay();
+        let watermark = &mut self.watermark;
+        watermark.recorded = watermark.recorded.max(batch.durable);
+        watermark.last_data = batch.last_data.unwrap_or(watermark.last_data);
+        watermark.due = (watermark.last_data > watermark.recorded).then_some(due);
     }
 
     /// Writes as many buffered records as fit into the segment and into one operation.
     fn write(&mut self, now: Time) -> DiskOp {
-        self.begun = now;
-        let room = self.segment.room();
+        self.write_started = now;
+        let free_bytes = self.segment.free_bytes();
         let seal = &self.segment.seal;
         let note = &mut |record: &Record| self.segment_index.note(record);
         let (buffer, tail) = (&mut self.buffer, &mut self.tail);
-        let mut batch = Batch::fill(buffer, tail, self.durable, seal, room, note);
-        invariant!(I34, batch.bytes <= room);
+        let mut batch = WriteBatch::fill(buffer, tail, self.durable, seal, free_bytes, note);
+        invariant!(I34, batch.bytes <= free_bytes);
         invariant!(I36, batch.bytes <= DISK_OP_BYTES_MAX);
         invariant!(I30, self.buffer.bytes() > 0 || self.tail.lsn == self.last);
         let parts = core::mem::take(&mut batch.parts);
-        self.flight = Some(Flight::Write(batch));
+        self.in_flight = Some(InFlightOp::Write(batch));
         DiskOp::Write { file: self.file.clone(), offset: self.segment.offset, parts }
     }
 
     const fn is_opening(&self) -> bool {
-        matches!(self.flight, Some(Flight::Open(_)))
+        matches!(self.in_flight, Some(InFlightOp::Open(_)))
     }
 
     /// The minimum size of the next segment: a head, plus the record that does not fit into the active segment.
     fn next_segment_needs(&self) -> u64 {
-        let waits = self.buffer.next_bytes().filter(|bytes| *bytes > self.segment.room());
+        let waits = self.buffer.next_bytes().filter(|bytes| *bytes > self.segment.free_bytes());
         HEAD_BYTES as u64 + waits.unwrap_or_default() as u64
     }
 
@@ -407,7 +407,7 @@ impl Wal {
             first: self.tail.lsn.next(),
             prev_hash: self.tail.hash,
         };
-        self.flight = Some(Flight::Open(head));
+        self.in_flight = Some(InFlightOp::Open(head));
         let file = segment::file_name(head.lane, head.number);
         DiskOp::Write { file, offset: 0, parts: vec![segment::encode(&head)] }
     }

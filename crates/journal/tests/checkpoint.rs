@@ -12,7 +12,7 @@ use base::prng::Prng;
 use base::{Ballot, ChunkId, ClusterId, GroupId, Incarnation, Index, NodeId};
 use bytes::Bytes;
 use journal::checkpoint::{
-    CHUNK_HEAD_BYTES, CheckpointError, Chunk, ChunkError, Contents, Found, Slot, Why, chunk_name,
+    CHUNK_HEAD_BYTES, CheckpointError, Chunk, ChunkError, Contents, Found, Slot, FileDefect, chunk_name,
     find, forget, leftovers, manifest_name, open_chunk, read_chunk, write_chunk, write_manifest,
 };
 use journal::disk::{Disk, DiskDone, DiskOp};
@@ -236,7 +236,7 @@ fn every_flipped_bit_of_a_manifest_leaves_the_older_one() {
         disk.put(&name, content);
         let found = only(&mut disk);
         assert!(
-            matches!(&found[0], Found::Damaged { file, why: Why::Manifest(_), .. } if *file == name),
+            matches!(&found[0], Found::Damaged { file, why: FileDefect::Manifest(_), .. } if *file == name),
             "{found:?}"
         );
         assert_eq!(found[1..], [good(old.clone())]);
@@ -258,7 +258,7 @@ fn a_manifest_under_the_name_of_another_group_is_not_taken() {
     let other = manifest_name(GroupId(99), Slot::B);
     disk.put(&other, &content);
     let found = find(&mut disk, &owner()).unwrap();
-    let damaged = Found::Damaged { slot: Slot::B, file: other, why: Why::Misnamed };
+    let damaged = Found::Damaged { slot: Slot::B, file: other, why: FileDefect::Misnamed };
     assert_eq!(found[&GroupId(99)], [damaged]);
 }
 
@@ -271,11 +271,11 @@ fn a_chunk_that_is_gone_or_shorter_is_named() {
     let whole = disk.content(&name).unwrap().to_vec();
     disk.put(&name, &whole[..whole.len() - 1]);
     let (expected, got) = (whole.len() as u64, whole.len() as u64 - 1);
-    let why = Why::Length { expected, got };
+    let why = FileDefect::Length { expected, got };
     let found = Found::Damaged { slot: Slot::B, file: name.clone(), why };
     assert_eq!(only(&mut disk), [found, good(old.clone())]);
     disk.sync(DiskOp::remove(name.clone())).unwrap();
-    let found = Found::Damaged { slot: Slot::B, file: name, why: Why::Missing };
+    let found = Found::Damaged { slot: Slot::B, file: name, why: FileDefect::Missing };
     assert_eq!(only(&mut disk), [found, good(old)]);
 }
 

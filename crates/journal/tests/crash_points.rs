@@ -23,7 +23,7 @@ use journal::checkpoint::{
 };
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::history::GroupRecovered;
-use journal::memory::{Fate, MemoryDisk, OpId, SECTOR_BYTES};
+use journal::memory::{SectorFate, MemoryDisk, OpId, SECTOR_BYTES};
 use journal::record::Record;
 use journal::recover::{Recovered, recover};
 use journal::wal::{Options, Wal};
@@ -435,10 +435,10 @@ fn body(recorder: &mut Recorder, prng: &mut Prng) -> Vec<u8> {
 /// Every disk that a power loss at this moment can leave.
 fn images(moment: &Moment, prng: &mut Prng) -> Vec<MemoryDisk> {
     let ops: Vec<u64> = moment.disk.unsynced().map(sectors_of).collect();
-    let mut all: Vec<Vec<Vec<Fate>>> = vec![Vec::new()];
+    let mut all: Vec<Vec<Vec<SectorFate>>> = vec![Vec::new()];
     for sectors in ops {
         let fates = fates(sectors as usize, prng);
-        let with = |before: &Vec<Vec<Fate>>| {
+        let with = |before: &Vec<Vec<SectorFate>>| {
             let fates = fates.clone().into_iter();
             let before = before.clone();
             fates.map(move |it| before.iter().cloned().chain([it]).collect()).collect::<Vec<_>>()
@@ -472,8 +472,8 @@ fn sectors_of(op: &DiskOp) -> u64 {
 
 /// All lost and all kept; torn at every border, the rest lost or zeros; every
 /// single sector lost, zeros, or alone there; and some mixtures.
-fn fates(sectors: usize, prng: &mut Prng) -> Vec<Vec<Fate>> {
-    use Fate::{Kept, Lost, Zeroed};
+fn fates(sectors: usize, prng: &mut Prng) -> Vec<Vec<SectorFate>> {
+    use SectorFate::{Kept, Lost, Zeroed};
     let mut all = vec![vec![Lost; sectors], vec![Kept; sectors], vec![Zeroed; sectors]];
     for at in 0..sectors {
         let split = |a, b| (0..sectors).map(|s| if s < at { a } else { b }).collect::<Vec<_>>();

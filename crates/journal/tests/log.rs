@@ -257,7 +257,7 @@ fn an_idle_log_writes_one_witness_and_no_second() {
     assert_eq!((wal.last_lsn(), wal.durable(), wal.deadline()), (Lsn(2), Lsn(2), None));
     assert_eq!(wal.next_op(Time(u64::MAX)), None);
     let found = start(&mut disk);
-    assert_eq!((found.report.witness, found.wal.deadline()), (Lsn(1), None));
+    assert_eq!((found.report.watermark, found.wal.deadline()), (Lsn(1), None));
 }
 
 /// What follows a write on a slow disk does not find it busy with a witness.
@@ -389,13 +389,13 @@ fn a_log_without_room_for_a_segment_goes_on_when_there_is_room() {
         ops
     };
     let first = refused(&mut wal, &mut disk);
-    assert_eq!((wal.failed(), wal.room()), (None, 12 << 10));
+    assert_eq!((wal.failed(), wal.free_bytes()), (None, 12 << 10));
     wal.append(entry(1, 1, false, &[1; 9000]));
     let op = wal.next_op(Time(1)).unwrap();
     assert_eq!(wal.on_done(Time(1), disk.perform(op)), Ok(Lsn(1)));
-    assert_eq!(wal.room(), (12 << 10) - 9112);
+    assert_eq!(wal.free_bytes(), (12 << 10) - 9112);
     wal.append(entry(1, 2, false, &[2; 9000]));
-    assert_eq!((wal.next_op(Time(1)), wal.waits_for_segment(), wal.room()), (None, true, 0));
+    assert_eq!((wal.next_op(Time(1)), wal.waits_for_segment(), wal.free_bytes()), (None, true, 0));
     assert_eq!(refused(&mut wal, &mut disk), first);
     assert_eq!(start(&mut disk.clone()).groups[&GroupId(1)].entries.len(), 1, "a restart works");
     disk.limit(None);
@@ -410,14 +410,14 @@ fn what_was_beside_the_log_is_there_after_a_failure_for_want_of_room() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     assert_eq!(maintenance(&mut wal, &mut disk).len(), 1);
-    let room = wal.room();
+    let room = wal.free_bytes();
     wal.append(entry(1, 1, false, &[7; 40_000]));
     assert_eq!((wal.next_op(Time(1)), wal.waits_for_segment()), (None, true));
     disk.limit(Some(disk.used() + 100));
     let ops = wal.next_maintenance().unwrap();
     let DiskDone::Failed(error) = disk.perform(ops[0].clone()) else { panic!("{ops:?}") };
     wal.on_maintenance(Err(error));
-    assert_eq!((wal.room(), room), (0, (12 << 10) + (12 << 10)));
+    assert_eq!((wal.free_bytes(), room), (0, (12 << 10) + (12 << 10)));
     assert_eq!(wal.next_maintenance(), Some(ops), "the same again");
 }
 

@@ -9,13 +9,13 @@ mod error;
 mod head;
 mod layout;
 mod read;
-mod row;
+mod archive;
 mod write;
 
 pub use error::BackupError;
 pub use head::Head;
 pub use read::{Found, Reading, Totals};
-pub use row::{ShardOf, end, read_end, shards};
+pub use archive::{ShardOf, end, read_end, shards};
 pub use write::Writing;
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ use journal::identity::{self, Identity};
 use journal::record::Owner;
 use journal::recover::Recovered;
 use journal::wal::Wal;
-pub(crate) use log::{Found, Log};
+pub(crate) use log::{OpenedLog, LogOpener};
 
 /// The name of the file that identifies a data directory's node. It exists from the first start on.
 pub const IDENTITY_FILE: &str = journal::identity::FILE;
@@ -147,12 +147,12 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         .map_or(Incarnation(options.incarnation.max(1)), |known| known.owner.incarnation);
     let owner = Owner { cluster, node: me, incarnation };
     let mut states = restore_all(disk, &owner)?;
-    let others = bootstrap.members.len() > 1;
+    let has_peers = bootstrap.members.len() > 1;
     let (segment_bytes, must_exist) = (options.segment_bytes, known.is_some());
-    let log = Log { protocol, segment_bytes, must_exist, others };
+    let log = LogOpener { protocol, segment_bytes, must_exist, has_peers };
     let found = log.open(disk, owner, &states)?;
-    let Found { mut recovered, owner, stables, retained_votes, healing } = found;
-    let non_voting = if known.is_none() && others {
+    let OpenedLog { mut recovered, owner, stables, retained_votes, healing } = found;
+    let non_voting = if known.is_none() && has_peers {
         identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
         true
     } else {
@@ -169,8 +169,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     }
     // These shards were deleted, were moved away, or are being created.
     recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));
-    let ready = Ready { owner, non_voting, healing, wal: recovered.wal, stables, retained_votes };
-    let lane = assemble(ready, &mut states, bootstrap, options, now)?;
+    let parts = LaneParts { owner, non_voting, healing, wal: recovered.wal, stables, retained_votes };
+    let lane = assemble(parts, &mut states, bootstrap, options, now)?;
     let incarnation = owner.incarnation;
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report })
 }
@@ -249,7 +249,7 @@ fn quorums(voters: &Voters) -> identity::Quorums {
 }
 
 /// The inputs for building a lane, apart from the group states.
-struct Ready {
+struct LaneParts {
     owner: Owner,
     non_voting: bool,
     healing: Option<String>,
@@ -259,13 +259,13 @@ struct Ready {
 }
 
 fn assemble(
-    ready: Ready,
+    parts: LaneParts,
     states: &mut BTreeMap<GroupId, Restored>,
     bootstrap: Bootstrap,
     options: &BootOptions,
     now: Time,
 ) -> Result<Lane, BootError> {
-    let Ready { owner, non_voting, healing, wal, mut stables, mut retained_votes } = ready;
+    let LaneParts { owner, non_voting, healing, wal, mut stables, mut retained_votes } = parts;
     let mut prng = base::prng::Prng::new(options.seed);
     let mut groups = BTreeMap::new();
     let factory = Factory {

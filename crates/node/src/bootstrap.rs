@@ -128,8 +128,8 @@ impl Bootstrap {
             return Err(BootstrapError::NoSuchVoter(name.clone()));
         }
         let weight = |member: &Member| {
-            let said = votes.iter().find(|(name, _)| *name == member.name);
-            (member.id, said.map_or(1, |(_, weight)| *weight))
+            let given = votes.iter().find(|(name, _)| *name == member.name);
+            (member.id, given.map_or(1, |(_, weight)| *weight))
         };
         let votes = self.members.iter().map(weight).collect();
         let voters = Voters::weighted(votes, *claim, *commit).map_err(BootstrapError::Quorums)?;

@@ -46,7 +46,7 @@ pub(crate) fn write(
             return Err(RequestError::TooLarge);
         }
         // Only the leader knows how much of its log is left.
-        let left = if log.leads() { turn.wal.room() } else { u64::MAX };
+        let left = if log.leads() { turn.wal.free_bytes() } else { u64::MAX };
         let left = left.saturating_sub(body.len() as u64);
         if !turn.space.admits(log.me, log.members(), command.is_free(), left) {
             return Err(RequestError::NoSpace);

@@ -15,8 +15,8 @@ mod transfer;
 
 pub(crate) use checkpoint::Checkpoint;
 pub(crate) use install::Install;
-pub(crate) use outcome::{Outcome, StoredCheckpoint, Unfit, Wanted};
-pub(crate) use plan::{Places, Planning};
+pub(crate) use outcome::{Outcome, StoredCheckpoint, InstallError, FailedWrite};
+pub(crate) use plan::{PlanScope, Planning};
 pub(crate) use state_restore::{StateRestore, StateRestoreError};
 pub(crate) use transfer::{ChunkSearch, Load, Save};
 
@@ -32,12 +32,12 @@ use journal::{identity, lost};
 /// A background job.
 #[derive(Debug)]
 pub struct Job {
-    kind: Kind,
+    kind: JobKind,
     failed: Option<DiskError>,
 }
 
 #[derive(Debug)]
-enum Kind {
+enum JobKind {
     /// Performs log file maintenance operations in order.
     Maintenance(VecDeque<DiskOp>),
     /// Writes a group's state as chunks and a manifest.
@@ -67,52 +67,52 @@ enum Kind {
 pub struct JobDone(pub(crate) Result<Outcome, DiskError>);
 
 impl Job {
-    const fn new(kind: Kind) -> Self {
+    const fn new(kind: JobKind) -> Self {
         Self { kind, failed: None }
     }
 
     pub(crate) fn maintenance(ops: Vec<DiskOp>) -> Self {
-        Self::new(Kind::Maintenance(ops.into()))
+        Self::new(JobKind::Maintenance(ops.into()))
     }
 
     pub(crate) fn checkpoint(job: Checkpoint) -> Self {
-        Self::new(Kind::Checkpoint(Box::new(job)))
+        Self::new(JobKind::Checkpoint(Box::new(job)))
     }
 
     pub(crate) const fn load(job: Load) -> Self {
-        Self::new(Kind::Load(job))
+        Self::new(JobKind::Load(job))
     }
 
     pub(crate) const fn search_chunks(job: ChunkSearch) -> Self {
-        Self::new(Kind::ChunkSearch(job))
+        Self::new(JobKind::ChunkSearch(job))
     }
 
     pub(crate) const fn save(job: Save) -> Self {
-        Self::new(Kind::Save(job))
+        Self::new(JobKind::Save(job))
     }
 
     pub(crate) fn install(job: Install) -> Self {
-        Self::new(Kind::Install(Box::new(job)))
+        Self::new(JobKind::Install(Box::new(job)))
     }
 
     pub(crate) fn regain_vote() -> Self {
-        Self::new(Kind::RegainVote(Some(DiskOp::remove(identity::NON_VOTING_FILE))))
+        Self::new(JobKind::RegainVote(Some(DiskOp::remove(identity::NON_VOTING_FILE))))
     }
 
     pub(crate) const fn healed() -> Self {
-        Self::new(Kind::Healed(None))
+        Self::new(JobKind::Healed(None))
     }
 
     pub(crate) const fn clear(groups: BTreeSet<GroupId>) -> Self {
-        Self::new(Kind::Clear(groups, None))
+        Self::new(JobKind::Clear(groups, None))
     }
 
     pub(crate) fn plan(planning: Planning) -> Self {
-        Self::new(Kind::Plan(Box::new(planning)))
+        Self::new(JobKind::Plan(Box::new(planning)))
     }
 
-    pub(crate) fn take_apart(machine: Machine) -> Self {
-        Self::new(Kind::Drop(Some(Box::new(machine))))
+    pub(crate) fn drop_state(machine: Machine) -> Self {
+        Self::new(JobKind::Drop(Some(Box::new(machine))))
     }
 
     /// Returns the next operation, or `None` once the job has finished or failed. The caller must report the result
@@ -122,18 +122,18 @@ impl Job {
             return None;
         }
         match &mut self.kind {
-            Kind::Maintenance(ops) => ops.pop_front(),
-            Kind::Checkpoint(job) => job.next(),
-            Kind::Load(job) => job.next(),
-            Kind::ChunkSearch(job) => job.next(),
-            Kind::Save(job) => job.next(),
-            Kind::Install(job) => job.next(),
-            Kind::RegainVote(op) => op.take(),
-            Kind::Healed(None) => Some(DiskOp::LIST),
-            Kind::Clear(_, None) => Some(kept::list_all()),
-            Kind::Healed(Some(ops)) | Kind::Clear(_, Some(ops)) => ops.pop_front(),
-            Kind::Plan(_) => None,
-            Kind::Drop(machine) => {
+            JobKind::Maintenance(ops) => ops.pop_front(),
+            JobKind::Checkpoint(job) => job.next(),
+            JobKind::Load(job) => job.next(),
+            JobKind::ChunkSearch(job) => job.next(),
+            JobKind::Save(job) => job.next(),
+            JobKind::Install(job) => job.next(),
+            JobKind::RegainVote(op) => op.take(),
+            JobKind::Healed(None) => Some(DiskOp::LIST),
+            JobKind::Clear(_, None) => Some(kept::list_all()),
+            JobKind::Healed(Some(ops)) | JobKind::Clear(_, Some(ops)) => ops.pop_front(),
+            JobKind::Plan(_) => None,
+            JobKind::Drop(machine) => {
                 drop(machine.take());
                 None
             }
@@ -144,16 +144,16 @@ impl Job {
     pub fn on_done(&mut self, done: DiskDone) {
         match (done, &mut self.kind) {
             (DiskDone::Failed(error), kind) => self.failed = kind.on_failed(error),
-            (DiskDone::Listed(files), Kind::Checkpoint(job)) => job.on_listed(&files),
-            (DiskDone::Listed(files), Kind::ChunkSearch(job)) => job.on_listed(&files),
-            (DiskDone::Listed(files), Kind::Healed(ops)) => {
+            (DiskDone::Listed(files), JobKind::Checkpoint(job)) => job.on_listed(&files),
+            (DiskDone::Listed(files), JobKind::ChunkSearch(job)) => job.on_listed(&files),
+            (DiskDone::Listed(files), JobKind::Healed(ops)) => {
                 *ops = Some(lost::forget(&files).into())
             }
-            (DiskDone::Listed(files), Kind::Clear(groups, ops)) => {
+            (DiskDone::Listed(files), JobKind::Clear(groups, ops)) => {
                 *ops = Some(kept::forget(&files, groups).into());
             }
-            (DiskDone::Read(file), Kind::Load(job)) => job.on_read(&file),
-            (DiskDone::Read(file), Kind::Install(job)) => job.on_read(&file),
+            (DiskDone::Read(file), JobKind::Load(job)) => job.on_read(&file),
+            (DiskDone::Read(file), JobKind::Install(job)) => job.on_read(&file),
             _ => {}
         }
     }
@@ -164,26 +164,26 @@ impl Job {
         if let Some(why) = self.failed {
             let wanted = if why.full { self.kind.wanted() } else { None };
             return JobDone(
-                wanted.map_or(Err(why.clone()), |wanted| Ok(Outcome::NoRoom { wanted, why })),
+                wanted.map_or(Err(why.clone()), |wanted| Ok(Outcome::DiskFull { wanted, why })),
             );
         }
         JobDone(Ok(match self.kind {
-            Kind::Maintenance(_) => Outcome::Maintenance,
-            Kind::Checkpoint(job) => job.finish(),
-            Kind::Load(job) => job.finish(),
-            Kind::ChunkSearch(job) => job.finish(),
-            Kind::Save(job) => job.finish(),
-            Kind::Install(job) => job.finish(),
-            Kind::RegainVote(_) => Outcome::VoteRegained,
-            Kind::Healed(_) => Outcome::Healed,
-            Kind::Drop(_) => Outcome::Nothing,
-            Kind::Clear(groups, _) => Outcome::Cleared(groups),
-            Kind::Plan(job) => job.finish(),
+            JobKind::Maintenance(_) => Outcome::Maintenance,
+            JobKind::Checkpoint(job) => job.finish(),
+            JobKind::Load(job) => job.finish(),
+            JobKind::ChunkSearch(job) => job.finish(),
+            JobKind::Save(job) => job.finish(),
+            JobKind::Install(job) => job.finish(),
+            JobKind::RegainVote(_) => Outcome::VoteRegained,
+            JobKind::Healed(_) => Outcome::Healed,
+            JobKind::Drop(_) => Outcome::Nothing,
+            JobKind::Clear(groups, _) => Outcome::Cleared(groups),
+            JobKind::Plan(job) => job.finish(),
         }))
     }
 }
 
-impl Kind {
+impl JobKind {
     /// Returns the error if it ends the job. An unreadable chunk is treated as corrupt, and a checkpoint that meets a
     /// full disk goes on to clean up.
     fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
@@ -196,11 +196,11 @@ impl Kind {
     }
 
     /// The write that this job performs, if the node can continue without it when the disk is full.
-    const fn wanted(&self) -> Option<Wanted> {
+    const fn wanted(&self) -> Option<FailedWrite> {
         match self {
-            Self::Maintenance(_) => Some(Wanted::Maintenance),
-            Self::Save(job) => Some(Wanted::Save(job.group)),
-            Self::Install(job) => Some(Wanted::Install(job.group())),
+            Self::Maintenance(_) => Some(FailedWrite::Maintenance),
+            Self::Save(job) => Some(FailedWrite::Save(job.group)),
+            Self::Install(job) => Some(FailedWrite::Install(job.group())),
             _ => None,
         }
     }

@@ -21,7 +21,7 @@ mod execute;
 mod factory;
 mod failure_detector;
 mod fetch;
-pub mod found;
+pub mod import;
 pub mod frame_summary;
 mod groups;
 mod heartbeat;

@@ -18,7 +18,7 @@ mod write_path;
 
 use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response, Status};
 use crate::fetch::Fetch;
-use crate::job::{Job, StoredCheckpoint, Unfit};
+use crate::job::{Job, StoredCheckpoint, InstallError};
 use crate::machine::Machine;
 use crate::quiescence::Quiescence;
 use crate::reads::Who;
@@ -332,7 +332,7 @@ impl Replica {
     pub(crate) fn install(
         &mut self,
         turn: &mut Turn<'_>,
-        built: Result<(StoredCheckpoint, Box<Machine>), Unfit>,
+        built: Result<(StoredCheckpoint, Box<Machine>), InstallError>,
     ) {
         let Self { log, state, checkpoints, writes, .. } = self;
         let (kept, machine) = match built {
@@ -347,12 +347,12 @@ impl Replica {
         if !log.protocol().takes(place) {
             // The log has caught up meanwhile. The checkpoint is as good as a local one.
             checkpoints.on_written(turn, kept);
-            return turn.out.push(Action::Job(Job::take_apart(machine)));
+            return turn.out.push(Action::Job(Job::drop_state(machine)));
         }
         base::sometimes!(CheckpointInstalled);
         let members = Members::decode(&kept.contents.members);
         let members = members.unwrap_or_else(|_| self.initial_members.clone());
-        turn.out.push(Action::Job(Job::take_apart(state.replace(machine, place, clock))));
+        turn.out.push(Action::Job(Job::drop_state(state.replace(machine, place, clock))));
         if let Some(service) = base::mutant!(WatchSkipsInstall, None, state.machine.service()) {
             self.watches.lose_places(State::revision(service));
         }

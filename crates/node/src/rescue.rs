@@ -18,5 +18,5 @@ mod survivor;
 
 pub use best::choose;
 pub use make::make;
-pub use report::{Chosen, Held, RescueError, RescueOptions, Rescued};
+pub use report::{Chosen, CopySummary, RescueError, RescueOptions, Rescued};
 pub use survivor::{Survivor, look};

@@ -4,7 +4,7 @@ use crate::control::ControlPlane;
 use crate::event::{Action, Class, Note};
 use crate::failure_detector::send_heartbeats;
 use crate::host::ReplicaHost;
-use crate::job::{Job, Outcome, Wanted};
+use crate::job::{Job, Outcome, FailedWrite};
 use crate::replica::Replica;
 use crate::wire::PeerMessage;
 use alloc::collections::VecDeque;
@@ -79,9 +79,9 @@ impl JobScheduler {
         match outcome {
             Outcome::Maintenance => {
                 host.wal.on_maintenance(Ok(()));
-                host.space.on_log(host.wal.is_short());
+                host.space.on_log(host.wal.is_disk_full());
             }
-            Outcome::NoRoom { wanted, why } => {
+            Outcome::DiskFull { wanted, why } => {
                 self.on_disk_full(host, control, now, wanted, why, out)
             }
             Outcome::Checkpoint(kept) => {
@@ -102,7 +102,7 @@ impl JobScheduler {
                 let message = part.unwrap_or(PeerMessage::Gone { id });
                 host.with_replica(now, out, group, |it, turn| it.log.send(turn, to, message));
             }
-            Outcome::Surveyed { group, lacking } => {
+            Outcome::MissingChunks { group, lacking } => {
                 host.with_replica(now, out, group, |replica, turn| {
                     replica.update_fetch(turn, |fetch| fetch.on_lacking(lacking));
                 });
@@ -138,25 +138,25 @@ impl JobScheduler {
         host: &mut ReplicaHost,
         control: &mut ControlPlane,
         now: Time,
-        wanted: Wanted,
+        wanted: FailedWrite,
         why: DiskError,
         out: &mut Vec<Action>,
     ) {
         let (was_full, timeout) = (host.space.is_short(), host.election_timeout());
         match wanted {
-            Wanted::Maintenance => {
+            FailedWrite::Maintenance => {
                 host.wal.on_maintenance(Err(why.clone()));
                 host.space.no_log(now, timeout);
             }
-            Wanted::Checkpoint(group) => {
+            FailedWrite::Checkpoint(group) => {
                 base::sometimes!(CheckpointWithoutRoom);
                 self.round.clear();
                 host.space.no_checkpoint(group, now, timeout);
                 control.shards.cancel_creation(group);
                 host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
             }
-            Wanted::Save(group) | Wanted::Install(group) => {
-                let installing = matches!(wanted, Wanted::Install(_));
+            FailedWrite::Save(group) | FailedWrite::Install(group) => {
+                let installing = matches!(wanted, FailedWrite::Install(_));
                 host.with_replica(now, out, group, |replica, turn| {
                     turn.space.no_fetch(now, timeout);
                     replica.checkpoints.on_disk_full(replica.machine().applied(), installing);

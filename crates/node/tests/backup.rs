@@ -23,16 +23,16 @@ use node::event::{
     Answer, Body, Caller, Event, Filter, LeaseAsk, Level, Query, Request, RequestError, Response,
     StateQuery, WatchChanges, WatchEvent, WatchOpen,
 };
-use node::found::{FoundError, FoundOptions, Founded, Founding};
+use node::import::{ImportError, ImportOptions, Imported, Importer};
 
 fn options(name: &str, seed: u64) -> BootOptions {
     BootOptions { token: "restored".into(), ..harness::options(name, seed) }
 }
 
-fn found_options(name: &str, token: &str) -> FoundOptions {
+fn found_options(name: &str, token: &str) -> ImportOptions {
     let BootOptions { members, segment_bytes, .. } = options(name, 1);
     let incarnation = 70 + u64::from(name.as_bytes()[0]);
-    FoundOptions {
+    ImportOptions {
         name: name.into(),
         token: token.into(),
         members,
@@ -68,10 +68,10 @@ fn backup(cluster: &mut Cluster, at: usize) -> Vec<u8> {
 fn restore(
     file: &[u8],
     disk: &mut dyn Disk,
-    options: &FoundOptions,
-) -> Result<Founded, FoundError> {
+    options: &ImportOptions,
+) -> Result<Imported, ImportError> {
     let (mut reading, mut rest) = (Reading::new(), Bytes::copy_from_slice(file));
-    let mut founding = Founding::begin(disk, options)?;
+    let mut founding = Importer::begin(disk, options)?;
     loop {
         match reading.take(&rest.split_to(reading.wants())).unwrap() {
             Some(Found::Head(head)) => founding.open(head)?,
@@ -259,12 +259,12 @@ fn what_would_not_be_a_new_member_of_a_new_cluster_is_refused() {
     let made_in = old.nodes[0].as_ref().unwrap().cluster;
     let mut disk = MemoryDisk::new();
     let same = restore(&file, &mut disk, &found_options("a", "test"));
-    assert_eq!(same, Err(FoundError::SameCluster(made_in)));
+    assert_eq!(same, Err(ImportError::SameCluster(made_in)));
     let stranger = restore(&file, &mut disk, &found_options("z", "restored"));
-    assert!(matches!(stranger, Err(FoundError::Bootstrap(_))), "{stranger:?}");
+    assert!(matches!(stranger, Err(ImportError::Bootstrap(_))), "{stranger:?}");
     assert_eq!(disk.list().unwrap(), [], "nothing was written");
     let used = restore(&file, &mut old.disks[0], &found_options("a", "restored"));
-    assert_eq!(used, Err(FoundError::NotEmpty));
+    assert_eq!(used, Err(ImportError::NotEmpty));
 }
 
 #[test]
@@ -278,11 +278,11 @@ fn chunks_that_make_no_state_make_no_member() {
     let head = reading.take(&Bytes::copy_from_slice(&file[..reading.wants()]));
     let Ok(Some(Found::Head(head))) = head else { panic!("{head:?}") };
     let mut disk = MemoryDisk::new();
-    let mut founding = Founding::begin(&mut disk, &found_options("a", "restored")).unwrap();
+    let mut founding = Importer::begin(&mut disk, &found_options("a", "restored")).unwrap();
     founding.open(head).unwrap();
     founding.add(&mut disk, &snapshot.next_chunk().unwrap()).unwrap();
     let ended = founding.close(&mut disk);
-    assert!(matches!(ended, Err(FoundError::State(_))), "{ended:?}");
+    assert!(matches!(ended, Err(ImportError::State(_))), "{ended:?}");
     assert_eq!(reading.take(&Bytes::new()), Err(BackupError::Short));
 }
 
@@ -319,7 +319,7 @@ fn a_member_whose_state_is_lost_does_not_begin_with_nothing() {
         options
     };
     let mut disk = MemoryDisk::new();
-    let founded = FoundOptions { members: alone("a").members, ..found_options("a", "restored") };
+    let founded = ImportOptions { members: alone("a").members, ..found_options("a", "restored") };
     restore(&file, &mut disk, &founded).unwrap();
     disk.sync(lost()).unwrap();
     let booted = boot(&mut disk, &alone("a"), base::Time::ZERO);

@@ -17,7 +17,7 @@ use node::backup::{Found, Reading, Writing, shards};
 use node::boot::BootOptions;
 use node::bootstrap::QuorumSpec;
 use node::event::{self, Answer, Body, LeaseAsk, Level, Response, StateQuery};
-use node::found::{FoundError, FoundOptions, Founding};
+use node::import::{ImportError, ImportOptions, Importer};
 use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
@@ -93,9 +93,9 @@ fn restore(
     backups: &[Vec<Found>],
     name: &str,
     only: Option<&str>,
-) -> Result<MemoryDisk, FoundError> {
+) -> Result<MemoryDisk, ImportError> {
     let BootOptions { members, segment_bytes, .. } = options(name, 1);
-    let options = FoundOptions {
+    let options = ImportOptions {
         name: name.into(),
         token: "restored".into(),
         members,
@@ -107,7 +107,7 @@ fn restore(
         users: true,
     };
     let mut disk = MemoryDisk::new();
-    let mut founding = Founding::begin(&mut disk, &options)?;
+    let mut founding = Importer::begin(&mut disk, &options)?;
     for backup in backups {
         for found in backup {
             match found {
@@ -187,8 +187,8 @@ fn one_keyspace_alone_comes_back_too_and_half_of_one_does_not() {
     assert_eq!(get(&mut new, 1, "a", None)[0].0, "new");
     assert_eq!(new.get(1, "k"), None, "default begins empty");
     let none = restore(&backups, "a", Some("invoices")).map(drop);
-    assert_eq!(none, Err(FoundError::Nothing("invoices".into())));
+    assert_eq!(none, Err(ImportError::Nothing("invoices".into())));
     backups.pop();
     let half = restore(&backups, "a", None).map(drop);
-    assert!(matches!(half, Err(FoundError::Missing(_))), "{half:?}");
+    assert!(matches!(half, Err(ImportError::Missing(_))), "{half:?}");
 }

@@ -94,7 +94,7 @@ fn without_room_for_a_new_log_it_starts_when_there_is_some() {
     for room in [0, 4096, 4096] {
         disk.limit(Some(disk.used() + room));
         let refused = boot(disk, &options, cluster.now).map(|it| it.report).unwrap_err();
-        assert!(refused.wants_room() && refused.to_string().contains("make room"), "{refused}");
+        assert!(refused.is_disk_full() && refused.to_string().contains("make room"), "{refused}");
         assert_eq!(traces(disk).len() > 1, room > 0);
     }
     disk.limit(None);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use node::backup::{BackupError, Found, Reading, read_end};
 pub use node::backup::{Head, ShardOf, Totals, end};
 use node::bootstrap::MemberSpec;
-use node::found::{FoundError, FoundOptions, Founding};
+use node::import::{ImportError, ImportOptions, Importer};
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -96,7 +96,7 @@ pub enum BackupFault {
     Server(ServerError),
     /// The file makes no member of the cluster that was asked for.
     #[error("cannot restore: {0}")]
-    Found(FoundError),
+    Found(ImportError),
 }
 
 /// Reads the whole file and says what it holds, if nothing is wrong with it.
@@ -138,7 +138,7 @@ pub fn restore(
         return Err(BackupFault::Exists(there));
     }
     let keyspace = keyspace.map(str::to_owned);
-    let options = FoundOptions { keyspace, users, ..found_options(config) };
+    let options = ImportOptions { keyspace, users, ..found_options(config) };
     let restored = fill(path, &beside, &options).and_then(|restored| {
         give_name(&beside, target)
             .map(|()| restored)
@@ -167,14 +167,14 @@ pub(crate) fn give_name(beside: &Path, target: &Path) -> io::Result<()> {
     parent.map_or(Ok(()), |parent| parent.sync_all())
 }
 
-fn fill(path: &Path, directory: &Path, options: &FoundOptions) -> Result<Restored, BackupFault> {
+fn fill(path: &Path, directory: &Path, options: &ImportOptions) -> Result<Restored, BackupFault> {
     let found = BackupFault::Found;
-    let mut making: Option<(RealDisk, Founding)> = None;
+    let mut making: Option<(RealDisk, Importer)> = None;
     let backup = read(path, |next| {
         if making.is_none() {
             // The head was read: what is no backup makes no directory.
             let mut disk = RealDisk::open(directory).map_err(BackupFault::Server)?;
-            let founding = Founding::begin(&mut disk, options).map_err(found)?;
+            let founding = Importer::begin(&mut disk, options).map_err(found)?;
             making = Some((disk, founding));
         }
         let Some((disk, founding)) = &mut making else { return Ok(()) };
@@ -191,12 +191,12 @@ fn fill(path: &Path, directory: &Path, options: &FoundOptions) -> Result<Restore
     Ok(Restored { backup, cluster: founded.cluster, lost_users: founded.lost_users })
 }
 
-fn found_options(config: &ServerConfig) -> FoundOptions {
+fn found_options(config: &ServerConfig) -> ImportOptions {
     let member = |(name, peer_urls): &(String, Vec<String>)| MemberSpec {
         name: name.clone(),
         peer_urls: peer_urls.clone(),
     };
-    FoundOptions {
+    ImportOptions {
         name: config.name.clone(),
         token: config.token.clone(),
         members: config.initial_cluster.iter().map(member).collect(),

@@ -8,7 +8,7 @@ use crate::disk::RealDisk;
 use crate::error::ServerError;
 use node::bootstrap::MemberSpec;
 use node::rescue::{self, RescueOptions};
-pub use node::rescue::{Chosen, Held, RescueError, Rescued, Survivor};
+pub use node::rescue::{Chosen, CopySummary, RescueError, Rescued, Survivor};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};

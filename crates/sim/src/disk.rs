@@ -6,7 +6,7 @@ use base::prng::Prng;
 use base::{GroupId, Time};
 use core::time::Duration;
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
-use journal::memory::{MemoryDisk, OpId, Toll};
+use journal::memory::{MemoryDisk, OpId, CrashLosses};
 use std::collections::BTreeMap;
 
 /// How a node ends.
@@ -61,7 +61,7 @@ pub struct SimDisk {
     /// Reads until one fails, when a node reads its log back.
     misread: Option<u64>,
     /// What losses of power took since a node started on it.
-    pub(crate) toll: Toll,
+    pub(crate) toll: CrashLosses,
 }
 
 /// A manifest that was written: the slots take turns, so its name alone does not
@@ -93,7 +93,7 @@ impl SimDisk {
     /// An empty disk.
     #[must_use]
     pub fn new(draw: DiskDraw) -> Self {
-        let (memory, flipped, toll) = (MemoryDisk::new(), BTreeMap::new(), Toll::default());
+        let (memory, flipped, toll) = (MemoryDisk::new(), BTreeMap::new(), CrashLosses::default());
         Self { memory, draw, flipped, left: None, sick: None, misread: None, toll }
     }
 
@@ -209,7 +209,7 @@ impl SimDisk {
     pub fn lose(&mut self) {
         self.memory = MemoryDisk::new();
         self.flipped.clear();
-        (self.sick, self.toll) = (None, Toll::default());
+        (self.sick, self.toll) = (None, CrashLosses::default());
     }
 
     /// Ends an operation.
@@ -261,8 +261,8 @@ impl SimDisk {
     /// The node crashes.
     pub fn crash(&mut self, crash: Crash, prng: &mut Prng) {
         if crash == Crash::Power {
-            let Toll { lost, torn } = self.memory.crash(prng);
-            self.toll = Toll { lost: self.toll.lost + lost, torn: self.toll.torn + torn };
+            let CrashLosses { lost, torn } = self.memory.crash(prng);
+            self.toll = CrashLosses { lost: self.toll.lost + lost, torn: self.toll.torn + torn };
         }
     }
 

@@ -144,7 +144,7 @@ impl Host {
         let full = self.disk.is_limited();
         let booted = booted.map_err(|why| match why {
             _ if self.misread => NoStart::Misread(why.to_string()),
-            _ if full && why.wants_room() => NoStart::NoRoom(why.to_string()),
+            _ if full && why.is_disk_full() => NoStart::NoRoom(why.to_string()),
             _ => NoStart::Error(why.to_string()),
         })?;
         (self.id, self.cluster) = (booted.me, booted.cluster);

@@ -76,7 +76,7 @@ impl From<CodecError> for ChunkError {
 /// The name of a chunk's file.
 #[must_use]
 pub fn chunk_name(group: GroupId, slot: Slot, id: ChunkId) -> String {
-    format!("state-{}-{}-{id}.chunk", group.0, slot.message())
+    format!("state-{}-{}-{id}.chunk", group.0, slot.letter())
 }
 
 /// Returns the operation that writes a chunk. It is idempotent, because the name determines the content.

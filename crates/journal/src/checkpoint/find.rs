@@ -2,7 +2,7 @@
 
 use super::chunk::{chunk_name, file_bytes};
 use super::contents::{Chunk, Contents};
-use super::manifest::{self, FoundManifest, manifest_name, manifest_of};
+use super::manifest::{self, DecodedManifest, manifest_name, manifest_of};
 use super::slot::Slot;
 
 use crate::disk::{Disk, DiskError, DiskOp};
@@ -41,13 +41,13 @@ pub enum Found {
         /// The file that is wrong: the manifest, or a chunk that it lists.
         file: String,
         /// What is wrong with it.
-        why: Why,
+        why: FileDefect,
     },
 }
 
 /// What is wrong with a file of a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Why {
+pub enum FileDefect {
     /// The manifest is malformed or corrupt.
     Manifest(CodecError),
     /// The group in the manifest differs from the group in its file name.
@@ -63,7 +63,7 @@ pub enum Why {
     },
 }
 
-impl fmt::Display for Why {
+impl fmt::Display for FileDefect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Manifest(why) => write!(f, "it is damaged ({why})"),
@@ -127,7 +127,7 @@ impl fmt::Display for CheckpointError {
 
 impl core::error::Error for CheckpointError {}
 
-fn beginning(group: GroupId) -> String {
+fn name_prefix(group: GroupId) -> String {
     format!("{PREFIX}{}-", group.0)
 }
 
@@ -140,7 +140,7 @@ pub(crate) fn group_of(name: &str) -> Option<GroupId> {
 /// Returns the operation that lists a group's checkpoint files.
 #[must_use]
 pub fn list(group: GroupId) -> DiskOp {
-    DiskOp::List { begins: beginning(group) }
+    DiskOp::List { begins: name_prefix(group) }
 }
 
 /// Returns the operation that lists the checkpoint files of all groups.
@@ -181,7 +181,7 @@ pub fn find(
     let sizes: BTreeMap<String, u64> = files.into_iter().collect();
     let mut found: BTreeMap<GroupId, Vec<Found>> = BTreeMap::new();
     for (group, slot) in manifests {
-        let one = look_at(disk, owner, group, slot, &sizes)?;
+        let one = check_slot(disk, owner, group, slot, &sizes)?;
         found.entry(group).or_default().push(one);
     }
     for all in found.values_mut() {
@@ -208,7 +208,7 @@ impl Found {
     }
 }
 
-fn look_at(
+fn check_slot(
     disk: &mut dyn Disk,
     owner: &Owner,
     group: GroupId,
@@ -219,20 +219,20 @@ fn look_at(
     // Sync before reading: a crashed process may have left the file in the page cache only.
     disk.sync(DiskOp::Write { file: file.clone(), offset: 0, parts: Vec::new() })?;
     let content = disk.read(&file, DISK_FILE_BYTES_MAX as u64 + 1)?;
-    let (whose, contents) = match manifest::decode(&content) {
-        FoundManifest::Good(whose, contents) => (whose, contents),
-        FoundManifest::Newer { what, got } => {
+    let (file_owner, contents) = match manifest::decode(&content) {
+        DecodedManifest::Good(file_owner, contents) => (file_owner, contents),
+        DecodedManifest::Newer { what, got } => {
             return Err(CheckpointError::Newer { file, what, got });
         }
-        FoundManifest::Bad(why) => {
-            return Ok(Found::Damaged { slot, file, why: Why::Manifest(why) });
+        DecodedManifest::Bad(why) => {
+            return Ok(Found::Damaged { slot, file, why: FileDefect::Manifest(why) });
         }
     };
-    if let Some((what, expected, got)) = owner.differs(&whose) {
+    if let Some((what, expected, got)) = owner.differs(&file_owner) {
         return Err(CheckpointError::Foreign { file, what, expected, got });
     }
     if contents.group != group {
-        return Ok(Found::Damaged { slot, file, why: Why::Misnamed });
+        return Ok(Found::Damaged { slot, file, why: FileDefect::Misnamed });
     }
     let wrong = contents.chunks.iter().find_map(|chunk| wrong_file(group, slot, chunk, sizes));
     Ok(match wrong {
@@ -246,12 +246,12 @@ fn wrong_file(
     slot: Slot,
     chunk: &Chunk,
     sizes: &BTreeMap<String, u64>,
-) -> Option<(String, Why)> {
+) -> Option<(String, FileDefect)> {
     let file = chunk_name(group, slot, chunk.id);
     let expected = file_bytes(chunk);
     match sizes.get(&file) {
-        None => Some((file, Why::Missing)),
-        Some(got) if *got != expected => Some((file, Why::Length { expected, got: *got })),
+        None => Some((file, FileDefect::Missing)),
+        Some(got) if *got != expected => Some((file, FileDefect::Length { expected, got: *got })),
         Some(_) => None,
     }
 }
@@ -266,8 +266,8 @@ pub fn leftovers(
 ) -> Vec<String> {
     let needed: BTreeSet<String> =
         chunks.iter().map(|chunk| chunk_name(group, slot, chunk.id)).collect();
-    let begins = format!("state-{}-{}-", group.0, slot.message());
-    let begins = base::mutant!(LeftoversOfBoth, begins, beginning(group));
+    let begins = format!("state-{}-{}-", group.0, slot.letter());
+    let begins = base::mutant!(LeftoversOfBoth, begins, name_prefix(group));
     let ours = |name: &str| name.starts_with(&begins) && name.ends_with(".chunk");
     let names = files.iter().map(|(name, _)| name);
     names.filter(|name| ours(name) && !needed.contains(*name)).cloned().collect()

@@ -4,7 +4,7 @@ use super::contents::Contents;
 use super::slot::Slot;
 use crate::disk::DiskOp;
 use crate::record::Owner;
-use crate::reserved::{Opened, open, put_owner, take_owner};
+use crate::reserved::{CheckedFile, open, put_owner, take_owner};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ use bytes::Bytes;
 const MAGIC: &[u8; 8] = b"TRIMCKPT";
 
 /// The result of decoding a manifest file.
-pub(super) enum FoundManifest {
+pub(super) enum DecodedManifest {
     /// A valid manifest and its owner.
     Good(Owner, Contents),
     /// A manifest that needs a newer version.
@@ -26,7 +26,7 @@ pub(super) enum FoundManifest {
     Bad(CodecError),
 }
 
-impl From<CodecError> for FoundManifest {
+impl From<CodecError> for DecodedManifest {
     fn from(why: CodecError) -> Self {
         Self::Bad(why)
     }
@@ -35,7 +35,7 @@ impl From<CodecError> for FoundManifest {
 /// The name of a manifest's file.
 #[must_use]
 pub fn manifest_name(group: GroupId, slot: Slot) -> String {
-    format!("state-{}-{}.manifest", group.0, slot.message())
+    format!("state-{}-{}.manifest", group.0, slot.letter())
 }
 
 /// The group and the slot of the manifest that has this name, if it is one.
@@ -60,15 +60,15 @@ pub fn write_manifest(owner: &Owner, slot: Slot, contents: &Contents) -> DiskOp 
 }
 
 /// Decodes a manifest file. Never panics.
-pub(super) fn decode(content: &Bytes) -> FoundManifest {
-    parse(content).unwrap_or_else(FoundManifest::Bad)
+pub(super) fn decode(content: &Bytes) -> DecodedManifest {
+    parse(content).unwrap_or_else(DecodedManifest::Bad)
 }
 
-fn parse(content: &Bytes) -> Result<FoundManifest, CodecError> {
+fn parse(content: &Bytes) -> Result<DecodedManifest, CodecError> {
     let mut reader = match open(MAGIC, content)? {
-        Opened::Fields(reader) => reader,
-        Opened::Newer { what, got } => return Ok(FoundManifest::Newer { what, got }),
+        CheckedFile::Fields(reader) => reader,
+        CheckedFile::Newer { what, got } => return Ok(DecodedManifest::Newer { what, got }),
     };
     let owner = take_owner(&mut reader)?;
-    Ok(FoundManifest::Good(owner, Contents::decode(reader.rest())?))
+    Ok(DecodedManifest::Good(owner, Contents::decode(reader.rest())?))
 }

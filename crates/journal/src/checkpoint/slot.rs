@@ -24,7 +24,7 @@ impl Slot {
     }
 
     /// The slot's letter in file names.
-    pub(super) const fn message(self) -> char {
+    pub(super) const fn letter(self) -> char {
         match self {
             Self::A => 'a',
             Self::B => 'b',

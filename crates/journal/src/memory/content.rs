@@ -6,14 +6,14 @@ use bytes::Bytes;
 /// The bytes of one file. A file written as a whole shares its buffer with the writer until it is modified:
 /// checkpoints are large and are never modified.
 #[derive(Clone, Debug)]
-pub(super) enum Content {
+pub(super) enum FileContent {
     /// An immutable, shared buffer.
     Shared(Bytes),
     /// A mutable buffer.
     Own(Vec<u8>),
 }
 
-impl Content {
+impl FileContent {
     pub(super) fn zeros(size: u64) -> Self {
         Self::Own(alloc::vec![0; size as usize])
     }

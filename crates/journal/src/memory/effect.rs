@@ -1,6 +1,6 @@
 //! Applies disk operations to in-memory files, completely or sector by sector.
 
-use super::content::Content;
+use super::content::FileContent;
 use crate::disk::DiskOp;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -11,11 +11,11 @@ use core::slice;
 pub const SECTOR_BYTES: u64 = 512;
 
 /// Contents by name.
-pub(super) type Files = BTreeMap<String, Content>;
+pub(super) type Files = BTreeMap<String, FileContent>;
 
 /// The effect of a power loss on one sector of an unsynced operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum SectorFate {
     /// It is as before.
     Lost,
     /// It reached the disk.
@@ -27,7 +27,7 @@ pub enum Fate {
 /// Applies `op` completely.
 pub(super) fn keep(files: &mut Files, op: &DiskOp) {
     let DiskOp::Write { file, offset, parts } = op else {
-        return apply(files, op, &mut |_| Fate::Kept);
+        return apply(files, op, &mut |_| SectorFate::Kept);
     };
     let Some(content) = files.get_mut(file) else { return };
     let mut at = *offset as usize;
@@ -38,17 +38,17 @@ pub(super) fn keep(files: &mut Files, op: &DiskOp) {
 }
 
 /// Applies `op` sector by sector, as `fate` decides.
-pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) -> Fate) {
+pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) -> SectorFate) {
     match op {
         DiskOp::List { .. } | DiskOp::Read { .. } => {}
         DiskOp::Create { file, size } => match fate(0) {
-            Fate::Lost => {}
-            Fate::Kept => drop(files.insert(file.clone(), Content::zeros(*size))),
-            Fate::Zeroed => drop(files.insert(file.clone(), Content::zeros(*size / 2))),
+            SectorFate::Lost => {}
+            SectorFate::Kept => drop(files.insert(file.clone(), FileContent::zeros(*size))),
+            SectorFate::Zeroed => drop(files.insert(file.clone(), FileContent::zeros(*size / 2))),
         },
         DiskOp::Replace { file, content } => {
-            if fate(0) == Fate::Kept {
-                files.insert(file.clone(), Content::Shared(content.clone()));
+            if fate(0) == SectorFate::Kept {
+                files.insert(file.clone(), FileContent::Shared(content.clone()));
             }
         }
         DiskOp::Write { file, offset, parts } => {
@@ -58,13 +58,13 @@ pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) ->
         }
         DiskOp::Remove { files: gone } => {
             for (file, place) in gone.iter().zip(0..) {
-                if fate(place) == Fate::Kept {
+                if fate(place) == SectorFate::Kept {
                     files.remove(file);
                 }
             }
         }
         DiskOp::Rename { from, to } => {
-            if fate(0) == Fate::Kept
+            if fate(0) == SectorFate::Kept
                 && let Some(bytes) = files.remove(from)
             {
                 files.insert(to.clone(), bytes);
@@ -73,7 +73,7 @@ pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) ->
     }
 }
 
-fn write(file: &mut Content, offset: u64, new: &[u8], fate: &mut dyn FnMut(u64) -> Fate) {
+fn write(file: &mut FileContent, offset: u64, new: &[u8], fate: &mut dyn FnMut(u64) -> SectorFate) {
     let first = offset / SECTOR_BYTES;
     let mut at = 0;
     while at < new.len() {
@@ -82,9 +82,9 @@ fn write(file: &mut Content, offset: u64, new: &[u8], fate: &mut dyn FnMut(u64) 
         let left = ((sector + 1) * SECTOR_BYTES - place) as usize;
         let piece = new.get(at..new.len().min(at + left)).unwrap_or_default();
         match fate(sector - first) {
-            Fate::Lost => {}
-            Fate::Kept => file.put(place as usize, piece),
-            Fate::Zeroed => file.put(place as usize, &vec![0; piece.len()]),
+            SectorFate::Lost => {}
+            SectorFate::Kept => file.put(place as usize, piece),
+            SectorFate::Zeroed => file.put(place as usize, &vec![0; piece.len()]),
         }
         at += piece.len();
     }

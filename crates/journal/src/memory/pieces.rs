@@ -1,7 +1,7 @@
 //! Locates the segment heads and records of a log, so that simulations can inject silent corruption.
 
-use super::content::Content;
-use crate::floor::{self, Floor, FoundFloor};
+use super::content::FileContent;
+use crate::floor::{self, Floor, DecodedFloor};
 use crate::record::{Found, Seal, decode};
 use crate::segment::{self, FoundHead, HEAD_BYTES};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 /// The location of a segment head or a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Piece {
+pub struct LogExtent {
     /// The file name.
     pub file: String,
     /// The start offset.
@@ -26,31 +26,31 @@ pub struct Piece {
 }
 
 /// Where a lane's log begins, if that can be read.
-fn floor(files: &BTreeMap<String, Content>, lane: u16) -> Option<Floor> {
+fn floor(files: &BTreeMap<String, FileContent>, lane: u16) -> Option<Floor> {
     match floor::decode(&all(files.get(&floor::file_name(lane))?)) {
-        FoundFloor::Good { floor, .. } => Some(floor),
+        DecodedFloor::Good { floor, .. } => Some(floor),
         _ => None,
     }
 }
 
 /// The groups listed in the floor file.
-pub(super) fn groups_in_floor(files: &BTreeMap<String, Content>, lane: u16) -> BTreeSet<GroupId> {
+pub(super) fn groups_in_floor(files: &BTreeMap<String, FileContent>, lane: u16) -> BTreeSet<GroupId> {
     floor(files, lane).into_iter().flat_map(|floor| floor.groups.into_keys()).collect()
 }
 
 /// The heads and records of a lane's log, as recovery would read them.
-pub(super) fn pieces(files: &BTreeMap<String, Content>, lane: u16) -> Vec<Piece> {
+pub(super) fn pieces(files: &BTreeMap<String, FileContent>, lane: u16) -> Vec<LogExtent> {
     let first = floor(files, lane).map_or(1, |floor| floor.number);
     let number = |name: &str| segment::number_of(lane, name).filter(|it| *it >= first);
     let live = files.iter().filter_map(|(name, it)| Some((name, number(name)?, it)));
     live.flat_map(|(name, number, content)| pieces_of(name, number, content)).collect()
 }
 
-fn all(content: &Content) -> Bytes {
+fn all(content: &FileContent) -> Bytes {
     content.read(0, usize::MAX)
 }
 
-fn pieces_of(file: &str, number: u64, content: &Content) -> Vec<Piece> {
+fn pieces_of(file: &str, number: u64, content: &FileContent) -> Vec<LogExtent> {
     let content = all(content);
     let block = content.get(..HEAD_BYTES).unwrap_or_default();
     let FoundHead::Good(head) = segment::decode(block) else { return Vec::new() };
@@ -59,7 +59,7 @@ fn pieces_of(file: &str, number: u64, content: &Content) -> Vec<Piece> {
         return Vec::new();
     }
     let seal = Seal::new(&head.owner, head.lane, head.generation);
-    let piece = |begin, end, lsn, durable| Piece { file: file.into(), begin, end, lsn, durable };
+    let piece = |begin, end, lsn, durable| LogExtent { file: file.into(), begin, end, lsn, durable };
     let mut pieces = Vec::new();
     let mut begin = HEAD_BYTES;
     while begin < content.len()

@@ -1,4 +1,4 @@
-//! A disk in memory against what a real one would do.
+//! Tests that the in-memory disk behaves like a real one.
 
 use super::*;
 use alloc::vec;
@@ -57,7 +57,7 @@ fn readers_see_what_is_begun_and_a_crash_may_undo_it() {
     assert_eq!(disk.content("a").unwrap()[100..1100], [1; 1000]);
     disk.crash_with(&mut |op, sector| {
         assert_eq!(op, 0);
-        [Fate::Kept, Fate::Lost, Fate::Zeroed][sector as usize]
+        [SectorFate::Kept, SectorFate::Lost, SectorFate::Zeroed][sector as usize]
     });
     assert_eq!(disk.content("a").unwrap()[100..512], [1; 412]);
     assert_eq!(disk.content("a").unwrap()[512..], [0; 1536]);
@@ -72,7 +72,7 @@ fn what_is_finished_stays_with_all_that_was_begun_before_it() {
     disk.begin(write_op(16, &[3; 8]));
     assert_eq!(disk.finish(second), DiskDone::Synced);
     assert_eq!(disk.unsynced().count(), 1);
-    disk.crash_with(&mut |_, _| Fate::Lost);
+    disk.crash_with(&mut |_, _| SectorFate::Lost);
     let content = disk.content("a").unwrap();
     assert_eq!(content[..24], [[1; 8], [2; 8], [0; 8]].concat());
 }
@@ -83,7 +83,7 @@ fn a_write_without_parts_syncs_what_a_killed_process_left() {
     disk.begin(write_op(0, &[1; 8]));
     let sync = DiskOp::Write { file: "a".into(), offset: 0, parts: Vec::new() };
     assert_eq!(disk.perform(sync), DiskDone::Synced);
-    disk.crash_with(&mut |_, _| Fate::Lost);
+    disk.crash_with(&mut |_, _| SectorFate::Lost);
     assert_eq!(disk.content("a").unwrap()[..8], [1; 8]);
 }
 
@@ -93,7 +93,7 @@ fn a_failed_write_is_for_a_crash_to_decide() {
     let op_id = disk.begin(write_op(0, &[1; 8]));
     let DiskDone::Failed(error) = disk.fail(op_id, "EIO") else { panic!("not failed") };
     assert_eq!(error.to_string(), "write a: EIO");
-    disk.crash_with(&mut |_, _| Fate::Lost);
+    disk.crash_with(&mut |_, _| SectorFate::Lost);
     assert_eq!(disk.content("a").unwrap()[..8], [0; 8]);
 }
 
@@ -103,7 +103,7 @@ fn a_small_file_is_replaced_whole_or_not_at_all() {
     let replace =
         |content: &'static str| DiskOp::Replace { file: "b".into(), content: content.into() };
     disk.perform(replace("old"));
-    for (fate, left) in [(Fate::Lost, "old"), (Fate::Zeroed, "old"), (Fate::Kept, "new")] {
+    for (fate, left) in [(SectorFate::Lost, "old"), (SectorFate::Zeroed, "old"), (SectorFate::Kept, "new")] {
         let mut disk = disk.clone();
         disk.begin(replace("new"));
         disk.crash_with(&mut |_, _| fate);
@@ -119,16 +119,16 @@ fn a_name_changes_or_goes_whole_or_not_at_all() {
         let files = disk.list().unwrap();
         files.into_iter().map(|(name, _)| name).collect::<Vec<_>>()
     };
-    let crashed = |op: DiskOp, fate: Fate| {
+    let crashed = |op: DiskOp, fate: SectorFate| {
         let mut disk = disk();
         disk.begin(op);
         disk.crash_with(&mut |_, _| fate);
         names(&mut disk)
     };
-    assert_eq!(crashed(rename(), Fate::Lost), ["a"]);
-    assert_eq!(crashed(rename(), Fate::Kept), ["b"]);
-    assert_eq!(crashed(remove(), Fate::Zeroed), ["a"]);
-    assert!(crashed(remove(), Fate::Kept).is_empty());
+    assert_eq!(crashed(rename(), SectorFate::Lost), ["a"]);
+    assert_eq!(crashed(rename(), SectorFate::Kept), ["b"]);
+    assert_eq!(crashed(remove(), SectorFate::Zeroed), ["a"]);
+    assert!(crashed(remove(), SectorFate::Kept).is_empty());
 
     let mut disk = disk();
     disk.put("b", b"old");
@@ -136,7 +136,7 @@ fn a_name_changes_or_goes_whole_or_not_at_all() {
     assert_eq!(disk.content("b").map(<[u8]>::len), Some(2048));
     assert!(matches!(disk.perform(rename()), DiskDone::Failed(_)), "there is no a any more");
     assert_eq!(disk.perform(remove()), DiskDone::Synced, "nothing to remove");
-    disk.crash_with(&mut |_, _| Fate::Lost);
+    disk.crash_with(&mut |_, _| SectorFate::Lost);
     assert_eq!(names(&mut disk), ["b"]);
 }
 
@@ -148,11 +148,11 @@ fn of_files_that_go_together_a_crash_may_leave_any() {
     let remove = || DiskOp::Remove { files: vec!["a".into(), "b".into(), "c".into()] };
     let mut crashed = disk.clone();
     crashed.begin(remove());
-    crashed.crash_with(&mut |_, file| if file == 1 { Fate::Lost } else { Fate::Kept });
+    crashed.crash_with(&mut |_, file| if file == 1 { SectorFate::Lost } else { SectorFate::Kept });
     assert_eq!(crashed.list().unwrap().len(), 1);
     assert!(crashed.content("b").is_some());
     assert_eq!(disk.perform(remove()), DiskDone::Synced);
-    disk.crash_with(&mut |_, _| Fate::Lost);
+    disk.crash_with(&mut |_, _| SectorFate::Lost);
     assert_eq!(disk.list(), Ok(Vec::new()));
 }
 
@@ -166,7 +166,7 @@ fn operations_on_different_files_end_in_any_order() {
     let remove = disk.begin(DiskOp::remove("c"));
     assert_eq!(disk.finish(remove), DiskDone::Synced);
     assert_eq!(disk.finish(replace), DiskDone::Synced);
-    disk.crash_with(&mut |_, _| Fate::Lost);
+    disk.crash_with(&mut |_, _| SectorFate::Lost);
     assert_eq!(disk.content("a").unwrap()[..8], [0; 8]);
     assert_eq!(disk.content("b").unwrap(), b"new");
     assert!(matches!(disk.finish(write), DiskDone::Failed(_)));
@@ -178,7 +178,7 @@ fn another_process_begins_with_what_it_sees() {
     disk.begin(write_op(0, &[1; 8]));
     disk.begin(DiskOp::Rename { from: "a".into(), to: "b".into() });
     disk.reopen();
-    disk.crash_with(&mut |_, _| Fate::Lost);
+    disk.crash_with(&mut |_, _| SectorFate::Lost);
     assert_eq!((disk.content("a"), disk.content("b").unwrap()[0]), (None, 1));
 }
 
@@ -196,16 +196,16 @@ fn reads_end_with_the_file_and_a_missing_one_cannot_be_written() {
 
 #[test]
 fn the_toll_of_a_crash_is_told() {
-    let toll = |seed| {
+    let losses = |seed| {
         let mut disk = disk();
         disk.begin(write_op(0, &[1; 2048]));
-        let toll = disk.crash(&mut Prng::new(seed));
+        let losses = disk.crash(&mut Prng::new(seed));
         let left = disk.content("a").unwrap().iter().filter(|byte| **byte == 1).count();
-        assert_eq!(toll.torn, u64::from(left > 0 && left < 2048));
-        assert_eq!(toll.lost, u64::from(left == 0));
-        toll
+        assert_eq!(losses.torn, u64::from(left > 0 && left < 2048));
+        assert_eq!(losses.lost, u64::from(left == 0));
+        losses
     };
-    assert!((0..40).any(|seed| toll(seed).lost > 0) && (0..40).any(|seed| toll(seed).torn > 0));
+    assert!((0..40).any(|seed| losses(seed).lost > 0) && (0..40).any(|seed| losses(seed).torn > 0));
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn a_misplaced_write_is_another_files_content() {
     let mut disk = disk();
     disk.put("b", b"other");
     assert!(disk.misplace("b", "a") && !disk.misplace("b", "a") && !disk.misplace("c", "a"));
-    disk.crash_with(&mut |_, _| Fate::Lost);
+    disk.crash_with(&mut |_, _| SectorFate::Lost);
     assert_eq!(disk.content("a").unwrap(), b"other");
 }
 

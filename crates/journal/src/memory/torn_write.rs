@@ -1,14 +1,14 @@
 //! Chooses at random which sectors of an operation survive a power loss.
 
-use super::effect::Fate;
+use super::effect::SectorFate;
 use base::prng::Prng;
 
 /// How one operation is torn.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum TornWrite {
-    All(Fate),
+    All(SectorFate),
     /// The sectors before this one are kept, the others have this fate.
-    Prefix(u64, Fate),
+    Prefix(u64, SectorFate),
     /// Each sector is decided independently.
     Each,
 }
@@ -16,23 +16,23 @@ pub(super) enum TornWrite {
 impl TornWrite {
     pub(super) fn draw(prng: &mut Prng) -> Self {
         match prng.below(6) {
-            0 => Self::All(Fate::Lost),
-            1 => Self::All(Fate::Kept),
-            2 | 3 => Self::Prefix(prng.below(8), Fate::Lost),
-            4 => Self::Prefix(prng.below(8), Fate::Zeroed),
+            0 => Self::All(SectorFate::Lost),
+            1 => Self::All(SectorFate::Kept),
+            2 | 3 => Self::Prefix(prng.below(8), SectorFate::Lost),
+            4 => Self::Prefix(prng.below(8), SectorFate::Zeroed),
             _ => Self::Each,
         }
     }
 
-    pub(super) fn fate(self, sector: u64, prng: &mut Prng) -> Fate {
+    pub(super) fn fate(self, sector: u64, prng: &mut Prng) -> SectorFate {
         match self {
             Self::All(fate) => fate,
-            Self::Prefix(kept, _) if sector < kept => Fate::Kept,
+            Self::Prefix(kept, _) if sector < kept => SectorFate::Kept,
             Self::Prefix(_, fate) => fate,
             Self::Each => match prng.below(5) {
-                0 => Fate::Zeroed,
-                1 | 2 => Fate::Lost,
-                _ => Fate::Kept,
+                0 => SectorFate::Zeroed,
+                1 | 2 => SectorFate::Lost,
+                _ => SectorFate::Kept,
             },
         }
     }

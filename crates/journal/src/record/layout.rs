@@ -1,6 +1,6 @@
 //! The record format: a fixed-size header, then the body, each with a checksum. See docs/formats.md.
 
-use super::said::{Link, Record, RecordKind, Seal};
+use super::types::{Link, Record, RecordKind, Seal};
 use alloc::vec::Vec;
 use base::checksum::{crc32c, crc32c_append, hash64};
 use base::codec::{CodecError, Reader, Writer};
@@ -177,7 +177,7 @@ fn header_of<'a>(bytes: &'a [u8], seal: &Seal) -> Option<&'a [u8]> {
 }
 
 /// The fields of a header, all but the body.
-struct Fields {
+struct HeaderFields {
     link: Link,
     group: GroupId,
     incarnation: Incarnation,
@@ -187,7 +187,7 @@ struct Fields {
     body_crc: u32,
 }
 
-fn parse(header: Bytes) -> Result<Fields, CodecError> {
+fn parse(header: Bytes) -> Result<HeaderFields, CodecError> {
     let mut reader = Reader::new(header);
     reader.u32()?;
     expect("record format", u64::from(FORMAT), u64::from(reader.u8()?))?;
@@ -238,15 +238,15 @@ fn parse(header: Bytes) -> Result<Fields, CodecError> {
         other => return Err(CodecError::Invalid { what: "record kind", got: u64::from(other) }),
     };
     expect("record flags", 0, u64::from(flags & !known))?;
-    Ok(Fields { link, group, incarnation, era, kind, body_bytes, body_crc })
+    Ok(HeaderFields { link, group, incarnation, era, kind, body_bytes, body_crc })
 }
 
 fn expect(what: &'static str, wanted: u64, got: u64) -> Result<(), CodecError> {
     if wanted == got { Ok(()) } else { Err(CodecError::Invalid { what, got }) }
 }
 
-fn with_body(bytes: &Bytes, header: &[u8], fields: Fields) -> Found {
-    let Fields { link, group, incarnation, era, kind, body_bytes, body_crc } = fields;
+fn with_body(bytes: &Bytes, header: &[u8], fields: HeaderFields) -> Found {
+    let HeaderFields { link, group, incarnation, era, kind, body_bytes, body_crc } = fields;
     let stored = stored_bytes(body_bytes);
     let end = HEADER_BYTES + body_bytes;
     let padding = bytes.get(end..stored);
@@ -269,7 +269,7 @@ pub(crate) fn is_zero(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::said::Owner;
+    use crate::record::types::Owner;
     use base::ClusterId;
     use proptest::prelude::*;
 
@@ -280,7 +280,7 @@ mod tests {
 
     fn stored(body: &[u8]) -> Vec<u8> {
         let kind = RecordKind::Vote { ballot: Ballot::new(6, NodeId(2)) };
-        let record = Record { kind, body: Bytes::copy_from_slice(body), ..Record::witness() };
+        let record = Record { kind, body: Bytes::copy_from_slice(body), ..Record::watermark() };
         let link = Link { lsn: Lsn(9), durable: Lsn(8), prev_hash: 7 };
         let mut bytes = Vec::new();
         encode_header(&record, &link, &seal(), &mut bytes);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     proptest! {
-        /// What has a good checksum reaches the code behind it.
+        /// A valid checksum lets arbitrary input reach the parser.
         #[test]
         fn a_header_of_any_fields_is_read_or_refused(
             mut bytes in proptest::collection::vec(any::<u8>(), 256..400),

@@ -15,7 +15,7 @@ use journal::checkpoint::{Chunk, Contents};
 /// An incremental backup decoder. The caller passes [`Self::wants`] bytes at a time to [`Self::take`].
 #[derive(Debug)]
 pub struct Reading {
-    stage: Stage,
+    stage: ReadStage,
     sum: Sha256,
     read: u64,
     /// The list of the chunks read so far.
@@ -23,7 +23,7 @@ pub struct Reading {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+enum ReadStage {
     Head,
     /// The length of the next chunk; zero after the last one.
     Length,
@@ -70,20 +70,20 @@ impl Reading {
     /// Creates a reader at the start of a backup.
     #[must_use]
     pub fn new() -> Self {
-        Self { stage: Stage::Head, sum: Sha256::new(), read: 0, contents: None }
+        Self { stage: ReadStage::Head, sum: Sha256::new(), read: 0, contents: None }
     }
 
     /// The number of bytes to pass next; zero if there is nothing more to read.
     #[must_use]
     pub const fn wants(&self) -> usize {
         match self.stage {
-            Stage::Head => HEAD_BYTES,
-            Stage::Length => 4,
-            Stage::Chunk(bytes) => LISTED_BYTES - 4 + bytes as usize,
-            Stage::Totals => TOTALS_BYTES,
-            Stage::Padding(_) => padding(self.read),
-            Stage::Sum(_) => SHA256_BYTES,
-            Stage::Done | Stage::Error(_) => 0,
+            ReadStage::Head => HEAD_BYTES,
+            ReadStage::Length => 4,
+            ReadStage::Chunk(bytes) => LISTED_BYTES - 4 + bytes as usize,
+            ReadStage::Totals => TOTALS_BYTES,
+            ReadStage::Padding(_) => padding(self.read),
+            ReadStage::Sum(_) => SHA256_BYTES,
+            ReadStage::Done | ReadStage::Error(_) => 0,
         }
     }
 
@@ -92,7 +92,7 @@ impl Reading {
     pub fn take(&mut self, bytes: &Bytes) -> Result<Option<Found>, BackupError> {
         let taken = self.try_take(bytes);
         if let Err(why) = taken {
-            self.stage = Stage::Error(why);
+            self.stage = ReadStage::Error(why);
         }
         taken
     }
@@ -100,17 +100,17 @@ impl Reading {
     fn try_take(&mut self, bytes: &Bytes) -> Result<Option<Found>, BackupError> {
         match self.stage {
             // Identify the file type before checking the length.
-            Stage::Head => drop(Head::decode(bytes)?),
-            Stage::Done if !bytes.is_empty() => return Err(BackupError::Long),
-            Stage::Done => return Ok(None),
-            Stage::Error(why) => return Err(why),
+            ReadStage::Head => drop(Head::decode(bytes)?),
+            ReadStage::Done if !bytes.is_empty() => return Err(BackupError::Long),
+            ReadStage::Done => return Ok(None),
+            ReadStage::Error(why) => return Err(why),
             _ => {}
         }
         if bytes.len() != self.wants() {
             let short = bytes.len() < self.wants();
             return Err(if short { BackupError::Short } else { BackupError::Long });
         }
-        if !matches!(self.stage, Stage::Sum(_)) {
+        if !matches!(self.stage, ReadStage::Sum(_)) {
             self.sum.add(bytes);
         }
         self.read += bytes.len() as u64;
@@ -119,36 +119,36 @@ impl Reading {
         Ok(found)
     }
 
-    fn next(&mut self, bytes: &Bytes) -> Result<(Stage, Option<Found>), BackupError> {
+    fn next(&mut self, bytes: &Bytes) -> Result<(ReadStage, Option<Found>), BackupError> {
         let mut reader = Reader::new(bytes.clone());
         Ok(match self.stage {
-            Stage::Head => {
+            ReadStage::Head => {
                 let head = Head::decode(bytes)?;
                 self.contents = Some(contents(&head));
-                (Stage::Length, Some(Found::Head(head)))
+                (ReadStage::Length, Some(Found::Head(head)))
             }
-            Stage::Length => match reader.u32()? {
-                0 => (Stage::Totals, None),
-                length => (Stage::Chunk(self.check_length(length)?), None),
+            ReadStage::Length => match reader.u32()? {
+                0 => (ReadStage::Totals, None),
+                length => (ReadStage::Chunk(self.check_length(length)?), None),
             },
-            Stage::Chunk(bytes) => {
+            ReadStage::Chunk(bytes) => {
                 let id = chunk_id(&mut reader)?;
                 let plain = reader.rest();
                 check(content_id(&plain) == id, "chunk")?;
                 self.chunks().for_each(|contents| contents.chunks.push(Chunk { id, bytes }));
-                (Stage::Length, Some(Found::Chunk(plain)))
+                (ReadStage::Length, Some(Found::Chunk(plain)))
             }
-            Stage::Totals => (Stage::Padding(self.totals(reader)?), None),
-            Stage::Padding(totals) => {
+            ReadStage::Totals => (ReadStage::Padding(self.totals(reader)?), None),
+            ReadStage::Padding(totals) => {
                 check(bytes.iter().all(|byte| *byte == 0), "padding")?;
-                (Stage::Sum(totals), None)
+                (ReadStage::Sum(totals), None)
             }
-            Stage::Sum(totals) => {
+            ReadStage::Sum(totals) => {
                 let sum = core::mem::take(&mut self.sum).finish();
                 check(bytes[..] == sum, "SHA-256")?;
-                (Stage::Done, Some(Found::End(Totals { sum, ..totals })))
+                (ReadStage::Done, Some(Found::End(Totals { sum, ..totals })))
             }
-            Stage::Done | Stage::Error(_) => (self.stage, None),
+            ReadStage::Done | ReadStage::Error(_) => (self.stage, None),
         })
     }
 

@@ -1,4 +1,4 @@
-//! Backups are read back, and nothing else is read as one.
+//! Tests that backups round-trip and that other input is rejected.
 
 use super::*;
 use crate::snapshot::{Snapshot, Source};
@@ -98,7 +98,7 @@ fn every_shortening_and_every_addition_is_seen() {
     assert_eq!(read(&[&file[..], &[0]].concat()), Err(BackupError::Long));
 }
 
-/// A part whose own checksum is good reaches the code behind it.
+/// A valid checksum lets an altered part reach the parser.
 #[test]
 fn chunks_that_were_left_out_repeated_or_swapped_are_seen() {
     let file = written(snapshot(2));

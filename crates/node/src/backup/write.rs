@@ -25,11 +25,11 @@ pub struct Writing {
     head: Head,
     contents: Contents,
     written: u64,
-    stage: Stage,
+    stage: WriteStage,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Stage {
+enum WriteStage {
     Head,
     Chunks,
     /// A chunk whose length and id have been emitted.
@@ -48,7 +48,7 @@ impl Writing {
         let ahead = Some(snapshot.clone());
         let contents = contents(&head);
         let (ahead_bytes, written) = (HEAD_BYTES as u64, 0);
-        Self { ahead, ahead_bytes, snapshot, head, contents, written, stage: Stage::Head }
+        Self { ahead, ahead_bytes, snapshot, head, contents, written, stage: WriteStage::Head }
     }
 
     /// Measures one more chunk. After the last, returns the size of the whole file including the final SHA-256.
@@ -64,14 +64,14 @@ impl Writing {
 
     /// Returns the next part of the file, or `None` when only the final SHA-256 remains.
     pub fn next_part(&mut self) -> Option<Bytes> {
-        let (part, stage) = match core::mem::replace(&mut self.stage, Stage::End) {
-            Stage::Head => (self.head.encode(), Stage::Chunks),
-            Stage::Chunks => match self.snapshot.next_chunk() {
-                Some(chunk) => (self.listed(&chunk), Stage::Chunk(chunk)),
-                None => (self.end(), Stage::End),
+        let (part, stage) = match core::mem::replace(&mut self.stage, WriteStage::End) {
+            WriteStage::Head => (self.head.encode(), WriteStage::Chunks),
+            WriteStage::Chunks => match self.snapshot.next_chunk() {
+                Some(chunk) => (self.listed(&chunk), WriteStage::Chunk(chunk)),
+                None => (self.end(), WriteStage::End),
             },
-            Stage::Chunk(chunk) => (chunk, Stage::Chunks),
-            Stage::End => return None,
+            WriteStage::Chunk(chunk) => (chunk, WriteStage::Chunks),
+            WriteStage::End => return None,
         };
         self.stage = stage;
         self.written += part.len() as u64;

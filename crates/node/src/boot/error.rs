@@ -64,7 +64,7 @@ pub enum BootError {
 impl BootError {
     /// Whether startup failed because the disk is full. Nothing is lost, and the node starts once there is space.
     #[must_use]
-    pub const fn wants_room(&self) -> bool {
+    pub const fn is_disk_full(&self) -> bool {
         match self {
             Self::Disk(error)
             | Self::Recover(RecoverError::Disk(error))
@@ -79,7 +79,7 @@ impl fmt::Display for BootError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.fmt_reason(f)?;
         let advice = "; nothing is lost: make room and start again";
-        if self.wants_room() { f.write_str(advice) } else { Ok(()) }
+        if self.is_disk_full() { f.write_str(advice) } else { Ok(()) }
     }
 }
 

@@ -23,16 +23,16 @@ const MISSING: &str = "an entry before it is missing";
 
 /// The parameters for opening the log.
 #[derive(Clone, Copy)]
-pub(crate) struct Log {
+pub(crate) struct LogOpener {
     /// The protocol of groups whose checkpoint does not record one.
     pub(crate) protocol: ProtocolKind,
     pub(crate) segment_bytes: u64,
     /// Whether the data directory had a log before.
     pub(crate) must_exist: bool,
-    pub(crate) others: bool,
+    pub(crate) has_peers: bool,
 }
 
-pub(crate) struct Found {
+pub(crate) struct OpenedLog {
     pub(crate) recovered: Recovered,
     pub(crate) owner: Owner,
     pub(crate) stables: BTreeMap<GroupId, Stable>,
@@ -42,7 +42,7 @@ pub(crate) struct Found {
     pub(crate) healing: Option<String>,
 }
 
-impl Log {
+impl LogOpener {
     /// Opens the log. If it is corrupt and the node has peers, it is quarantined, and the groups resume from their
     /// checkpoints without their votes.
     pub(crate) fn open(
@@ -50,17 +50,17 @@ impl Log {
         disk: &mut dyn Disk,
         owner: Owner,
         states: &BTreeMap<GroupId, Restored>,
-    ) -> Result<Found, BootError> {
+    ) -> Result<OpenedLog, BootError> {
         let found = self.read(disk, owner, states);
         let why = match &found {
-            Err(why) if self.must_exist && self.others && is_damage(why) => why.to_string(),
+            Err(why) if self.must_exist && self.has_peers && is_damage(why) => why.to_string(),
             _ => return found,
         };
         base::sometimes!(LogSetAside);
         let lacks =
             states.iter().map(|(group, it)| format!(" {group} {} and up", it.place.index.next()));
         let why = format!("{}; what is lacking is in{}", brief(&why), lacks.collect::<String>());
-        lost::set_aside(disk, 0, &why).map_err(BootError::Disk)?;
+        lost::quarantine(disk, 0, &why).map_err(BootError::Disk)?;
         Self { must_exist: false, ..self }.read(disk, owner, states)
     }
 
@@ -69,7 +69,7 @@ impl Log {
         disk: &mut dyn Disk,
         owner: Owner,
         states: &BTreeMap<GroupId, Restored>,
-    ) -> Result<Found, BootError> {
+    ) -> Result<OpenedLog, BootError> {
         let held = states.iter().map(|(group, it)| (*group, it.place.index)).collect();
         let (mut recovered, owner) = self.recover(disk, owner, &held)?;
         let healing = lost::marked(disk).map_err(BootError::Disk)?;
@@ -87,7 +87,7 @@ impl Log {
             let stable = stable(from, found, state, durable, healing.is_some())?;
             stables.insert(*group, stable);
         }
-        Ok(Found { recovered, owner, stables, retained_votes, healing })
+        Ok(OpenedLog { recovered, owner, stables, retained_votes, healing })
     }
 
     /// Recovers the log. A log without an identity file comes from a first start that crashed before it participated

@@ -19,11 +19,11 @@ pub(super) fn bootstrap(
 ) -> Result<Bootstrap, BootError> {
     let protocol = protocol(known, options.protocol)?;
     if let Some(known) = known {
-        let is = of_metadata(known, protocol)?;
+        let is = from_identity(known, protocol)?;
         return same_quorums(&is, options.quorums.as_ref()).map(|()| is);
     }
     if let Some(joining) = &options.joining {
-        return Ok(of_cluster(joining, options));
+        return Ok(from_joining(joining, options));
     }
     Bootstrap::new(&options.token, protocol, &options.members)
         .and_then(|plain| plain.with_quorums(&options.quorums.clone().unwrap_or_default()))
@@ -58,7 +58,7 @@ pub(super) fn me(
 }
 
 /// The bootstrap record of a node that joins an existing cluster.
-fn of_cluster(joining: &Joining, options: &BootOptions) -> Bootstrap {
+fn from_joining(joining: &Joining, options: &BootOptions) -> Bootstrap {
     Bootstrap {
         token: options.token.clone(),
         protocol: joining.protocol,
@@ -69,7 +69,7 @@ fn of_cluster(joining: &Joining, options: &BootOptions) -> Bootstrap {
 }
 
 /// The bootstrap record stored in the identity file.
-fn of_metadata(known: &Identity, protocol: ProtocolKind) -> Result<Bootstrap, BootError> {
+fn from_identity(known: &Identity, protocol: ProtocolKind) -> Result<Bootstrap, BootError> {
     let identity::Bootstrap { token, members, quorums, joined, .. } = &known.bootstrap;
     let member = |it: &identity::Member| Member {
         id: it.node,

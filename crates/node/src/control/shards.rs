@@ -220,7 +220,7 @@ impl ShardReconciler {
         let (retained, machine) = replica.into_parts();
         self.retained_votes.insert(group, retained);
         self.clearing.insert(group);
-        out.push(Action::Job(Job::take_apart(machine)));
+        out.push(Action::Job(Job::drop_state(machine)));
         true
     }
 

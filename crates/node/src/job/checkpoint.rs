@@ -1,7 +1,7 @@
 //! The job that writes a snapshot as a checkpoint: it writes the chunks, commits them with the manifest, and removes
 //! obsolete chunks.
 
-use super::outcome::{Outcome, StoredCheckpoint, Wanted};
+use super::outcome::{Outcome, StoredCheckpoint, FailedWrite};
 use crate::snapshot::Source;
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -23,7 +23,7 @@ pub(crate) struct Checkpoint {
     /// The chunks of the slot's previous checkpoint, if that is usable.
     older: Option<Vec<Chunk>>,
     source: Source,
-    stage: Stage,
+    stage: CheckpointStage,
     /// Set when the disk is full: the chunks written so far are then removed.
     full: Option<DiskError>,
     /// Set when the checkpoint is no longer needed. The written chunks stay, because chunks fetched from another node
@@ -32,7 +32,7 @@ pub(crate) struct Checkpoint {
 }
 
 #[derive(Clone, Debug)]
-enum Stage {
+enum CheckpointStage {
     Chunks,
     /// The delayed last chunk of the deliberate bug `ManifestBeforeChunks`.
     Late(DiskOp),
@@ -49,7 +49,7 @@ impl Checkpoint {
         contents: Contents,
         source: Source,
     ) -> Self {
-        let (stage, full, cancelled) = (Stage::Chunks, None, Arc::default());
+        let (stage, full, cancelled) = (CheckpointStage::Chunks, None, Arc::default());
         Self { owner, slot, contents, older, source, stage, full, cancelled }
     }
 
@@ -63,14 +63,14 @@ impl Checkpoint {
             return None;
         }
         match &mut self.stage {
-            Stage::Chunks => Some(self.next_chunk()),
-            Stage::Late(chunk) => {
+            CheckpointStage::Chunks => Some(self.next_chunk()),
+            CheckpointStage::Late(chunk) => {
                 let chunk = chunk.clone();
-                self.stage = Stage::List;
+                self.stage = CheckpointStage::List;
                 Some(chunk)
             }
-            Stage::List => Some(checkpoint::list(self.contents.group)),
-            Stage::Remove(ops) => ops.pop_front(),
+            CheckpointStage::List => Some(checkpoint::list(self.contents.group)),
+            CheckpointStage::Remove(ops) => ops.pop_front(),
         }
     }
 
@@ -79,7 +79,7 @@ impl Checkpoint {
     fn next_chunk(&mut self) -> DiskOp {
         let group = self.contents.group;
         let Some(plain) = self.source.next_chunk() else {
-            self.stage = Stage::List;
+            self.stage = CheckpointStage::List;
             return checkpoint::write_manifest(&self.owner, self.slot, &self.contents);
         };
         base::invariant!(I78, plain.len() <= CHUNK_BYTES_MAX, "a chunk of {}", plain.len());
@@ -95,7 +95,7 @@ impl Checkpoint {
         if self.source.clone().next_chunk().is_some() {
             return chunk;
         }
-        self.stage = Stage::Late(chunk);
+        self.stage = CheckpointStage::Late(chunk);
         checkpoint::write_manifest(&self.owner, self.slot, &self.contents)
     }
 
@@ -113,26 +113,26 @@ impl Checkpoint {
             // Remove the manifest first: without its chunks it would look like a corrupt checkpoint.
             ops.push_front(DiskOp::remove(manifest));
         }
-        self.stage = Stage::Remove(ops);
+        self.stage = CheckpointStage::Remove(ops);
     }
 
     /// A full disk leaves the slot's retained checkpoint intact. Everything else in the slot is removed to free space
     /// for the log, including a checkpoint that is not retained (manifest first).
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
-        let (Stage::Chunks | Stage::List) = self.stage else { return Some(error) };
+        let (CheckpointStage::Chunks | CheckpointStage::List) = self.stage else { return Some(error) };
         if !error.full || self.full.is_some() {
             return Some(error);
         }
-        (self.stage, self.full) = (Stage::List, Some(error));
+        (self.stage, self.full) = (CheckpointStage::List, Some(error));
         None
     }
 
     pub(super) fn finish(self) -> Outcome {
         if let Some(why) = self.full {
-            return Outcome::NoRoom { wanted: Wanted::Checkpoint(self.contents.group), why };
+            return Outcome::DiskFull { wanted: FailedWrite::Checkpoint(self.contents.group), why };
         }
         match self.stage {
-            Stage::Chunks => Outcome::Cancelled(self.contents.group),
+            CheckpointStage::Chunks => Outcome::Cancelled(self.contents.group),
             _ => Outcome::Checkpoint(StoredCheckpoint { contents: self.contents, slot: self.slot }),
         }
     }
@@ -208,7 +208,7 @@ mod tests {
         let before = files(&mut disk);
         assert!(before.len() > 1, "{before:?}");
         disk.limit(Some(disk.used()));
-        let full = |outcome: &Outcome| matches!(outcome, Outcome::NoRoom { .. });
+        let full = |outcome: &Outcome| matches!(outcome, Outcome::DiskFull { .. });
         assert!(full(&make(&mut disk, Some(kept.contents.chunks))));
         assert_eq!(files(&mut disk), before);
         assert!(full(&make(&mut disk, None)));

@@ -1,7 +1,7 @@
 //! The job that installs a fetched checkpoint: it builds the state and writes the manifest. Each chunk is read back
 //! and verified, so the state matches what is on disk.
 
-use super::outcome::{Outcome, StoredCheckpoint, Unfit};
+use super::outcome::{Outcome, StoredCheckpoint, InstallError};
 use super::state_restore::{StateRestore, StateRestoreError};
 use crate::machine::Machine;
 use alloc::boxed::Box;
@@ -21,11 +21,11 @@ pub(crate) struct Install {
     /// How many chunks were read.
     read: usize,
     damaged: Vec<Chunk>,
-    state: State,
+    state: InstallStage,
 }
 
 #[derive(Debug)]
-enum State {
+enum InstallStage {
     Building(StateRestore),
     Unreadable(StateRestoreError),
     /// Built; the manifest makes it current.
@@ -36,7 +36,7 @@ enum State {
 impl Install {
     /// Expects a file for each chunk of `contents` in `slot`; their content is not yet verified.
     pub(crate) fn new(owner: Owner, slot: Slot, contents: Contents) -> Self {
-        let state = State::Building(StateRestore::new(contents.group));
+        let state = InstallStage::Building(StateRestore::new(contents.group));
         Self { owner, slot, contents, read: 0, damaged: Vec::new(), state }
     }
 
@@ -45,10 +45,10 @@ impl Install {
         if let Some(chunk) = contents.chunks.get(self.read) {
             return Some(checkpoint::read_chunk(contents.group, *slot, chunk));
         }
-        let State::Building(_) = self.state else { return None };
+        let InstallStage::Building(_) = self.state else { return None };
         self.build();
         let Self { owner, contents, slot, state, .. } = self;
-        matches!(state, State::Built(_)).then(|| checkpoint::write_manifest(owner, *slot, contents))
+        matches!(state, InstallStage::Built(_)).then(|| checkpoint::write_manifest(owner, *slot, contents))
     }
 
     pub(super) fn on_read(&mut self, file: &Bytes) {
@@ -58,18 +58,18 @@ impl Install {
         let Ok(plain) = checkpoint::open_chunk(owner, contents.group, chunk, file) else {
             return damaged.push(*chunk);
         };
-        if let State::Building(restoring) = state
+        if let InstallStage::Building(restoring) = state
             && damaged.is_empty()
             && let Err(why) = restoring.add(&plain)
         {
-            *state = State::Unreadable(why);
+            *state = InstallStage::Unreadable(why);
         }
     }
 
     /// A chunk that cannot be read is fetched again, like a damaged one: it is
     /// written to another file then.
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
-        let (State::Building(_) | State::Unreadable(_)) = self.state else { return Some(error) };
+        let (InstallStage::Building(_) | InstallStage::Unreadable(_)) = self.state else { return Some(error) };
         let chunk = self.contents.chunks.get(self.read)?;
         self.damaged.push(*chunk);
         self.read += 1;
@@ -81,26 +81,26 @@ impl Install {
     }
 
     fn build(&mut self) {
-        let State::Building(restoring) = core::mem::replace(&mut self.state, State::Failed) else {
+        let InstallStage::Building(restoring) = core::mem::replace(&mut self.state, InstallStage::Failed) else {
             return;
         };
         if !self.damaged.is_empty() {
             return;
         }
         self.state = match restoring.finish(self.contents.index) {
-            Ok(machine) => State::Built(Box::new(machine)),
-            Err(why) => State::Unreadable(why),
+            Ok(machine) => InstallStage::Built(Box::new(machine)),
+            Err(why) => InstallStage::Unreadable(why),
         };
     }
 
     pub(super) fn finish(self) -> Outcome {
         let group = self.contents.group;
         let result = match self.state {
-            State::Built(machine) => {
+            InstallStage::Built(machine) => {
                 Ok((StoredCheckpoint { contents: self.contents, slot: self.slot }, machine))
             }
-            State::Unreadable(why) => Err(Unfit::Unreadable(why)),
-            State::Building(_) | State::Failed => Err(Unfit::Damaged(self.damaged)),
+            InstallStage::Unreadable(why) => Err(InstallError::Unreadable(why)),
+            InstallStage::Building(_) | InstallStage::Failed => Err(InstallError::Damaged(self.damaged)),
         };
         Outcome::Installed { group, result }
     }

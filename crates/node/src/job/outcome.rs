@@ -25,13 +25,13 @@ pub(crate) enum Outcome {
     /// A chunk for `to`; nothing if it cannot be read any more.
     Loaded { group: GroupId, to: NodeId, id: ChunkId, plain: Option<Bytes> },
     /// The chunks that are missing from the local disk.
-    Surveyed { group: GroupId, lacking: Vec<Chunk> },
+    MissingChunks { group: GroupId, lacking: Vec<Chunk> },
     /// A fetched chunk was written, or (unless `good`) did not match its id.
     Saved { group: GroupId, chunk: Chunk, good: bool },
     /// A fetched checkpoint was installed, or could not be.
-    Installed { group: GroupId, result: Result<(StoredCheckpoint, Box<Machine>), Unfit> },
+    Installed { group: GroupId, result: Result<(StoredCheckpoint, Box<Machine>), InstallError> },
     /// The disk is full. No retained data has changed.
-    NoRoom { wanted: Wanted, why: DiskError },
+    DiskFull { wanted: FailedWrite, why: DiskError },
     /// This node may vote again.
     VoteRegained,
     /// This node's repair is complete.
@@ -48,7 +48,7 @@ pub(crate) enum Outcome {
 
 /// The write that failed because the disk was full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Wanted {
+pub(crate) enum FailedWrite {
     /// A file of the log.
     Maintenance,
     /// A checkpoint of a group; what was written of it is removed.
@@ -68,7 +68,7 @@ pub(crate) struct StoredCheckpoint {
 
 /// Why fetched chunks do not form a state.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Unfit {
+pub(crate) enum InstallError {
     /// These chunks are corrupt or missing.
     Damaged(Vec<Chunk>),
     /// All chunks are intact, but this version cannot decode them.

@@ -12,12 +12,12 @@ use cluster::plan::{PlanError, plan};
 pub(crate) struct Planning {
     /// The voters, and whether each may hold shards.
     pub(crate) nodes: Vec<Node>,
-    pub(crate) wanted: Places,
+    pub(crate) wanted: PlanScope,
 }
 
 /// The shards to place.
 #[derive(Clone, Debug)]
-pub(crate) enum Places {
+pub(crate) enum PlanScope {
     /// The shards of a new keyspace.
     New {
         /// The request that waits for the result.
@@ -28,18 +28,18 @@ pub(crate) enum Places {
         replicas: usize,
     },
     /// The existing shards, grouped by replication factor.
-    There(Vec<(usize, Vec<(GroupId, Placed)>)>),
+    Existing(Vec<(usize, Vec<(GroupId, Placed)>)>),
 }
 
 impl Planning {
     pub(super) fn finish(self) -> Outcome {
         let nodes = self.nodes;
         match self.wanted {
-            Places::New { id, new, there, replicas } => {
+            PlanScope::New { id, new, there, replicas } => {
                 let placed = place(&nodes, there, replicas, new.shards);
                 Outcome::Planned { id, new, placed }
             }
-            Places::There(all) => {
+            PlanScope::Existing(all) => {
                 let changes = all.into_iter().flat_map(|(replicas, shards)| {
                     // If no plan exists, no shard moves.
                     changes(&nodes, &shards, replicas).unwrap_or_default()

@@ -68,7 +68,7 @@ impl ChunkSearch {
     }
 
     pub(super) fn finish(self) -> Outcome {
-        Outcome::Surveyed { group: self.group, lacking: self.wanted }
+        Outcome::MissingChunks { group: self.group, lacking: self.wanted }
     }
 }
 

@@ -5,7 +5,7 @@ use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::event::{Action, Note};
 use crate::fetch::{Fetch, Got, Next, Offer};
-use crate::job::{self, Job, StoredCheckpoint, Unfit};
+use crate::job::{self, Job, StoredCheckpoint, InstallError};
 use crate::stored_checkpoints::StoredCheckpoints;
 use crate::turn::Turn;
 use crate::wire::PeerMessage;
@@ -238,17 +238,17 @@ impl Checkpointer {
         turn: &mut Turn<'_>,
         log: &ReplicatedLog,
         applied: Index,
-        why: Unfit,
+        why: InstallError,
     ) {
         match why {
-            Unfit::Damaged(chunks) => {
+            InstallError::Damaged(chunks) => {
                 base::sometimes!(FetchedChunkDamaged);
                 if let Some(fetch) = &mut self.fetch {
                     fetch.on_lacking(chunks);
                 }
                 self.continue_fetch(turn, log, applied);
             }
-            Unfit::Unreadable(why) => {
+            InstallError::Unreadable(why) => {
                 self.fetch = None;
                 let (group, why) = (log.sender.group, alloc::format!("{why}"));
                 turn.out.push(Action::Note(Note::Unreadable { group, why }));

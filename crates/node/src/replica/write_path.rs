@@ -154,7 +154,7 @@ impl WritePath {
             return Err(NotProposed::NotLeader);
         }
         let frees = machine.frees(body).ok_or(NotProposed::NotUnderstood)?;
-        let left = turn.wal.room().saturating_sub(body.len() as u64);
+        let left = turn.wal.free_bytes().saturating_sub(body.len() as u64);
         if !turn.space.admits(log.me, log.members(), frees, left) {
             return Err(NotProposed::NoSpace);
         }

@@ -1,6 +1,6 @@
 //! Selects the most up-to-date state of each group from several data directories.
 
-use super::copy::{self, Copy};
+use super::copy::{self, GroupCopy};
 use super::report::{Chosen, RescueError};
 use super::survivor::Survivor;
 use crate::keyspace::Shard;
@@ -14,7 +14,7 @@ use consensus::kind::ProtocolKind;
 
 /// Reports the state with which each shard of the new cluster would start.
 pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
-    let best = Best::of(survivors)?;
+    let best = BestCopies::of(survivors)?;
     let held = |group| best.groups.get(&group).and_then(|(node, copy)| copy.held(node));
     let default = GroupId::DEFAULT;
     let mut all = Vec::from([Chosen {
@@ -36,19 +36,19 @@ pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
 }
 
 /// The most up-to-date state of each group, with the name of the node that it came from.
-pub(super) struct Best {
+pub(super) struct BestCopies {
     /// The cluster's initial protocol.
     pub(super) protocol: ProtocolKind,
-    pub(super) groups: BTreeMap<GroupId, (String, Copy)>,
+    pub(super) groups: BTreeMap<GroupId, (String, GroupCopy)>,
 }
 
-impl Best {
+impl BestCopies {
     pub(super) fn of(survivors: &[Survivor]) -> Result<Self, RescueError> {
-        let first = survivors.first().ok_or(RescueError::Nobody)?;
+        let first = survivors.first().ok_or(RescueError::NoSurvivors)?;
         if let Some(other) = survivors.iter().find(|it| it.cluster != first.cluster) {
-            return Err(RescueError::Strangers(first.cluster, other.cluster));
+            return Err(RescueError::DifferentClusters(first.cluster, other.cluster));
         }
-        let mut copies: BTreeMap<GroupId, Vec<(&str, &Copy)>> = BTreeMap::new();
+        let mut copies: BTreeMap<GroupId, Vec<(&str, &GroupCopy)>> = BTreeMap::new();
         for survivor in survivors {
             for (group, copy) in &survivor.copies {
                 copies.entry(*group).or_default().push((&survivor.name, copy));
@@ -64,6 +64,6 @@ impl Best {
     pub(super) fn metadata(&self) -> Result<&Metadata, RescueError> {
         let found = self.groups.get(&GroupId::METADATA).map(|(_, copy)| copy.machine());
         let metadata = found.and_then(Machine::metadata);
-        metadata.filter(|it| !it.members().is_empty()).ok_or(RescueError::NoDirectory)
+        metadata.filter(|it| !it.members().is_empty()).ok_or(RescueError::NoMetadata)
     }
 }

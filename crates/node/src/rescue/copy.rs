@@ -1,6 +1,6 @@
 //! One data directory's copy of a group, and the merging of several copies.
 
-use super::report::{Held, RescueError};
+use super::report::{CopySummary, RescueError};
 use crate::keyspace::ServiceKind;
 use crate::machine::Machine;
 use crate::restore::Restored;
@@ -15,19 +15,19 @@ use consensus::kind::ProtocolKind;
 
 /// A checkpointed state and the log after it. In a rescue, uncommitted entries count too.
 #[derive(Clone, Debug)]
-pub(super) struct Copy {
+pub(super) struct GroupCopy {
     pub(super) protocol: ProtocolKind,
     machine: Machine,
     place: Place,
     clock: u64,
     /// Whether the replica was an initial member or has received the group's state since. A newly added replica that
     /// has received nothing does not know what the group held.
-    knows: bool,
+    initialized: bool,
     /// The entries, each with the ballot under which it was last accepted.
     entries: Vec<(Ballot, Entry)>,
 }
 
-impl Copy {
+impl GroupCopy {
     /// `protocol` applies unless the checkpoint records another.
     pub(super) fn new(
         group: GroupId,
@@ -37,12 +37,12 @@ impl Copy {
     ) -> Self {
         let protocol = state.protocol.unwrap_or(protocol);
         let Restored { machine, place, clock, members, .. } = state;
-        let knows = members.is_some() || group <= GroupId::DEFAULT;
+        let initialized = members.is_some() || group <= GroupId::DEFAULT;
         let accepted = stable.accepted.iter().copied().map(Some).chain(core::iter::repeat(None));
         let entry =
             |(entry, accepted): (Entry, Option<Ballot>)| (accepted.unwrap_or(entry.ballot), entry);
         let entries = stable.entries.into_iter().zip(accepted).map(entry).collect();
-        Self { protocol, machine, place, clock, knows, entries }
+        Self { protocol, machine, place, clock, initialized, entries }
     }
 
     /// An empty state, for a group of which no copy survived.
@@ -51,7 +51,7 @@ impl Copy {
         let index = machine.applied().next();
         machine.service_mut().into_iter().for_each(|it| it.skip(index));
         let place = Place { index, ..Place::default() };
-        Self { protocol, machine, place, clock: 0, knows: false, entries: Vec::new() }
+        Self { protocol, machine, place, clock: 0, initialized: false, entries: Vec::new() }
     }
 
     /// The last log position, ordered as in elections.
@@ -74,9 +74,9 @@ impl Copy {
     }
 
     /// Summarises the state, unless the replica never received any.
-    pub(super) fn held(&self, node: &str) -> Option<Held> {
-        let state = self.machine.service().filter(|_| self.knows || !self.is_untouched())?;
-        Some(Held {
+    pub(super) fn held(&self, node: &str) -> Option<CopySummary> {
+        let state = self.machine.service().filter(|_| self.initialized || !self.is_untouched())?;
+        Some(CopySummary {
             node: node.into(),
             index: self.place.index,
             term: self.place.ballot.round,
@@ -106,7 +106,7 @@ impl Copy {
 /// Returns the most up-to-date state and the node that supplied most of it. Without gaps, the election rule picks one
 /// copy. Where each index is decided separately, each entry comes from the copy that accepted it under the highest
 /// ballot.
-pub(super) fn best(copies: &[(&str, &Copy)]) -> Result<Option<(String, Copy)>, RescueError> {
+pub(super) fn best(copies: &[(&str, &GroupCopy)]) -> Result<Option<(String, GroupCopy)>, RescueError> {
     let Some((node, longest)) = copies.iter().max_by_key(|(_, copy)| copy.last()) else {
         return Ok(None);
     };

@@ -1,12 +1,12 @@
 //! Creates the data directory of a single-node cluster from the surviving states.
 
-use super::best::Best;
-use super::copy::Copy;
+use super::best::BestCopies;
+use super::copy::GroupCopy;
 use super::report::{RescueError, RescueOptions, Rescued};
 use super::survivor::Survivor;
 use crate::boot::new_identity;
 use crate::bootstrap::Bootstrap;
-use crate::found::{FoundError, SLOT, begin_log};
+use crate::import::{ImportError, SLOT, begin_log};
 use crate::machine::Machine;
 use crate::metadata::Metadata;
 use crate::response::Member;
@@ -32,9 +32,9 @@ pub fn make(
     options: &RescueOptions,
 ) -> Result<Rescued, RescueError> {
     if !disk.list()?.is_empty() {
-        return Err(FoundError::NotEmpty.into());
+        return Err(ImportError::NotEmpty.into());
     }
-    let best = Best::of(survivors)?;
+    let best = BestCopies::of(survivors)?;
     let mut prng = Prng::new(options.seed);
     let mut draw = || prng.next().max(1);
     let (cluster, node, incarnation) = (ClusterId(draw()), NodeId(draw()), Incarnation(draw()));
@@ -54,7 +54,7 @@ pub fn make(
         for shard in &keyspace.shards {
             // Clients may also have seen revisions of a shard of which no copy survived.
             let none =
-                || (String::new(), Copy::empty(shard.group, keyspace.service, keyspace.protocol));
+                || (String::new(), GroupCopy::empty(shard.group, keyspace.service, keyspace.protocol));
             copies.entry(shard.group).or_insert_with(none);
         }
     }
@@ -68,11 +68,11 @@ pub fn make(
         let service = metadata.keyspaces().of_shard(group).map(|keyspace| keyspace.service);
         // A checkpoint at index zero does not count as one, so an unused group starts at the next index.
         let copy = match copy.is_untouched() {
-            true => Copy::empty(group, service.unwrap_or_default(), copy.protocol),
+            true => GroupCopy::empty(group, service.unwrap_or_default(), copy.protocol),
             false => copy,
         };
         let (ballot, promise) = Protocol::founding(copy.protocol);
-        let contents = keep(disk, &owner, (group, copy), &metadata, options.raise)?;
+        let contents = write_chunks(disk, &owner, (group, copy), &metadata, options.raise)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
@@ -91,15 +91,15 @@ pub fn make(
         joined: Some(cluster),
     };
     let identity = new_identity(owner, &options.member.name, &bootstrap);
-    identity::store(disk, &identity).map_err(FoundError::Identity)?;
+    identity::store(disk, &identity).map_err(ImportError::Identity)?;
     Ok(Rescued { cluster, node })
 }
 
 /// Writes the chunks of one group's checkpoint.
-fn keep(
+fn write_chunks(
     disk: &mut dyn Disk,
     owner: &Owner,
-    (group, copy): (GroupId, Copy),
+    (group, copy): (GroupId, GroupCopy),
     metadata: &Metadata,
     raise: u64,
 ) -> Result<Contents, RescueError> {

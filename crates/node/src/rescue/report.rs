@@ -1,7 +1,7 @@
 //! The options, results and errors of a rescue.
 
 use crate::bootstrap::MemberSpec;
-use crate::found::FoundError;
+use crate::import::ImportError;
 use alloc::string::String;
 use base::{ClusterId, GroupId, Index, NodeId, Revision};
 use core::fmt;
@@ -31,12 +31,12 @@ pub struct Chosen {
     /// Its group.
     pub group: GroupId,
     /// The surviving state. `None` if no data directory has any: the shard then starts empty.
-    pub held: Option<Held>,
+    pub held: Option<CopySummary>,
 }
 
 /// A summary of a surviving copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Held {
+pub struct CopySummary {
     /// The name of the node that it came from.
     pub node: String,
     /// The last entry of its log.
@@ -62,7 +62,7 @@ pub struct Rescued {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RescueError {
     /// No data directory was given.
-    Nobody,
+    NoSurvivors,
     /// The data directory has no identity file.
     Empty,
     /// The identity file cannot be read.
@@ -70,34 +70,34 @@ pub enum RescueError {
     /// This version does not know the protocol with this number.
     Protocol(u8),
     /// The data directories belong to different clusters.
-    Strangers(ClusterId, ClusterId),
+    DifferentClusters(ClusterId, ClusterId),
     /// A checkpoint or the log cannot be read.
     Unreadable(String),
     /// No copy of the metadata group lists any members.
-    NoDirectory,
+    NoMetadata,
     /// The new data directory cannot be created.
-    Found(FoundError),
+    Create(ImportError),
 }
 
 impl fmt::Display for RescueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Nobody => f.write_str("name at least one data directory"),
+            Self::NoSurvivors => f.write_str("name at least one data directory"),
             Self::Empty => f.write_str("it is no data directory: no node has ever started there"),
             Self::Identity(why) => why.fmt(f),
             Self::Protocol(number) => {
                 write!(f, "a newer version wrote it: protocol {number} is not known here")
             }
-            Self::Strangers(one, other) => write!(
+            Self::DifferentClusters(one, other) => write!(
                 f,
                 "they are of different clusters, {one} and {other}: what one holds says nothing of \
                  the other"
             ),
             Self::Unreadable(why) => f.write_str(why),
-            Self::NoDirectory => f.write_str(
+            Self::NoMetadata => f.write_str(
                 "none of them has read yet who belongs to the cluster: nothing was written in it",
             ),
-            Self::Found(why) => why.fmt(f),
+            Self::Create(why) => why.fmt(f),
         }
     }
 }
@@ -106,12 +106,12 @@ impl core::error::Error for RescueError {}
 
 impl From<DiskError> for RescueError {
     fn from(why: DiskError) -> Self {
-        Self::Found(FoundError::Disk(why))
+        Self::Create(ImportError::Disk(why))
     }
 }
 
-impl From<FoundError> for RescueError {
-    fn from(why: FoundError) -> Self {
-        Self::Found(why)
+impl From<ImportError> for RescueError {
+    fn from(why: ImportError) -> Self {
+        Self::Create(why)
     }
 }

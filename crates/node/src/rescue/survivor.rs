@@ -1,8 +1,8 @@
 //! Reads the data directory of a stopped node without modifying it.
 
-use super::copy::Copy;
+use super::copy::GroupCopy;
 use super::report::RescueError;
-use crate::boot::{BootError, Log, restore_all};
+use crate::boot::{BootError, LogOpener, restore_all};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -18,7 +18,7 @@ pub struct Survivor {
     pub(super) name: String,
     pub(super) cluster: ClusterId,
     pub(super) protocol: ProtocolKind,
-    pub(super) copies: BTreeMap<GroupId, Copy>,
+    pub(super) copies: BTreeMap<GroupId, GroupCopy>,
     damage: Option<String>,
 }
 
@@ -51,11 +51,11 @@ pub fn look(disk: &mut dyn Disk, segment_bytes: u64) -> Result<Survivor, RescueE
     let protocol = ProtocolKind::from_u8(number).ok_or(RescueError::Protocol(number))?;
     let unreadable = |why: BootError| RescueError::Unreadable(format!("{why}"));
     let states = restore_all(&mut disk, &known.owner).map_err(unreadable)?;
-    let log = Log { protocol, segment_bytes, must_exist: true, others: true };
+    let log = LogOpener { protocol, segment_bytes, must_exist: true, has_peers: true };
     let mut found = log.open(&mut disk, known.owner, &states).map_err(unreadable)?;
     let copy = |(group, state)| {
         let stable = found.stables.remove(&group).unwrap_or_default();
-        (group, Copy::new(group, protocol, state, stable))
+        (group, GroupCopy::new(group, protocol, state, stable))
     };
     let copies = states.into_iter().map(copy).collect();
     let (cluster, damage) = (known.owner.cluster, found.healing);

@@ -3,7 +3,7 @@
 
 use crate::disk::SimDisk;
 use base::prng::Prng;
-use journal::memory::{Piece, SECTOR_BYTES};
+use journal::memory::{LogExtent, SECTOR_BYTES};
 
 /// The file that says where the log begins.
 const FLOOR: &str = "wal-0.floor";
@@ -62,7 +62,7 @@ pub(super) fn spoil(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
 }
 
 /// Which bytes go bad, of this piece or from its first sector on.
-fn range(piece: &Piece, how: How, prng: &mut Prng) -> (usize, usize) {
+fn range(piece: &LogExtent, how: How, prng: &mut Prng) -> (usize, usize) {
     let sector = SECTOR_BYTES as usize;
     match how {
         How::Bit => {
@@ -79,8 +79,8 @@ fn range(piece: &Piece, how: How, prng: &mut Prng) -> (usize, usize) {
 /// Whether some piece that was not hit says that one of those that cannot be read any
 /// more was durable. What was hit may still be whole: in a record's last bytes nothing
 /// stands.
-fn is_vouched(before: &[Piece], after: &[Piece], (file, begin, end): (&str, usize, usize)) -> bool {
-    let hit = |it: &&Piece| it.file == file && it.begin < end && begin < it.end;
+fn is_vouched(before: &[LogExtent], after: &[LogExtent], (file, begin, end): (&str, usize, usize)) -> bool {
+    let hit = |it: &&LogExtent| it.file == file && it.begin < end && begin < it.end;
     let vouched = before.iter().filter(|it| !hit(it)).map(|it| it.durable).max();
     let lost = before.iter().filter(|it| hit(it) && !after.contains(it));
     let first = lost.map(|it| it.lsn).min();
@@ -91,9 +91,9 @@ fn is_vouched(before: &[Piece], after: &[Piece], (file, begin, end): (&str, usiz
 mod tests {
     use super::*;
 
-    fn piece(lsn: u64, durable: u64, begin: usize) -> Piece {
+    fn piece(lsn: u64, durable: u64, begin: usize) -> LogExtent {
         let (lsn, durable) = (base::Lsn(lsn), base::Lsn(durable));
-        Piece { file: "log".into(), begin, end: begin + 100, lsn, durable }
+        LogExtent { file: "log".into(), begin, end: begin + 100, lsn, durable }
     }
 
     /// The last bytes of record 4 were hit and it is whole; that record 5 was durable

@@ -13,7 +13,7 @@ use crate::script::{Act, Deed};
 use base::{NodeId, Time};
 use consensus::quorum::Quorum;
 use core::time::Duration;
-use journal::memory::Toll;
+use journal::memory::CrashLosses;
 use node::event::Member;
 
 impl World {
@@ -28,7 +28,7 @@ impl World {
         match host.boot(now, seed, limit) {
             Ok((id, report)) => {
                 let process = host.process;
-                let Toll { lost, torn } = core::mem::take(&mut host.disk.toll);
+                let CrashLosses { lost, torn } = core::mem::take(&mut host.disk.toll);
                 let misread = host.misread;
                 self.counts.lost_tails += u64::from(lost > 0 && torn == 0);
                 self.counts.torn_tails += u64::from(torn > 0);

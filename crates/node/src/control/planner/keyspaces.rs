@@ -2,7 +2,7 @@
 
 use super::{Planner, Step, View};
 use crate::event::Response;
-use crate::job::{Places, Planning};
+use crate::job::{PlanScope, Planning};
 use crate::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
 use crate::metadata::Change;
 use crate::replica::Replica;
@@ -80,7 +80,7 @@ impl Planner {
             Placed { replicas, leader }
         };
         let there = keyspaces.shards().map(placed).collect();
-        let wanted = Places::New { id: *id, new: new.clone(), there, replicas };
+        let wanted = PlanScope::New { id: *id, new: new.clone(), there, replicas };
         Ok(Some(Planning { nodes, wanted }))
     }
 }

@@ -13,7 +13,7 @@
 use super::{Planner, Step, View};
 use crate::control::membership::has_members;
 use crate::event::{Member, Note, Reason};
-use crate::job::{Places, Planning};
+use crate::job::{PlanScope, Planning};
 use crate::keyspace::Shard;
 use crate::metadata::{Change, Keyspaces};
 use crate::replica::Replica;
@@ -71,7 +71,7 @@ impl Planner {
         if self.placement.planned_for.as_ref() == Some(&state) && !again {
             return;
         }
-        let wanted = Places::There(by_replicas(keyspaces));
+        let wanted = PlanScope::Existing(by_replicas(keyspaces));
         steps.push(Step::Plan(Planning { nodes: state.1.clone(), wanted }));
         self.placement.planned_for = Some(state);
         self.placement.planning = true;

@@ -1,17 +1,17 @@
 //! Lost-tail detection: searches past the end of the readable log for proof that durable records are missing.
 
 use crate::disk::{Disk, DiskError};
-use crate::files::{End, File};
+use crate::files::{LogEnd, SegmentFile};
 use crate::history::History;
 use crate::options::Options;
 use crate::record::{ALIGN, Found, Link, Seal, decode, may_begin};
 use crate::segment::{self, FoundHead, HEAD_BYTES, Head};
-use crate::stretch::Stretches;
+use crate::window::WindowReader;
 use alloc::string::String;
 use base::Lsn;
 
 /// Records that were durable and cannot be read.
-pub(crate) struct Missing {
+pub(crate) struct MissingRecords {
     /// The segment's file.
     pub(crate) file: String,
     /// The offset at which the first missing record should begin.
@@ -27,47 +27,47 @@ pub(crate) fn find_missing(
     disk: &mut dyn Disk,
     options: &Options,
     history: &History,
-    end: Option<&End>,
-    later: &[File],
-) -> Result<Option<Missing>, DiskError> {
+    end: Option<&LogEnd>,
+    later: &[SegmentFile],
+) -> Result<Option<MissingRecords>, DiskError> {
     let floor = history.segment_index.floor();
     let newest = end.map_or((floor.number, floor.generation), |end| {
         (end.segment.number, end.segment.seal.generation())
     });
-    let mut behind =
-        Behind { witness: history.recorded, headless: None, newest, floor: floor.number };
+    let mut scan =
+        TailScan { watermark: history.recorded, headless: None, newest, floor: floor.number };
     if let Some(end) = end {
         let offset = end.segment.offset as usize;
-        let file = Stretches::new(disk, &end.file, end.size);
+        let file = WindowReader::new(disk, &end.file, end.size);
         each_valid_link(file, &end.segment.seal, offset, |link| {
-            behind.witness = behind.witness.max(link.durable);
+            scan.watermark = scan.watermark.max(link.durable);
         })?;
     }
     for file in later {
-        behind.look_into(disk, options, history, file)?;
+        scan.scan_file(disk, options, history, file)?;
     }
     let begun = options.must_exist && !later.is_empty() || floor.number > 1;
     if end.is_none() && begun {
         // The first segment head was durable before the identity file was written, and the head at the floor was
         // durable before the floor file was written.
-        behind.witness = behind.witness.max(floor.first);
+        scan.watermark = scan.watermark.max(floor.first);
     }
-    if behind.witness <= history.tail.lsn {
+    if scan.watermark <= history.tail.lsn {
         return Ok(None);
     }
-    let (file, offset) = match (behind.headless, end) {
+    let (file, offset) = match (scan.headless, end) {
         (Some(file), _) => (file, 0),
         (None, Some(end)) => (end.file.clone(), end.segment.offset),
         (None, None) => (segment::file_name(options.lane, floor.number), 0),
     };
-    let (from, to) = (history.tail.lsn.next(), behind.witness);
-    Ok(Some(Missing { file, offset, from, to }))
+    let (from, to) = (history.tail.lsn.next(), scan.watermark);
+    Ok(Some(MissingRecords { file, offset, from, to }))
 }
 
 /// The result of scanning past the end of the readable log.
-struct Behind {
+struct TailScan {
     /// The durable watermark: the highest LSN that is proven to have been durable.
-    witness: Lsn,
+    watermark: Lsn,
     /// The file whose records continue the log but whose head is missing.
     headless: Option<String>,
     /// Number and generation of the newest segment that is known.
@@ -76,7 +76,7 @@ struct Behind {
     floor: u64,
 }
 
-impl Behind {
+impl TailScan {
     /// Each segment's generation is one more than that of the one before.
     const fn expected(&self, number: u64) -> u64 {
         let (newest, generation) = self.newest;
@@ -92,12 +92,12 @@ impl Behind {
     /// Scans a segment file that replay did not reach. A head is written only after everything before it is durable,
     /// and a record only after its segment's head is durable. A record without a head therefore proves corruption,
     /// whatever its `durable` field holds.
-    fn look_into(
+    fn scan_file(
         &mut self,
         disk: &mut dyn Disk,
         options: &Options,
         history: &History,
-        file: &File,
+        file: &SegmentFile,
     ) -> Result<(), DiskError> {
         let block = disk.read(&file.name, HEAD_BYTES as u64)?;
         let generation = match segment::decode(&block) {
@@ -107,18 +107,18 @@ impl Behind {
             FoundHead::Good(head) => {
                 // The head is intact but does not continue the replayed log.
                 let last = history.tail.lsn.next().max(head.first.prev());
-                self.witness = self.witness.max(last);
+                self.watermark = self.watermark.max(last);
                 head.generation
             }
             _ => self.expected(file.number),
         };
         let seal = Seal::new(&options.owner, options.lane, generation);
-        let records = Stretches::new(disk, &file.name, file.size);
+        let records = WindowReader::new(disk, &file.name, file.size);
         each_valid_link(records, &seal, HEAD_BYTES, |link| {
             if link.lsn == history.tail.lsn.next() {
                 self.headless = Some(file.name.clone());
             }
-            self.witness = self.witness.max(link.lsn);
+            self.watermark = self.watermark.max(link.lsn);
         })
     }
 }
@@ -126,24 +126,24 @@ impl Behind {
 /// Visits the valid headers at all aligned offsets from `offset` on. A record's body is skipped only if it is intact:
 /// the length field alone is not trusted.
 fn each_valid_link(
-    mut file: Stretches<'_>,
+    mut file: WindowReader<'_>,
     seal: &Seal,
     offset: usize,
     mut visit: impl FnMut(Link),
 ) -> Result<(), DiskError> {
     let mut at = offset;
     loop {
-        let (begin, stretch) = (at, file.from(at)?);
-        if stretch.is_empty() {
+        let (begin, window) = (at, file.from(at)?);
+        if window.is_empty() {
             return Ok(());
         }
         while at < file.reach() {
             let here = at - begin;
             at += ALIGN;
-            if !stretch.get(here..).is_some_and(|rest| may_begin(rest, seal)) {
+            if !window.get(here..).is_some_and(|rest| may_begin(rest, seal)) {
                 continue;
             }
-            let link = match decode(&stretch.slice(here..), seal) {
+            let link = match decode(&window.slice(here..), seal) {
                 Found::Good { link, stored, .. } => {
                     at = begin + here + stored;
                     link

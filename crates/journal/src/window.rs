@@ -12,10 +12,10 @@ const _: () = assert!(
     "whoever sees a whole write sees a whole record"
 );
 
-const STRETCH_BYTES: usize = 2 * DISK_OP_BYTES_MAX;
+const WINDOW_BYTES: usize = 2 * DISK_OP_BYTES_MAX;
 
 /// A file and the window of it that is in memory.
-pub(crate) struct Stretches<'a> {
+pub(crate) struct WindowReader<'a> {
     disk: &'a mut dyn Disk,
     file: String,
     /// The end of the file, or of the requested range.
@@ -25,7 +25,7 @@ pub(crate) struct Stretches<'a> {
     bytes: Bytes,
 }
 
-impl<'a> Stretches<'a> {
+impl<'a> WindowReader<'a> {
     /// The first `size` bytes of a file.
     pub(crate) fn new(disk: &'a mut dyn Disk, file: &str, size: u64) -> Self {
         let end = usize::try_from(size).unwrap_or(usize::MAX);
@@ -36,7 +36,7 @@ impl<'a> Stretches<'a> {
     pub(crate) fn from(&mut self, offset: usize) -> Result<Bytes, DiskError> {
         let read = self.start + self.bytes.len();
         if offset < self.start || offset >= self.reach().min(read) {
-            let length = self.end.saturating_sub(offset).min(STRETCH_BYTES);
+            let length = self.end.saturating_sub(offset).min(WINDOW_BYTES);
             self.bytes = self.disk.read_from(&self.file, offset as u64, length)?;
             self.start = offset;
             if self.bytes.len() < length {
@@ -62,16 +62,16 @@ mod tests {
     #[test]
     fn a_record_is_whole_wherever_it_begins() {
         let mut disk = MemoryDisk::new();
-        let (size, file) = (STRETCH_BYTES * 2 + 77, String::from("f"));
+        let (size, file) = (WINDOW_BYTES * 2 + 77, String::from("f"));
         disk.sync(DiskOp::Create { file: file.clone(), size: size as u64 }).expect("room");
         let parts = vec![Bytes::from_static(b"end")];
         let offset = size as u64 - 3;
         disk.sync(DiskOp::Write { file: file.clone(), offset, parts }).expect("a write");
-        let mut stretches = Stretches::new(&mut disk, &file, size as u64 + 9);
+        let mut stretches = WindowReader::new(&mut disk, &file, size as u64 + 9);
         for offset in (0..size).step_by(100_003).chain([size - 3, size - 4, 8, size]) {
             let rest = stretches.from(offset).expect("a read");
             assert!(rest.len() >= DISK_OP_BYTES_MAX.min(size - offset), "at {offset}");
-            assert!(rest.len() <= STRETCH_BYTES && (stretches.reach() > offset || offset == size));
+            assert!(rest.len() <= WINDOW_BYTES && (stretches.reach() > offset || offset == size));
             assert_eq!(rest.ends_with(b"end"), offset + rest.len() == size && offset + 3 <= size);
         }
     }

@@ -11,7 +11,7 @@ use journal::recover::RecoverError;
 
 /// Why a backup cannot be imported into a new data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum FoundError {
+pub enum ImportError {
     /// The initial cluster configuration is invalid.
     Bootstrap(BootstrapError),
     /// The new cluster would have the same id as the one that the backup came from.
@@ -34,7 +34,7 @@ pub enum FoundError {
     Identity(IdentityError),
 }
 
-impl fmt::Display for FoundError {
+impl fmt::Display for ImportError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bootstrap(error) => error.fmt(f),
@@ -60,33 +60,33 @@ impl fmt::Display for FoundError {
     }
 }
 
-impl core::error::Error for FoundError {}
+impl core::error::Error for ImportError {}
 
-impl From<DiskError> for FoundError {
+impl From<DiskError> for ImportError {
     fn from(error: DiskError) -> Self {
         Self::Disk(error)
     }
 }
 
-impl From<StateRestoreError> for FoundError {
+impl From<StateRestoreError> for ImportError {
     fn from(error: StateRestoreError) -> Self {
         Self::State(alloc::format!("{error}"))
     }
 }
 
-impl From<RecoverError> for FoundError {
+impl From<RecoverError> for ImportError {
     fn from(error: RecoverError) -> Self {
         Self::Log(error)
     }
 }
 
-impl From<IdentityError> for FoundError {
+impl From<IdentityError> for ImportError {
     fn from(error: IdentityError) -> Self {
         Self::Identity(error)
     }
 }
 
-impl From<BootstrapError> for FoundError {
+impl From<BootstrapError> for ImportError {
     fn from(error: BootstrapError) -> Self {
         Self::Bootstrap(error)
     }

@@ -26,7 +26,7 @@ use bytes::Bytes;
 use consensus::members::Members;
 use consensus::protocol::{Protocol, ProtocolKind};
 use consensus::quorum::Voters;
-pub use error::FoundError;
+pub use error::ImportError;
 use journal::checkpoint::{self, Chunk, Contents, Slot};
 use journal::disk::{Disk, DiskError};
 use journal::identity;
@@ -39,7 +39,7 @@ pub(crate) const SLOT: Slot = Slot::A;
 
 /// The member and the new cluster for which a backup is imported.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FoundOptions {
+pub struct ImportOptions {
     /// Its name; one of the members'.
     pub name: String,
     /// Distinguishes clusters with the same members.
@@ -60,9 +60,9 @@ pub struct FoundOptions {
     pub users: bool,
 }
 
-/// An import in progress. The data directory must not be used before [`Founding::finish`] has written its last file.
+/// An import in progress. The data directory must not be used before [`Importer::finish`] has written its last file.
 #[derive(Debug)]
-pub struct Founding {
+pub struct Importer {
     owner: Owner,
     name: String,
     bootstrap: Bootstrap,
@@ -79,12 +79,12 @@ pub struct Founding {
     states: BTreeSet<GroupId>,
     /// The groups that this member replicates, each with the replica's incarnation and initial vote.
     groups: Vec<(Contents, Incarnation, Bytes)>,
-    open: Option<Open>,
+    open: Option<PendingState>,
 }
 
 /// A state that is being written.
 #[derive(Debug)]
-struct Open {
+struct PendingState {
     revision: Revision,
     contents: Contents,
     incarnation: Incarnation,
@@ -97,7 +97,7 @@ struct Open {
 
 /// The result of an import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Founded {
+pub struct Imported {
     /// The new cluster.
     pub cluster: ClusterId,
     /// The member.
@@ -106,14 +106,14 @@ pub struct Founded {
     pub lost_users: bool,
 }
 
-impl Founding {
+impl Importer {
     /// Starts an import into `disk`, which must be empty.
-    pub fn begin(disk: &mut dyn Disk, options: &FoundOptions) -> Result<Self, FoundError> {
+    pub fn begin(disk: &mut dyn Disk, options: &ImportOptions) -> Result<Self, ImportError> {
         let bootstrap = Bootstrap::new(&options.token, options.protocol, &options.members)?
             .with_quorums(&options.quorums)?;
         let (node, cluster) = (bootstrap.named(&options.name)?.id, bootstrap.cluster());
         if !disk.list()?.is_empty() {
-            return Err(FoundError::NotEmpty);
+            return Err(ImportError::NotEmpty);
         }
         let incarnation = Incarnation(options.incarnation.max(1));
         Ok(Self {
@@ -131,10 +131,10 @@ impl Founding {
         })
     }
 
-    /// Starts the state whose backup has this header. Add its chunks, then call [`Founding::close`].
-    pub fn open(&mut self, head: Head) -> Result<(), FoundError> {
+    /// Starts the state whose backup has this header. Add its chunks, then call [`Importer::close`].
+    pub fn open(&mut self, head: Head) -> Result<(), ImportError> {
         if self.owner.cluster == head.cluster {
-            return Err(FoundError::SameCluster(head.cluster));
+            return Err(ImportError::SameCluster(head.cluster));
         }
         let group = GroupId(head.keyspace.0);
         let (incarnation, members, protocol) = match group {
@@ -145,7 +145,7 @@ impl Founding {
                 let keyspaces = self.metadata.keyspaces();
                 let (keyspace, shard) = (keyspaces.of_shard(group), keyspaces.shard(group));
                 let (keyspace, shard) =
-                    keyspace.zip(shard).ok_or(FoundError::Keyspace(head.keyspace))?;
+                    keyspace.zip(shard).ok_or(ImportError::Keyspace(head.keyspace))?;
                 let voters = Voters::majority(shard.nodes.iter().copied());
                 let members = Members::new(voters).since(shard.made.0).encode();
                 (Incarnation(shard.made.0), members, keyspace.protocol)
@@ -162,7 +162,7 @@ impl Founding {
         let here = self.metadata.keyspaces().shard(group);
         if here.is_none_or(|shard| shard.nodes.contains(&self.owner.node)) {
             let restoring = StateRestore::new(group);
-            self.open = Some(Open {
+            self.open = Some(PendingState {
                 revision: head.revision,
                 contents,
                 incarnation,
@@ -185,9 +185,9 @@ impl Founding {
     }
 
     /// Adds the next chunk of the state, in canonical order.
-    pub fn add(&mut self, disk: &mut dyn Disk, chunk: &Bytes) -> Result<(), FoundError> {
+    pub fn add(&mut self, disk: &mut dyn Disk, chunk: &Bytes) -> Result<(), ImportError> {
         // Skip a shard that only other members replicate or that is not selected.
-        let Some(Open { contents, restoring, has_head, .. }) = &mut self.open else {
+        let Some(PendingState { contents, restoring, has_head, .. }) = &mut self.open else {
             return Ok(());
         };
         restoring.add(chunk)?;
@@ -200,9 +200,9 @@ impl Founding {
     }
 
     /// Completes the current state. The caller has verified its backup.
-    pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), FoundError> {
+    pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
         let Some(open) = self.open.take() else { return Ok(()) };
-        let Open { revision, mut contents, incarnation, promise, restoring, .. } = open;
+        let PendingState { revision, mut contents, incarnation, promise, restoring, .. } = open;
         let mut state = match restoring.finish(contents.index)? {
             Machine::Metadata(metadata) => {
                 self.metadata = metadata.refounded(self.bootstrap.clone(), self.users);
@@ -211,7 +211,7 @@ impl Founding {
             Machine::Service(state) => state,
         };
         if state.revision() != revision {
-            return Err(FoundError::State("its revision is not that of the head".into()));
+            return Err(ImportError::State("its revision is not that of the head".into()));
         }
         self.had_users |= state.fence() > 0;
         state.lift_fence();
@@ -224,17 +224,17 @@ impl Founding {
     }
 
     /// Completes the data directory after the last state. The identity file is written last.
-    pub fn finish(mut self, disk: &mut dyn Disk) -> Result<Founded, FoundError> {
+    pub fn finish(mut self, disk: &mut dyn Disk) -> Result<Imported, ImportError> {
         if let Some(missing) = self.metadata.keep(&self.states) {
-            return Err(FoundError::Missing(missing));
+            return Err(ImportError::Missing(missing));
         }
         self.states.remove(&GroupId::METADATA);
         if self.states.is_empty() {
-            return Err(FoundError::Nothing(self.only.unwrap_or_default()));
+            return Err(ImportError::Nothing(self.only.unwrap_or_default()));
         }
         let has_users = !self.metadata.users().is_untouched();
         if has_users || self.metadata.keyspaces().all().next().is_some() {
-            self.begin_directory(disk)?;
+            self.write_metadata_checkpoint(disk)?;
         }
         let lost_users = self.had_users && !self.metadata.users().enabled();
         let Self { owner, name, bootstrap, segment_bytes, groups, .. } = self;
@@ -243,11 +243,11 @@ impl Founding {
             identity::mark_non_voting(disk, &owner)?;
         }
         identity::store(disk, &new_identity(owner, &name, &bootstrap))?;
-        Ok(Founded { cluster: owner.cluster, node: owner.node, lost_users })
+        Ok(Imported { cluster: owner.cluster, node: owner.node, lost_users })
     }
 
     /// Writes the metadata group's first checkpoint, with the imported keyspaces and users.
-    fn begin_directory(&mut self, disk: &mut dyn Disk) -> Result<(), FoundError> {
+    fn write_metadata_checkpoint(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
         let (group, protocol) = (GroupId::METADATA, self.bootstrap.protocol);
         let (ballot, promise) = Protocol::founding(protocol);
         let chunk = write_chunk(disk, &self.owner, group, &self.metadata.encode())?;
@@ -280,7 +280,7 @@ pub(crate) fn begin_log(
     owner: Owner,
     segment_bytes: u64,
     groups: &[(Contents, Incarnation, Bytes)],
-) -> Result<(), FoundError> {
+) -> Result<(), ImportError> {
     let options = Options { owner, lane: 0, segment_bytes, must_exist: false };
     let held = groups.iter().map(|(contents, ..)| (contents.group, contents.index)).collect();
     let mut wal = recover(disk, &options, &held)?.wal;

@@ -98,7 +98,7 @@ pub struct Record {
 
 impl RecordKind {
     /// Whether this is a watermark record. No group requested it, so losing it loses no data.
-    pub(crate) const fn is_witness(self) -> bool {
+    pub(crate) const fn is_watermark(self) -> bool {
         matches!(self, Self::Witness | Self::Committed { .. })
     }
 
@@ -121,7 +121,7 @@ impl RecordKind {
 }
 
 impl Record {
-    pub(crate) const fn witness() -> Self {
+    pub(crate) const fn watermark() -> Self {
         Self {
             group: GroupId(0),
             incarnation: Incarnation(0),

@@ -1,11 +1,10 @@
-//! Where the log begins: the file that takes the place of the segments that are
-//! no longer needed. Replaced whole, so it says the old beginning or the new one.
+//! The floor file, which records the log start offset (the "floor") and stands in for the discarded segments. It is
+//! replaced atomically.
 //!
-//! It holds what all records before the beginning add up to, apart from entries:
-//! a promise outlives the segment it was written in.
+//! It summarises all records before the start, except entries: a vote must outlive the segment it was written in.
 
 use crate::record::Owner;
-use crate::reserved::{Opened, open, put_owner, take_owner};
+use crate::reserved::{CheckedFile, open, put_owner, take_owner};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -19,27 +18,27 @@ const MAGIC: &[u8; 8] = b"TRIMFLR\0";
 const FLAG_VOTE: u8 = 1;
 const FLAG_BASE: u8 = 2;
 
-/// The beginning of a lane's log.
+/// The start of a lane's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Floor {
     /// The first segment.
     pub(crate) number: u64,
     /// Its generation.
     pub(crate) generation: u64,
-    /// The serial of its first record.
+    /// The LSN of its first record.
     pub(crate) first: Lsn,
     /// What that record carries as `prev_hash`.
     pub(crate) prev_hash: u64,
     /// Everything up to here was durable when this was written.
     pub(crate) durable: Lsn,
-    /// What the records before `first` add up to.
-    pub(crate) groups: BTreeMap<GroupId, Summary>,
+    /// A summary per group of the records before `first`.
+    pub(crate) groups: BTreeMap<GroupId, GroupSummary>,
 }
 
-/// What some records of one group add up to, apart from its entries.
+/// The combined effect of a range of one group's records, without its entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Summary {
-    /// The replica's life: what an earlier one wrote does not count.
+pub(crate) struct GroupSummary {
+    /// The replica's incarnation. Records of earlier incarnations are ignored.
     pub(crate) incarnation: Incarnation,
     pub(crate) era: Era,
     pub(crate) vote: Option<(Ballot, Bytes)>,
@@ -48,12 +47,12 @@ pub(crate) struct Summary {
     pub(crate) released: Index,
 }
 
-impl Summary {
+impl GroupSummary {
     pub(crate) const fn new(incarnation: Incarnation, era: Era) -> Self {
         Self { incarnation, era, vote: None, base: None, released: Index::ZERO }
     }
 
-    /// Adds what `later` says, which is about newer records.
+    /// Merges in a summary of newer records.
     pub(crate) fn add(&mut self, later: &Self) {
         if self.incarnation != later.incarnation {
             *self = Self::new(later.incarnation, later.era);
@@ -67,15 +66,15 @@ impl Summary {
 }
 
 impl Default for Floor {
-    /// The beginning of every log.
+    /// The start of a new log.
     fn default() -> Self {
         let (first, durable, groups) = (Lsn(1), Lsn::ZERO, BTreeMap::new());
         Self { number: 1, generation: 1, first, prev_hash: 0, durable, groups }
     }
 }
 
-/// What stands in a floor's file.
-pub(crate) enum FoundFloor {
+/// The result of decoding a floor file.
+pub(crate) enum DecodedFloor {
     Good { owner: Owner, lane: u16, floor: Floor },
     Newer { what: &'static str, got: u64 },
     Bad(CodecError),
@@ -87,8 +86,8 @@ pub(crate) fn file_name(lane: u16) -> String {
     format!("wal-{lane}.floor")
 }
 
-/// The content of the file. It has no limit of its own, so that no number of groups can keep a node
-/// from starting; the directory bounds how many there are.
+/// Encodes a floor file. It has no size limit, so that no number of groups can keep a node from starting; the
+/// metadata group bounds that number.
 pub(crate) fn encode(owner: &Owner, lane: u16, floor: &Floor) -> Bytes {
     let mut out = Vec::new();
     put_owner(MAGIC, owner, &mut out);
@@ -107,7 +106,7 @@ pub(crate) fn encode(owner: &Owner, lane: u16, floor: &Floor) -> Bytes {
     out.into()
 }
 
-fn put_summary(summary: &Summary, out: &mut Vec<u8>) {
+fn put_summary(summary: &GroupSummary, out: &mut Vec<u8>) {
     out.put_u64(summary.incarnation.0);
     out.put_u64(summary.era.0);
     out.put_u64(summary.released.0);
@@ -129,15 +128,15 @@ fn put_ballot(ballot: Ballot, out: &mut Vec<u8>) {
     out.put_u64(ballot.node.0);
 }
 
-/// What the content of a floor's file says. Never panics.
-pub(crate) fn decode(content: &Bytes) -> FoundFloor {
-    parse(content).unwrap_or_else(FoundFloor::Bad)
+/// Decodes a floor file. Never panics.
+pub(crate) fn decode(content: &Bytes) -> DecodedFloor {
+    parse(content).unwrap_or_else(DecodedFloor::Bad)
 }
 
-fn parse(content: &Bytes) -> Result<FoundFloor, CodecError> {
+fn parse(content: &Bytes) -> Result<DecodedFloor, CodecError> {
     let mut reader = match open(MAGIC, content)? {
-        Opened::Fields(reader) => reader,
-        Opened::Newer { what, got } => return Ok(FoundFloor::Newer { what, got }),
+        CheckedFile::Fields(reader) => reader,
+        CheckedFile::Newer { what, got } => return Ok(DecodedFloor::Newer { what, got }),
     };
     let owner = take_owner(&mut reader)?;
     let lane = reader.u16()?;
@@ -158,11 +157,11 @@ fn parse(content: &Bytes) -> Result<FoundFloor, CodecError> {
         floor.groups.insert(group, summary);
     }
     reader.finish()?;
-    Ok(FoundFloor::Good { owner, lane, floor })
+    Ok(DecodedFloor::Good { owner, lane, floor })
 }
 
-fn summary(reader: &mut Reader) -> Result<Summary, CodecError> {
-    let mut summary = Summary::new(Incarnation(reader.u64()?), Era(reader.u64()?));
+fn summary(reader: &mut Reader) -> Result<GroupSummary, CodecError> {
+    let mut summary = GroupSummary::new(Incarnation(reader.u64()?), Era(reader.u64()?));
     summary.released = Index(reader.u64()?);
     let flags = reader.u8()?;
     if flags & !(FLAG_VOTE | FLAG_BASE) != 0 {
@@ -195,8 +194,8 @@ mod tests {
         let vote = Some((Ballot::new(9, NodeId(2)), Bytes::from("a promise")));
         let base = Some((Index(7), Ballot::new(8, NodeId(1))));
         let with = |vote, base| {
-            let none = Summary::new(Incarnation(3), Era(1));
-            Summary { vote, base, released: Index(5), ..none }
+            let none = GroupSummary::new(Incarnation(3), Era(1));
+            GroupSummary { vote, base, released: Index(5), ..none }
         };
         let groups = [(0, with(None, None)), (1, with(vote, None)), (2, with(None, base))];
         Floor {
@@ -212,7 +211,7 @@ mod tests {
     #[test]
     fn what_is_encoded_is_decoded() {
         for floor in [floor(), Floor::default()] {
-            let FoundFloor::Good { owner: whose, lane, floor: read } =
+            let DecodedFloor::Good { owner: whose, lane, floor: read } =
                 decode(&encode(&owner(), 7, &floor))
             else {
                 panic!("not good")
@@ -227,14 +226,14 @@ mod tests {
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.to_vec();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(matches!(decode(&bytes.into()), FoundFloor::Bad(_)), "bit {bit}");
+            assert!(matches!(decode(&bytes.into()), DecodedFloor::Bad(_)), "bit {bit}");
         }
         for cut in 0..whole.len() {
-            assert!(matches!(decode(&whole.slice(..cut)), FoundFloor::Bad(_)), "cut at {cut}");
+            assert!(matches!(decode(&whole.slice(..cut)), DecodedFloor::Bad(_)), "cut at {cut}");
         }
     }
 
-    /// What has a good checksum reaches the code behind it.
+    /// A valid checksum lets arbitrary input reach the parser.
     #[test]
     fn any_fields_are_read_or_refused() {
         let whole = encode(&owner(), 7, &floor());
@@ -248,8 +247,8 @@ mod tests {
             bytes.truncate(prng.below(2 * bytes.len() as u64) as usize);
             let crc = crc32c(&bytes).to_le_bytes();
             bytes.extend_from_slice(&crc);
-            if let FoundFloor::Good { owner, lane, floor } = decode(&bytes.clone().into()) {
-                // What nobody looks at, as in every file: the format and what is reserved.
+            if let DecodedFloor::Good { owner, lane, floor } = decode(&bytes.clone().into()) {
+                // As in every file, the format and reserved fields are ignored.
                 bytes[8..16].copy_from_slice(&whole[8..16]);
                 let end = bytes.len() - 4;
                 assert_eq!(encode(&owner, lane, &floor)[..end], bytes[..end]);
@@ -267,7 +266,7 @@ mod tests {
             bytes[end..].copy_from_slice(&crc);
             let found = decode(&bytes.into());
             assert!(
-                matches!(found, FoundFloor::Newer { what: it, got: 9 } if it == what),
+                matches!(found, DecodedFloor::Newer { what: it, got: 9 } if it == what),
                 "{what}"
             );
         }

@@ -1,13 +1,12 @@
-//! The write-ahead log of a lane, its recovery, and the file that says to whom a data directory
-//! belongs.
+//! On-disk storage: the write-ahead log of a lane, its recovery, checkpoints, and the node's identity file.
 //!
-//! The format code is pure: it asks for [`disk::DiskOp`]s and is told how they
-//! ended. The real disk and the simulated one perform the same operations.
+//! The crate performs no I/O: it emits [`disk::DiskOp`]s and receives their results. The real and the simulated disk
+//! perform the same operations.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;
 
-mod behind;
+mod lost_tail;
 mod buffer;
 pub mod checkpoint;
 mod cut;
@@ -27,5 +26,5 @@ pub mod reserved;
 pub mod segment;
 mod segment_index;
 pub mod slot;
-mod stretch;
+mod window;
 pub mod wal;

@@ -1,9 +1,8 @@
-//! A log that lost something durable is no log any more: it is set aside, byte
-//! for byte, and the lane begins anew without a promise or an entry of its own.
+//! Quarantines a log that lost durable records: its files are renamed but not modified, and the lane starts a new log
+//! without votes or entries.
 //!
-//! The mark comes first and goes last. Segments are renamed from the oldest on,
-//! then the file that says where the log begins: whenever a crash comes, what is
-//! left has no beginning, so it is damaged still and this is done again.
+//! The marker file is written first and removed last. Segments are renamed oldest first, then the floor file. After a
+//! crash at any point the remaining log lacks its start, so it is still corrupt and is quarantined again.
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::floor;
@@ -13,17 +12,17 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// Says that this node lost part of what it promised, and is not whole yet.
+/// The marker file that exists from the loss of durable records until the node is repaired.
 pub const MARK_FILE: &str = "node.healing";
 
-/// More than is ever said of a damage.
+/// An upper bound on the length of the description in the marker file.
 const MARK_BYTES_MAX: u64 = 4096;
 
-/// What a file that was set aside has before its name.
-const SET_ASIDE: &str = "lost-";
+/// The name prefix of quarantined files.
+const QUARANTINE_PREFIX: &str = "lost-";
 
-/// If the node is not whole, what it lost, for people. That the file is there says
-/// so, whatever is in it.
+/// Returns the description of the loss if the node awaits repair. The existence of the marker file decides that,
+/// whatever its content.
 pub fn marked(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
     if !disk.list()?.iter().any(|(name, _)| name == MARK_FILE) {
         return Ok(None);
@@ -32,10 +31,9 @@ pub fn marked(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
     Ok(Some(String::from_utf8_lossy(&text).into_owned()))
 }
 
-/// Marks the node and sets the files of this lane's log aside. What was set aside
-/// before stays, and so does what was said of it: a log that was begun since holds
-/// nothing that counts.
-pub fn set_aside(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskError> {
+/// Writes the marker file and quarantines the lane's log files. An earlier marker and earlier quarantined files are
+/// kept: a log started since then holds nothing of value.
+pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskError> {
     if !base::mutant!(HealingUnmarked, marked(disk)?.is_some(), true) {
         let content = Bytes::copy_from_slice(why.as_bytes());
         disk.sync(DiskOp::Replace { file: MARK_FILE.into(), content })?;
@@ -49,19 +47,19 @@ pub fn set_aside(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskEr
     let beginning = floor::file_name(lane);
     let floors = files.iter().map(|(name, _)| name).filter(|name| **name == beginning);
     for from in segments.into_iter().map(|(_, name)| name).chain(floors).cloned() {
-        let to = format!("{SET_ASIDE}{from}");
+        let to = format!("{QUARANTINE_PREFIX}{from}");
         let taken = files.iter().any(|(name, _)| *name == to);
         disk.sync(if taken { DiskOp::remove(from) } else { DiskOp::Rename { from, to } })?;
     }
     Ok(())
 }
 
-/// What removes all traces, in this order, once the node is whole again.
+/// Returns the operations, in order, that remove the quarantined files and the marker after repair.
 #[must_use]
 pub fn forget(files: &[(String, u64)]) -> Vec<DiskOp> {
-    let maintenance = files.iter().map(|(name, _)| name).filter(|name| name.starts_with(SET_ASIDE));
+    let quarantined = files.iter().map(|(name, _)| name).filter(|name| name.starts_with(QUARANTINE_PREFIX));
     let mark = String::from(MARK_FILE);
-    maintenance.chain([&mark]).map(DiskOp::remove).collect()
+    quarantined.chain([&mark]).map(DiskOp::remove).collect()
 }
 
 #[cfg(test)]
@@ -86,16 +84,16 @@ mod tests {
     fn what_was_set_aside_first_stays_until_it_is_forgotten() {
         let first = segment::file_name(0, 1);
         let mut disk = disk(&[&first, "wal-0.floor", "node.id"]);
-        set_aside(&mut disk, 0, "a bit").unwrap();
-        let maintenance = format!("lost-{first}");
-        let held = [maintenance.as_str(), "lost-wal-0.floor", MARK_FILE, "node.id"];
+        quarantine(&mut disk, 0, "a bit").unwrap();
+        let quarantined = format!("lost-{first}");
+        let held = [quarantined.as_str(), "lost-wal-0.floor", MARK_FILE, "node.id"];
         assert_eq!(names(&mut disk), held);
         let content = Bytes::from_static(b"begun since");
         disk.sync(DiskOp::Replace { file: first.clone(), content }).unwrap();
-        set_aside(&mut disk, 0, "more").unwrap();
+        quarantine(&mut disk, 0, "more").unwrap();
         assert_eq!(marked(&mut disk).unwrap().as_deref(), Some("a bit"));
         assert_eq!(names(&mut disk), held);
-        assert_eq!(disk.read(&maintenance, 100).unwrap(), first.as_bytes());
+        assert_eq!(disk.read(&quarantined, 100).unwrap(), first.as_bytes());
         let ops = forget(&disk.list().unwrap());
         assert!(matches!(ops.last(), Some(DiskOp::Remove { files }) if files == &[MARK_FILE]));
         ops.into_iter().for_each(|op| disk.sync(op).unwrap());

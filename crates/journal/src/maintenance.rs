@@ -1,53 +1,50 @@
-//! What is done beside the log, so that the log never waits for it longer than it
-//! must: the next segment's file is made, the beginning of the log rises, and
-//! what is no longer of the log is used again or removed.
+//! Log file maintenance, kept off the write path: preallocates the next segment, advances the floor, and recycles or
+//! removes obsolete segment files.
 
 use crate::disk::DiskOp;
 use crate::floor::{self, Floor};
 use crate::options::Options;
-use crate::segment::{self, Loose};
+use crate::segment::{self, RetiredSegment};
 use crate::segment_index::SegmentIndex;
 use alloc::vec;
 use alloc::vec::Vec;
 use base::{Lsn, sometimes};
 
-/// The files beside the log, and what is under way there.
+/// The segment files outside the log, and the task in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Maintenance {
-    /// Bytes of the next segment's file, if it is there.
+    /// The size of the next segment's file, if it exists.
     next: Option<u64>,
-    /// A file below the floor that will be a segment again.
-    spare: Option<Loose>,
-    /// Files below the floor that nobody needs.
-    stale: Vec<Loose>,
-    /// There was no room for the next segment's file.
-    short: bool,
+    /// A file below the floor that will be recycled.
+    spare: Option<RetiredSegment>,
+    /// Files below the floor that will be removed.
+    stale: Vec<RetiredSegment>,
+    /// There was no space for the next segment's file.
+    disk_full: bool,
     /// I39: at most one job is under way.
-    job: Option<Job>,
+    task: Option<MaintenanceTask>,
 }
 
 #[derive(Debug)]
-enum Job {
-    /// The next segment's file is made, with so many bytes; what was there
-    /// before, if it comes to nothing.
-    Prepare { size: u64, next: Option<u64>, spare: Option<Loose> },
-    /// The log begins at this floor. Until then what is below belongs to it.
+enum MaintenanceTask {
+    /// Creates or recycles the next segment's file. `next` and `spare` are restored if the disk is full.
+    Prepare { size: u64, next: Option<u64>, spare: Option<RetiredSegment> },
+    /// Writes a new floor. Until that completes, the segments below it still belong to the log.
     Raise(Floor),
     /// Files below the floor are removed.
     Remove,
 }
 
 impl Maintenance {
-    /// What recovery found beside the log: the next segment's file, and what is
-    /// below the floor.
-    pub(crate) fn new(options: &Options, next: Option<u64>, below: Vec<Loose>) -> Self {
+    /// Starts from what recovery found: the size of the next segment's file, and the files below the floor.
+    pub(crate) fn new(options: &Options, next: Option<u64>, below: Vec<RetiredSegment>) -> Self {
         let next = next.filter(|size| *size >= options.segment_bytes);
         let mut maintenance = Self { next, ..Self::default() };
-        maintenance.set_aside(options, below);
+        maintenance.retire(options, below);
         maintenance
     }
 
-    /// Bytes of the next segment's file, if it is there and no job touches it.
+    /// The size of the next segment's file, if it exists and no task is changing it.
     pub(crate) const fn next(&self) -> Option<u64> {
         self.next
     }
@@ -58,17 +55,16 @@ impl Maintenance {
     }
 
     pub(crate) const fn is_busy(&self) -> bool {
-        self.job.is_some()
+        self.task.is_some()
     }
 
-    /// Whether there was no room for the next segment's file, and still is none.
-    pub(crate) const fn is_short(&self) -> bool {
-        self.short
+    /// Whether the last attempt to prepare the next segment failed because the disk was full.
+    pub(crate) const fn is_disk_full(&self) -> bool {
+        self.disk_full
     }
 
-    /// The next job: first what the log may wait for, unless room must be made for
-    /// it. `number` is that of the next segment, and `needed` the least size of its
-    /// file.
+    /// Starts the next task. Preparing the next segment comes first, because the log may be waiting for it, unless
+    /// space must be freed. `number` and `needed` are that segment's number and minimum size.
     pub(crate) fn begin(
         &mut self,
         options: &Options,
@@ -77,16 +73,16 @@ impl Maintenance {
         durable: Lsn,
     ) -> Option<Vec<DiskOp>> {
         let lacks = self.next.is_none_or(|size| size < needed);
-        if lacks && !self.short {
+        if lacks && !self.disk_full {
             return Some(vec![self.prepare(options, number, needed)]);
         }
-        if self.short && !self.stale.is_empty() {
+        if self.disk_full && !self.stale.is_empty() {
             return Some(vec![self.remove(options)]);
         }
-        if let Some(floor) = segment_index.rise(durable) {
+        if let Some(floor) = segment_index.next_floor(durable) {
             let file = floor::file_name(options.lane);
             let content = floor::encode(&options.owner, options.lane, &floor);
-            self.job = Some(Job::Raise(floor));
+            self.task = Some(MaintenanceTask::Raise(floor));
             return Some(vec![DiskOp::Replace { file, content }]);
         }
         if !self.stale.is_empty() {
@@ -95,10 +91,9 @@ impl Maintenance {
         lacks.then(|| vec![self.prepare(options, number, needed)])
     }
 
-    /// One sync for all of them: the log may need its next segment meanwhile, whose file is made
-    /// after that.
+    /// Removes all stale files with one sync, because preparing the next segment has to wait for this task.
     fn remove(&mut self, options: &Options) -> DiskOp {
-        self.job = Some(Job::Remove);
+        self.task = Some(MaintenanceTask::Remove);
         let stale = core::mem::take(&mut self.stale).into_iter();
         DiskOp::Remove { files: stale.map(|it| name(options, it.number)).collect() }
     }
@@ -108,47 +103,46 @@ impl Maintenance {
         let to = name(options, number);
         if let Some(spare) = self.spare.take_if(|spare| spare.size >= needed) {
             sometimes!(SegmentReused);
-            self.job = Some(Job::Prepare { size: spare.size, next, spare: Some(spare) });
+            self.task = Some(MaintenanceTask::Prepare { size: spare.size, next, spare: Some(spare) });
             return DiskOp::Rename { from: name(options, spare.number), to };
         }
         let size = needed.max(options.segment_bytes);
-        self.job = Some(Job::Prepare { size, next, spare: None });
+        self.task = Some(MaintenanceTask::Prepare { size, next, spare: None });
         DiskOp::Create { file: to, size }
     }
 
-    /// The job is done.
+    /// Completes the current task.
     pub(crate) fn end(&mut self, options: &Options, segment_index: &mut SegmentIndex) {
-        match self.job.take() {
-            Some(Job::Prepare { size, .. }) => (self.next, self.short) = (Some(size), false),
-            Some(Job::Raise(floor)) => {
+        match self.task.take() {
+            Some(MaintenanceTask::Prepare { size, .. }) => (self.next, self.disk_full) = (Some(size), false),
+            Some(MaintenanceTask::Raise(floor)) => {
                 sometimes!(SegmentRetired);
                 let below = segment_index.raise(floor);
-                self.set_aside(options, below);
+                self.retire(options, below);
             }
-            Some(Job::Remove) => {}
+            Some(MaintenanceTask::Remove) => {}
             None => base::invariant!(I39, false, "nothing was under way beside the log"),
         }
     }
 
-    /// The job came to nothing for want of room, and everything is as before it: it
-    /// is begun again when it is asked for. What is removed needs no room.
-    pub(crate) fn give_up(&mut self) {
-        match self.job.take() {
-            Some(Job::Prepare { next, spare, .. }) => {
-                (self.next, self.spare, self.short) = (next, spare, true);
+    /// Rolls back a task that failed because the disk was full, so that it can be retried. Removal needs no space.
+    pub(crate) fn roll_back(&mut self) {
+        match self.task.take() {
+            Some(MaintenanceTask::Prepare { next, spare, .. }) => {
+                (self.next, self.spare, self.disk_full) = (next, spare, true);
             }
-            Some(Job::Raise(_)) => {}
-            Some(Job::Remove) | None => base::invariant!(I39, false, "nothing needed room"),
+            Some(MaintenanceTask::Raise(_)) => {}
+            Some(MaintenanceTask::Remove) | None => base::invariant!(I39, false, "nothing needed room"),
         }
     }
 
-    /// One file of the usual size is kept to be a segment again.
-    fn set_aside(&mut self, options: &Options, below: Vec<Loose>) {
-        for loose in below {
-            if self.spare.is_none() && loose.size == options.segment_bytes {
-                self.spare = Some(loose);
+    /// Keeps one file of the standard size for recycling and marks the others for removal.
+    fn retire(&mut self, options: &Options, below: Vec<RetiredSegment>) {
+        for retired in below {
+            if self.spare.is_none() && retired.size == options.segment_bytes {
+                self.spare = Some(retired);
             } else {
-                self.stale.push(loose);
+                self.stale.push(retired);
             }
         }
     }

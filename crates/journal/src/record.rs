@@ -1,14 +1,13 @@
-//! What one record of the log says, and to whom it belongs.
+//! Log records and their encoding.
 //!
-//! Every record names its place (generation, serial, the hash of the record
-//! before it) and its owner (group, replica, era), so a block that was written
-//! to the wrong place, or left over from an earlier life, is never believed.
+//! Every record carries its position (generation, LSN, hash of the previous record) and its owner (group, replica,
+//! era), so a misdirected write or a leftover from an earlier incarnation is never accepted.
 
 mod layout;
-mod said;
+mod types;
 
 pub use layout::{
     ALIGN, FORMAT, Found, HEADER_BYTES, ORIGIN_BYTES, decode, encode_header, stored_bytes,
 };
 pub(crate) use layout::{is_zero, looks_begun, may_begin};
-pub use said::{Link, Owner, Record, RecordKind, Seal};
+pub use types::{Link, Owner, Record, RecordKind, Seal};

@@ -1,10 +1,10 @@
-//! A manifest's file: what every file begins with, then the contents.
+//! The manifest file format: the common file header, then the checkpoint's contents.
 
 use super::contents::Contents;
 use super::slot::Slot;
 use crate::disk::DiskOp;
 use crate::record::Owner;
-use crate::reserved::{Opened, open, put_owner, take_owner};
+use crate::reserved::{CheckedFile, open, put_owner, take_owner};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,17 +16,17 @@ use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMCKPT";
 
-/// What stands in a manifest's file.
-pub(super) enum FoundManifest {
-    /// A whole one, and whose it is.
+/// The result of decoding a manifest file.
+pub(super) enum DecodedManifest {
+    /// A valid manifest and its owner.
     Good(Owner, Contents),
-    /// One that this build must not read on from.
+    /// A manifest that needs a newer version.
     Newer { what: &'static str, got: u64 },
-    /// Something else.
+    /// Malformed or corrupt.
     Bad(CodecError),
 }
 
-impl From<CodecError> for FoundManifest {
+impl From<CodecError> for DecodedManifest {
     fn from(why: CodecError) -> Self {
         Self::Bad(why)
     }
@@ -35,7 +35,7 @@ impl From<CodecError> for FoundManifest {
 /// The name of a manifest's file.
 #[must_use]
 pub fn manifest_name(group: GroupId, slot: Slot) -> String {
-    format!("state-{}-{}.manifest", group.0, slot.message())
+    format!("state-{}-{}.manifest", group.0, slot.letter())
 }
 
 /// The group and the slot of the manifest that has this name, if it is one.
@@ -46,8 +46,8 @@ pub(super) fn manifest_of(name: &str) -> Option<(GroupId, Slot)> {
     Some((group, slot))
 }
 
-/// Makes the checkpoint current, all of whose chunks are durable already, in the
-/// place of the one that the slot had.
+/// Returns the operation that commits a checkpoint, replacing the previous one in the slot. All its chunks must
+/// already be durable.
 #[must_use]
 pub fn write_manifest(owner: &Owner, slot: Slot, contents: &Contents) -> DiskOp {
     let mut out = Vec::new();
@@ -59,16 +59,16 @@ pub fn write_manifest(owner: &Owner, slot: Slot, contents: &Contents) -> DiskOp 
     DiskOp::Replace { file, content: out.into() }
 }
 
-/// What the content of a manifest's file says. Never panics.
-pub(super) fn decode(content: &Bytes) -> FoundManifest {
-    parse(content).unwrap_or_else(FoundManifest::Bad)
+/// Decodes a manifest file. Never panics.
+pub(super) fn decode(content: &Bytes) -> DecodedManifest {
+    parse(content).unwrap_or_else(DecodedManifest::Bad)
 }
 
-fn parse(content: &Bytes) -> Result<FoundManifest, CodecError> {
+fn parse(content: &Bytes) -> Result<DecodedManifest, CodecError> {
     let mut reader = match open(MAGIC, content)? {
-        Opened::Fields(reader) => reader,
-        Opened::Newer { what, got } => return Ok(FoundManifest::Newer { what, got }),
+        CheckedFile::Fields(reader) => reader,
+        CheckedFile::Newer { what, got } => return Ok(DecodedManifest::Newer { what, got }),
     };
     let owner = take_owner(&mut reader)?;
-    Ok(FoundManifest::Good(owner, Contents::decode(reader.rest())?))
+    Ok(DecodedManifest::Good(owner, Contents::decode(reader.rest())?))
 }

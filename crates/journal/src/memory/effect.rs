@@ -1,21 +1,21 @@
-//! What an operation does to files, whole or sector by sector.
+//! Applies disk operations to in-memory files, completely or sector by sector.
 
-use super::content::Content;
+use super::content::FileContent;
 use crate::disk::DiskOp;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 use core::slice;
 
-/// What a power loss leaves whole or does not: the old bytes or the new.
+/// The size of a sector, the unit that is written atomically.
 pub const SECTOR_BYTES: u64 = 512;
 
 /// Contents by name.
-pub(super) type Files = BTreeMap<String, Content>;
+pub(super) type Files = BTreeMap<String, FileContent>;
 
-/// What becomes of one sector of an unsynced operation when the power goes.
+/// The effect of a power loss on one sector of an unsynced operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum SectorFate {
     /// It is as before.
     Lost,
     /// It reached the disk.
@@ -24,10 +24,10 @@ pub enum Fate {
     Zeroed,
 }
 
-/// Does to `files` all that `op` does.
+/// Applies `op` completely.
 pub(super) fn keep(files: &mut Files, op: &DiskOp) {
     let DiskOp::Write { file, offset, parts } = op else {
-        return apply(files, op, &mut |_| Fate::Kept);
+        return apply(files, op, &mut |_| SectorFate::Kept);
     };
     let Some(content) = files.get_mut(file) else { return };
     let mut at = *offset as usize;
@@ -37,18 +37,18 @@ pub(super) fn keep(files: &mut Files, op: &DiskOp) {
     }
 }
 
-/// Does to `files` what `op` does, sector by sector as `fate` allows.
-pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) -> Fate) {
+/// Applies `op` sector by sector, as `fate` decides.
+pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) -> SectorFate) {
     match op {
         DiskOp::List { .. } | DiskOp::Read { .. } => {}
         DiskOp::Create { file, size } => match fate(0) {
-            Fate::Lost => {}
-            Fate::Kept => drop(files.insert(file.clone(), Content::zeros(*size))),
-            Fate::Zeroed => drop(files.insert(file.clone(), Content::zeros(*size / 2))),
+            SectorFate::Lost => {}
+            SectorFate::Kept => drop(files.insert(file.clone(), FileContent::zeros(*size))),
+            SectorFate::Zeroed => drop(files.insert(file.clone(), FileContent::zeros(*size / 2))),
         },
         DiskOp::Replace { file, content } => {
-            if fate(0) == Fate::Kept {
-                files.insert(file.clone(), Content::Shared(content.clone()));
+            if fate(0) == SectorFate::Kept {
+                files.insert(file.clone(), FileContent::Shared(content.clone()));
             }
         }
         DiskOp::Write { file, offset, parts } => {
@@ -58,13 +58,13 @@ pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) ->
         }
         DiskOp::Remove { files: gone } => {
             for (file, place) in gone.iter().zip(0..) {
-                if fate(place) == Fate::Kept {
+                if fate(place) == SectorFate::Kept {
                     files.remove(file);
                 }
             }
         }
         DiskOp::Rename { from, to } => {
-            if fate(0) == Fate::Kept
+            if fate(0) == SectorFate::Kept
                 && let Some(bytes) = files.remove(from)
             {
                 files.insert(to.clone(), bytes);
@@ -73,7 +73,7 @@ pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) ->
     }
 }
 
-fn write(file: &mut Content, offset: u64, new: &[u8], fate: &mut dyn FnMut(u64) -> Fate) {
+fn write(file: &mut FileContent, offset: u64, new: &[u8], fate: &mut dyn FnMut(u64) -> SectorFate) {
     let first = offset / SECTOR_BYTES;
     let mut at = 0;
     while at < new.len() {
@@ -82,15 +82,15 @@ fn write(file: &mut Content, offset: u64, new: &[u8], fate: &mut dyn FnMut(u64) 
         let left = ((sector + 1) * SECTOR_BYTES - place) as usize;
         let piece = new.get(at..new.len().min(at + left)).unwrap_or_default();
         match fate(sector - first) {
-            Fate::Lost => {}
-            Fate::Kept => file.put(place as usize, piece),
-            Fate::Zeroed => file.put(place as usize, &vec![0; piece.len()]),
+            SectorFate::Lost => {}
+            SectorFate::Kept => file.put(place as usize, piece),
+            SectorFate::Zeroed => file.put(place as usize, &vec![0; piece.len()]),
         }
         at += piece.len();
     }
 }
 
-/// The names under which `op` changes something.
+/// The names of the files that `op` changes.
 pub(super) fn names(op: &DiskOp) -> impl Iterator<Item = &String> {
     let (some, other): (&[String], _) = match op {
         DiskOp::List { .. } | DiskOp::Read { .. } => (&[], None),

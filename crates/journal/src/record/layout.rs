@@ -1,7 +1,6 @@
-//! How a record looks: a fixed header, then the body, both checked. Drawn to the byte in
-//! docs/formats.md.
+//! The record format: a fixed-size header, then the body, each with a checksum. See docs/formats.md.
 
-use super::said::{Link, Record, RecordKind, Seal};
+use super::types::{Link, Record, RecordKind, Seal};
 use alloc::vec::Vec;
 use base::checksum::{crc32c, crc32c_append, hash64};
 use base::codec::{CodecError, Reader, Writer};
@@ -14,8 +13,8 @@ pub const FORMAT: u8 = 1;
 /// Bytes of a header.
 pub const HEADER_BYTES: usize = 112;
 
-/// What stands before the body of an inherited entry: round and node of the ballot
-/// under which it was proposed first (see [`crate::slot`]).
+/// The size of the prefix of an inherited entry's body: round and node of the ballot under which it was first
+/// proposed (see [`crate::slot`]).
 pub const ORIGIN_BYTES: usize = 16;
 
 /// Records begin at multiples of this many bytes.
@@ -51,32 +50,32 @@ pub const fn stored_bytes(body: usize) -> usize {
     HEADER_BYTES + body.next_multiple_of(ALIGN)
 }
 
-/// What stands at a place where a record may begin.
+/// The result of decoding at an offset where a record may begin.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Found {
     /// Zeros: nothing was written here.
     Nothing,
-    /// Bytes that are no header of this segment.
+    /// Not a valid header of this segment.
     BadHeader,
-    /// A good header whose body is not what was written. It says whose it was.
+    /// A valid header with a corrupt body.
     BadBody {
-        /// Its place in the log.
+        /// Its position in the log.
         link: Link,
         /// The bytes it takes, or would take.
         stored: usize,
     },
     /// A good header of a kind that this build does not know.
     Unknown {
-        /// The field.
+        /// The name of the unsupported field.
         what: &'static str,
-        /// What stands there.
+        /// Its value.
         got: u64,
     },
     /// A record.
     Good {
-        /// Its place in the log.
+        /// Its position in the log.
         link: Link,
-        /// What it says. The body is a slice of the bytes given to [`decode`].
+        /// The record. Its body is a slice of the bytes given to [`decode`].
         record: Record,
         /// The hash that the next record carries as `prev_hash`.
         hash: u64,
@@ -85,7 +84,7 @@ pub enum Found {
     },
 }
 
-/// Writes the header of `record` to `out` and says its hash.
+/// Writes the header of `record` to `out` and returns its hash.
 pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8>) -> u64 {
     base::invariant!(I31, link.durable < link.lsn);
     let mut distance = 0;
@@ -106,7 +105,7 @@ pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8
             let flags = if inherited { FLAG_INHERITED } else { 0 };
             (KIND_SLOT, entry_kind, index, accepted, clock, flags)
         }
-        // The first place stands where others have their clock.
+        // The first index is stored in the clock field.
         RecordKind::Again { first, last, accepted, distance: below } => {
             distance = below;
             (KIND_AGAIN, 0, last, accepted, first.0, 0)
@@ -142,8 +141,7 @@ pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8
     hash64(header)
 }
 
-/// What stands at the front of `bytes`, which reach to the end of the segment.
-/// Never panics, whatever the bytes are.
+/// Decodes the record at the start of `bytes`, which extend to the end of the segment. Never panics.
 #[must_use]
 pub fn decode(bytes: &Bytes, seal: &Seal) -> Found {
     let Some(header) = header_of(bytes, seal) else {
@@ -157,14 +155,12 @@ pub fn decode(bytes: &Bytes, seal: &Seal) -> Found {
     }
 }
 
-/// Whether a header may stand at the front of `bytes`: a cheap comparison, for
-/// recovery asks at every eighth byte of a segment.
+/// Whether `bytes` may start with a header. Must be cheap: recovery calls it at every eighth byte of a segment.
 pub(crate) fn may_begin(bytes: &[u8], seal: &Seal) -> bool {
     bytes.get(8..16).is_some_and(|generation| generation == seal.generation.to_le_bytes())
 }
 
-/// Whether a header of this generation was begun at the front of `bytes`, whole or
-/// not: its first sixteen bytes say so.
+/// Whether `bytes` start with a possibly incomplete header of this generation, judging by the first sixteen bytes.
 pub(crate) fn looks_begun(bytes: &[u8], seal: &Seal) -> bool {
     may_begin(bytes, seal) && bytes.get(4..6) == Some(&[FORMAT, HEADER_WORDS])
 }
@@ -181,7 +177,7 @@ fn header_of<'a>(bytes: &'a [u8], seal: &Seal) -> Option<&'a [u8]> {
 }
 
 /// The fields of a header, all but the body.
-struct Fields {
+struct HeaderFields {
     link: Link,
     group: GroupId,
     incarnation: Incarnation,
@@ -191,7 +187,7 @@ struct Fields {
     body_crc: u32,
 }
 
-fn parse(header: Bytes) -> Result<Fields, CodecError> {
+fn parse(header: Bytes) -> Result<HeaderFields, CodecError> {
     let mut reader = Reader::new(header);
     reader.u32()?;
     expect("record format", u64::from(FORMAT), u64::from(reader.u8()?))?;
@@ -242,15 +238,15 @@ fn parse(header: Bytes) -> Result<Fields, CodecError> {
         other => return Err(CodecError::Invalid { what: "record kind", got: u64::from(other) }),
     };
     expect("record flags", 0, u64::from(flags & !known))?;
-    Ok(Fields { link, group, incarnation, era, kind, body_bytes, body_crc })
+    Ok(HeaderFields { link, group, incarnation, era, kind, body_bytes, body_crc })
 }
 
 fn expect(what: &'static str, wanted: u64, got: u64) -> Result<(), CodecError> {
     if wanted == got { Ok(()) } else { Err(CodecError::Invalid { what, got }) }
 }
 
-fn with_body(bytes: &Bytes, header: &[u8], fields: Fields) -> Found {
-    let Fields { link, group, incarnation, era, kind, body_bytes, body_crc } = fields;
+fn with_body(bytes: &Bytes, header: &[u8], fields: HeaderFields) -> Found {
+    let HeaderFields { link, group, incarnation, era, kind, body_bytes, body_crc } = fields;
     let stored = stored_bytes(body_bytes);
     let end = HEADER_BYTES + body_bytes;
     let padding = bytes.get(end..stored);
@@ -273,7 +269,7 @@ pub(crate) fn is_zero(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::said::Owner;
+    use crate::record::types::Owner;
     use base::ClusterId;
     use proptest::prelude::*;
 
@@ -284,7 +280,7 @@ mod tests {
 
     fn stored(body: &[u8]) -> Vec<u8> {
         let kind = RecordKind::Vote { ballot: Ballot::new(6, NodeId(2)) };
-        let record = Record { kind, body: Bytes::copy_from_slice(body), ..Record::witness() };
+        let record = Record { kind, body: Bytes::copy_from_slice(body), ..Record::watermark() };
         let link = Link { lsn: Lsn(9), durable: Lsn(8), prev_hash: 7 };
         let mut bytes = Vec::new();
         encode_header(&record, &link, &seal(), &mut bytes);
@@ -349,7 +345,7 @@ mod tests {
     }
 
     proptest! {
-        /// What has a good checksum reaches the code behind it.
+        /// A valid checksum lets arbitrary input reach the parser.
         #[test]
         fn a_header_of_any_fields_is_read_or_refused(
             mut bytes in proptest::collection::vec(any::<u8>(), 256..400),

@@ -1,5 +1,4 @@
-//! From bytes to the chunks of a backup. Nothing is believed: every byte is
-//! covered by a checksum of its part and by the sum of all.
+//! Decodes and verifies a backup as a stream. Every byte is covered by a check of its part and by the final SHA-256.
 
 use super::error::BackupError;
 use super::head::{HEAD_BYTES, Head};
@@ -13,22 +12,22 @@ use base::sha256::{SHA256_BYTES, Sha256};
 use bytes::Bytes;
 use journal::checkpoint::{Chunk, Contents};
 
-/// A backup that is being read: it says how many bytes it wants, and is given them.
+/// An incremental backup decoder. The caller passes [`Self::wants`] bytes at a time to [`Self::take`].
 #[derive(Debug)]
 pub struct Reading {
-    stage: Stage,
+    stage: ReadStage,
     sum: Sha256,
     read: u64,
-    /// What was listed so far.
+    /// The list of the chunks read so far.
     contents: Option<Contents>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+enum ReadStage {
     Head,
-    /// How long the next chunk is; zero behind the last one.
+    /// The length of the next chunk; zero after the last one.
     Length,
-    /// The id of a chunk of so many bytes, and the chunk.
+    /// The id and payload of a chunk of this length.
     Chunk(u32),
     Totals,
     Padding(Totals),
@@ -37,25 +36,25 @@ enum Stage {
     Error(BackupError),
 }
 
-/// What was found.
+/// A decoded part of a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Found {
-    /// The head, the first of all.
+    /// The header, which comes first.
     Head(Head),
     /// The next chunk, in canonical order.
     Chunk(Bytes),
-    /// The end. The file is whole, if no byte follows.
+    /// The end. The file is valid if no byte follows.
     End(Totals),
 }
 
-/// What all chunks come to.
+/// The totals at the end of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Totals {
-    /// How many there are.
+    /// The number of chunks.
     pub chunks: u64,
-    /// Their bytes.
+    /// Their total size.
     pub bytes: u64,
-    /// The id of the checkpoint that they are, equal on every replica.
+    /// The id of the checkpoint that they form, equal on every replica.
     pub id: ChunkId,
     /// The SHA-256 of everything before itself.
     pub sum: [u8; SHA256_BYTES],
@@ -68,50 +67,50 @@ impl Default for Reading {
 }
 
 impl Reading {
-    /// Nothing was read yet.
+    /// Creates a reader at the start of a backup.
     #[must_use]
     pub fn new() -> Self {
-        Self { stage: Stage::Head, sum: Sha256::new(), read: 0, contents: None }
+        Self { stage: ReadStage::Head, sum: Sha256::new(), read: 0, contents: None }
     }
 
-    /// How many bytes to give next; none if there is nothing more to read.
+    /// The number of bytes to pass next; zero if there is nothing more to read.
     #[must_use]
     pub const fn wants(&self) -> usize {
         match self.stage {
-            Stage::Head => HEAD_BYTES,
-            Stage::Length => 4,
-            Stage::Chunk(bytes) => LISTED_BYTES - 4 + bytes as usize,
-            Stage::Totals => TOTALS_BYTES,
-            Stage::Padding(_) => padding(self.read),
-            Stage::Sum(_) => SHA256_BYTES,
-            Stage::Done | Stage::Error(_) => 0,
+            ReadStage::Head => HEAD_BYTES,
+            ReadStage::Length => 4,
+            ReadStage::Chunk(bytes) => LISTED_BYTES - 4 + bytes as usize,
+            ReadStage::Totals => TOTALS_BYTES,
+            ReadStage::Padding(_) => padding(self.read),
+            ReadStage::Sum(_) => SHA256_BYTES,
+            ReadStage::Done | ReadStage::Error(_) => 0,
         }
     }
 
-    /// Takes as many bytes as it wants; fewer are the end of the file. What was
-    /// refused once stays refused. Never panics.
+    /// Consumes the number of bytes given by [`Self::wants`]; fewer mean the end of the file. Errors are sticky.
+    /// Never panics.
     pub fn take(&mut self, bytes: &Bytes) -> Result<Option<Found>, BackupError> {
         let taken = self.try_take(bytes);
         if let Err(why) = taken {
-            self.stage = Stage::Error(why);
+            self.stage = ReadStage::Error(why);
         }
         taken
     }
 
     fn try_take(&mut self, bytes: &Bytes) -> Result<Option<Found>, BackupError> {
         match self.stage {
-            // What it is can be said before its length matters.
-            Stage::Head => drop(Head::decode(bytes)?),
-            Stage::Done if !bytes.is_empty() => return Err(BackupError::Long),
-            Stage::Done => return Ok(None),
-            Stage::Error(why) => return Err(why),
+            // Identify the file type before checking the length.
+            ReadStage::Head => drop(Head::decode(bytes)?),
+            ReadStage::Done if !bytes.is_empty() => return Err(BackupError::Long),
+            ReadStage::Done => return Ok(None),
+            ReadStage::Error(why) => return Err(why),
             _ => {}
         }
         if bytes.len() != self.wants() {
             let short = bytes.len() < self.wants();
             return Err(if short { BackupError::Short } else { BackupError::Long });
         }
-        if !matches!(self.stage, Stage::Sum(_)) {
+        if !matches!(self.stage, ReadStage::Sum(_)) {
             self.sum.add(bytes);
         }
         self.read += bytes.len() as u64;
@@ -120,36 +119,36 @@ impl Reading {
         Ok(found)
     }
 
-    fn next(&mut self, bytes: &Bytes) -> Result<(Stage, Option<Found>), BackupError> {
+    fn next(&mut self, bytes: &Bytes) -> Result<(ReadStage, Option<Found>), BackupError> {
         let mut reader = Reader::new(bytes.clone());
         Ok(match self.stage {
-            Stage::Head => {
+            ReadStage::Head => {
                 let head = Head::decode(bytes)?;
                 self.contents = Some(contents(&head));
-                (Stage::Length, Some(Found::Head(head)))
+                (ReadStage::Length, Some(Found::Head(head)))
             }
-            Stage::Length => match reader.u32()? {
-                0 => (Stage::Totals, None),
-                length => (Stage::Chunk(self.check_length(length)?), None),
+            ReadStage::Length => match reader.u32()? {
+                0 => (ReadStage::Totals, None),
+                length => (ReadStage::Chunk(self.check_length(length)?), None),
             },
-            Stage::Chunk(bytes) => {
+            ReadStage::Chunk(bytes) => {
                 let id = chunk_id(&mut reader)?;
                 let plain = reader.rest();
                 check(content_id(&plain) == id, "chunk")?;
                 self.chunks().for_each(|contents| contents.chunks.push(Chunk { id, bytes }));
-                (Stage::Length, Some(Found::Chunk(plain)))
+                (ReadStage::Length, Some(Found::Chunk(plain)))
             }
-            Stage::Totals => (Stage::Padding(self.totals(reader)?), None),
-            Stage::Padding(totals) => {
+            ReadStage::Totals => (ReadStage::Padding(self.totals(reader)?), None),
+            ReadStage::Padding(totals) => {
                 check(bytes.iter().all(|byte| *byte == 0), "padding")?;
-                (Stage::Sum(totals), None)
+                (ReadStage::Sum(totals), None)
             }
-            Stage::Sum(totals) => {
+            ReadStage::Sum(totals) => {
                 let sum = core::mem::take(&mut self.sum).finish();
                 check(bytes[..] == sum, "SHA-256")?;
-                (Stage::Done, Some(Found::End(Totals { sum, ..totals })))
+                (ReadStage::Done, Some(Found::End(Totals { sum, ..totals })))
             }
-            Stage::Done | Stage::Error(_) => (self.stage, None),
+            ReadStage::Done | ReadStage::Error(_) => (self.stage, None),
         })
     }
 
@@ -157,7 +156,7 @@ impl Reading {
         self.contents.iter_mut()
     }
 
-    /// Checked before so much is asked for.
+    /// Bounds the length before the caller is asked to read that many bytes.
     fn check_length(&self, length: u32) -> Result<u32, BackupError> {
         let chunks = self.contents.as_ref().map_or(0, |contents| contents.chunks.len());
         check(length as usize <= CHUNK_BYTES_MAX, "chunk length")?;

@@ -1,6 +1,6 @@
-//! One group as one data directory has it, and the best of several.
+//! One data directory's copy of a group, and the merging of several copies.
 
-use super::report::{Held, RescueError};
+use super::report::{CopySummary, RescueError};
 use crate::keyspace::ServiceKind;
 use crate::machine::Machine;
 use crate::restore::Restored;
@@ -13,23 +13,22 @@ use consensus::contract::Stable;
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
 
-/// A state, and the log behind it: chosen or not, for the only one that is left it counts.
+/// A checkpointed state and the log after it. In a rescue, uncommitted entries count too.
 #[derive(Clone, Debug)]
-pub(super) struct Copy {
-    /// What its group speaks.
+pub(super) struct GroupCopy {
     pub(super) protocol: ProtocolKind,
     machine: Machine,
     place: Place,
     clock: u64,
-    /// Whether it was there when its group began, or has got something since. Who was added to a group and has
-    /// got nothing yet does not know what that held.
-    knows: bool,
-    /// Under which ballot each was accepted last.
+    /// Whether the replica was an initial member or has received the group's state since. A newly added replica that
+    /// has received nothing does not know what the group held.
+    initialized: bool,
+    /// The entries, each with the ballot under which it was last accepted.
     entries: Vec<(Ballot, Entry)>,
 }
 
-impl Copy {
-    /// Of a group that speaks `protocol` unless its state says otherwise.
+impl GroupCopy {
+    /// `protocol` applies unless the checkpoint records another.
     pub(super) fn new(
         group: GroupId,
         protocol: ProtocolKind,
@@ -38,24 +37,24 @@ impl Copy {
     ) -> Self {
         let protocol = state.protocol.unwrap_or(protocol);
         let Restored { machine, place, clock, members, .. } = state;
-        let knows = members.is_some() || group <= GroupId::DEFAULT;
+        let initialized = members.is_some() || group <= GroupId::DEFAULT;
         let accepted = stable.accepted.iter().copied().map(Some).chain(core::iter::repeat(None));
         let entry =
             |(entry, accepted): (Entry, Option<Ballot>)| (accepted.unwrap_or(entry.ballot), entry);
         let entries = stable.entries.into_iter().zip(accepted).map(entry).collect();
-        Self { protocol, machine, place, clock, knows, entries }
+        Self { protocol, machine, place, clock, initialized, entries }
     }
 
-    /// Nothing, of a group of which nothing is left.
+    /// An empty state, for a group of which no copy survived.
     pub(super) fn empty(group: GroupId, service: ServiceKind, protocol: ProtocolKind) -> Self {
         let mut machine = Machine::new(group, service);
         let index = machine.applied().next();
         machine.service_mut().into_iter().for_each(|it| it.skip(index));
         let place = Place { index, ..Place::default() };
-        Self { protocol, machine, place, clock: 0, knows: false, entries: Vec::new() }
+        Self { protocol, machine, place, clock: 0, initialized: false, entries: Vec::new() }
     }
 
-    /// Where it ends; the order is the one that decides elections.
+    /// The last log position, ordered as in elections.
     fn last(&self) -> Place {
         let last = self.entries.last();
         last.map_or(self.place, |(ballot, entry)| Place { ballot: *ballot, index: entry.index })
@@ -74,10 +73,10 @@ impl Copy {
         self.place.index == Index::ZERO
     }
 
-    /// What it holds, if it knows.
-    pub(super) fn held(&self, node: &str) -> Option<Held> {
-        let state = self.machine.service().filter(|_| self.knows || !self.is_untouched())?;
-        Some(Held {
+    /// Summarises the state, unless the replica never received any.
+    pub(super) fn held(&self, node: &str) -> Option<CopySummary> {
+        let state = self.machine.service().filter(|_| self.initialized || !self.is_untouched())?;
+        Some(CopySummary {
             node: node.into(),
             index: self.place.index,
             term: self.place.ballot.round,
@@ -104,10 +103,10 @@ impl Copy {
     }
 }
 
-/// The best that these copies hold together, and whose most of it is. One of them has all that
-/// they have, by the rule of elections; but where each place of the log is decided for itself, each
-/// is taken from whoever accepted it last.
-pub(super) fn best(copies: &[(&str, &Copy)]) -> Result<Option<(String, Copy)>, RescueError> {
+/// Returns the most up-to-date state and the node that supplied most of it. Without gaps, the election rule picks one
+/// copy. Where each index is decided separately, each entry comes from the copy that accepted it under the highest
+/// ballot.
+pub(super) fn best(copies: &[(&str, &GroupCopy)]) -> Result<Option<(String, GroupCopy)>, RescueError> {
     let Some((node, longest)) = copies.iter().max_by_key(|(_, copy)| copy.last()) else {
         return Ok(None);
     };

@@ -1,12 +1,12 @@
-//! The data directory of a cluster of one node that goes on with what was chosen.
+//! Creates the data directory of a single-node cluster from the surviving states.
 
-use super::best::Best;
-use super::copy::Copy;
+use super::best::BestCopies;
+use super::copy::GroupCopy;
 use super::report::{RescueError, RescueOptions, Rescued};
 use super::survivor::Survivor;
 use crate::boot::new_identity;
 use crate::bootstrap::Bootstrap;
-use crate::found::{FoundError, SLOT, begin_log};
+use crate::import::{ImportError, SLOT, begin_log};
 use crate::machine::Machine;
 use crate::metadata::Metadata;
 use crate::response::Member;
@@ -25,16 +25,16 @@ use journal::disk::Disk;
 use journal::identity;
 use journal::record::Owner;
 
-/// Fills `disk`, which is empty, with the best that these hold.
+/// Fills the empty `disk` with the most up-to-date states of `survivors`.
 pub fn make(
     disk: &mut dyn Disk,
     survivors: &[Survivor],
     options: &RescueOptions,
 ) -> Result<Rescued, RescueError> {
     if !disk.list()?.is_empty() {
-        return Err(FoundError::NotEmpty.into());
+        return Err(ImportError::NotEmpty.into());
     }
-    let best = Best::of(survivors)?;
+    let best = BestCopies::of(survivors)?;
     let mut prng = Prng::new(options.seed);
     let mut draw = || prng.next().max(1);
     let (cluster, node, incarnation) = (ClusterId(draw()), NodeId(draw()), Incarnation(draw()));
@@ -52,9 +52,9 @@ pub fn make(
     let mut copies = best.groups;
     for keyspace in metadata.keyspaces().all() {
         for shard in &keyspace.shards {
-            // Of one that nobody has clients may have seen revisions too.
+            // Clients may also have seen revisions of a shard of which no copy survived.
             let none =
-                || (String::new(), Copy::empty(shard.group, keyspace.service, keyspace.protocol));
+                || (String::new(), GroupCopy::empty(shard.group, keyspace.service, keyspace.protocol));
             copies.entry(shard.group).or_insert_with(none);
         }
     }
@@ -66,13 +66,13 @@ pub fn make(
             continue; // it was deleted, or is of no keyspace that is known
         }
         let service = metadata.keyspaces().of_shard(group).map(|keyspace| keyspace.service);
-        // What begins anew begins with something: a checkpoint of nothing is no checkpoint.
+        // A checkpoint at index zero does not count as one, so an unused group starts at the next index.
         let copy = match copy.is_untouched() {
-            true => Copy::empty(group, service.unwrap_or_default(), copy.protocol),
+            true => GroupCopy::empty(group, service.unwrap_or_default(), copy.protocol),
             false => copy,
         };
         let (ballot, promise) = Protocol::founding(copy.protocol);
-        let contents = keep(disk, &owner, (group, copy), &metadata, options.raise)?;
+        let contents = write_chunks(disk, &owner, (group, copy), &metadata, options.raise)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
@@ -91,15 +91,15 @@ pub fn make(
         joined: Some(cluster),
     };
     let identity = new_identity(owner, &options.member.name, &bootstrap);
-    identity::store(disk, &identity).map_err(FoundError::Identity)?;
+    identity::store(disk, &identity).map_err(ImportError::Identity)?;
     Ok(Rescued { cluster, node })
 }
 
-/// Writes the checkpoint of one group.
-fn keep(
+/// Writes the chunks of one group's checkpoint.
+fn write_chunks(
     disk: &mut dyn Disk,
     owner: &Owner,
-    (group, copy): (GroupId, Copy),
+    (group, copy): (GroupId, GroupCopy),
     metadata: &Metadata,
     raise: u64,
 ) -> Result<Contents, RescueError> {

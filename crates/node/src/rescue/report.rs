@@ -1,27 +1,27 @@
-//! What is wanted of a rescue, what comes of it, and why it does not.
+//! The options, results and errors of a rescue.
 
 use crate::bootstrap::MemberSpec;
-use crate::found::FoundError;
+use crate::import::ImportError;
 use alloc::string::String;
 use base::{ClusterId, GroupId, Index, NodeId, Revision};
 use core::fmt;
 use journal::disk::DiskError;
 use journal::identity::IdentityError;
 
-/// Who the only member of the new cluster is.
+/// The configuration of the new single-node cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RescueOptions {
     /// Its name and where other nodes will reach it.
     pub member: MemberSpec,
-    /// How far revisions go on above the newest that is known.
+    /// How far to advance revisions beyond the newest known one.
     pub raise: u64,
     /// The size of a segment of the log, in bytes.
     pub segment_bytes: u64,
-    /// Draws the ids of cluster and node, and the life of the new directory.
+    /// Seeds the cluster id, the node id and the incarnation of the new data directory.
     pub seed: u64,
 }
 
-/// Of one keyspace, or shard of one, the copy that the new cluster goes on with.
+/// The copy of one shard with which the new cluster starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Chosen {
     /// The name of the keyspace.
@@ -30,18 +30,18 @@ pub struct Chosen {
     pub shard: usize,
     /// Its group.
     pub group: GroupId,
-    /// What there is of it; nothing if no directory holds any of it: then it begins empty.
-    pub held: Option<Held>,
+    /// The surviving state. `None` if no data directory has any: the shard then starts empty.
+    pub held: Option<CopySummary>,
 }
 
-/// What a copy holds.
+/// A summary of a surviving copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Held {
-    /// Whose it is, by its name.
+pub struct CopySummary {
+    /// The name of the node that it came from.
     pub node: String,
     /// The last entry of its log.
     pub index: Index,
-    /// The term of that.
+    /// The term of that entry.
     pub term: u64,
     /// Its newest revision.
     pub revision: Revision,
@@ -49,7 +49,7 @@ pub struct Held {
     pub keys: u64,
 }
 
-/// What was made.
+/// The ids of the new cluster and its member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rescued {
     /// The new cluster.
@@ -58,46 +58,46 @@ pub struct Rescued {
     pub node: NodeId,
 }
 
-/// Why nothing was made of what there is.
+/// Why a rescue failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RescueError {
-    /// No directory was named.
-    Nobody,
-    /// The directory is of no node.
+    /// No data directory was given.
+    NoSurvivors,
+    /// The data directory has no identity file.
     Empty,
-    /// Whose it is cannot be read.
+    /// The identity file cannot be read.
     Identity(IdentityError),
     /// This version does not know the protocol with this number.
     Protocol(u8),
-    /// They are of different clusters.
-    Strangers(ClusterId, ClusterId),
-    /// What it holds cannot be read.
+    /// The data directories belong to different clusters.
+    DifferentClusters(ClusterId, ClusterId),
+    /// A checkpoint or the log cannot be read.
     Unreadable(String),
-    /// No directory has the members of the cluster.
-    NoDirectory,
-    /// The new directory cannot be made.
-    Found(FoundError),
+    /// No copy of the metadata group lists any members.
+    NoMetadata,
+    /// The new data directory cannot be created.
+    Create(ImportError),
 }
 
 impl fmt::Display for RescueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Nobody => f.write_str("name at least one data directory"),
+            Self::NoSurvivors => f.write_str("name at least one data directory"),
             Self::Empty => f.write_str("it is no data directory: no node has ever started there"),
             Self::Identity(why) => why.fmt(f),
             Self::Protocol(number) => {
                 write!(f, "a newer version wrote it: protocol {number} is not known here")
             }
-            Self::Strangers(one, other) => write!(
+            Self::DifferentClusters(one, other) => write!(
                 f,
                 "they are of different clusters, {one} and {other}: what one holds says nothing of \
                  the other"
             ),
             Self::Unreadable(why) => f.write_str(why),
-            Self::NoDirectory => f.write_str(
+            Self::NoMetadata => f.write_str(
                 "none of them has read yet who belongs to the cluster: nothing was written in it",
             ),
-            Self::Found(why) => why.fmt(f),
+            Self::Create(why) => why.fmt(f),
         }
     }
 }
@@ -106,12 +106,12 @@ impl core::error::Error for RescueError {}
 
 impl From<DiskError> for RescueError {
     fn from(why: DiskError) -> Self {
-        Self::Found(FoundError::Disk(why))
+        Self::Create(ImportError::Disk(why))
     }
 }
 
-impl From<FoundError> for RescueError {
-    fn from(why: FoundError) -> Self {
-        Self::Found(why)
+impl From<ImportError> for RescueError {
+    fn from(why: ImportError) -> Self {
+        Self::Create(why)
     }
 }

@@ -1,8 +1,8 @@
-//! What the data directory of one node holds that does not run.
+//! Reads the data directory of a stopped node without modifying it.
 
-use super::copy::Copy;
+use super::copy::GroupCopy;
 use super::report::RescueError;
-use crate::boot::{BootError, Log, restore_all};
+use crate::boot::{BootError, LogOpener, restore_all};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -12,13 +12,13 @@ use journal::disk::Disk;
 use journal::disk_view::DiskView;
 use journal::identity;
 
-/// What a data directory holds.
+/// The contents of a surviving data directory.
 #[derive(Debug)]
 pub struct Survivor {
     pub(super) name: String,
     pub(super) cluster: ClusterId,
     pub(super) protocol: ProtocolKind,
-    pub(super) copies: BTreeMap<GroupId, Copy>,
+    pub(super) copies: BTreeMap<GroupId, GroupCopy>,
     damage: Option<String>,
 }
 
@@ -35,14 +35,14 @@ impl Survivor {
         self.cluster
     }
 
-    /// What is wrong with its log, if something is: then only its checkpoints count.
+    /// The corruption in its log, if any. In that case only its checkpoints are used.
     #[must_use]
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
     }
 }
 
-/// Looks at the data directory of a node that does not run. Nothing on it changes.
+/// Reads the data directory of a stopped node without modifying it.
 pub fn look(disk: &mut dyn Disk, segment_bytes: u64) -> Result<Survivor, RescueError> {
     let mut disk = DiskView::new(disk);
     let known =
@@ -51,11 +51,11 @@ pub fn look(disk: &mut dyn Disk, segment_bytes: u64) -> Result<Survivor, RescueE
     let protocol = ProtocolKind::from_u8(number).ok_or(RescueError::Protocol(number))?;
     let unreadable = |why: BootError| RescueError::Unreadable(format!("{why}"));
     let states = restore_all(&mut disk, &known.owner).map_err(unreadable)?;
-    let log = Log { protocol, segment_bytes, must_exist: true, others: true };
+    let log = LogOpener { protocol, segment_bytes, must_exist: true, has_peers: true };
     let mut found = log.open(&mut disk, known.owner, &states).map_err(unreadable)?;
     let copy = |(group, state)| {
         let stable = found.stables.remove(&group).unwrap_or_default();
-        (group, Copy::new(group, protocol, state, stable))
+        (group, GroupCopy::new(group, protocol, state, stable))
     };
     let copies = states.into_iter().map(copy).collect();
     let (cluster, damage) = (known.owner.cluster, found.healing);

@@ -1,9 +1,8 @@
-//! Who hears whom: one heartbeat per node, not per group, and what the sockets say.
+//! Tracks which peers are reachable, from node heartbeats and socket state.
 //!
-//! At each tick every node tells every other whether it hears it, and of each
-//! group what `consensus::coordinator` asks for; a frame per peer carries that, with
-//! the heartbeats of the groups that this node leads. That a peer's sockets are
-//! closed is passed on at once: evidence of a dead process long before silence is.
+//! At each tick a node sends one frame to every peer. It reports whether the node hears that peer, and carries the
+//! per-group state that `consensus::coordinator` needs and the heartbeats of the groups that the node leads. Closed
+//! sockets are reported at once, because they reveal a dead process long before a timeout does.
 
 use crate::event::Class;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -11,18 +10,18 @@ use alloc::vec::Vec;
 use base::{NodeId, Time};
 use core::time::Duration;
 
-/// The heartbeat of a node and its links to the others.
+/// The heartbeat timer of a node and the state of its links.
 #[derive(Clone, Debug)]
 pub(crate) struct Connectivity {
     /// When this node began to listen.
     since: Time,
     every: Duration,
     next: Time,
-    /// How long a heartbeat is good for.
+    /// How long a heartbeat stays valid.
     lately: Duration,
     links: BTreeMap<NodeId, bool>,
     heard: BTreeMap<NodeId, Time>,
-    /// Heartbeats since a link was said to be closed, of a peer that goes on to hear this node.
+    /// Heartbeats received since a link was reported closed, counted while the peer hears this node.
     ticks: BTreeMap<NodeId, u8>,
     /// Connections that can take no more for now.
     full: BTreeSet<(NodeId, Class)>,
@@ -30,19 +29,18 @@ pub(crate) struct Connectivity {
     pub(crate) lagging: BTreeSet<NodeId>,
 }
 
-/// So many heartbeats are no leftovers of a connection that is closed.
+/// This many heartbeats cannot be leftovers from a closed connection.
 const TICKS_ALIVE: u8 = 3;
 
 impl Connectivity {
-    /// Links that are first looked at right away.
+    /// The first tick is due immediately.
     pub(crate) fn new(every: Duration, lately: Duration, now: Time) -> Self {
         let (links, heard, ticks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let (full, lagging) = Default::default();
         Self { since: now, every, next: now, lately, links, heard, ticks, full, lagging }
     }
 
-    /// Whether it is time for a tick; if so the next one is due one interval
-    /// from now: ticks that were missed in a pause are not made up for.
+    /// Whether a tick is due; if so, schedules the next one. Ticks missed during a pause are skipped.
     pub(crate) fn tick(&mut self, now: Time) -> bool {
         let due = now >= self.next;
         if due {
@@ -74,17 +72,16 @@ impl Connectivity {
         now.since(self.heard(peer).unwrap_or(self.since))
     }
 
-    /// Whether a peer can be asked for something: its heartbeat came lately, and its connections
-    /// are not closed. Of a node that comes back the old connection may be seen to close after the
-    /// new one has opened: so who goes on to be heard, and to hear this node, is there, whatever was said last.
+    /// Whether a peer is reachable: it sent a heartbeat recently and its connections are not closed. After a peer
+    /// restarts, the close of its old connection may be reported after the new one has opened. So continued
+    /// heartbeats in both directions override the reported link state.
     pub(crate) fn reaches(&self, now: Time, peer: NodeId) -> bool {
         let ticks = self.ticks.get(&peer).copied().unwrap_or(TICKS_ALIVE);
         self.hears(now, peer) && (self.is_up(peer) != Some(false) || ticks >= TICKS_ALIVE)
     }
 
-    /// Notes what the sockets say; returns whether that is news. That a link is
-    /// closed always is: a message that was still on its way may have been heard
-    /// since that was said first.
+    /// Records the link state and returns whether it changed. A close always counts as a change, because a message in
+    /// flight may have arrived since the previous report.
     pub(crate) fn link(&mut self, peer: NodeId, up: bool) -> bool {
         if !up {
             self.ticks.insert(peer, 0);
@@ -92,7 +89,7 @@ impl Connectivity {
         self.links.insert(peer, up) != Some(up) || !up
     }
 
-    /// Whether the connections to a peer are open, if that was said.
+    /// Whether the connections to a peer are open, if known.
     pub(crate) fn is_up(&self, peer: NodeId) -> Option<bool> {
         self.links.get(&peer).copied()
     }
@@ -106,7 +103,7 @@ impl Connectivity {
         }
     }
 
-    /// Whether a connection can take more. What is not handed to it waits where it is.
+    /// Whether a connection has capacity for more frames.
     pub(crate) fn has_room(&self, peer: NodeId, class: Class) -> bool {
         !self.full.contains(&(peer, class))
     }

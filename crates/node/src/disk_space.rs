@@ -1,6 +1,5 @@
-//! Whether the disk has room for new files. What found none is tried again after a while. Until
-//! then other nodes lead and do what clients want here; writes are refused where too few disks have
-//! room.
+//! Tracks full disks and schedules retries of operations that ran out of space. While the local disk is full, other
+//! nodes lead and serve this node's clients. Writes are rejected if too few disks have space.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -10,49 +9,47 @@ use consensus::members::Members;
 use consensus::quorum::Quorum;
 use core::time::Duration;
 
-/// Bytes of the log that votes and other small promises have for themselves
-/// while no segment can be made.
+/// Log bytes reserved for votes and other small records while no segment can be created.
 const RESERVE_BYTES: u64 = 4 << 10;
 
-/// A checkpoint is tried again at the latest after so many times the patience:
-/// it may write for minutes before it finds that there is no room.
+/// The largest backoff factor for checkpoint retries. A checkpoint may write for minutes before it runs out of space.
 const PATIENCES_MAX: u32 = 8;
 
-/// What has found no room on the disk.
+/// The operations that ran out of disk space, and the peers whose disks are full.
 #[derive(Debug, Default)]
 pub(crate) struct DiskSpace {
-    /// A file of the log has none.
+    /// A log file could not be created.
     log: bool,
     log_due: Option<Time>,
-    /// Checkpoints of these groups have none.
+    /// The groups whose checkpoints ran out of space.
     checkpoints: BTreeSet<GroupId>,
     checkpoint_due: Option<Time>,
-    /// How often that was found in a row.
+    /// Consecutive checkpoint failures.
     tries: u32,
-    /// Until when no checkpoint of another node is taken over.
+    /// No checkpoint is fetched before this time.
     fetch_due: Option<Time>,
     /// Until when leadership is not handed over again.
     lead_due: Option<Time>,
-    /// Other nodes that are there, as of the last tick.
+    /// The peers that were reachable at the last tick.
     there: BTreeSet<NodeId>,
-    /// Those of them whose disks are full, as they say.
+    /// The reachable peers that report a full disk.
     full: BTreeSet<NodeId>,
 }
 
 impl DiskSpace {
-    /// Whether anything that the node cannot do without for long has no room.
+    /// Whether the log or a checkpoint is out of space.
     pub(crate) fn is_short(&self) -> bool {
         self.log || !self.checkpoints.is_empty()
     }
 
-    /// Whether a command may be taken that leaves so many bytes of the log. What
-    /// frees space may use up what is left of it.
+    /// Whether to admit a command that leaves `left` bytes of log space. A command that frees space may use
+    /// everything except the reserve.
     pub(crate) fn admits(&self, me: NodeId, members: &Members, frees: bool, left: u64) -> bool {
         self.is_enough(me, members) || frees && left > RESERVE_BYTES
     }
 
-    /// Whether the disks of a group's members have space for writes: none is full, or enough others
-    /// are not. One more write would wait for a full one otherwise, and its client for ever.
+    /// Whether a group can accept writes: no member's disk is full, or a quorum has space. Otherwise a write would
+    /// wait indefinitely for a full disk.
     pub(crate) fn is_enough(&self, me: NodeId, members: &Members) -> bool {
         if !self.is_short() && self.full.is_empty() {
             return true;
@@ -68,7 +65,7 @@ impl DiskSpace {
         voters
     }
 
-    /// Whether another node is there, and its disk has space.
+    /// Whether a peer is reachable and has disk space.
     pub(crate) fn has_space(&self, node: NodeId) -> bool {
         self.there.contains(&node) && !self.is_full(node)
     }
@@ -87,13 +84,13 @@ impl DiskSpace {
         }
     }
 
-    /// A tick: these other nodes are there.
+    /// Updates the set of reachable peers.
     pub(crate) fn on_tick(&mut self, there: BTreeSet<NodeId>) {
         self.full.retain(|node| there.contains(node));
         self.there = there;
     }
 
-    /// Whether what this node leads should be handed over now; not again for a while then.
+    /// Whether to transfer this node's leaderships now. Rate-limited.
     pub(crate) fn should_hand_over(&mut self, now: Time, patience: Duration) -> bool {
         let should = self.is_short() && has_come(&mut self.lead_due, now);
         if should {
@@ -102,18 +99,18 @@ impl DiskSpace {
         should
     }
 
-    /// There was no room for a file of the log.
+    /// Records that a log file ran out of space.
     pub(crate) fn no_log(&mut self, now: Time, patience: Duration) {
         self.log = true;
         self.log_due = Some(now + patience);
     }
 
-    /// The log's files are as it wants them, or it is still short of one.
+    /// Records whether the log still lacks a file.
     pub(crate) const fn on_log(&mut self, short: bool) {
         self.log = short;
     }
 
-    /// There was no room for a checkpoint of a group.
+    /// Records that a group's checkpoint ran out of space.
     pub(crate) fn no_checkpoint(&mut self, group: GroupId, now: Time, patience: Duration) {
         self.checkpoints.insert(group);
         self.tries = (self.tries + 1).min(PATIENCES_MAX);
@@ -134,7 +131,7 @@ impl DiskSpace {
         self.tries = 0;
     }
 
-    /// There was no room for a checkpoint of another node.
+    /// Records that a fetched checkpoint ran out of space.
     pub(crate) fn no_fetch(&mut self, now: Time, patience: Duration) {
         base::sometimes!(FetchWithoutRoom);
         self.fetch_due = Some(now + patience * (PATIENCES_MAX / 2));
@@ -150,12 +147,12 @@ impl DiskSpace {
         has_come(&mut self.checkpoint_due, now)
     }
 
-    /// Whether a checkpoint of another node may be taken over now.
+    /// Whether a checkpoint may be fetched now.
     pub(crate) fn may_fetch(&mut self, now: Time) -> bool {
         has_come(&mut self.fetch_due, now)
     }
 
-    /// When something is tried again. Other nodes' checkpoints are offered again.
+    /// The time of the next retry. Fetches need no timer, because peers repeat their offers.
     pub(crate) fn deadline(&self) -> Option<Time> {
         earliest(self.log_due, self.checkpoint_due)
     }

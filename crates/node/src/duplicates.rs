@@ -1,10 +1,8 @@
-//! Commands that other nodes forward to a leader here: each is proposed at
-//! most once, however often the network repeats the message.
+//! The duplicate filter for forwarded commands: the leader proposes each at most once, however often the message is
+//! repeated.
 //!
-//! A forwarded command names the leadership it is meant for, so only repeats
-//! under one ballot can do harm, and only those have to be remembered. They are
-//! remembered until this node leads again: as long as that is so, it can say for
-//! certain that a command was not proposed, though it leads no more.
+//! A forwarded command names its target ballot, so only duplicates within one ballot need to be detected. The filter
+//! is kept until this node leads again, so even a former leader can confirm that it did not propose a command.
 
 use crate::wire::{CallId, PeerMessage};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,32 +10,32 @@ use base::{Ballot, NodeId};
 
 /// Numbers remembered per sender beyond the first missing one.
 const WINDOW_MAX: usize = 8192;
-/// Answers remembered, for those whose connection is replaced before they have them.
+/// Cached responses, for senders whose connection was replaced before the response arrived.
 const ANSWERS_MAX: usize = 4096;
-/// Lives of senders remembered.
+/// The limit on tracked sender processes.
 const SENDERS_MAX: usize = 256;
 
-/// Which forwarded commands were taken under one leadership.
+/// The forwarded commands received under one ballot.
 #[derive(Debug, Default)]
 pub(crate) struct Duplicates {
-    /// The newest leadership of this life of the process; none has this value at first.
+    /// The last ballot under which this process led. The initial value matches no real ballot.
     ballot: Ballot,
     taken: Taken,
     answers: VecDeque<(NodeId, CallId, PeerMessage)>,
 }
 
-/// Which numbers came, of each life of each sender.
+/// The call numbers received from each sender process.
 #[derive(Debug, Default)]
 pub(crate) struct Taken(BTreeMap<(NodeId, u64), Window>);
 
-/// What is known of a forwarded command.
+/// Whether a forwarded command was received before.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Seen {
-    /// It has never been here, and is not let in again.
+    /// This is the first delivery. Later ones are rejected.
     Never,
-    /// It has been here, or so much came after it that nobody knows.
+    /// It is a duplicate, or too old to decide.
     Before,
-    /// It is meant for a leadership of which nothing is remembered.
+    /// It targets a ballot that the filter does not cover.
     Perhaps,
 }
 
@@ -57,7 +55,7 @@ impl Duplicates {
         }
     }
 
-    /// What was answered to a command that was here for the first time.
+    /// Caches the response to a first delivery.
     pub(crate) fn note(&mut self, from: NodeId, call_id: CallId, answer: &PeerMessage) {
         if self.answers.len() >= ANSWERS_MAX {
             self.answers.pop_front();
@@ -65,15 +63,14 @@ impl Duplicates {
         self.answers.push_back((from, call_id, answer.clone()));
     }
 
-    /// What was answered to one that was here before; if that is forgotten, that it may have
-    /// been proposed.
+    /// The cached response for a duplicate, or "may have been proposed" if it was evicted.
     pub(crate) fn answer(&self, from: NodeId, call_id: CallId) -> PeerMessage {
         let mut answers = self.answers.iter().rev();
         let found = answers.find(|(node, name, _)| (*node, *name) == (from, call_id));
         found.map_or(PeerMessage::Forwarded { call_id, place: None }, |(.., answer)| answer.clone())
     }
 
-    /// Whether this command was here: [`Seen::Never`] once for each.
+    /// Records a delivery. Returns [`Seen::Never`] at most once per command.
     pub(crate) fn take(&mut self, ballot: Ballot, from: NodeId, call_id: CallId) -> Seen {
         if self.ballot != ballot {
             return Seen::Perhaps;
@@ -83,11 +80,11 @@ impl Duplicates {
 }
 
 impl Taken {
-    /// Whether this one has never been here; true once for each.
+    /// Records a call and returns whether it is new.
     pub(crate) fn take(&mut self, from: NodeId, call_id: CallId) -> bool {
         let sender = (from, call_id.process);
         if self.0.len() >= SENDERS_MAX && !self.0.contains_key(&sender) {
-            // So many restarts later nothing that its earlier lives said is on its way any more.
+            // After this many restarts, no message from the node's earlier processes is still in flight.
             self.0.retain(|(node, _), _| *node != from);
         }
         let room = self.0.len() < SENDERS_MAX || self.0.contains_key(&sender);

@@ -1,15 +1,13 @@
-//! Whether this node may vote. A disk that was lost took its promises with it, and a node that has
-//! forgotten a vote must not vote again.
+//! Decides whether this node may vote. A node that lost its disk has forgotten its votes and must not vote again.
 //!
-//! An empty disk looks alike at the first start of a cluster and after a loss.
-//! So a node with a new disk is non-voting until it knows better: it follows, but
-//! neither votes nor counts. It asks the others whether they have known it with
-//! an earlier disk. Every node writes the life of its disk into the directory,
-//! so a majority has it; once so many others have never heard of an earlier life
-//! that every majority has one of them, there was none. If one has, this node stays non-voting until membership says otherwise.
+//! An empty disk looks the same at the first start of a cluster and after a loss. So a node with a new disk starts as
+//! non-voting: it follows the log but counts for no quorum. It asks its peers whether they know an earlier
+//! incarnation of it. Every node commits its incarnation to the metadata, so a majority has it. Once the peers that
+//! know no earlier incarnation intersect every majority, there was none. If a peer knows one, the node stays
+//! non-voting until the membership changes.
 //!
-//! What this does not see: a disk that is lost before the directory knew its
-//! life, in the first moments of a new cluster.
+//! Limitation: a disk loss goes undetected if it happens before the incarnation is committed, in the first moments of
+//! a new cluster.
 
 use alloc::collections::BTreeSet;
 use base::{Incarnation, NodeId};
@@ -19,18 +17,18 @@ use consensus::quorum::Quorum;
 /// Whether a node may vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Eligibility {
-    /// It may.
+    /// The node may vote.
     Voter,
-    /// It asks.
+    /// The node is querying its peers.
     Asking {
-        /// This life of its disk.
+        /// The current incarnation of its disk.
         incarnation: Incarnation,
-        /// Who has never heard of an earlier one.
+        /// The peers that know no earlier incarnation.
         heard: BTreeSet<NodeId>,
     },
-    /// It has found that it may; that is being written down.
+    /// The node is eligible, and that result is being persisted.
     Proven,
-    /// It had another life.
+    /// The node had an earlier incarnation.
     Lost,
 }
 
@@ -50,8 +48,8 @@ impl Eligibility {
         matches!(self, Self::Asking { heard, .. } if !heard.contains(&peer))
     }
 
-    /// A peer's answer: whose life was asked about, and which it knows of. Says
-    /// whether the node has lost a disk.
+    /// Handles a peer's response, which has the queried incarnation and the one that the peer knows. Returns whether
+    /// this node has lost a disk.
     pub(crate) fn on_answer(
         &mut self,
         from: NodeId,
@@ -72,8 +70,8 @@ impl Eligibility {
         lost
     }
 
-    /// Whether it is proven now that there was no other life, where these `members`
-    /// choose what the directory says. Who has not heard yet who they are goes on asking.
+    /// Whether the responses now rule out an earlier incarnation, given the `members` of the metadata group. False
+    /// while those are unknown.
     pub(crate) fn proves(&mut self, members: &Members) -> bool {
         let Self::Asking { heard, .. } = self else { return false };
         let any = !members.voters().is_empty();
@@ -84,7 +82,7 @@ impl Eligibility {
         proven
     }
 
-    /// It is written down that the node may vote.
+    /// The eligibility is now durable.
     pub(crate) fn on_written(&mut self) {
         *self = Self::Voter;
     }

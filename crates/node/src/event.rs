@@ -1,4 +1,4 @@
-//! The whole interface of a lane: what happens to it, and what it wants done.
+//! The interface of a lane: input events and output actions.
 
 use crate::job::{Job, JobDone};
 use crate::peers::Peer;
@@ -20,12 +20,10 @@ pub use service::request::{
 };
 pub use service::state::Summary;
 
-/// What happens to a lane.
+/// An input to a lane.
 ///
-/// A driver hands over everything that has arrived, one event after another,
-/// then [`Event::TurnEnd`]; only then are messages, disk operations and watch
-/// events put together, so that whatever arrives together is written, synced
-/// and sent together.
+/// The driver delivers all pending events, then [`Event::TurnEnd`]. Only then does the lane emit messages, disk
+/// operations and watch events, so inputs that arrive together are written, synced and sent as one batch.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The deadline may have passed.
@@ -50,90 +48,85 @@ pub enum Event {
         /// Whether frames can be sent.
         up: bool,
     },
-    /// What was sent to a peer over this connection may be lost: it was replaced by a new
-    /// one, or had no room. What is sent from now on arrives, once and in order, until
-    /// this is said again.
+    /// Frames sent over this connection may be lost, because it was replaced or overflowed. Later frames arrive once
+    /// and in order, until the next such event.
     Lost {
         /// The peer.
         peer: NodeId,
         /// Which connection.
         class: Class,
     },
-    /// A connection that was dialled as [`Connections::DialBeside`] wants it is there, and waits for
-    /// what is to be done with it.
+    /// A connection dialled for [`Connections::DialBeside`] has completed its handshake and is on standby.
     Greeted {
         /// The peer.
         peer: NodeId,
     },
-    /// Whether this connection to a peer can take more: not while much of what it was given
-    /// is unsent. What is not handed to it waits in the log, where it costs nothing.
+    /// Backpressure: a connection has no capacity while much of its data is unsent. Entries wait in the log
+    /// meanwhile, at no extra cost.
     Capacity {
         /// The peer.
         peer: NodeId,
         /// Which connection.
         class: Class,
-        /// It can; so can every new connection.
+        /// Whether it has capacity. A new connection always has.
         free: bool,
     },
-    /// Somebody wants something. Answered by exactly one [`Action::Reply`], unless it is
-    /// forgotten.
+    /// A client request. It gets exactly one [`Action::Reply`], unless [`Event::Forget`] cancels that.
     Request {
-        /// Names the answer; never used twice.
+        /// Identifies the response; never reused.
         id: RequestId,
-        /// What is wanted. It is large, and handed on several times.
+        /// The request, boxed because it is large and moved several times.
         request: Box<Request>,
     },
-    /// The client has gone: the answer is no longer wanted. What was asked may
-    /// still take effect.
+    /// The client has gone and needs no response. The request may still take effect.
     Forget {
-        /// The ask.
+        /// The request.
         id: RequestId,
     },
     /// Opens a watch.
     Watch {
-        /// Names its events; never used twice.
+        /// Identifies the watch's events; never reused.
         key: WatchKey,
         /// What is watched.
         open: WatchOpen,
     },
-    /// Allows each of these watches so many further batches of events. Those that
-    /// are given room together stay together, and share what they are told.
+    /// Grants each watch credit for more event batches. Watches that get credit together stay in one cohort and share
+    /// their batches.
     Credit {
         /// The watches.
         keys: Vec<WatchKey>,
         /// How many batches.
         batches: u32,
     },
-    /// Asks how far watches are: told as [`WatchEvent::Progress`] on `key` at the
-    /// end of the turn, behind all events, if every one of `all` has been told
-    /// everything there is; not at all otherwise.
+    /// Requests a progress notification. At the end of the turn, after all other events, `key` receives
+    /// [`WatchEvent::Progress`] if every watch in `all` is up to date. Otherwise nothing is sent.
     Progress {
-        /// The watch that is told.
+        /// The watch to notify.
         key: WatchKey,
         /// The watches that must be up to date.
         all: Vec<WatchKey>,
     },
-    /// The node is about to stop in good order: it hands over what it leads, and
-    /// notes [`Note::Left`] when that is done or has taken too long.
+    /// Starts a graceful shutdown. The lane transfers its leaderships and emits [`Note::Left`] on completion or
+    /// timeout.
     Leave,
-    /// Closes a watch: nothing is said about it any more.
+    /// Closes a watch. It receives no further events.
     Unwatch {
         /// The watch.
         key: WatchKey,
     },
 }
 
-/// What a lane wants done.
+/// An output of a lane, for the driver to perform.
 #[derive(Debug)]
 pub enum Action {
     /// Perform this disk operation; there is never more than one in flight.
     Disk(DiskOp),
-    /// Do this job beside everything else, and tell [`Event::JobDone`] how it
-    /// ended. Jobs may be done in any order; how many there are is bounded.
+    /// Run this job in the background and report the result with [`Event::JobDone`]. Jobs may run in any order; their
+    /// number is bounded.
     Job(Job),
     /// Send this frame; it may be lost.
     Send {
-        /// To whom.
+        /// The receiver.
         to: NodeId,
         /// Over which connection.
         class: Class,
@@ -149,42 +142,41 @@ pub enum Action {
     },
     /// How callers are authenticated from now on; until the first of these, authentication is disabled.
     Identity(Identity),
-    /// These are the other nodes from now on; until it is said first, those of the start.
+    /// Replace the set of peers, which is initially the one given at startup.
     Peers(Vec<Peer>),
     /// Answer a client's request.
     Reply {
-        /// Which ask.
+        /// The request.
         id: RequestId,
         /// The term that clients see.
         term: u64,
         /// The answer.
         answer: Response,
     },
-    /// Tell a watch.
+    /// Deliver a watch event.
     Watch {
         /// Which watch.
         key: WatchKey,
         /// The term that clients see.
         term: u64,
-        /// What to tell.
+        /// The event.
         event: WatchEvent,
     },
-    /// Something people should know.
+    /// Log an event for operators.
     Note(Note),
-    /// The lane has stopped for good: it acknowledges nothing any more.
+    /// The lane has stopped permanently and acknowledges nothing more.
     Halt(Halt),
 }
 
-/// What is to be done with the connections that this node has opened to a peer. Those that are not open are
-/// dialled without a word, until they are.
+/// A command for the open outbound connections to a peer. The driver redials closed connections on its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Connections {
-    /// They may be dead: dial new ones beside them, and tell [`Event::Greeted`] of those that are greeted.
+    /// They may be dead: dial standby connections and report each completed handshake with [`Event::Greeted`].
     DialBeside,
-    /// They are dead: each new one takes the place of its old one, now or when it is greeted.
+    /// They are dead: replace each with its standby connection, now or after the handshake.
     Replace,
-    /// They live: the new ones are closed.
-    StoredCheckpoints,
+    /// They work: close the standby connections.
+    Keep,
 }
 
 /// Which connection to a peer a frame takes, so that bulk never delays an election, and a
@@ -194,28 +186,27 @@ pub enum Connections {
 pub enum Class {
     /// Votes, heartbeats, reads, small answers.
     Urgent = 0,
-    /// Log entries, and what is asked of another node for a client.
+    /// Log entries and forwarded client requests.
     Bulk = 1,
     /// Chunks of checkpoints.
     Checkpoints = 2,
 }
 
 impl Class {
-    /// All, in the order of their numbers.
+    /// All classes, in numeric order.
     pub const ALL: [Self; 3] = [Self::Urgent, Self::Bulk, Self::Checkpoints];
-    /// How many there are.
+    /// The number of classes.
     pub const COUNT: usize = Self::ALL.len();
 
-    /// The one with this number.
     pub(crate) fn decode(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|class| *class as u8 == number)
     }
 }
 
-/// Something people should know; the world writes it to its log.
+/// An event for operators, which the driver logs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Note {
-    /// Who leads a group, or that nobody is known to.
+    /// The known leader of a group changed.
     Lead {
         /// The group.
         group: GroupId,
@@ -224,15 +215,14 @@ pub enum Note {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// These take part in a group from now on.
+    /// The members of a group changed.
     Members {
         /// The group.
         group: GroupId,
-        /// Who they are.
+        /// The new members.
         members: Members,
     },
-    /// A dead member is removed at once: its copies of shards are given up, and others are made
-    /// of those that are left.
+    /// A dead member is removed without draining. Its shards are re-replicated from the remaining replicas.
     GivenUp {
         /// The member.
         node: NodeId,
@@ -244,45 +234,41 @@ pub enum Note {
         /// Whether they are open.
         up: bool,
     },
-    /// This node, which leads the directory, has a shard held by other nodes, or led by another
-    /// one of them.
+    /// This node, as the metadata leader, assigned a shard to other nodes or to another leader.
     Assigned {
         /// The group of the shard.
         group: GroupId,
-        /// Who held it.
+        /// The previous nodes.
         from: Vec<NodeId>,
-        /// Who is to hold it.
+        /// The new nodes.
         to: Vec<NodeId>,
-        /// Who is to lead it.
+        /// The preferred leader.
         leader: NodeId,
         /// Why.
         why: Reason,
     },
     /// A frame or message was dropped.
     Dropped {
-        /// From whom it came.
+        /// The sender.
         from: NodeId,
         /// Why.
         why: &'static str,
     },
-    /// Every group of this node knows a leader, for the first time, and the directory
-    /// knows this node: clients can be served, and can be told of it.
+    /// For the first time, every local group knows a leader and the metadata lists this node. The node can serve
+    /// clients and be advertised to them.
     Ready,
-    /// The node had another disk before, and with it made promises that it has
-    /// forgotten: it follows and serves, and neither votes nor counts.
+    /// The node lost an earlier disk and the promises on it. It follows and serves, but counts for no quorum.
     NonVoting,
-    /// The node's log had lost something, and is whole again: it votes and counts.
+    /// The node's damaged log is repaired, and the node votes again.
     Healed,
-    /// The node leads nothing any more, or waited long enough for that, after
-    /// [`Event::Leave`]: it may stop.
+    /// After [`Event::Leave`], the leadership transfers have finished or timed out. The node may stop.
     Left,
-    /// The disk has no room for something that must be made: as long as that is
-    /// so, writes that need room are refused here, and all else goes on.
+    /// The disk is full. Writes that need space are rejected here; everything else continues.
     DiskFull {
-        /// What found none.
+        /// The failed operation.
         why: DiskError,
     },
-    /// The disk has room again.
+    /// The disk has free space again.
     DiskHasSpace,
     /// An operation of the log has lasted for several election timeouts, and nothing becomes
     /// durable here until it ends.
@@ -302,38 +288,38 @@ pub enum Note {
     },
     /// A checkpoint was made.
     Checkpoint {
-        /// Of which group.
+        /// The group.
         group: GroupId,
-        /// Of which place of its log.
+        /// The log index that it covers.
         index: Index,
         /// How many chunks it has.
         chunks: usize,
-        /// Their plain bytes.
+        /// Their uncompressed size.
         bytes: u64,
     },
-    /// The log of the others begins behind what this node has: it takes over a checkpoint.
+    /// The peers no longer have the entries that this node needs, so it fetches a checkpoint.
     Behind {
-        /// Of which group.
+        /// The group.
         group: GroupId,
-        /// Of which place of its log.
+        /// The log index that the checkpoint covers.
         index: Index,
-        /// Its plain bytes.
+        /// Its uncompressed size.
         bytes: u64,
-        /// Who has it.
+        /// The source node.
         from: NodeId,
     },
-    /// A checkpoint of another node was taken over.
+    /// A fetched checkpoint was installed.
     Installed {
-        /// Of which group.
+        /// The group.
         group: GroupId,
-        /// Of which place of its log.
+        /// The log index that the checkpoint covers.
         index: Index,
-        /// Its plain bytes.
+        /// Its uncompressed size.
         bytes: u64,
     },
     /// A checkpoint of another node cannot be read by this version.
     Unreadable {
-        /// Of which group.
+        /// The group.
         group: GroupId,
         /// Why.
         why: String,
@@ -343,7 +329,7 @@ pub enum Note {
 /// Why a shard gets other nodes or another leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
-    /// A node that held it was silent for so many milliseconds, and longer than it may.
+    /// A node that held it has been silent for longer than the limit.
     Away {
         /// The node.
         node: NodeId,
@@ -364,7 +350,7 @@ pub enum Reason {
 /// Why a lane stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Halt {
-    /// The disk failed; it is never asked again.
+    /// The disk failed. The lane does not use it again.
     Disk(DiskError),
     /// The log holds a command that this version does not know.
     UnknownCommand {
@@ -373,6 +359,6 @@ pub enum Halt {
         /// Where.
         index: Index,
     },
-    /// The node is no member of its cluster any more.
+    /// The node was removed from the cluster.
     Removed,
 }

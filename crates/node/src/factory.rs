@@ -1,5 +1,4 @@
-//! From what a disk has of a group to a replica that goes on with it: when the node starts,
-//! and when a shard is new.
+//! Builds a replica from a group's stored state, at startup or for a new shard.
 
 use crate::outgoing::Sender;
 use crate::replica::log::ReplicatedLog;
@@ -18,11 +17,11 @@ use journal::record::Owner;
 /// The era every new group begins with.
 pub(crate) const FIRST_ERA: Era = Era(1);
 
-/// What all replicas of a node have in common.
+/// The settings shared by all replicas of a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Factory {
     pub(crate) owner: Owner,
-    /// What the cluster was made with; a group whose state does not say speaks that.
+    /// The cluster's bootstrap protocol, used by groups whose state names none.
     pub(crate) protocol: ProtocolKind,
     pub(crate) timing: Timing,
     pub(crate) retention: Retention,
@@ -31,24 +30,23 @@ pub(crate) struct Factory {
     pub(crate) lease_ttl_min_s: u64,
 }
 
-/// What one of them begins with.
+/// The initial state of one replica.
 #[derive(Debug)]
 pub(crate) struct NewReplica {
     pub(crate) group: GroupId,
     pub(crate) state: Restored,
     pub(crate) stable: Stable,
-    /// Who takes part until the log or a checkpoint names others.
+    /// The members, until the log or a checkpoint names others.
     pub(crate) first: Members,
     /// Whether its promises are lost, or may be.
     pub(crate) non_voting: bool,
     /// Whether part of the log was lost.
     pub(crate) healing: bool,
-    /// What the log has of earlier replicas of the group on this node, this one among them.
+    /// The vote retained from this and earlier replicas of the group on this node.
     pub(crate) retained: RetainedVote,
 }
 
 impl Factory {
-    /// The replica.
     pub(crate) fn replica(
         &self,
         new: NewReplica,
@@ -76,12 +74,12 @@ impl Factory {
         Ok(replica)
     }
 
-    /// Of a group that never was here.
+    /// The value for a group that this node has never hosted.
     pub(crate) const fn no_retained_vote(&self) -> RetainedVote {
         RetainedVote { incarnation: self.owner.incarnation, promise: None }
     }
 
-    /// Who speaks for a group, whether it is here or not.
+    /// The sender of messages for a group, whether or not this node hosts it.
     pub(crate) const fn sender(&self, group: GroupId) -> Sender {
         Sender { group, era: FIRST_ERA, incarnation: self.owner.incarnation }
     }

@@ -1,11 +1,10 @@
-//! Taking over another node's checkpoint: what is asked for, what has come, and
-//! what is still lacking. Resumable: chunks that are here already, from whatever
-//! earlier attempt, are not asked for again.
+//! Fetches a checkpoint from another node. The transfer is resumable: chunks left by any earlier attempt are not
+//! requested again.
 //!
-//! A chunk is large, and may take a minute on a narrow link. So it is asked for again when
-//! something was lost, and not because it takes long. Usually that is told. For a loss that nobody
-//! notices the contents are requested again after a while: they are small, and are sent behind the
-//! chunks that were requested before. A chunk that is still missing when they arrive was lost.
+//! A chunk may take a minute on a slow link, so it is requested again after a loss, not after a timeout. The
+//! transport usually reports losses. To detect unreported ones, the contents are requested again after a while: they
+//! are small, and are sent after the chunks requested earlier. A chunk that is still missing when they arrive was
+//! lost.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -13,7 +12,7 @@ use base::{ChunkId, Index, NodeId, Time};
 use core::time::Duration;
 use journal::checkpoint::{Chunk, Contents};
 
-/// Chunks that are asked for or being kept at one time.
+/// The limit on chunks that are being requested or saved at one time.
 const CHUNKS_IN_HAND_MAX: usize = 8;
 
 /// Checks for a loss while nothing arrives. The first one comes after half an election timeout, and
@@ -24,15 +23,15 @@ const CHECKS_MAX: u32 = 5;
 /// A node offered a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Offer {
-    /// The name of its contents.
+    /// The content id of its table of contents.
     pub(crate) id: ChunkId,
-    /// Of which place of the log it is.
+    /// The log index that it covers.
     pub(crate) index: Index,
-    /// Plain bytes of all chunks.
+    /// The uncompressed size of all chunks.
     pub(crate) bytes: u64,
 }
 
-/// One checkpoint on its way here.
+/// One checkpoint transfer in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Fetch {
     from: NodeId,
@@ -48,9 +47,9 @@ pub(crate) struct Fetch {
 
 #[derive(Clone, Debug)]
 enum Stage {
-    /// What it consists of is asked for, or is to be.
+    /// Requesting the table of contents.
     Contents { asked: bool },
-    /// Which chunks are here is being looked up.
+    /// Looking up which chunks are already on disk.
     ChunkSearch(Contents),
     /// Chunks are fetched.
     Chunks {
@@ -63,21 +62,20 @@ enum Stage {
     Install(Contents),
 }
 
-/// What is to be done next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
-    /// Ask for these.
+    /// Request these chunks.
     Ask(Vec<ChunkId>),
     /// Everything is here: build the state.
     Install(Contents),
 }
 
-/// What came for a fetch.
+/// How to handle received data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Got {
     /// The contents: look up which of their chunks are here.
     ChunkSearch(Contents),
-    /// A chunk, to be checked and kept.
+    /// A chunk to verify and save.
     Save(Chunk),
     /// Nothing to keep. Something may have to be requested again.
     Nothing,
@@ -90,12 +88,12 @@ impl Fetch {
         Self { from, offer, stage, gone: false, since: now, checks: 0 }
     }
 
-    /// Whom it comes from.
+    /// The source node.
     pub(crate) const fn from(&self) -> NodeId {
         self.from
     }
 
-    /// Bytes came under this name.
+    /// Handles a received chunk or table of contents.
     pub(crate) fn on_part(&mut self, now: Time, id: ChunkId, plain: &bytes::Bytes) -> Got {
         let checks = core::mem::take(&mut self.checks);
         self.since = now;
@@ -126,7 +124,7 @@ impl Fetch {
         }
     }
 
-    /// These chunks are not here: looked up, or found damaged.
+    /// Queues the chunks that were found missing or corrupt.
     pub(crate) fn on_lacking(&mut self, chunks: Vec<Chunk>) {
         let contents = match &self.stage {
             Stage::ChunkSearch(contents) | Stage::Install(contents) => contents.clone(),
@@ -136,7 +134,7 @@ impl Fetch {
         self.stage = Stage::Chunks { contents, lacking, asked, saving: 0 };
     }
 
-    /// A chunk was kept, or it was not what its name says.
+    /// A chunk was saved, or failed verification.
     pub(crate) fn on_saved(&mut self, chunk: Chunk, good: bool) {
         if let Stage::Chunks { lacking, saving, .. } = &mut self.stage {
             *saving = saving.saturating_sub(1);
@@ -146,7 +144,7 @@ impl Fetch {
         }
     }
 
-    /// There was no room for a chunk: what is here stays, for the next offer.
+    /// Aborts the fetch because the disk is full. Saved chunks stay for the next offer.
     pub(crate) const fn on_no_room(&mut self) {
         self.gone = true;
         if let Stage::Chunks { saving, .. } = &mut self.stage {
@@ -154,7 +152,7 @@ impl Fetch {
         }
     }
 
-    /// What was asked for may be lost, or the answer. Whatever comes all the same is taken.
+    /// Queues the outstanding requests again, because they or their responses may be lost.
     pub(crate) fn on_lost(&mut self) {
         match &mut self.stage {
             Stage::Contents { asked } => *asked = false,
@@ -166,12 +164,12 @@ impl Fetch {
         }
     }
 
-    /// The node that has it is gone: another one will offer its own.
+    /// The source is unreachable. Another node will offer its own checkpoint.
     pub(crate) const fn on_source_gone(&mut self) {
         self.gone = true;
     }
 
-    /// What is to be done now; to be asked after everything that happens.
+    /// The next step. Call this after every event.
     pub(crate) fn next(&mut self, now: Time, patience: Duration) -> Option<Next> {
         if self.gone {
             return None;
@@ -209,7 +207,7 @@ impl Fetch {
         }
     }
 
-    /// When it is checked whether something was lost, or nothing is waited for any longer.
+    /// When to check for a loss or give up.
     pub(crate) fn deadline(&self, patience: Duration) -> Option<Time> {
         let waits = match &self.stage {
             Stage::Contents { .. } => true,
@@ -220,8 +218,7 @@ impl Fetch {
         (waits && !self.gone).then(|| self.since + patience / 2 * pauses)
     }
 
-    /// The other node does not have this any more; late news of something that
-    /// is not asked for says nothing.
+    /// The source no longer has `id`. Late responses about ids that are not outstanding are ignored.
     pub(crate) fn on_gone(&mut self, id: ChunkId) {
         self.gone |= match &self.stage {
             Stage::Contents { .. } => id == self.offer.id,
@@ -232,13 +229,12 @@ impl Fetch {
         };
     }
 
-    /// Whether it has come to nothing, or is not needed any more by a state that
-    /// has `applied` so much, and can be forgotten.
+    /// Whether the fetch can be dropped, because it failed or `applied` has made it obsolete.
     pub(crate) fn is_over(&self, applied: Index) -> bool {
         (self.gone || self.offer.index <= applied) && !self.is_busy()
     }
 
-    /// Whether a job of its is under way, so that it cannot be given up now.
+    /// Whether one of its jobs is running, which prevents dropping it.
     pub(crate) const fn is_busy(&self) -> bool {
         match &self.stage {
             Stage::ChunkSearch(_) | Stage::Install(_) => true,

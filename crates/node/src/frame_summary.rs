@@ -1,4 +1,4 @@
-//! What a frame says, for those who look on: the pictures of simulated runs.
+//! Decodes frames into summaries, for diagrams of simulated runs.
 
 use crate::wire::{self, PeerMessage};
 use alloc::vec::Vec;
@@ -9,15 +9,15 @@ use consensus::message::ProtocolMessage;
 /// One message of a frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MessageSummary {
-    /// The group whose copies speak.
+    /// The group that the message belongs to.
     pub group: GroupId,
     /// Its bytes in the frame.
     pub bytes: usize,
-    /// What is said.
+    /// The kind of message.
     pub what: What,
 }
 
-/// What a message says, as far as an onlooker cares.
+/// The kind of a message, with the details that diagrams show.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum What {
     /// A message of the group's protocol.
@@ -27,39 +27,39 @@ pub enum What {
         /// Its encoded bytes.
         bytes: usize,
     },
-    /// Where a forwarded command stands in the leader's log, if it got there.
+    /// The index of a forwarded command in the leader's log, if it was appended.
     Forwarded(Option<Index>),
     /// A forwarded command was not proposed and never will be.
     NotProposed,
     /// A question about a lease, or its answer.
     Lease,
-    /// A checkpoint of this place is offered to one who is behind.
+    /// An offer of a checkpoint at this index to a lagging replica.
     Offer(Index),
-    /// A part of a checkpoint is wanted.
+    /// A request for part of a checkpoint.
     Want,
     /// A part of a checkpoint.
     Part {
         /// Its bytes.
         bytes: usize,
     },
-    /// What was wanted is not there any more.
+    /// The requested part no longer exists.
     Gone,
-    /// Who knows the life of whose disk.
+    /// An incarnation query or its response.
     Eligibility,
-    /// A tick: who hears whom.
+    /// A node heartbeat.
     Heartbeat,
-    /// How far others are, for one that lost part of its log.
+    /// A log position query from a node under repair, or its response.
     Healing,
-    /// Who belongs to the cluster.
+    /// A member's address or a removal notice.
     Membership,
-    /// Something that a node asks another one for its client, or the answer.
+    /// A forwarded client request or its response.
     RemoteRequest {
         /// Its encoded bytes.
         bytes: usize,
     },
 }
 
-/// Everything that a frame says; nothing if it cannot be read.
+/// Summarizes the messages of a frame. The result is empty if the frame is invalid.
 #[must_use]
 pub fn frame_summary(frame: &Bytes) -> Vec<MessageSummary> {
     let envelopes = wire::decode_frame(frame.clone()).unwrap_or_default();
@@ -71,7 +71,7 @@ pub fn frame_summary(frame: &Bytes) -> Vec<MessageSummary> {
     envelopes.into_iter().map(seen).collect()
 }
 
-/// A message has one encoding, so it is as long as it was.
+/// The encoding is canonical, so encoding again gives the original size.
 fn size(envelope: &wire::GroupMessage) -> usize {
     let mut bytes = Vec::new();
     wire::put_envelope(&mut bytes, envelope);

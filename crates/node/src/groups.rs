@@ -1,5 +1,5 @@
-//! The replicas of a lane. Those that rest cost nothing until somebody wants something of them, and
-//! in a turn those cost nothing to which nothing happens: a node may have hundreds.
+//! Holds the replicas of a lane and tracks which need work. A node may have hundreds, so quiescent replicas and those
+//! untouched in a turn cost nothing.
 
 use crate::quiescence::Activity;
 use crate::replica::Replica;
@@ -13,37 +13,36 @@ use core::ops::RangeFrom;
 #[derive(Debug)]
 pub(crate) struct Groups {
     all: BTreeMap<GroupId, Replica>,
-    /// Whoever has something to do is here, and nobody who rests; and when it is looked at again if
-    /// nothing happens to it, by the node's clock: never later than it has something to do.
+    /// The replicas that are not quiescent, each with its timer on the node's clock. A timer may be early, but never
+    /// late.
     awake: BTreeMap<GroupId, Option<Time>>,
-    /// The same by time, of those who have one: the soonest first.
+    /// The same timers, earliest first.
     due: BTreeSet<(Time, GroupId)>,
-    /// Of these, those to which something happened since the last turn ended. The others have
-    /// nothing to do when this one ends. Ascending, and all of them awake.
+    /// The awake replicas touched in this turn, ascending. Only they have work at the end of the turn.
     touched: Vec<GroupId>,
-    /// Those of the others that wait for the disk.
+    /// The untouched replicas that wait for the disk.
     writing: BTreeSet<GroupId>,
-    /// Those that rest, and until when at the latest.
+    /// The quiescent replicas, each with its latest wake time.
     resting: BTreeMap<GroupId, Time>,
-    /// Somebody does not know that these rest, which lead.
+    /// Quiescent leaders with a follower that missed the announcement.
     asked: BTreeSet<GroupId>,
 }
 
-/// To whom something is to happen.
+/// Selects the replicas to visit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Selection {
-    /// All who do not rest.
+    /// All that are not quiescent.
     Awake,
-    /// Those for whom it is time, and those below.
+    /// Those whose timer has expired, and the touched ones.
     Due(Time),
-    /// Those who may have written something that was not on disk, and those below.
+    /// Those that wait for the disk, and the touched ones.
     Written,
-    /// Those to whom something happened in this turn.
+    /// Those touched in this turn.
     Touched,
 }
 
 impl Groups {
-    /// These, all awake.
+    /// All replicas start awake.
     pub(crate) fn new(all: BTreeMap<GroupId, Replica>) -> Self {
         let awake = all.keys().map(|group| (*group, None)).collect();
         let touched = all.keys().copied().collect();
@@ -58,7 +57,7 @@ impl Groups {
         self.all.get(&group)
     }
 
-    /// One that goes on resting: for what gives it nothing to do.
+    /// Accesses a replica without waking it, for changes that create no work.
     pub(crate) fn get_mut(&mut self, group: GroupId) -> Option<&mut Replica> {
         if self.awake.contains_key(&group) {
             self.touch(group);
@@ -66,14 +65,13 @@ impl Groups {
         self.all.get_mut(&group)
     }
 
-    /// Something happens to one that is awake.
+    /// Marks an awake replica as touched.
     fn touch(&mut self, group: GroupId) {
         if let Err(place) = self.touched.binary_search(&group) {
             self.touched.insert(place, group);
         }
     }
 
-    /// Something happens to all that are awake.
     fn touch_all(&mut self) {
         if self.touched.len() < self.awake.len() {
             self.touched.clear();
@@ -81,7 +79,7 @@ impl Groups {
         }
     }
 
-    /// The same of all.
+    /// Accesses all replicas without waking them.
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
         self.touch_all();
         self.all.values_mut()
@@ -102,17 +100,16 @@ impl Groups {
         self.all.range(from).map(|(group, replica)| (*group, replica))
     }
 
-    /// Those to which something happens.
     pub(crate) fn awake(&self) -> impl Iterator<Item = &Replica> {
         self.awake.keys().filter_map(|group| self.all.get(group))
     }
 
-    /// Those to which something happened since the last turn ended.
+    /// The replicas touched in this turn.
     pub(crate) fn touched(&self) -> impl Iterator<Item = &Replica> {
         self.touched.iter().filter_map(|group| self.all.get(group))
     }
 
-    /// Does something with each of these.
+    /// Calls `work` on each selected replica.
     pub(crate) fn each(&mut self, selection: Selection, mut work: impl FnMut(&mut Replica)) {
         match selection {
             Selection::Awake => self.touch_all(),
@@ -133,15 +130,14 @@ impl Groups {
         }
     }
 
-    /// A turn is over. Whoever still has something to do has it in the next one.
+    /// Ends a turn and updates the timers. Replicas with remaining work stay touched.
     pub(crate) fn settle(&mut self, now: Time) {
         let Self { all, awake, due, touched, writing, .. } = self;
         touched.retain(|group| {
             let Some(replica) = all.get(group) else { return false };
             let alarm = awake.entry(*group).or_default();
             let next = replica.deadline().map(|due| replica.quiescence.clock(due));
-            // Most that happens only puts off what is next: then it is looked at once too often,
-            // and not sorted in again in every turn.
+            // Most events only postpone the deadline. One early timer is cheaper than reinserting it in every turn.
             let early = alarm.is_some_and(|alarm| now < alarm && next.is_none_or(|it| alarm <= it));
             if !early && *alarm != next {
                 alarm.map(|alarm| due.remove(&(alarm, *group)));
@@ -155,7 +151,7 @@ impl Groups {
         });
     }
 
-    /// When somebody may have something to do, as it was at the end of the last turn.
+    /// The earliest timer, as of the end of the last turn.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.due.first().map(|(due, _)| *due)
     }
@@ -173,7 +169,7 @@ impl Groups {
         self.all.remove(&group)
     }
 
-    /// A replica to which something happens now. `heard` says when a node was heard last.
+    /// Wakes and touches a replica. `heard` returns the time of a node's last heartbeat.
     pub(crate) fn wake(
         &mut self,
         now: Time,
@@ -192,7 +188,7 @@ impl Groups {
         self.get_mut(group)
     }
 
-    /// Wakes those for which this holds, and those that have rested for long enough.
+    /// Wakes the replicas that match `wakes` or have reached their wake time.
     pub(crate) fn wake_if(
         &mut self,
         now: Time,
@@ -209,14 +205,14 @@ impl Groups {
         }
     }
 
-    /// These rest from now on, until then at the latest.
+    /// Quiesces a replica, at most until `until`.
     pub(crate) fn quiesce(&mut self, group: GroupId, until: Time) {
         base::sometimes!(Rested);
         self.still(group);
         self.resting.insert(group, until);
     }
 
-    /// Nothing happens to it any more.
+    /// Removes a replica from all work sets.
     fn still(&mut self, group: GroupId) {
         if let Some(due) = self.awake.remove(&group).flatten() {
             self.due.remove(&(due, group));
@@ -225,12 +221,12 @@ impl Groups {
         self.writing.remove(&group);
     }
 
-    /// How many rest.
+    /// The number of quiescent replicas.
     pub(crate) fn resting(&self) -> usize {
         self.resting.len()
     }
 
-    /// Another node says this of a group. Whether that goes on resting all the same.
+    /// Handles a peer's heartbeat for a group and returns whether the group stays quiescent.
     pub(crate) fn stays_quiescent(
         &mut self,
         group: GroupId,
@@ -251,7 +247,7 @@ impl Groups {
         idle_here || activity == Activity::Quiescent
     }
 
-    /// Those that rest and must say so again.
+    /// Takes the quiescent leaders that must announce their quiescence again.
     pub(crate) fn take_asked(&mut self) -> impl Iterator<Item = &Replica> {
         let asked = core::mem::take(&mut self.asked);
         let resting = asked.into_iter().filter(|group| self.resting.contains_key(group));

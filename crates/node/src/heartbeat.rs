@@ -1,4 +1,4 @@
-//! What nodes tell each other at every tick, to the byte: one message for all groups.
+//! Encodes the node heartbeat: one message per tick for all groups.
 
 use crate::quiescence::Activity;
 use alloc::vec::Vec;
@@ -15,15 +15,15 @@ const CALM: u8 = 8;
 const RESTS: u8 = 16;
 const CANDIDATE: u8 = 32;
 
-/// A group, how lively it is, and its heartbeat.
+/// A group with its activity and heartbeat.
 pub(crate) type GroupHeartbeat = (GroupId, Activity, Heartbeat);
 
-/// What the sender says of itself.
+/// Flags that describe the sender.
 const HEARS: u8 = 1;
 const FULL: u8 = 2;
 const STALLED: u8 = 4;
 
-/// What is wrong with the sender's disk.
+/// The health of the sender's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Disk {
     /// It has no space for what must be written.
@@ -32,14 +32,14 @@ pub(crate) struct Disk {
     pub(crate) stalled: bool,
 }
 
-/// Whether the sender hears the receiver, how its disk is, and a heartbeat of each of its groups.
+/// Encodes whether the sender hears the receiver, its disk health, and its groups' heartbeats.
 pub(crate) fn put_heartbeats(
     frame: &mut Vec<u8>,
     (hears, disk): (bool, Disk),
     groups: &[GroupHeartbeat],
 ) {
     let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-    // Older nodes take everything but 0 for "hears": who is not heard is told nothing else.
+    // Older nodes read any nonzero value as "hears", so the other flags are only sent together with it.
     let own = HEARS | flag(disk.full, FULL) | flag(disk.stalled, STALLED);
     frame.put_u8(flag(hears, own));
     for (group, activity, heartbeat) in groups {
@@ -58,7 +58,7 @@ pub(crate) fn put_heartbeats(
     }
 }
 
-/// The rest of a message.
+/// Decodes the body of a heartbeat message.
 pub(crate) fn take_heartbeats(
     body: &mut Reader,
 ) -> Result<((bool, Disk), Vec<GroupHeartbeat>), CodecError> {

@@ -1,4 +1,4 @@
-//! The handshake of a connection between nodes, to the byte. Drawn in docs/formats.md.
+//! Encodes and checks the handshake of a peer connection. See docs/formats.md.
 
 use crate::event::Class;
 use alloc::vec::Vec;
@@ -7,21 +7,21 @@ use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
 use core::fmt;
 
-/// The version of the peer protocol that is spoken, and the oldest that is understood.
+/// The current version of the peer protocol.
 pub const VERSION: u16 = 1;
 const VERSION_MIN: u16 = 1;
 const MAGIC: [u8; 8] = *b"TRIMPEER";
 
-/// The first bytes of each side of a peer connection: who calls whom.
+/// The handshake that each side of a peer connection sends first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Hello {
     /// The cluster both must belong to.
     pub cluster: ClusterId,
-    /// The node that speaks.
+    /// The sender.
     pub node: NodeId,
-    /// Which life of its disk.
+    /// The incarnation of the sender's disk.
     pub incarnation: Incarnation,
-    /// The node it believes to speak to.
+    /// The intended receiver.
     pub to: NodeId,
     /// What the connection is for.
     pub class: Class,
@@ -30,7 +30,7 @@ pub struct Hello {
 /// Why a connection is refused. Nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HelloError {
-    /// The bytes are no handshake.
+    /// The bytes are not a handshake.
     NotOurs,
     /// The other side speaks only versions that are not understood here.
     Version {
@@ -45,9 +45,9 @@ pub enum HelloError {
     Cipher(u32),
     /// The other side belongs to another cluster.
     Cluster(ClusterId),
-    /// The other side wants to speak to another node.
+    /// The other side meant to connect to another node.
     WrongNode(NodeId),
-    /// The checksum does not fit.
+    /// The checksum does not match.
     Damaged,
 }
 
@@ -129,7 +129,7 @@ impl Hello {
         Ok(if cipher == 0 { Ok(hello) } else { Err(HelloError::Cipher(cipher)) })
     }
 
-    /// Whether the other side may be spoken with by the one that says `own`.
+    /// Checks the peer's handshake against this node's `own`.
     pub fn check(&self, own: &Self) -> Result<(), HelloError> {
         if self.cluster != own.cluster {
             return Err(HelloError::Cluster(self.cluster));

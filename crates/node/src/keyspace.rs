@@ -1,4 +1,4 @@
-//! What is said about keyspaces: how their keys are spread, and where their shards are.
+//! Describes keyspaces: their partitioning, their shard placement, and changes to them.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,20 +10,20 @@ use core::fmt;
 use service::shards::Shards;
 pub use service::state::ServiceKind;
 
-/// A keyspace beside `default`.
+/// A keyspace other than `default`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keyspace {
     /// Its id, which follows from its name.
     pub id: KeyspaceId,
     /// Its name.
     pub name: String,
-    /// Which part of a key decides where it is.
+    /// The part of a key that selects its shard.
     pub partition: Partition,
     /// Which data model it has.
     pub service: ServiceKind,
-    /// What its groups speak.
+    /// The consensus protocol of its groups.
     pub protocol: ProtocolKind,
-    /// How many nodes are to hold each shard.
+    /// The replication factor.
     pub replicas: usize,
     /// Its shards; they share the slots evenly, in this order.
     pub shards: Vec<Shard>,
@@ -46,23 +46,23 @@ impl Keyspace {
 pub struct Shard {
     /// The group that replicates it.
     pub group: GroupId,
-    /// Who is to hold it, ascending.
+    /// The assigned nodes, ascending.
     pub nodes: Vec<NodeId>,
-    /// The entry of the directory that made it.
+    /// The index of the metadata entry that created it.
     pub made: Index,
-    /// Who held it then: with these the first replicas begin.
+    /// The initial members of its group.
     pub founders: Vec<NodeId>,
-    /// Who may take part in the group: those who are to hold the shard, and those who did and
-    /// of whom the group has not said yet that it goes on without them.
+    /// The possible members of the group: the assigned nodes, and former ones whose removal the group has not
+    /// confirmed yet.
     pub holders: Vec<Holder>,
-    /// The entry of the directory that changed last who is to hold it.
+    /// The index of the metadata entry that last changed `nodes`.
     pub assigned: Index,
-    /// The entry of the directory that said last that the group is as it is to be; at first the
-    /// one that made it. Whoever holds the shard since then or longer has all of it.
+    /// The index of the metadata entry that last confirmed a completed move; initially `made`. A node that has been a
+    /// holder since then or longer has a complete replica.
     pub settled: Index,
-    /// Who of them should lead it.
+    /// The preferred leader.
     pub leader: NodeId,
-    /// Whether it still has to get from where it was to `nodes`.
+    /// Whether a move to `nodes` is in progress.
     pub moving: bool,
 }
 
@@ -71,13 +71,12 @@ pub struct Shard {
 pub struct Holder {
     /// Which node.
     pub node: NodeId,
-    /// The entry of the directory that made it one. A node that leaves and comes back begins
-    /// with nothing, and is known by this number: what its first replica had on its disk counts
-    /// for nothing any more.
+    /// The index of the metadata entry that made it a holder. A node that leaves and returns starts empty with a new
+    /// index, which invalidates the data of its earlier replica.
     pub since: Index,
 }
 
-/// A keyspace that somebody wants.
+/// The parameters of a keyspace to create.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewKeyspace {
     /// Its name.
@@ -88,78 +87,77 @@ pub struct NewKeyspace {
     pub shards: usize,
     /// How many nodes hold each; `None`: three, or as many as there are.
     pub replicas: Option<usize>,
-    /// Which part of a key decides where it is.
+    /// The part of a key that selects its shard.
     pub partition: Partition,
-    /// What its groups are to speak; `None`: what the cluster was made with.
+    /// The consensus protocol; `None` selects the cluster's bootstrap protocol.
     pub protocol: Option<ProtocolKind>,
 }
 
-/// A change of the keyspaces that somebody asks for.
+/// A requested change to the keyspaces.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyspaceChange {
-    /// Make one.
+    /// Create a keyspace.
     Create(NewKeyspace),
-    /// Delete one, with everything in it.
+    /// Delete a keyspace and its data.
     Remove(KeyspaceId),
-    /// A node is to hold no shards, or may again: before it leaves, or goes down for long.
+    /// Start or stop draining a node, for example before removal or long downtime.
     Drain {
         /// Which node.
         node: NodeId,
-        /// It is to hold none.
+        /// Whether the node is drained.
         on: bool,
     },
-    /// So many nodes are to hold each shard of a keyspace.
+    /// Set the replication factor of a keyspace.
     Replicate {
         /// The keyspace.
         keyspace: KeyspaceId,
         /// How many.
         replicas: usize,
     },
-    /// A shard is to be held by these nodes.
+    /// Move a shard to the given nodes.
     Place {
         /// Its group.
         group: GroupId,
-        /// Who is to hold it, in any order.
+        /// The target nodes, in any order.
         nodes: Vec<NodeId>,
     },
 }
 
-/// Why the keyspaces are what they were.
+/// Why a keyspace change was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyspaceError {
     /// The name is empty, too long, or has other characters than a-z, 0-9, `-`, `_` and `.`.
     Name,
     /// There is a keyspace of this name.
     Exists,
-    /// The keyspace of this name was deleted, and this node may not have heard of it: clients that ask
-    /// it would still find the old one.
+    /// A keyspace of this name was deleted, but the given node may still serve it.
     Deleted(NodeId),
     /// There is no such keyspace.
     Unknown,
-    /// The keyspace `default` is always there.
+    /// The keyspace `default` cannot be deleted.
     Default,
-    /// So many shards are wanted, and a keyspace has 1 to so many here.
+    /// The number of shards is out of range.
     Shards {
-        /// How many were wanted.
+        /// The requested number.
         wanted: usize,
-        /// How many there is room for.
+        /// The largest possible number.
         most: usize,
     },
-    /// There are as many keyspaces as there may be.
+    /// The limit on keyspaces is reached.
     TooMany,
     /// The shards cannot be placed.
     Plan(PlanError),
-    /// There is no such node, or the shards would find no room without it.
+    /// The node does not exist, or the other nodes are too few to hold all replicas.
     Drain,
     /// There is no such shard.
     NoShard,
     /// A shard cannot be held by these nodes.
     Nodes,
-    /// The shard is on its way already.
+    /// The shard is already moving.
     Moving,
-    /// This node was not heard lately: it would take nothing.
+    /// The target node has sent no recent heartbeat.
     Away(NodeId),
-    /// Members came or went meanwhile: nothing was done, and it can be asked again.
+    /// The membership changed concurrently. Nothing was done, and the request can be retried.
     Changed,
 }
 

@@ -1,5 +1,5 @@
-//! Queries that only the leader can answer, from what it keeps in memory: those of this node's clients, on
-//! their way to it. To ask twice does no harm.
+//! Tracks client queries that are forwarded to the leader because they need its in-memory state. They are safe to
+//! repeat.
 
 use crate::wire::CallId;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -20,14 +20,14 @@ pub(crate) struct LeaderQueries {
 #[derive(Debug)]
 struct Sent {
     id: RequestId,
-    /// The revision of the users by which its caller's rights were checked.
+    /// The auth revision at which the caller was authorized.
     checked: u64,
     query: Query,
     to: NodeId,
 }
 
 impl LeaderQueries {
-    /// None yet, in a process that this random number names.
+    /// `process` is the random id of this process.
     pub(crate) const fn new(process: u64) -> Self {
         Self { sent: BTreeMap::new(), parked: Vec::new(), last: CallId { process, number: 0 } }
     }
@@ -50,7 +50,7 @@ impl LeaderQueries {
         sent.map(|(call_id, sent)| (*call_id, sent.checked, sent.query.clone())).collect()
     }
 
-    /// The leader has answered; `None` if nobody waits for that.
+    /// Takes the answered query, if it is still pending.
     pub(crate) fn on_answer(&mut self, call_id: CallId) -> Option<(RequestId, Query)> {
         self.sent.remove(&call_id).map(|sent| (sent.id, sent.query))
     }
@@ -65,7 +65,6 @@ impl LeaderQueries {
         core::mem::take(&mut self.parked)
     }
 
-    /// Whether a leader is to answer any.
     pub(crate) fn any_sent(&self) -> bool {
         !self.sent.is_empty()
     }
@@ -75,7 +74,7 @@ impl LeaderQueries {
         !self.parked.is_empty()
     }
 
-    /// This node leads now: what others were asked is asked of it.
+    /// Parks the queries sent to other nodes, so that they go to the new `leader`.
     pub(crate) fn on_lead(&mut self, leader: NodeId) {
         let Self { sent, parked, .. } = self;
         sent.retain(|_, query| {
@@ -87,7 +86,7 @@ impl LeaderQueries {
         });
     }
 
-    /// Nobody waits for these any more.
+    /// Drops the queries of these requests.
     pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) {
         self.sent.retain(|_, sent| !requests.contains(&sent.id));
         self.parked.retain(|(id, _)| !requests.contains(id));

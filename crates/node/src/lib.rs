@@ -1,8 +1,7 @@
-//! One node: events in, actions out, one deadline.
+//! The logic of one node, without I/O: it takes events, and returns actions and one deadline.
 //!
-//! A lane owns some groups, their log and their timers. It has no clock, no
-//! socket and no file: the real world (`server`) and the imagined one (`sim`)
-//! drive the same code with the same few words of [`event`].
+//! A lane owns some groups, their log and their timers. It has no clock, socket or file: `server` and `sim` drive the
+//! same code through the types in [`event`].
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

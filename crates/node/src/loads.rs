@@ -1,14 +1,14 @@
 //! The queue for reading checkpoint chunks for other nodes.
 //!
-//! Only a few chunks are read at one time, and none for a node whose connection has no room. The
-//! other requests wait here, so the chunks take no memory yet, and no node needs to ask again.
+//! Only a few chunks are read at a time, and none for a peer whose connection is full. The other requests wait here,
+//! so their chunks take no memory yet and peers need not retry.
 
 use crate::job::Load;
 use alloc::collections::VecDeque;
 use base::NodeId;
 use base::limits::{LOADS_MAX, LOADS_WAITING_MAX};
 
-/// What is read for others, and what is to be.
+/// The running and queued chunk reads.
 #[derive(Debug, Default)]
 pub(crate) struct Loads {
     reading: usize,
@@ -16,7 +16,7 @@ pub(crate) struct Loads {
 }
 
 impl Loads {
-    /// Somebody wants a chunk. Says whether that is taken: not if too many wait.
+    /// Queues a chunk read. Returns false if the queue is full.
     pub(crate) fn add(&mut self, load: Load) -> bool {
         let same =
             |it: &Load| (it.to, it.group, it.chunk.id) == (load.to, load.group, load.chunk.id);
@@ -30,7 +30,7 @@ impl Loads {
         room
     }
 
-    /// The next that is to be read, of those whose node can take more.
+    /// Starts the next read whose peer has capacity.
     pub(crate) fn next(&mut self, takes: impl Fn(NodeId) -> bool) -> Option<Load> {
         if self.reading >= LOADS_MAX {
             return None;
@@ -40,12 +40,12 @@ impl Loads {
         self.waiting.remove(at)
     }
 
-    /// One was read.
+    /// Records a finished read.
     pub(crate) const fn on_read(&mut self) {
         self.reading = self.reading.saturating_sub(1);
     }
 
-    /// What this node wants it will ask for again.
+    /// Drops a peer's queued reads. The peer will request them again.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.waiting.retain(|it| it.to != node);
     }

@@ -1,4 +1,4 @@
-//! What a group's log means: the metadata of the cluster, or a service.
+//! Dispatches to a group's state machine: the cluster metadata or a service.
 
 use crate::metadata::{Change, Metadata, Own};
 use crate::request::StateQuery;
@@ -20,7 +20,7 @@ pub(crate) enum Machine {
 }
 
 impl Machine {
-    /// The empty machine of a group; only shards of named keyspaces are of another service than etcd's.
+    /// An empty state machine. Only shards of named keyspaces can have a service other than etcd.
     pub(crate) fn new(group: GroupId, kind: ServiceKind) -> Self {
         match group {
             GroupId::METADATA => Self::Metadata(Metadata::default()),
@@ -62,8 +62,7 @@ impl Machine {
         }
     }
 
-    /// Whether a body needs no space where that is short; `None` if
-    /// [`Machine::apply`] will not understand it.
+    /// Whether a command is allowed when space is short; `None` if [`Machine::apply`] cannot decode it.
     pub(crate) fn frees(&self, body: &Bytes) -> Option<bool> {
         match self {
             Self::Metadata(_) => Change::decode(body).ok().map(|_| true),
@@ -107,7 +106,7 @@ impl Machine {
         self.metadata()?.lacks(own, leads).map(|it| it.encode())
     }
 
-    /// Whether nothing is missing here that others must know of this node.
+    /// Whether the metadata about this node is complete. Always true for a service.
     pub(crate) fn knows(&self, own: &Own) -> bool {
         self.metadata().is_none_or(|it| it.has(own.me) && it.lacks(own, true).is_none())
     }
@@ -120,7 +119,7 @@ impl Machine {
         }
     }
 
-    /// The same, to be swept.
+    /// Mutable access to the service state, for sweeping.
     pub(crate) const fn service_mut(&mut self) -> Option<&mut State> {
         match self {
             Self::Metadata(_) => None,
@@ -128,7 +127,6 @@ impl Machine {
         }
     }
 
-    /// The directory, if it is that.
     pub(crate) const fn metadata(&self) -> Option<&Metadata> {
         match self {
             Self::Metadata(metadata) => Some(metadata),
@@ -136,7 +134,7 @@ impl Machine {
         }
     }
 
-    /// The state as it is now, for a slow reader; costs nearly nothing.
+    /// Takes a cheap snapshot for a slow reader.
     pub(crate) fn freeze(&self) -> Source {
         match self {
             Self::Metadata(metadata) => Source::Metadata(Some(metadata.encode())),
@@ -144,7 +142,7 @@ impl Machine {
         }
     }
 
-    /// The incarnation of a node's disk, if this is the directory and has it.
+    /// The incarnation of a node's disk, if this is the metadata and it has one.
     pub(crate) fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.metadata()?.incarnation(node)
     }

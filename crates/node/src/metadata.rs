@@ -1,5 +1,4 @@
-//! The state machine of group 0: the directory of the cluster. It knows the members and
-//! where the shards of all keyspaces are, and the users.
+//! The state machine of the metadata group (group 0): members, shard placement and users.
 
 mod belong;
 mod change;
@@ -23,48 +22,45 @@ use journal::record::Owner;
 pub(crate) use keyspaces::Keyspaces;
 pub(crate) use words::{put_strings, take_strings};
 
-/// The directory as this node has applied it.
+/// The cluster metadata, as far as this node has applied it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Metadata {
     members: BTreeMap<NodeId, Member>,
-    /// The life of each member's disk, as it first said. Never changes.
+    /// The first incarnation that each member registered. Never changes.
     incarnations: BTreeMap<NodeId, Incarnation>,
-    /// Who was a member, and where it was reached: so that it can be told. At most
-    /// [`GONE_MAX`].
+    /// Removed members and their URLs, for removal notices. At most [`GONE_MAX`].
     gone: BTreeMap<NodeId, Vec<String>>,
     keyspaces: Keyspaces,
     users: Box<Users>,
-    /// The last entry that changed who belongs to the cluster, or where this began.
+    /// The index of the last membership change, or of the checkpoint that this state was restored from.
     changed: Index,
     applied: Index,
 }
 
-/// What the directory wants a node to be in the groups that it takes part in.
+/// The role that the metadata assigns to a node in a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
     /// It gets the log.
     Learner,
-    /// It gets the log, and a vote once it has that and has started.
+    /// It receives the log, and votes once it has started and caught up.
     Voter {
-        /// Whether the life of its disk is known.
+        /// Whether its incarnation is registered.
         started: bool,
         /// Since when it holds the shard; 0 in the groups that all members take part in.
         since: u64,
     },
-    /// It is no member any more, and shards still need it: it hears what the directory says, so
-    /// that those that it leads can let it go.
+    /// It was removed, but shards still need it. It keeps receiving the metadata log, so that the shards that it
+    /// leads can remove it.
     Leaving,
-    /// It is no member any more.
+    /// It is no longer a member.
     Gone,
 }
 
-/// Who is to take part in a group.
+/// The desired membership of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Wanted {
-    /// The entry that said so last, if it is about a shard. Others may have read a later one, and
-    /// done what that says.
+    /// For a shard, the index of the assignment. Other nodes may already have acted on a later one.
     pub(crate) by: u64,
-    /// What each node is to be.
     pub(crate) roles: Vec<(NodeId, Role)>,
 }
 
@@ -74,7 +70,7 @@ impl Metadata {
         self.applied
     }
 
-    /// Where the members changed last; not before that, if it is not known.
+    /// The index of the last membership change, or an upper bound if that is unknown.
     pub(crate) const fn changed(&self) -> Index {
         self.changed
     }
@@ -84,7 +80,7 @@ impl Metadata {
         self.members.values().cloned().collect()
     }
 
-    /// The same, borrowed.
+    /// Iterates over the members.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }
@@ -104,17 +100,17 @@ impl Metadata {
         self.members.get(&node).is_some_and(|member| member.learner)
     }
 
-    /// Whether any member is known to be none any more.
+    /// Whether any member has been removed.
     pub(crate) fn has_lost_members(&self) -> bool {
         !self.gone.is_empty()
     }
 
-    /// Where a node was reached that is no member any more.
+    /// The peer URLs of a removed member.
     pub(crate) fn gone(&self, node: NodeId) -> Option<&Vec<String>> {
         self.gone.get(&node)
     }
 
-    /// The keyspaces beside `default`.
+    /// The keyspaces other than `default`.
     pub(crate) const fn keyspaces(&self) -> &Keyspaces {
         &self.keyspaces
     }
@@ -124,8 +120,8 @@ impl Metadata {
         &self.users
     }
 
-    /// What each node is to be in a group, members first: all take part in the directory and
-    /// in the keyspace `default`, and those who hold a shard in its group.
+    /// The desired role of each node in a group, current members first. All members replicate the metadata and the
+    /// keyspace `default`; a shard is replicated by its assigned nodes.
     pub(crate) fn wanted(&self, group: GroupId) -> Wanted {
         let shard = self.keyspaces.shard(group);
         let role = |member: &Member| {
@@ -150,9 +146,8 @@ impl Metadata {
         Wanted { by: shard.map_or(0, |shard| shard.assigned.0), roles }
     }
 
-    /// Applies the entry at `index`; `None` is an entry without a command.
-    /// A second bootstrap record, and a word of an unknown member, change nothing.
-    /// Whoever asked for members to change hears what came of it.
+    /// Applies the entry at `index`; `None` is an entry without a command. A second bootstrap record and updates from
+    /// unknown members are ignored. Returns the response if the change has one.
     pub(crate) fn apply(&mut self, index: Index, change: Option<Change>) -> Option<Response> {
         self.applied = index;
         let changed = match change? {
@@ -203,13 +198,13 @@ impl Metadata {
         Some(changed.map_or_else(Response::Unchanged, |()| Response::Members(self.members())))
     }
 
-    /// The life of a member's disk, if it has said so.
+    /// A member's registered incarnation.
     pub(crate) fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.incarnations.get(&node).copied()
     }
 
-    /// What the directory still lacks and this node can add: the bootstrap
-    /// record if it leads, then the life of its disk, then its addresses.
+    /// The next missing record that this node should propose: the bootstrap record if it leads, then its incarnation,
+    /// name and client URLs.
     pub(crate) fn lacks(&self, own: &Own, leads: bool) -> Option<Change> {
         if self.members.is_empty() {
             let first = leads && own.bootstrap.joined.is_none();
@@ -226,7 +221,7 @@ impl Metadata {
         (member.client_urls != own.client_urls).then(change)
     }
 
-    /// The same where this node is all that is left, and holds everything.
+    /// Makes this node the only member and the holder of all shards.
     pub(crate) fn rescued(mut self, me: Member) -> Self {
         self.keyspaces.rescue(self.applied, me.id);
         self.members = BTreeMap::from([(me.id, me)]);
@@ -235,14 +230,14 @@ impl Metadata {
         self
     }
 
-    /// What of it belongs into a backup.
+    /// A copy without the token signing key.
     pub(crate) fn for_backup(&self) -> Self {
         let mut copy = self.clone();
         copy.users.forget_secret();
         copy
     }
 
-    /// The directory of a new cluster that begins with the keyspaces of this one, and its `users` if they are wanted.
+    /// The metadata of a new cluster that inherits the keyspaces and, if `users` is set, the users.
     pub(crate) fn refounded(self, bootstrap: Bootstrap, users: bool) -> Self {
         let members: Vec<NodeId> = bootstrap.members.iter().map(|member| member.id).collect();
         let mut new = Self::default();
@@ -255,8 +250,8 @@ impl Metadata {
         new
     }
 
-    /// Leaves out the keyspaces of which none of these groups is. Says what is missing of one of
-    /// which some are.
+    /// Drops the keyspaces that have no shard in `groups`. Returns a missing shard if a remaining keyspace is
+    /// incomplete.
     pub(crate) fn keep(&mut self, groups: &BTreeSet<GroupId>) -> Option<GroupId> {
         self.keyspaces.keep(groups)
     }
@@ -269,18 +264,17 @@ impl Metadata {
     }
 }
 
-/// What this node can tell the directory about itself and its cluster.
+/// The facts about this node and its cluster that it publishes to the metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Own {
     /// This node.
     pub(crate) me: NodeId,
-    /// What it is called.
     pub(crate) name: String,
-    /// Whose files its disk holds.
+    /// The identity recorded on its disk.
     pub(crate) owner: Owner,
     /// Where clients reach it.
     pub(crate) client_urls: Vec<String>,
-    /// What its cluster was started from.
+    /// The bootstrap record of its cluster.
     pub(crate) bootstrap: Bootstrap,
 }
 

@@ -11,9 +11,9 @@ use consensus::entry::Entry;
 /// The newest numbered write of each client in the part of the log that is not applied.
 #[derive(Debug, Default)]
 pub(crate) struct Numbered {
-    /// The leadership whose log was read.
+    /// The ballot under which the log was scanned.
     led: Ballot,
-    /// Up to where it was read.
+    /// The last scanned index.
     read: Index,
     clients: BTreeMap<u64, InLog>,
     /// The clients in the order of the log, to forget what is applied.
@@ -28,8 +28,8 @@ struct InLog {
 }
 
 impl Numbered {
-    /// Where the log of the leader under `led` holds this write behind `applied`. `entry` reads
-    /// that log, and `number` the client and sequence number of an entry.
+    /// Finds this write after `applied` in the log of the leader with ballot `led`. `entry` reads that log, and
+    /// `number` extracts an entry's client and sequence number.
     pub(crate) fn find<'a>(
         &mut self,
         (client, sequence): (u64, u64),

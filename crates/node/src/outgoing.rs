@@ -1,5 +1,4 @@
-//! What leaves for other nodes: messages wait here for their writes, then share
-//! one frame per peer and connection.
+//! Holds outgoing messages until their writes are durable, then batches them into one frame per peer and connection.
 
 use crate::event::{Action, Class};
 use crate::wire::{self, GroupMessage, PeerMessage};
@@ -12,29 +11,29 @@ use consensus::contract::Parcel;
 /// A frame is closed before the largest message could overflow it.
 const FRAME_FULL: usize = FRAME_BYTES_MAX - PROTOCOL_MESSAGE_BYTES_MAX - ENTRY_BYTES_MAX - 1024;
 
-/// Who speaks: goes with everything that a replica says.
+/// Identifies the sending replica in every message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Sender {
     /// Its group.
     pub(crate) group: GroupId,
     /// The era that it is in.
     pub(crate) era: Era,
-    /// The life of its disk.
+    /// The incarnation of its disk.
     pub(crate) incarnation: Incarnation,
 }
 
 /// Messages that wait, and frames that are being filled.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
-    /// I71: in the order of their serials within a group; none of them is released
-    /// before its serial is durable, because [`Parcel::release`] is the only way.
+    /// I71: in LSN order within a group. No message leaves before its LSN is durable, because only
+    /// [`Parcel::release`] gives access to it.
     waiting: VecDeque<(Sender, Parcel)>,
-    /// Those that are being filled, one for each peer and connection, in their order.
+    /// The open frames, sorted by peer and connection class.
     frames: Vec<Frame>,
     full: Vec<Frame>,
 }
 
-/// For whom, on which of its connections, and the bytes.
+/// The receiver, the connection class and the bytes.
 type Frame = (NodeId, Class, Vec<u8>);
 
 impl Outgoing {
@@ -86,8 +85,7 @@ impl Outgoing {
         }
     }
 
-    /// Where the frame stands that is being filled for this connection. There are
-    /// never more than a few, so a row is cheaper than a tree.
+    /// The position of the open frame for this connection. There are few, so a vector is cheaper than a tree.
     fn frame(&mut self, to: NodeId, class: Class) -> usize {
         let found = self.frames.binary_search_by_key(&(to, class), |it| (it.0, it.1));
         found.unwrap_or_else(|place| {
@@ -96,7 +94,7 @@ impl Outgoing {
         })
     }
 
-    /// Lets go what `durable` allows.
+    /// Releases the messages whose writes are durable.
     pub(crate) fn release(&mut self, durable: Lsn) {
         for _ in 0..self.waiting.len() {
             let Some((sender, parcel)) = self.waiting.pop_front() else { return };
@@ -107,7 +105,7 @@ impl Outgoing {
         }
     }
 
-    /// Closes all frames: they are on their way.
+    /// Closes and sends all frames.
     pub(crate) fn flush(&mut self, out: &mut Vec<Action>) {
         let all = self.full.drain(..).chain(self.frames.drain(..));
         out.extend(all.map(|(to, class, frame)| Action::Send { to, class, frame: frame.into() }));

@@ -1,4 +1,4 @@
-//! The other nodes: who they are, and where each of them is reached.
+//! Tracks the other nodes and their addresses.
 
 use crate::bootstrap::Bootstrap;
 use crate::response::Member;
@@ -13,7 +13,7 @@ use base::limits::VOTERS_MAX;
 pub struct Peer {
     /// Its id.
     pub id: NodeId,
-    /// Its name; empty if it has not said that.
+    /// Its name; empty until it is published.
     pub name: String,
     /// Where it is reached.
     pub urls: Vec<String>,
@@ -25,7 +25,7 @@ impl From<&Member> for Peer {
     }
 }
 
-/// The same, borrowed from whoever knows it.
+/// A borrowed [`Peer`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PeerRef<'a> {
     pub(crate) id: NodeId,
@@ -52,22 +52,20 @@ impl From<PeerRef<'_>> for Peer {
     }
 }
 
-/// Whom a node that begins so knows.
+/// The initial peers, from the bootstrap record.
 pub(crate) fn first(bootstrap: &Bootstrap, me: NodeId) -> Vec<Peer> {
     bootstrap.members.iter().filter(|it| it.id != me).map(Peer::from).collect()
 }
 
-/// All nodes that are spoken with.
+/// All nodes that this node communicates with.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peers {
     known: BTreeMap<NodeId, Peer>,
-    /// Those who came while this node was away: they say themselves where they are. At
-    /// most as many as may vote.
+    /// Members that joined while this node was away, known only from address announcements. At most `VOTERS_MAX`.
     strangers: BTreeMap<NodeId, Peer>,
 }
 
 impl Peers {
-    /// These, until others are known.
     pub(crate) fn new(first: Vec<Peer>) -> Self {
         let known = first.into_iter().map(|peer| (peer.id, peer)).collect();
         Self { known, strangers: BTreeMap::new() }
@@ -78,17 +76,15 @@ impl Peers {
         self.known.keys().copied()
     }
 
-    /// Whether this node is one of them.
     pub(crate) fn has(&self, node: NodeId) -> bool {
         self.known.contains_key(&node)
     }
 
-    /// The one with this id.
     pub(crate) fn get(&self, node: NodeId) -> Option<&Peer> {
         self.known.get(&node)
     }
 
-    /// A node that is not known is there.
+    /// Records the announced address of an unknown member.
     pub(crate) fn on_here(&mut self, id: NodeId, urls: Vec<String>) {
         if self.strangers.len() < VOTERS_MAX {
             self.strangers.insert(id, Peer { id, name: String::new(), urls });
@@ -100,8 +96,7 @@ impl Peers {
         self.strangers.is_empty() && known.values().eq(self.known.values())
     }
 
-    /// These are the others now, and those who have said so themselves. Tells all of
-    /// them, if that is news.
+    /// Sets the peers to `known` plus the announced ones. Returns the new list if it changed.
     pub(crate) fn replace(&mut self, known: BTreeMap<NodeId, Peer>) -> Option<Vec<Peer>> {
         self.strangers.retain(|id, _| !known.contains_key(id));
         let mut all = known;

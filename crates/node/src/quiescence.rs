@@ -1,74 +1,72 @@
-//! A group in which nothing happens rests: no ticks, no timers, and so no cost.
+//! Quiesces idle groups: they have no ticks and no timers, and so cost nothing.
 //!
 //! ```text
-//!   leader    ..tick..tick..calm..calm--I rest                     wakes: a write
+//!   leader    ..tick..tick..idle..idle--quiesces                   wakes: a write
 //!                            \  /  \  /    \                         \
-//!   follower  ...............calm..calm.....rests                     wakes
+//!   follower  ...............idle..idle.....quiesces                  wakes
 //!             |---------------------|
-//!              an election timeout without anything
+//!              an election timeout without activity
 //! ```
 //!
-//! A replica is *calm* when its log is chosen and applied to its end and nobody waits for anything. It says
-//! so at its ticks. A leader that hears it of all who take part, at the same place of the same ballot, says that
-//! it rests, and ticks no more; who hears that and is calm rests too. Anything that is wanted of
-//! a replica wakes it, and so does the heartbeat of one that is awake: so they wake together.
+//! A replica is *idle* when its whole log is committed and applied and no request is pending. It reports that in its
+//! heartbeats. When all members are idle at the same ballot and log position, the leader announces quiescence and
+//! stops ticking, and idle followers do the same. Any request wakes a replica, and so does a heartbeat from an awake
+//! one, so the group wakes together.
 //!
-//! A leader that dies is missed as soon as ever. The nodes go on telling each other at every tick
-//! that they are there; once one of them is silent, all groups wake in which it takes part. While a group
-//! rests its clock stands still, and when it wakes only the leader's silence has passed: to its
-//! protocol nothing has happened.
+//! Failure detection is not delayed. Node heartbeats continue, and when a node falls silent, all groups with that
+//! member wake. A quiescent group's clock is paused. On waking it advances only by the leader's silence, so the
+//! protocol does not notice the pause.
 
 use alloc::vec::Vec;
 use base::{Ballot, NodeId, Time};
 use consensus::entry::Place;
 use core::time::Duration;
 
-/// After so long a replica wakes though nothing happened: for what time alone brings, old
-/// history above all.
+/// A replica wakes after this long for time-based work, mainly compaction of old history.
 pub(crate) const QUIESCENCE_MAX: Duration = Duration::from_secs(60);
 
-/// How lively a replica is, as it tells the others.
+/// The activity that a replica reports in its heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Activity {
-    /// Something happens, or did a moment ago.
+    /// It has work, or had some recently.
     Awake,
-    /// Nothing does: it could rest.
+    /// It has no work and could quiesce.
     Idle,
-    /// It leads, all are calm, and it rests.
+    /// It leads, all members are idle, and it has quiesced.
     Quiescent,
 }
 
-/// Where a log stands: the ballot in force, and its last entry.
+/// The current ballot and the position of the last log entry.
 pub(crate) type IdlePosition = (Ballot, Place);
 
-/// The rest of one replica, and its clock.
+/// The quiescence state and clock of one replica.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Quiescence {
-    /// So long the group's clock stood still.
+    /// The total time for which the group's clock was paused.
     slept: Duration,
-    /// Since when it rests, by the node's clock.
+    /// When it quiesced, on the node's clock.
     since: Option<Time>,
-    /// Where nothing happens, and since when, by the group's clock.
+    /// The position at which it became idle, and the time on the group's clock.
     calm: Option<(IdlePosition, Time)>,
-    /// Who else is calm, where, and when that was heard, by the group's clock.
+    /// The idle peers, their positions, and the times of their reports on the group's clock.
     others: Vec<(NodeId, IdlePosition, Time)>,
-    /// It is to rest when the turn ends.
+    /// It will quiesce at the end of the turn.
     idle: bool,
 }
 
 impl Quiescence {
-    /// What the group's clock says when the node's says `clock`.
+    /// Converts node time to group time.
     pub(crate) fn time(&self, clock: Time) -> Time {
         let clock = self.since.unwrap_or(clock);
         Time(clock.0.saturating_sub(u64::try_from(self.slept.as_nanos()).unwrap_or(u64::MAX)))
     }
 
-    /// What the node's clock will say when the group's says `time`.
+    /// Converts group time to node time.
     pub(crate) fn clock(&self, time: Time) -> Time {
         time + self.slept
     }
 
-    /// Notes where the log stands if nothing happens. Says whether that has been so for long.
+    /// Records the idle position, or `None` if busy. Returns whether the replica has been idle there for `patience`.
     pub(crate) fn note(
         &mut self,
         now: Time,
@@ -82,7 +80,7 @@ impl Quiescence {
         self.calm.is_some_and(|(_, since)| since + patience <= now)
     }
 
-    /// Another replica says how lively it is.
+    /// Records the activity that a peer reports.
     pub(crate) fn on_activity(
         &mut self,
         now: Time,
@@ -96,7 +94,7 @@ impl Quiescence {
         }
     }
 
-    /// Whether another replica was calm at the same place a moment ago.
+    /// Whether a peer recently reported being idle at this position.
     pub(crate) fn has_heard(
         &self,
         now: Time,
@@ -109,17 +107,17 @@ impl Quiescence {
             .any(|(id, at, heard)| (*id, *at) == (from, stand) && now.since(*heard) < lately)
     }
 
-    /// It is to rest when the turn ends, if nothing comes between.
+    /// Quiesces at the end of the turn, unless work arrives first.
     pub(crate) const fn schedule(&mut self) {
         self.idle = true;
     }
 
-    /// Whether it is to rest when the turn ends.
+    /// Whether quiescence is scheduled.
     pub(crate) const fn is_idle(&self) -> bool {
         self.idle
     }
 
-    /// The turn ends. Says whether it rests from now on, by the node's clock.
+    /// Quiesces at the end of a turn if scheduled and still idle, and returns whether it did. `clock` is node time.
     pub(crate) fn maybe_begin(&mut self, clock: Time, stand: Option<IdlePosition>) -> bool {
         let still = stand.is_some() && self.calm.map(|(at, _)| at) == stand;
         let rests = core::mem::take(&mut self.idle) && still;
@@ -129,8 +127,8 @@ impl Quiescence {
         rests
     }
 
-    /// It is awake from now on. Of the time that it rested only the silence of the leader counts,
-    /// which was `heard` last at this time.
+    /// Wakes the replica. The group's clock advances only by the silence of the leader, which was last `heard` at the
+    /// given time.
     pub(crate) fn wake(&mut self, clock: Time, heard: Option<Time>) {
         let Some(since) = self.since.take() else { return };
         let silent = heard.map_or(Duration::ZERO, |heard| clock.since(heard.max(since)));

@@ -1,5 +1,5 @@
-//! The linearizable reads of one group: all that arrive in a turn share one
-//! question to the leadership, then wait until the state is far enough.
+//! Batches the linearizable reads of one group. The reads of a turn share one read index request, then wait until
+//! that index is applied.
 
 use crate::request::StateQuery;
 use crate::wire::CallId;
@@ -8,26 +8,24 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{Index, NodeId, RequestId, Time};
 
-/// Who waits for a read.
+/// The origin of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Who {
     /// A client of this node.
     Client(RequestId),
-    /// A client of this node that would do with what is here, if that were as
-    /// much as an earlier life of the node may have told.
+    /// A serializable read from a local client. It waits because the state may be older than what this node served
+    /// before its restart.
     Weak(RequestId),
     /// This replica itself, to confirm that its state is current.
     Replica,
-    /// Another node, for a client of its own, whose rights were checked by this revision of the users.
+    /// A peer's client, authorized at this auth revision.
     Peer(NodeId, CallId, u64),
 }
 
-/// A read that somebody waits for.
+/// A pending read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Read {
-    /// Who waits.
     pub(crate) who: Who,
-    /// What is read.
     pub(crate) query: StateQuery,
 }
 
@@ -35,9 +33,8 @@ pub(crate) struct Read {
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     gathering: Vec<Read>,
-    /// Reads whose question was put to the protocol, by the question's name. The protocol
-    /// answers each, or refuses it, however long that takes. A name is never used twice: an
-    /// answer to an old question must not answer a new one (etcd issue 20418).
+    /// Batches that wait for a read index, by request id. The protocol eventually answers or rejects each. Ids are
+    /// never reused, so a stale response cannot match a new request (etcd issue 20418).
     asked: BTreeMap<RequestId, Batch>,
     /// Reads that may be served once the state has applied an index.
     waiting: BTreeMap<Index, Batch>,
@@ -54,17 +51,17 @@ struct Batch {
 }
 
 impl Reads {
-    /// Takes a read; it is asked for at the end of the turn.
+    /// Adds a read to this turn's batch.
     pub(crate) fn gather(&mut self, read: Read) {
         self.gathering.push(read);
     }
 
-    /// Whether a question can be asked.
+    /// Whether any read needs a read index request.
     pub(crate) const fn any_gathered(&self) -> bool {
         !self.gathering.is_empty()
     }
 
-    /// Whether anybody waits for a read.
+    /// Whether any read is pending.
     pub(crate) fn any(&self) -> bool {
         !(self.gathering.is_empty() && self.asked.is_empty() && self.waiting.is_empty())
     }
@@ -75,7 +72,7 @@ impl Reads {
         self.confirmed
     }
 
-    /// One question for everything gathered.
+    /// Closes the current batch and returns the id of its read index request.
     pub(crate) fn ask(&mut self, clock: Time) -> RequestId {
         self.last_question += 1;
         let question = RequestId(self.last_question);
@@ -101,8 +98,7 @@ impl Reads {
         }
     }
 
-    /// The protocol could not answer: the reads are gathered again. Asking
-    /// twice is harmless, a read changes nothing.
+    /// Queues the reads of a rejected request again. Reads are safe to retry.
     pub(crate) fn on_refused(&mut self, question: RequestId) {
         if let Some(batch) = self.asked.remove(&question) {
             self.gathering.extend(batch.reads);
@@ -124,7 +120,7 @@ impl Reads {
         reads
     }
 
-    /// Takes out the reads for which this holds, wherever they wait.
+    /// Removes and returns the matching reads from all stages.
     pub(crate) fn take(&mut self, wanted: impl Fn(&Read) -> bool) -> Vec<Read> {
         let wanted = |read: &mut Read| wanted(read);
         let mut taken: Vec<Read> = self.gathering.extract_if(.., wanted).collect();
@@ -134,7 +130,7 @@ impl Reads {
         taken
     }
 
-    /// Nobody waits for these any more.
+    /// Drops the reads of these requests.
     pub(crate) fn forget(&mut self, asks: &BTreeSet<RequestId>) {
         let keep = |read: &Read| match read.who {
             Who::Client(id) | Who::Weak(id) => !asks.contains(&id),

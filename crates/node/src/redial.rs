@@ -1,9 +1,9 @@
-//! When connections are replaced that are open and bring nothing.
+//! Decides when to replace connections that are open but deliver nothing.
 //!
-//! A firewall that forgets a connection tells nobody, and after a long outage the kernel waits as long again
-//! before it sends the next packet. So new connections are dialled beside those of a peer that is not heard, or
-//! does not hear this node. If one of them is greeted and the old ones still bring no sign of life, the new ones
-//! take their place; if they do, as after a stall, they stay: what they carry is not lost.
+//! A firewall can drop a connection silently, and after a long outage TCP backoff delays the next packet about as
+//! long again. So when heartbeats stop in either direction, standby connections are dialled. If one completes its
+//! handshake while the old connections stay silent, the standbys replace them. If the old ones recover, as after a
+//! stall, they are kept, so their data is not lost.
 
 use crate::event::Connections;
 use alloc::collections::BTreeMap;
@@ -11,20 +11,20 @@ use alloc::vec::Vec;
 use base::{NodeId, Time, mutant};
 use core::time::Duration;
 
-/// So many heartbeats after the greeting the old connections have brought a heartbeat if they live. If it is the peer's
-/// alone that are dead, it has replaced them by then and is heard.
+/// Heartbeat intervals to wait after the standby handshake. By then working connections have delivered a heartbeat,
+/// and the peer has replaced its own if only those were dead.
 const TICKS_AFTER_GREETING: u32 = 4;
 
-/// New connections have this many times the usual patience to bring the first answer.
+/// The time that new connections get to deliver a first response, in units of `lately`.
 const PATIENCE_MIN: u32 = 2;
-/// The patience doubles with each replacement that changed nothing, up to this: then it is not the connections.
+/// The limit of the backoff, which doubles after each replacement that did not help.
 const PATIENCE_MAX: u32 = 32;
 
-/// The connections to each peer, as far as their replacement goes.
+/// The redial state of all peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Redial {
     heartbeat: Duration,
-    /// How long a heartbeat is good for.
+    /// How long a heartbeat stays valid.
     lately: Duration,
     peers: BTreeMap<NodeId, Peer>,
 }
@@ -42,10 +42,10 @@ struct Peer {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Nothing is dialled beside the open connections.
+    /// No standby connection is being dialled.
     Open,
     Dialling,
-    /// A new connection was greeted at this time.
+    /// A standby connection completed its handshake at this time.
     Greeted(Time),
 }
 
@@ -54,7 +54,7 @@ impl Peer {
         Self { hears: true, since: now, patience: PATIENCE_MIN, stage: Stage::Open }
     }
 
-    /// A tick: what is to be done with its connections.
+    /// Returns the command for this peer's connections, if any.
     fn tick(
         &mut self,
         now: Time,
@@ -66,7 +66,7 @@ impl Peer {
             let before = core::mem::replace(&mut self.stage, Stage::Open);
             let kept = mutant!(
                 LivingConnectionReplaced,
-                Connections::StoredCheckpoints,
+                Connections::Keep,
                 Connections::Replace
             );
             return (before != Stage::Open).then_some(kept);
@@ -102,10 +102,10 @@ impl Redial {
         let peer = self.peers.entry(peer).or_insert(Peer::new(now));
         peer.since = now;
         let before = core::mem::replace(&mut peer.stage, Stage::Open);
-        (before != Stage::Open).then_some(Connections::StoredCheckpoints)
+        (before != Stage::Open).then_some(Connections::Keep)
     }
 
-    /// A new connection beside the open ones was greeted.
+    /// A standby connection completed its handshake.
     pub(crate) fn on_greeted(&mut self, now: Time, peer: NodeId) {
         if let Some(peer) = self.peers.get_mut(&peer)
             && peer.stage == Stage::Dialling
@@ -114,8 +114,7 @@ impl Redial {
         }
     }
 
-    /// A tick: what is to be done with the connections to these peers, of which it is known whether they
-    /// are heard.
+    /// Returns the connection commands for this tick. `peers` yields each peer and whether it is heard.
     pub(crate) fn tick(
         &mut self,
         now: Time,
@@ -186,7 +185,7 @@ mod tests {
         assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
         ticks.redial.on_greeted(ticks.now, PEER);
         assert_eq!(ticks.tick(false), None);
-        assert_eq!(ticks.tick(true), Some(Connections::StoredCheckpoints));
+        assert_eq!(ticks.tick(true), Some(Connections::Keep));
         assert_eq!(ticks.tick(true), None);
     }
 
@@ -196,7 +195,7 @@ mod tests {
         ticks.redial.on_heartbeat(ticks.now, PEER, false);
         assert_eq!(ticks.tick(true), Some(Connections::DialBeside));
         ticks.redial.on_heartbeat(ticks.now, PEER, true);
-        assert_eq!(ticks.tick(true), Some(Connections::StoredCheckpoints));
+        assert_eq!(ticks.tick(true), Some(Connections::Keep));
     }
 
     #[test]
@@ -221,7 +220,7 @@ mod tests {
     fn what_is_dialled_beside_connections_that_are_gone_is_not_needed() {
         let mut ticks = Ticks::new();
         assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
-        assert_eq!(ticks.redial.on_opened(ticks.now, PEER), Some(Connections::StoredCheckpoints));
+        assert_eq!(ticks.redial.on_opened(ticks.now, PEER), Some(Connections::Keep));
         assert_eq!(ticks.redial.on_opened(ticks.now, PEER), None);
     }
 }

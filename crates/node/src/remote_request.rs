@@ -1,4 +1,4 @@
-//! What a node that does not hold a shard has another one do for its client, to the byte.
+//! Encodes the client requests that are forwarded to a node that holds the shard, and their responses.
 
 use crate::request::{Body, Caller, Request, StateQuery};
 use crate::response::{Level, RequestError, Response};
@@ -10,14 +10,14 @@ use bytes::Bytes;
 use service::remote::Operation;
 use service::request::{Answer, Envelope};
 
-/// An answer with its head must fit one frame beside others.
+/// A response and its header must fit into a frame together with other messages.
 const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
-/// How a node speaks for itself: no user has such a name.
+/// The caller name of a node's own requests. It is not a valid user name.
 const NODE: &[u8] = &[0];
 
-/// Whether a request may be done twice without harm. In `default` a write is in the log once, numbered
-/// or not; elsewhere one that has a number takes effect once. A fence is where it is.
+/// Whether a request is safe to repeat. Reads and fences are, and so are numbered writes outside `default`. In
+/// `default` a write must enter the log only once, numbered or not.
 pub(crate) fn repeats(group: GroupId, request: &Request) -> bool {
     match &request.body {
         Body::Write(command) if command.is_fence() => true,
@@ -26,7 +26,7 @@ pub(crate) fn repeats(group: GroupId, request: &Request) -> bool {
     }
 }
 
-/// Whether another node may be given this request.
+/// Whether this request can be forwarded.
 pub(crate) const fn is_remote_request(request: &Request) -> bool {
     match &request.body {
         Body::Write(_) => true,
@@ -35,7 +35,7 @@ pub(crate) const fn is_remote_request(request: &Request) -> bool {
     }
 }
 
-/// A request that another node may be given; nothing if it is of a kind that stays here.
+/// Encodes a request; `None` if it cannot be forwarded.
 pub(crate) fn encode_request(request: &Request) -> Option<Bytes> {
     let operation = match &request.body {
         Body::Write(command) => Operation::Write(command.clone()),
@@ -64,7 +64,7 @@ fn decode_caller(caller: Bytes) -> Caller {
     }
 }
 
-/// The mirror of [`encode_request`].
+/// The inverse of [`encode_request`].
 pub(crate) fn decode_request(body: &Bytes) -> Result<Request, CodecError> {
     if body.len() > ENTRY_BYTES_MAX {
         let (what, got) = ("length of a forwarded request", body.len() as u64);
@@ -86,19 +86,18 @@ pub(crate) fn decode_request(body: &Bytes) -> Result<Request, CodecError> {
     Ok(Request { caller, keyspace, consistency, number, wall_ms, from, checked, lease_keys, body })
 }
 
-/// What came of a request.
+/// The response to a forwarded request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RemoteAnswer {
     /// The term in which it was answered.
     pub(crate) term: u64,
-    /// How far the shard was applied there. A revision does not say it: a compaction changes what
-    /// is answered and has none.
+    /// The responder's applied index. A revision is not enough: compaction changes responses without creating one.
     pub(crate) applied: Index,
     pub(crate) answer: Response,
 }
 
 impl RemoteAnswer {
-    /// Nothing was done, and nobody's state was looked at.
+    /// A rejection that neither read nor changed any state.
     pub(crate) const fn rejected(why: RequestError) -> Self {
         Self { term: 1, applied: Index::ZERO, answer: Response::Error(why) }
     }
@@ -111,7 +110,6 @@ impl RemoteAnswer {
     }
 }
 
-/// What came of a request, for the node that made it.
 pub(crate) fn encode_answer(remote: &RemoteAnswer) -> Bytes {
     let mut bytes = remote.head();
     match &remote.answer {
@@ -133,7 +131,7 @@ fn refusal(remote: &RemoteAnswer, why: RequestError) -> Bytes {
     bytes.into()
 }
 
-/// The mirror of [`encode_answer`].
+/// The inverse of [`encode_answer`].
 pub(crate) fn decode_answer(body: Bytes) -> Result<RemoteAnswer, CodecError> {
     let mut reader = Reader::new(body);
     let (term, applied) = (reader.u64()?, Index(reader.varint()?));
@@ -144,7 +142,7 @@ pub(crate) fn decode_answer(body: Bytes) -> Result<RemoteAnswer, CodecError> {
     reader.finish().map(|()| RemoteAnswer { term, applied, answer })
 }
 
-/// All refusals in the order of their codes, from 1 on.
+/// All errors in the order of their wire codes, starting at 1.
 const REFUSALS: [RequestError; 22] = [
     RequestError::NoLeader,
     RequestError::LeaderChanged,

@@ -1,4 +1,4 @@
-//! What anybody wants of a node: a client, another node, or the node itself.
+//! Defines the requests that a node serves for clients, for peers and for itself.
 
 use crate::keyspace::KeyspaceChange;
 use crate::users::{UsersChange, UsersQuery};
@@ -10,8 +10,8 @@ use bytes::Bytes;
 use core::net::IpAddr;
 use service::request::{Command, Envelope, Filter, Level, Query};
 
-/// Who wants something. What a message from outside says of its sender becomes [`Caller::Anonymous`]
-/// or, once that was checked, [`Caller::User`], and never anything else.
+/// The origin of a request. An external caller is always [`Caller::Anonymous`] or, once authenticated,
+/// [`Caller::User`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Caller {
     /// A client that is not authenticated.
@@ -20,46 +20,46 @@ pub enum Caller {
     User {
         /// Its name.
         name: Bytes,
-        /// The revision of the users ([`crate::users::UsersAnswer::Status`]) of which the proof is; the largest
-        /// number if it is a certificate, which says nothing of that.
+        /// The auth revision ([`crate::users::UsersAnswer::Status`]) at which the token was issued; `u64::MAX` for a
+        /// certificate, which has none.
         since: u64,
     },
-    /// A node of the cluster, for itself.
+    /// A cluster node acting on its own behalf.
     Node,
 }
 
 /// A request. It keeps this shape from the API to the replica, here or at another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// Who wants it.
+    /// The caller.
     pub caller: Caller,
-    /// The keyspace that it is about; `default` where it is about the cluster or a node.
+    /// The target keyspace; `default` for requests about the cluster or a node.
     pub keyspace: KeyspaceId,
-    /// How fresh what is read must be.
+    /// The consistency level of a read.
     pub consistency: Level,
-    /// The number of a write, (client, sequence): sent again under the same one, it takes effect once.
+    /// The (client, sequence) pair of a write. Retries with the same pair take effect once.
     pub number: Option<(u64, u64)>,
-    /// The caller's clock in milliseconds since 1970, for people only.
+    /// The caller's Unix time in milliseconds. Informational only.
     pub wall_ms: u64,
-    /// Where the caller is, for people only; nothing if it is a node.
+    /// The caller's address; `None` for a node. Informational only.
     pub from: Option<IpAddr>,
-    /// The revision of the users by which the caller may have it, once that was checked. Whoever serves it
-    /// makes sure that nobody lost a right since.
+    /// The auth revision at which the request was authorized. The serving replica verifies that no permission was
+    /// revoked since.
     pub checked: Option<u64>,
-    /// The keys that were on the lease then that it ends.
+    /// For a lease revocation, identifies the keys that were attached to the lease at authorization.
     pub lease_keys: Option<u64>,
-    /// What is wanted.
+    /// The operation.
     pub body: Body,
 }
 
-/// What is wanted.
+/// The operation of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Body {
     /// Change the keyspace: goes through its log.
     Write(Command),
     /// Read the state of the keyspace, or of the metadata group.
     Read(StateQuery),
-    /// Change who belongs to the cluster.
+    /// Change the cluster membership.
     ChangeMembers(MemberChange),
     /// Make, change or delete a keyspace.
     ChangeKeyspaces(KeyspaceChange),
@@ -67,27 +67,27 @@ pub enum Body {
     ChangeUsers(UsersChange),
     /// Hand the leadership over to another node. Only the leader does it.
     MoveLeader(NodeId),
-    /// How this node is. Answered without asking anybody.
+    /// Report this node's status, from local state.
     Status,
-    /// The shards that this node holds. Answered without asking anybody.
+    /// List the shards that this node holds, from local state.
     Shards,
 }
 
 /// What can be read from the state machine of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StateQuery {
-    /// What the service of the keyspace is asked.
+    /// A query for the keyspace's service.
     Service(Query),
     /// The whole state.
     Snapshot {
-        /// If no majority is there, what this node has will do: the answer says so.
+        /// Accept the local state if no majority is reachable. The response is then marked as partial.
         partial: bool,
     },
     /// The members of the cluster.
     Members,
-    /// The keyspaces beside `default`, and where their shards are.
+    /// The keyspaces other than `default`, and where their shards are.
     Keyspaces,
-    /// Members that are to hold no shards.
+    /// The drained members.
     Drained,
     /// Users and roles.
     Users(UsersQuery),
@@ -99,10 +99,10 @@ impl From<Query> for StateQuery {
     }
 }
 
-/// A change of the members that somebody asks for.
+/// A requested membership change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MemberChange {
-    /// Let a node in, under a new id. It gets a vote when it has started and has the log.
+    /// Add a node under a new id. It votes once it has started and caught up.
     Add {
         /// Where other nodes reach it.
         peer_urls: Vec<String>,
@@ -111,9 +111,9 @@ pub enum MemberChange {
     },
     /// Give a learner a vote.
     Promote(NodeId),
-    /// Let a member go, for good.
+    /// Remove a member permanently.
     Remove(NodeId),
-    /// A member is reached elsewhere.
+    /// Change a member's peer URLs.
     Update {
         /// Which member.
         node: NodeId,
@@ -122,52 +122,51 @@ pub enum MemberChange {
     },
 }
 
-/// What is watched.
+/// The parameters of a new watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchOpen {
-    /// Who watches.
+    /// The caller.
     pub caller: Caller,
     /// The keyspace.
     pub keyspace: KeyspaceId,
     /// Which changes.
     pub filter: Filter,
-    /// From which revision on; `None` is from the next one on.
+    /// The start revision; `None` starts at the next one.
     pub from: Option<Revision>,
     /// Batches of events that may be sent before more credit is given.
     pub credit: u32,
 }
 
 impl Request {
-    /// A request about a keyspace, or about the cluster, in which case the keyspace counts for
-    /// nothing. What it reads is linearizable.
+    /// Creates a linearizable request. Requests about the cluster ignore `keyspace`.
     #[must_use]
     pub const fn new(caller: Caller, keyspace: KeyspaceId, body: Body) -> Self {
         let consistency = Level::Linearizable;
         let (number, wall_ms, from, lease_keys) = (None, 0, None, None);
-        // Whatever way it takes, a node's own request needs no rights.
+        // A node's own request needs no authorization, however it is routed.
         let of_node = matches!(caller, Caller::Node);
         let checked = if of_node { Some(Envelope::OF_NODE) } else { None };
         Self { caller, keyspace, consistency, number, wall_ms, from, checked, lease_keys, body }
     }
 
-    /// The same with another consistency.
+    /// Sets the consistency level.
     #[must_use]
     pub const fn with(mut self, consistency: Level) -> Self {
         self.consistency = consistency;
         self
     }
 
-    /// One that a node makes for itself, about one shard.
+    /// A node's own request to one shard.
     pub(crate) const fn of_node(group: GroupId, body: Body) -> Self {
         Self::new(Caller::Node, KeyspaceId(group.0), body)
     }
 
-    /// Whether what the asked node has applied is fresh enough.
+    /// Whether the locally applied state is fresh enough.
     pub(crate) const fn is_weak(&self) -> bool {
         matches!(self.consistency, Level::Serializable)
     }
 
-    /// The keyspace that it is about, if it is about one.
+    /// The target keyspace; `None` for requests about the cluster.
     pub(crate) fn about(&self) -> Option<KeyspaceId> {
         use StateQuery::{Drained, Keyspaces, Members, Users};
         let of_cluster = match &self.body {
@@ -187,7 +186,7 @@ impl Request {
         }
     }
 
-    /// The same request to one shard, whose state has the number of its group as its keyspace.
+    /// Addresses the request to one shard. A shard's state uses its group id as its keyspace id.
     pub(crate) fn of_shard(mut self: Box<Self>, group: GroupId) -> Box<Self> {
         if self.about().is_some() {
             self.keyspace = KeyspaceId(group.0);
@@ -195,8 +194,8 @@ impl Request {
         self
     }
 
-    /// Whether the answer may be as large as the keyspace and comes whole. A plain range of
-    /// `default` is read in parts, if it may be.
+    /// Whether the response is built in one piece and may be as large as the keyspace. A plain range of `default` is
+    /// read in pages where possible.
     #[must_use]
     pub fn answers_much(&self) -> bool {
         match &self.body {
@@ -208,7 +207,7 @@ impl Request {
         }
     }
 
-    /// What stands in the log beside the command.
+    /// The envelope that is logged with the command.
     pub(crate) fn envelope(&self) -> Envelope {
         let caller = match &self.caller {
             Caller::User { name, .. } => name.clone(),

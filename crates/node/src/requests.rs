@@ -1,4 +1,4 @@
-//! Admission control: how many requests may be in hand, and for how long; and the answers on their way out.
+//! Admission control: limits the number, size and duration of pending requests, and queues their responses.
 
 use crate::response::{RequestError, Response};
 use alloc::collections::{BTreeMap, VecDeque};
@@ -7,7 +7,7 @@ use base::limits::{ASK_BYTES_MAX, ASKS_MAX};
 use base::{GroupId, RequestId, Time};
 use core::time::Duration;
 
-/// An answer that is to leave.
+/// A response that is ready to send.
 #[derive(Debug)]
 pub(crate) struct Answered {
     pub(crate) id: RequestId,
@@ -23,11 +23,11 @@ pub(crate) struct Requests {
     /// I70: `bytes` is the sum over `held`.
     held: BTreeMap<RequestId, Held>,
     bytes: usize,
-    /// Every held ask is in here; answered ones may be, until a turn ends with them at the front.
+    /// Contains every pending request. Answered ones stay until they are at the front at the end of a turn.
     deadlines: VecDeque<(Time, RequestId)>,
-    /// Those that were given in this step.
+    /// The responses produced in this step.
     answers: VecDeque<Answered>,
-    /// The revision of the users by which the request may be served that is being taken in hand.
+    /// The auth revision of the request that is being admitted.
     checked: u64,
 }
 
@@ -35,9 +35,9 @@ pub(crate) struct Requests {
 struct Held {
     group: GroupId,
     bytes: usize,
-    /// Its client is gone. The group may hold it until its time is over.
+    /// Its client is gone. The group may hold it until it times out.
     abandoned: bool,
-    /// The revision of the users by which it may be served.
+    /// The auth revision at which it was authorized.
     checked: u64,
 }
 
@@ -48,27 +48,26 @@ impl Requests {
         Self { timeout, held, bytes: 0, deadlines, answers, checked: 0 }
     }
 
-    /// How long an ask may take.
     pub(crate) const fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// What is taken in hand from now on may be served by this revision of the users.
+    /// Sets the auth revision for the requests admitted next.
     pub(crate) const fn checked_by(&mut self, revision: u64) {
         self.checked = revision;
     }
 
-    /// The same of the request that is being taken in hand.
+    /// The auth revision of the request that is being admitted.
     pub(crate) const fn checked_now(&self) -> u64 {
         self.checked
     }
 
-    /// The revision of the users by which a request in hand may be served.
+    /// The auth revision of a pending request.
     pub(crate) fn checked(&self, id: RequestId) -> u64 {
         self.held.get(&id).map_or(0, |held| held.checked)
     }
 
-    /// Takes an ask in hand, unless too much is.
+    /// Admits a request, unless a limit is reached.
     pub(crate) fn admit(
         &mut self,
         now: Time,
@@ -86,49 +85,49 @@ impl Requests {
         Ok(())
     }
 
-    /// The answer to a request in hand, if somebody still waits for it.
+    /// Finishes a pending request, and responds if its client still waits.
     pub(crate) fn answer(&mut self, id: RequestId, term: u64, answer: Response) {
         if self.finish(id) {
             self.answer_at_once(id, term, answer);
         }
     }
 
-    /// The answer to a request that was not taken in hand.
+    /// Responds to a request that was not admitted.
     pub(crate) fn answer_at_once(&mut self, id: RequestId, term: u64, answer: Response) {
         self.answers.push_back(Answered { id, term, answer });
     }
 
-    /// The same: nothing was done.
+    /// Rejects a request that was not admitted.
     pub(crate) fn refuse(&mut self, id: RequestId, why: RequestError) {
         self.answer_at_once(id, 1, Response::Error(why));
     }
 
-    /// The next answer that is to leave, in the order in which they were given.
+    /// Takes the oldest queued response.
     pub(crate) fn next_answer(&mut self) -> Option<Answered> {
         self.answers.pop_front()
     }
 
-    /// The end of a turn: the first deadline is that of a request in hand.
+    /// Drops the leading deadlines of answered requests, at the end of a turn.
     pub(crate) fn forget_answered(&mut self) {
         while self.deadlines.front().is_some_and(|(_, id)| !self.held.contains_key(id)) {
             self.deadlines.pop_front();
         }
     }
 
-    /// Whether somebody still waits for an ask.
+    /// Whether a client still waits for this request.
     pub(crate) fn has(&self, id: RequestId) -> bool {
         self.held.get(&id).is_some_and(|held| !held.abandoned)
     }
 
-    /// The client is gone and gets no answer. What it asked for takes room until it is done or
-    /// its time is over.
+    /// Suppresses the response because the client is gone. The request counts against the limits until it finishes or
+    /// times out.
     pub(crate) fn abandon(&mut self, id: RequestId) {
         if let Some(held) = self.held.get_mut(&id) {
             held.abandoned = true;
         }
     }
 
-    /// Ends an ask; false if nobody waits for it any more.
+    /// Removes a request and returns whether its client still waits.
     pub(crate) fn finish(&mut self, id: RequestId) -> bool {
         let Some(held) = self.held.remove(&id) else { return false };
         self.bytes -= held.bytes;
@@ -136,13 +135,13 @@ impl Requests {
         !held.abandoned
     }
 
-    /// The asks of one group that are in hand.
+    /// The pending requests of one group.
     pub(crate) fn of(&self, group: GroupId) -> Vec<RequestId> {
         let of_it = self.held.iter().filter(|(_, held)| held.group == group);
         of_it.map(|(id, _)| *id).collect()
     }
 
-    /// Asks whose time is over; they are still in hand.
+    /// The requests that have timed out. They stay pending.
     pub(crate) fn expired(&mut self, now: Time) -> Vec<(GroupId, RequestId)> {
         let mut expired = Vec::new();
         while let Some((deadline, id)) = self.deadlines.front().copied() {
@@ -157,17 +156,17 @@ impl Requests {
         expired
     }
 
-    /// How many asks are in hand, and their bytes.
+    /// The number and total size of pending requests.
     pub(crate) fn in_hand(&self) -> (usize, usize) {
         (self.held.len(), self.bytes)
     }
 
-    /// When the next ask's time is over.
+    /// When the next request times out.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.deadlines.front().map(|(deadline, _)| *deadline)
     }
 
-    /// Every ask in hand, all at once: the lane stops.
+    /// Removes all requests when the lane stops. Returns those whose clients still wait.
     pub(crate) fn drain(&mut self) -> Vec<RequestId> {
         self.bytes = 0;
         self.deadlines.clear();

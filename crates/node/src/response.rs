@@ -1,4 +1,4 @@
-//! What a request is answered with, and what a watch is notified of.
+//! Defines responses and watch events.
 
 use crate::keyspace::{Keyspace, KeyspaceError};
 use crate::snapshot::Snapshot;
@@ -14,69 +14,68 @@ use service::request::{Answer, WatchChanges};
 pub use service::request::{Level, RequestError};
 use service::state::Summary;
 
-/// Why the members are what they were.
+/// Why a membership change was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberError {
     /// There is no such member.
     Unknown,
-    /// Somebody has or had this id.
+    /// The id belongs to a current or former member.
     IdTaken,
-    /// Another member is reached there.
+    /// Another member uses one of the peer URLs.
     UrlsTaken,
     /// It has a vote already.
     NotLearner,
-    /// There are as many learners as there may be.
+    /// The limit on learners is reached.
     TooManyLearners,
-    /// There are as many members with a vote as there may be.
+    /// The limit on voters is reached.
     TooManyVoters,
-    /// Nobody with a vote would be left.
+    /// No voter would remain.
     LastVoter,
     /// A shard is on this node alone.
     LastCopy,
-    /// It still holds shards. Others get them first, and it leaves when that is done and
-    /// somebody asks again.
+    /// The member still holds shards. Retry the removal after they have moved.
     HoldsShards,
     /// The others are too few to hold all copies of its shards.
     TooFewHolders,
-    /// It was to give up its shards first, and somebody called that off.
+    /// The drain that precedes the removal was cancelled.
     CalledOff,
     /// It is dead, and a shard that it holds has no majority without it.
     NoMajority,
 }
 
-/// What a request is answered with.
+/// The response to a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Response {
-    /// What the service of the keyspace answers.
+    /// The response of the keyspace's service.
     Service(Answer),
     /// The members, in the order of their ids.
     Members(Vec<Member>),
-    /// A node was let in.
+    /// A member was added.
     Joined {
         /// Its id.
         node: NodeId,
-        /// The members, with it.
+        /// All members, including the new one.
         members: Vec<Member>,
     },
-    /// The members are what they were.
+    /// The membership change was rejected.
     Unchanged(MemberError),
-    /// The keyspaces beside `default`, in the order of their ids.
+    /// The keyspaces other than `default`, in the order of their ids.
     Keyspaces(Vec<Keyspace>),
-    /// The keyspaces are what they were.
+    /// The keyspace change was rejected.
     KeyspaceUnchanged(KeyspaceError),
     /// The shards that this node holds.
     Shards(Vec<ShardStatus>),
-    /// Members that are to hold no shards, in the order of their ids.
+    /// The drained members, in the order of their ids.
     Drained(Vec<NodeId>),
-    /// What came of a change of the users, or of a question about them.
+    /// The result of a change or query of users and roles.
     Users(Result<UsersAnswer, UsersError>),
-    /// How this node is.
+    /// The status of this node.
     Status(Box<Status>),
     /// A whole state.
     Snapshot(Snapshot),
     /// Leadership was handed over.
     Moved,
-    /// Not done, or not known to be done.
+    /// The request failed, or its outcome is unknown.
     Error(RequestError),
 }
 
@@ -91,39 +90,39 @@ pub struct Member {
     pub peer_urls: Vec<String>,
     /// Where clients reach it; empty until it has started once.
     pub client_urls: Vec<String>,
-    /// It gets what is written and has no vote.
+    /// It receives the log but does not vote.
     pub learner: bool,
 }
 
 impl Member {
-    /// Whether it may hold shards: it has a vote, and has started. One that was let in and has
-    /// never been there would count as a copy that nobody has.
+    /// Whether it may hold shards: it is a voter and has started. A member that never started would count as a
+    /// replica that does not exist.
     #[must_use]
     pub const fn may_hold(&self) -> bool {
         !self.learner && !self.name.is_empty()
     }
 }
 
-/// How a node is, seen from itself, about its default keyspace.
+/// A node's own view of its status and of the keyspace `default`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {
-    /// What its groups speak.
+    /// The consensus protocol.
     pub protocol: ProtocolKind,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
     /// The term that clients see.
     pub term: u64,
-    /// The last index of the log that is known to be chosen.
+    /// The last index known to be committed.
     pub commit: Index,
     /// The last index that the state has applied.
     pub applied: Index,
-    /// What the state comes to, as far as this node has applied.
+    /// A summary of the applied state.
     pub state: Summary,
     /// Bytes that the state may hold; `None` is no limit.
     pub quota: Option<u64>,
     /// Whether it gets the log and has no vote.
     pub learner: bool,
-    /// The disk of this node has no room for something that must be made.
+    /// This node's disk is full.
     pub no_room: bool,
     /// Members whose disks are full, if they are so many that writes which need space are refused.
     pub full_disks: Vec<NodeId>,
@@ -131,24 +130,22 @@ pub struct Status {
     pub disk_wait: Duration,
     /// How many reachable followers need more than five seconds for the entries of a group that this node leads.
     pub lagging: usize,
-    /// For how long the disk of this node has not answered, if that is several election timeouts
-    /// or was so the last time.
+    /// This node's disk latency, if the current or the last operation took several election timeouts.
     pub disk_stalled: Option<Duration>,
     /// Members whose disks have stalled, if they are so many that writes wait for them.
     pub stalled_disks: Vec<NodeId>,
-    /// What this node has lost of its log and does not have again: until it has, it
-    /// neither votes nor counts.
+    /// Describes log damage that is not repaired yet. Until it is, the node counts for no quorum.
     pub healing: Option<Box<str>>,
-    /// What waits in the lane.
+    /// The lane's queue lengths.
     pub queues: Queues,
 }
 
-/// How a shard of a keyspace is, as its replica on this node sees it.
+/// The status of a shard, as seen by its local replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardStatus {
     /// Its group.
     pub group: GroupId,
-    /// Who leads it, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
     /// The term that clients see.
     pub term: u64,
@@ -158,34 +155,34 @@ pub struct ShardStatus {
     pub keys: u64,
     /// Bytes that its state holds.
     pub bytes: u64,
-    /// Who has a vote in it.
+    /// The voters.
     pub voters: Vec<NodeId>,
-    /// Those of them that this node reaches, itself among them.
+    /// The voters that this node reaches, including itself.
     pub reached: Vec<NodeId>,
     /// This replica has forgotten what it promised: no quorum counts it.
     pub non_voting: bool,
     /// Writes that need space are refused.
     pub read_only: bool,
-    /// Those who have a vote and whose disks have stalled: they are there, and count for no write.
+    /// The voters whose disks have stalled. They are reachable but acknowledge no writes.
     pub stalled: Vec<NodeId>,
-    /// Those who have a vote and lack what was written five seconds ago, as its leader knows.
+    /// The voters that lack entries written five seconds ago, according to the leader.
     pub behind: Vec<NodeId>,
-    /// Those who have a vote and whose disks have no space.
+    /// The voters whose disks are full.
     pub full: Vec<NodeId>,
 }
 
-/// What waits in a lane, queue by queue.
+/// The lengths of a lane's queues.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Queues {
-    /// Asks in hand, of at most [`base::limits::ASKS_MAX`].
+    /// Pending requests, at most [`base::limits::ASKS_MAX`].
     pub asks: usize,
     /// Their bytes, of at most [`base::limits::ASK_BYTES_MAX`].
     pub ask_bytes: usize,
     /// Writes for which no leader is known.
     pub writes_parked: usize,
-    /// Writes that went to the leader, which has not said yet where they stand.
+    /// Forwarded writes whose log position the leader has not reported yet.
     pub writes_forwarded: usize,
-    /// Writes that have a place in the log and are not applied yet.
+    /// Writes that are in the log but not applied yet.
     pub writes_placed: usize,
     /// Record bytes that are not durable yet.
     pub log_bytes: usize,
@@ -193,13 +190,13 @@ pub struct Queues {
     pub messages: usize,
     /// Watches that are open.
     pub watches: usize,
-    /// Those that have something to hear and no room for it.
+    /// Watches that have run out of credit.
     pub watches_stalled: usize,
-    /// How often a watch got there, since the lane began.
+    /// How often a watch has run out of credit since the lane started.
     pub watch_stalls: u64,
 }
 
-/// What a watch is told.
+/// A notification to a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchEvent {
     /// It is open; the first of all its events.
@@ -214,14 +211,14 @@ pub enum WatchEvent {
         /// The revisions that hold something for this watch.
         changes: WatchChanges,
     },
-    /// Everything up to here was told, to all that were asked about.
+    /// All events up to this revision were delivered to the listed watches.
     Progress {
         /// The keyspace's revision.
         revision: Revision,
-        /// Those that were asked about.
+        /// The watches named in the progress request.
         all: Vec<WatchKey>,
     },
-    /// It asked for what is no longer kept, and is closed.
+    /// The watch needs compacted history and is closed.
     Compacted {
         /// The oldest revision that can be watched.
         oldest: Revision,

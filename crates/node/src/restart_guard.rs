@@ -1,47 +1,42 @@
-//! Whether this life of the node knows what an earlier one may have told.
+//! Keeps serializable reads from going back in time after a restart.
 //!
-//! A node starts from its checkpoint and the log behind it, and does not know how
-//! far that log was chosen: what it applied before it stopped may be more than what
-//! it has applied now. A read of its own state that was served at once could show a
-//! revision before one that the same node has shown. So these wait until a leader
-//! has said how far the log is chosen and that much is applied: nothing that any
-//! life of any node has told is beyond that. As in etcd, where a member serves
-//! nobody until it has applied an entry of its own, that wait has an end: without
-//! a leader such a read is worth most.
+//! A node restarts from its checkpoint and log without knowing the commit index, so it may have applied less than
+//! before it stopped. A local read could then return an older revision than the node has already served. So such
+//! reads wait until a leader has reported the commit index and that index is applied; no node can have served
+//! anything newer. etcd similarly serves no client until a member has applied an entry of its own. The wait is
+//! bounded, because these reads matter most when there is no leader.
 
 use base::Time;
 use core::time::Duration;
 
-/// So many election timeouts after its start a node serves what it has.
+/// Election timeouts after startup until a node serves its local state anyway.
 const PATIENCES: u32 = 3;
 
-/// What is known of what earlier lives may have told.
+/// Whether a replica has caught up with what it may have served before the restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RestartGuard {
-    /// Nothing: reads of what is here wait, but not for ever.
+    /// Not yet: local reads wait.
     Waits {
-        /// Until then.
+        /// The end of the wait.
         until: Time,
-        /// Whether this replica has asked how far the log is chosen.
+        /// Whether the commit index was requested.
         asked: bool,
     },
-    /// It was waited for long enough in vain.
+    /// The wait timed out.
     Lost {
-        /// Whether this replica has asked how far the log is chosen.
+        /// Whether the commit index was requested.
         asked: bool,
     },
-    /// All that any life has told is applied here.
+    /// The replica has caught up.
     Whole,
 }
 
 impl RestartGuard {
-    /// Of a life that begins now.
     pub(crate) fn new(now: Time, patience: Duration) -> Self {
         let waits = Self::Waits { until: now + patience * PATIENCES, asked: false };
         base::mutant!(WeakReadForgets, waits, Self::Whole)
     }
 
-    /// When waiting has an end.
     pub(crate) const fn deadline(&self) -> Option<Time> {
         match self {
             Self::Waits { until, .. } => Some(*until),

@@ -1,5 +1,4 @@
-//! From the checkpoints on a disk to the states they hold: the newest that can
-//! be read; the older one if the newest is damaged.
+//! Restores a group's state from its newest checkpoint, or from the older one if the newest is corrupt.
 
 use crate::job::{StateRestore, StoredCheckpoint};
 use crate::keyspace::ServiceKind;
@@ -16,22 +15,22 @@ use journal::checkpoint::{self, Contents, Found};
 use journal::disk::{Disk, DiskDone, DiskError};
 use journal::record::Owner;
 
-/// The state of a group as its checkpoints have it.
+/// A group's state, restored from a checkpoint.
 #[derive(Debug)]
 pub(crate) struct Restored {
     /// The state; the empty one if there is no checkpoint.
     pub(crate) machine: Machine,
-    /// Of which place of the log.
+    /// The log position of the state.
     pub(crate) place: Place,
     /// The log time there.
     pub(crate) clock: u64,
-    /// What the group speaks, if a checkpoint says so; else what the cluster was made with.
+    /// The protocol named by the checkpoint; `None` means the cluster's bootstrap protocol.
     pub(crate) protocol: Option<ProtocolKind>,
-    /// Who took part there; `None` if there is no checkpoint, or it does not say.
+    /// The members, if a checkpoint records them.
     pub(crate) members: Option<Members>,
     /// The checkpoints.
     pub(crate) stored: StoredCheckpoints,
-    /// What could not be used, for people.
+    /// Descriptions of unusable checkpoints, for operators.
     pub(crate) damaged: Vec<String>,
 }
 
@@ -112,7 +111,7 @@ fn read(
             return Ok(Err(format!("{}: {why}", name())));
         }
     }
-    // Each chunk is what it was: it is the manifest that does not go with them.
+    // All chunks are intact, so the remaining errors are attributed to the manifest.
     let name = || checkpoint::manifest_name(contents.group, *slot);
     if !contents.members.is_empty()
         && let Err(why) = Members::decode(&contents.members)

@@ -1,14 +1,13 @@
-//! What is left on a node of the replicas that it had of a group.
+//! The vote that a node retains after its replica of a group is removed.
 
 use base::{Ballot, Incarnation};
 use bytes::Bytes;
 
-/// What the log has of the replicas of one group.
+/// The state that the log keeps across successive replicas of one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RetainedVote {
-    /// The newest of them: what it writes voids what older ones wrote.
+    /// The incarnation of the newest replica. Its records supersede those of older ones.
     pub(crate) incarnation: Incarnation,
-    /// The newest promise. It binds all of them: a node that holds a shard again must not have
-    /// forgotten for whom it voted when it held it first.
+    /// The newest promise. It binds all replicas: a node that holds a shard again must remember its earlier vote.
     pub(crate) promise: Option<(Ballot, Bytes)>,
 }

@@ -1,4 +1,4 @@
-//! Whether a caller may have what it asks for.
+//! Checks requests and watches against the caller's permissions.
 
 use crate::request::{Body, Caller, Request, StateQuery, WatchOpen};
 use crate::response::RequestError;
@@ -11,24 +11,24 @@ use base::KeyspaceId;
 use bytes::Bytes;
 use service::request::{Access, KeyRange, Need};
 
-/// Users whose rights are kept at hand.
+/// The capacity of the permission cache.
 const KEPT_MAX: usize = 1024;
 
-/// What was found out about a caller.
+/// The result of a successful check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Granted {
-    /// The revision of the users by which it was.
+    /// The auth revision of the check.
     pub(crate) revision: u64,
-    /// What it must also be allowed, and that depends on the keys that hang on these leases.
+    /// Remaining checks, which depend on the keys attached to these leases.
     pub(crate) leases: Vec<(i64, Access)>,
 }
 
-/// Keys of one keyspace with which something may be done.
+/// The permitted key ranges in one keyspace.
 #[derive(Debug, Default)]
 struct Spans {
-    /// In order; they do not touch.
+    /// Sorted; neither overlapping nor adjacent.
     all: Vec<(Bytes, End)>,
-    /// The one that was needed last: most callers need the same one again.
+    /// The last span used. Most callers need the same one again.
     last: usize,
 }
 
@@ -39,7 +39,7 @@ enum End {
     Never,
 }
 
-/// What a user may do with one keyspace.
+/// A user's effective permissions in one keyspace.
 #[derive(Debug, Default)]
 struct Reach {
     /// Tokens that were made earlier are void.
@@ -50,15 +50,15 @@ struct Reach {
     write: Spans,
 }
 
-/// What users may do, put together from their roles when they come.
+/// A cache of effective permissions, computed from roles on first use.
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
-    /// Of which revision of the users the rest is.
+    /// The auth revision for which the cache is valid.
     revision: u64,
     kept: BTreeMap<(Bytes, KeyspaceId), Reach>,
 }
 
-/// Somebody who asks for something.
+/// A caller, resolved to its permissions.
 enum Who<'a> {
     /// Everything is allowed.
     Root,
@@ -92,7 +92,7 @@ impl Rights {
         })
     }
 
-    /// Whether somebody may watch, or go on to do so.
+    /// Checks whether a watch may be opened or continue.
     pub(crate) fn of_watch(
         &mut self,
         users: &Users,
@@ -130,7 +130,7 @@ impl Rights {
             }
         });
         if !any && keyspace != KeyspaceId::DEFAULT && matches!(who, Who::Nobody) {
-            // An empty transaction needs no right, but tells whether there is such a keyspace.
+            // An empty transaction needs no permission, but would reveal whether the keyspace exists.
             refused = Some(RequestError::Nobody);
         }
         refused.map_or(Ok(granted), Err)
@@ -166,7 +166,7 @@ impl Rights {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => match users.users.get(name) {
                 Some(user) => entry.insert(Reach::of(users, user, keyspace)),
-                // A certificate may name somebody who is no user; a token was made for one.
+                // A certificate may name an unknown user. A token was issued to a user that existed.
                 None if *since == u64::MAX => return Err(RequestError::Denied),
                 None => return Err(RequestError::TokenInvalid),
             },
@@ -179,7 +179,7 @@ impl Rights {
     }
 }
 
-/// Whoever asks about itself need only be a user.
+/// The permission that a query needs. Any user may query itself and its own roles.
 fn of_query(users: &Users, caller: &Caller, query: &UsersQuery) -> Need<'static> {
     use UsersQuery::{Login, Right, Role, User};
     let of_itself = match (caller, query) {
@@ -230,7 +230,7 @@ impl Scope {
     }
 }
 
-/// The first key behind this one.
+/// The smallest key greater than `key`.
 fn behind(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
@@ -248,7 +248,7 @@ impl Spans {
         Self { all: merged, last: 0 }
     }
 
-    /// Whether all keys of a range are in one of the spans, and so in any.
+    /// Whether one span covers the range. Spans are merged, so no range needs several.
     fn hold(&mut self, range: &KeyRange) -> bool {
         let holds = |span: &(Bytes, End)| span.0 <= *range.start() && span.1.is_behind(range);
         if self.all.get(self.last).is_some_and(holds) {
@@ -267,7 +267,7 @@ impl End {
             (Self::Never, _) => true,
             (_, KeyRange::From(_)) => false,
             (Self::Before(end), KeyRange::One(key)) => key < end,
-            // One that holds no key is as good as its first one.
+            // An empty range is checked like its start key.
             (Self::Before(end), KeyRange::Span { start, end: last }) => last <= end && start < end,
         }
     }

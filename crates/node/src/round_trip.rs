@@ -1,36 +1,33 @@
-//! How long a message takes to another node and back. No question is sent for it: at every heartbeat
-//! each node says when it speaks, when the other spoke last, and how long ago it heard that (as
-//! RTCP does, RFC 3550, 6.4.1).
+//! Measures round-trip times without extra requests. Each heartbeat carries its send time, the peer's last send time,
+//! and the delay since that arrived (as in RTCP, RFC 3550, 6.4.1).
 
 use alloc::collections::BTreeMap;
 use base::{NodeId, Time};
 use core::time::Duration;
 
-/// What one node says to another at a heartbeat. Each clock is read by its own node alone.
+/// The timestamps in a heartbeat. Each node interprets only the values of its own clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Stamp {
     /// Names the sender's process: drawn at random when it started.
     pub(crate) process: u64,
-    /// When this leaves, by the sender's clock.
+    /// The send time, on the sender's clock.
     pub(crate) sent: Time,
-    /// When the receiver's last stamp had left, by the receiver's clock, and for how long the sender
-    /// has had it.
+    /// The send time of the receiver's last stamp, on the receiver's clock, and how long the sender has held it.
     pub(crate) echo: Option<(Time, Duration)>,
 }
 
-/// The stamps that others sent, and what was measured by them.
+/// The stamps received from peers and the resulting measurements.
 #[derive(Debug)]
 pub(crate) struct RoundTrips {
     /// This process.
     process: u64,
     /// The last stamp of each peer, and when it came.
     heard: BTreeMap<NodeId, (Stamp, Time)>,
-    /// What was measured since somebody asked.
+    /// The measurements since the last `take`.
     measured: BTreeMap<NodeId, Duration>,
 }
 
 impl RoundTrips {
-    /// Nothing was heard yet by this process.
     pub(crate) const fn new(process: u64) -> Self {
         Self { process, heard: BTreeMap::new(), measured: BTreeMap::new() }
     }
@@ -40,7 +37,7 @@ impl RoundTrips {
         self.process
     }
 
-    /// What is said to a peer now.
+    /// The stamp to send to a peer now.
     pub(crate) fn stamp(&self, now: Time, peer: NodeId) -> Stamp {
         let echo = self.heard.get(&peer).map(|(stamp, came)| (stamp.sent, now.since(*came)));
         Stamp { process: self.process, sent: now, echo }
@@ -51,10 +48,9 @@ impl RoundTrips {
         self.heard.get(&peer).map(|(stamp, _)| stamp.process)
     }
 
-    /// What a peer says.
     pub(crate) fn on_stamp(&mut self, now: Time, from: NodeId, stamp: Stamp) {
         self.heard.insert(from, (stamp, now));
-        // A later time than now is of a clock that this node had before it started again.
+        // A time in the future comes from this node's clock before a restart.
         if let Some((sent, held)) = stamp.echo.filter(|(sent, _)| *sent <= now) {
             self.measured.insert(from, now.since(sent).saturating_sub(held));
         }
@@ -66,7 +62,7 @@ impl RoundTrips {
         self.measured.remove(&peer);
     }
 
-    /// The newest round trip to each node of which there is one since this was called last.
+    /// Takes the newest measurement per peer since the last call.
     pub(crate) fn take(&mut self) -> BTreeMap<NodeId, Duration> {
         core::mem::take(&mut self.measured)
     }

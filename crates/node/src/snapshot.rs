@@ -1,13 +1,11 @@
-//! A group's whole state at rest, whichever machine it has: for a checkpoint, or
-//! for a backup that is streamed to a client.
+//! An immutable snapshot of a group's state, for a checkpoint or a streamed backup.
 
 use base::Revision;
 use bytes::Bytes;
 use consensus::entry::Place;
 use service::state::Frozen;
 
-/// The state of a keyspace at one place of its log. Costs nothing until its
-/// chunks are taken, which is best done on a thread of the taker's own.
+/// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     place: Place,
@@ -21,20 +19,20 @@ impl Snapshot {
         Self { place, clock, partial, source }
     }
 
-    /// Of which place of the log it is.
+    /// The log position of the snapshot.
     #[must_use]
     pub const fn place(&self) -> Place {
         self.place
     }
 
-    /// The log time of the entry that stands there.
+    /// The log time of the entry at that position.
     #[must_use]
     pub const fn clock(&self) -> u64 {
         self.clock
     }
 
-    /// Whether no majority has confirmed that it has every write that was acknowledged: those
-    /// up to its revision are certain, and there may be others.
+    /// Whether no majority confirmed that the snapshot is current. It has all writes up to its revision, but may lack
+    /// later acknowledged ones.
     #[must_use]
     pub const fn is_partial(&self) -> bool {
         self.partial
@@ -52,13 +50,13 @@ impl Snapshot {
         self.source.service().map_or(0, Frozen::keys)
     }
 
-    /// The next chunk, in canonical order: what a checkpoint at this place consists of.
+    /// The next chunk in canonical order, identical to that of a checkpoint at this position.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         self.source.next_chunk()
     }
 }
 
-/// States of one place of one log are equal.
+/// States at the same position of one log are equal.
 impl PartialEq for Snapshot {
     fn eq(&self, other: &Self) -> bool {
         self.place == other.place
@@ -67,10 +65,10 @@ impl PartialEq for Snapshot {
 
 impl Eq for Snapshot {}
 
-/// A state at rest that is turned into chunks.
+/// An immutable state that yields chunks.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
-    /// The directory: one chunk, until it was taken.
+    /// The single metadata chunk, until it is taken.
     Metadata(Option<Bytes>),
     /// A service.
     Service(Frozen),

@@ -1,5 +1,5 @@
-//! Whether the disks of the cluster answer. A disk has stalled when one operation of the log has
-//! lasted for several election timeouts: nothing has failed, and nothing becomes durable there.
+//! Detects stalled disks. A disk has stalled when one log operation has lasted several election timeouts: there is no
+//! error, but nothing becomes durable.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -8,10 +8,11 @@ use consensus::members::Members;
 use consensus::quorum::Quorum;
 use core::time::Duration;
 
-/// So many election timeouts. Disks that are merely slow answer within one or two, and elect.
+/// The stall threshold in election timeouts. Disks that are merely slow respond within one or two, and elections
+/// still succeed.
 pub(crate) const STALL_ELECTIONS: u32 = 3;
 
-/// How this node's disk answers, and whose disks have stalled.
+/// The latency of the local disk, and the peers whose disks have stalled.
 #[derive(Debug)]
 pub(crate) struct Stall {
     /// An operation that takes longer means that the disk has stalled.
@@ -21,16 +22,15 @@ pub(crate) struct Stall {
     begun: Option<Time>,
     /// How long the last one took.
     last: Option<Duration>,
-    /// Whether the one under way was too late at the last heartbeat.
+    /// Whether the current operation was overdue at the last heartbeat.
     late: bool,
     /// Since when this disk has stalled.
     since: Option<Time>,
-    /// Other nodes that say the same of theirs.
+    /// The peers that report a stalled disk.
     others: BTreeSet<NodeId>,
 }
 
 impl Stall {
-    /// A disk of which nothing is known.
     pub(crate) fn new(election: Duration) -> Self {
         Self {
             bound: election * STALL_ELECTIONS,
@@ -58,7 +58,7 @@ impl Stall {
         self.since.is_some()
     }
 
-    /// How long this disk takes for what it is asked, if it has stalled.
+    /// The disk's latency, if it has stalled.
     pub(crate) fn stalled(&self, now: Time) -> Option<Duration> {
         self.since.map(|_| self.latency(now, Duration::ZERO))
     }
@@ -69,8 +69,8 @@ impl Stall {
         self.begun = None;
     }
 
-    /// The turn is over, and something `waits` for the disk or not. Says for how long the disk had
-    /// stalled if it answers again: one that is late every time has not recovered in between.
+    /// Ends a turn; `waits` is whether anything waits for the disk. Returns the duration of a stall that has just
+    /// ended. A disk whose every operation is overdue stays stalled.
     pub(crate) fn end_turn(&mut self, now: Time, waits: bool) -> Option<Duration> {
         if waits {
             self.begun.get_or_insert(now);
@@ -81,9 +81,8 @@ impl Stall {
         self.since.take_if(|_| answers).map(|since| now.since(since))
     }
 
-    /// A heartbeat: these other nodes are there. Says how long the disk has not answered if it has
-    /// just stalled. The second heartbeat in a row decides: after a pause of the whole process the
-    /// first one comes before the answer of the disk.
+    /// Forgets unreachable peers and checks the local disk. Returns the wait so far if it has just stalled. That
+    /// takes two consecutive ticks, because after a process pause the first tick precedes the disk's response.
     pub(crate) fn on_tick(
         &mut self,
         now: Time,
@@ -116,7 +115,7 @@ impl Stall {
         voters
     }
 
-    /// The same, if writes wait for them; nobody if the other voters are enough.
+    /// The stalled voters if they block writes; empty if the others form a quorum.
     pub(crate) fn blocking(&self, me: NodeId, members: &Members) -> Vec<NodeId> {
         let enough = members.are_enough(Quorum::Commit, |id| !self.has(me, id));
         if enough { Vec::new() } else { self.of(me, members) }

@@ -1,4 +1,4 @@
-//! Which checkpoints of a group are on this disk, and when the next one is due.
+//! Tracks a group's checkpoints on disk, and the log growth that triggers the next one.
 
 use crate::job::StoredCheckpoint;
 use alloc::sync::Arc;
@@ -15,22 +15,21 @@ pub(crate) struct StoredCheckpoints {
     older: Option<StoredCheckpoint>,
     /// The one that is being made.
     writing: Option<Writing>,
-    /// What the entries behind the newest take in the log.
+    /// Log bytes written since the newest checkpoint.
     since: u64,
 }
 
 /// A checkpoint that is being made.
 #[derive(Clone, Debug, Default)]
 struct Writing {
-    /// What the entries behind it take in the log.
+    /// Log bytes written since it started.
     since: u64,
-    /// Tells its job to stop.
+    /// Cancels its job.
     cancelled: Arc<AtomicBool>,
 }
 
 impl StoredCheckpoints {
-    /// What was found on disk: what the state was made from, and the other one
-    /// if it can be fallen back to.
+    /// Starts with the checkpoint that the state was restored from, and its fallback if that is usable.
     pub(crate) const fn found(
         newest: Option<StoredCheckpoint>,
         older: Option<StoredCheckpoint>,
@@ -38,8 +37,7 @@ impl StoredCheckpoints {
         Self { newest, older, writing: None, since: 0 }
     }
 
-    /// An entry whose body has so many bytes went to the log. Where writes are small, most of
-    /// what they take there is not their bodies.
+    /// Counts an appended entry with `body` bytes. Includes the record overhead, which dominates for small writes.
     pub(crate) const fn on_entry(&mut self, body: usize) {
         let bytes = journal::record::stored_bytes(body) as u64;
         self.since = self.since.saturating_add(bytes);
@@ -48,18 +46,16 @@ impl StoredCheckpoints {
         }
     }
 
-    /// What the entries behind the newest checkpoint take in the log.
+    /// Log bytes written since the newest checkpoint.
     pub(crate) const fn since(&self) -> u64 {
         self.since
     }
 
-    /// Whether one is being made.
     pub(crate) const fn is_writing(&self) -> bool {
         self.writing.is_some()
     }
 
-    /// Whether both kept checkpoints hold all of the log that there is: another
-    /// one would change nothing.
+    /// Whether both checkpoints are at `applied`, so that another would change nothing.
     pub(crate) fn is_settled(&self, applied: Index) -> bool {
         let holds = |kept: &Option<StoredCheckpoint>| {
             kept.as_ref().is_some_and(|it| it.contents.index == applied)
@@ -67,41 +63,39 @@ impl StoredCheckpoints {
         holds(&self.newest) && holds(&self.older)
     }
 
-    /// Where the next one goes: over the older one.
+    /// The slot for the next checkpoint, which replaces the older one.
     pub(crate) fn next_slot(&self) -> Slot {
         self.newest.as_ref().map_or(Slot::A, |newest| newest.slot.other())
     }
 
-    /// One is being made from the state as it is now. The slot's files change
-    /// from now on: what was there counts until the manifest is replaced. Returns what tells
-    /// the job to stop.
+    /// Starts a checkpoint of the current state and returns its cancellation flag. The slot's old checkpoint stays
+    /// valid until the manifest is replaced.
     pub(crate) fn begin(&mut self) -> Arc<AtomicBool> {
         let writing = self.writing.insert(Writing::default());
         Arc::clone(&writing.cancelled)
     }
 
-    /// The one that is being made is not needed any more: its job ends soon.
+    /// Cancels the checkpoint in progress. Its job ends soon.
     pub(crate) fn cancel(&self) {
         if let Some(writing) = &self.writing {
             writing.cancelled.store(true, Ordering::Relaxed);
         }
     }
 
-    /// It came to nothing: both that are kept are as they were.
+    /// Forgets an unfinished checkpoint. The stored ones are unchanged.
     pub(crate) fn abandon(&mut self) {
         self.writing = None;
     }
 
-    /// The chunks of the checkpoint that the next one takes the place of; none if
-    /// none is kept there, whatever the disk holds: a damaged one, or one from
-    /// before another node's was taken over.
+    /// The chunks of the checkpoint that the next one replaces. `None` if the slot has no tracked checkpoint, even if
+    /// the disk holds a corrupt one or one from before an install.
     pub(crate) fn next_in_place_of(&self) -> Option<Vec<Chunk>> {
         let slot = self.next_slot();
         let older = self.older.as_ref().filter(|older| older.slot == slot)?;
         Some(older.contents.chunks.clone())
     }
 
-    /// It is on disk and current.
+    /// Records a checkpoint that has become durable.
     pub(crate) fn on_written(&mut self, kept: StoredCheckpoint) {
         self.since = self.writing.take().map_or(self.since, |writing| writing.since);
         if self.newest.as_ref().is_none_or(|newest| newest.contents.index <= kept.contents.index) {
@@ -113,20 +107,17 @@ impl StoredCheckpoints {
         }
     }
 
-    /// One of another node was taken over. The log between the older one and it
-    /// is not here, so the older one is of no use.
+    /// Records a fetched checkpoint. Older ones are useless, because the log between them and it is missing.
     pub(crate) fn on_installed(&mut self, kept: StoredCheckpoint) {
         (self.newest, self.older) = (Some(kept), None);
         self.since = 0;
     }
 
-    /// The newest.
     pub(crate) const fn newest(&self) -> Option<&StoredCheckpoint> {
         self.newest.as_ref()
     }
 
-    /// Up to here the log is not needed any more, whichever of the two must be
-    /// used: zero as long as there is only one that the log reaches back behind.
+    /// The index up to which the log can be discarded while either checkpoint stays usable. Zero until there are two.
     pub(crate) fn released(&self) -> Index {
         let index = |kept: &Option<StoredCheckpoint>| {
             kept.as_ref().map_or(Index::ZERO, |it| it.contents.index)
@@ -142,7 +133,7 @@ impl StoredCheckpoints {
         })
     }
 
-    /// The contents of a kept checkpoint that have this name.
+    /// The table of contents with this id.
     pub(crate) fn contents(&self, id: ChunkId) -> Option<&Contents> {
         let kept = [&self.newest, &self.older].into_iter().flatten();
         kept.map(|kept| &kept.contents).find(|contents| contents.id() == id)

@@ -1,7 +1,7 @@
-//! Users and roles, and who may do what: a part of the metadata of the cluster.
+//! Stores users, roles and permissions as part of the cluster metadata.
 //!
-//! The rules are those of etcd's Auth service. A role holds permissions, a permission is for a range of keys of
-//! one keyspace, and whoever has the role `root` may do everything. Passwords come here hashed.
+//! The rules are those of etcd's Auth service. A role holds permissions, a permission covers a key range of one
+//! keyspace, and the role `root` permits everything. Passwords arrive already hashed.
 
 mod encode;
 
@@ -15,44 +15,44 @@ pub use service::request::Need;
 /// The user, and the role, that may do everything.
 pub const ROOT: &[u8] = b"root";
 
-/// Who belongs to the cluster's users, and what their roles permit.
+/// The users and roles of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Users {
     enabled: bool,
-    /// Grows with every change.
+    /// The auth revision, which grows with every change.
     revision: u64,
-    /// Changes that etcd counts: all but switching on, and what changed nothing.
+    /// The changes that etcd counts: all except enabling authentication and no-ops.
     changes: u64,
-    /// The last revision at which somebody lost a right.
+    /// The last revision that revoked a permission.
     restricted: u64,
-    /// With it nodes sign tokens; a new one each time that users are switched on. Backups do not have it: it is empty
-    /// after a restore, until the first login.
+    /// The token signing key, replaced whenever authentication is enabled. Backups omit it, so after a restore it is
+    /// empty until the first login.
     secret: Bytes,
     pub(crate) users: BTreeMap<Bytes, User>,
     pub(crate) roles: BTreeMap<Bytes, BTreeMap<Scope, Access>>,
-    /// What names, hashes and ranges take.
+    /// The total size of names, hashes and ranges.
     pub(crate) bytes: usize,
 }
 
 /// A user.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct User {
-    /// The hash of the password; none: it is known by its certificate alone.
+    /// The password hash; `None` if the user authenticates only by certificate.
     password: Option<Bytes>,
     pub(crate) roles: BTreeSet<Bytes>,
-    /// Tokens that were made before this change are void: there was another user of that name, or another
-    /// password.
+    /// Tokens issued before this revision are invalid: they belong to an earlier password or an earlier user of that
+    /// name.
     pub(crate) since: u64,
 }
 
-/// What a permission is for.
+/// The key range that a permission covers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Scope {
     /// The keyspace.
     pub keyspace: KeyspaceId,
     /// The first key.
     pub key: Bytes,
-    /// Up to where: empty is that one key, and a zero byte all from there on.
+    /// The exclusive end. Empty means only `key`; a zero byte means all keys from `key` on.
     pub range_end: Bytes,
 }
 
@@ -69,7 +69,7 @@ pub enum Access {
 /// A permission.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Permission {
-    /// For what.
+    /// The keys that it covers.
     pub scope: Scope,
     /// What is allowed.
     pub access: Access,
@@ -80,69 +80,69 @@ pub struct Permission {
 pub enum UsersChange {
     /// Enables authentication.
     Enable {
-        /// With this nodes sign tokens: 32 random bytes.
+        /// The token signing key: 32 random bytes.
         secret: Bytes,
     },
-    /// If there never was a user: there is `root`, who may do everything, and authentication is enabled.
+    /// Creates `root` and enables authentication, unless users or roles were ever changed.
     Begin {
         /// The hash of its password.
         password: Bytes,
         /// As in `Enable`.
         secret: Bytes,
     },
-    /// Everybody may do everything.
+    /// Disables authentication.
     Disable,
-    /// There is a new user.
+    /// Adds a user.
     AddUser {
         /// Its name.
         name: Bytes,
-        /// The hash of its password; none: a certificate says who it is.
+        /// The password hash; `None` if the user authenticates only by certificate.
         password: Option<Bytes>,
     },
-    /// A user is no more.
+    /// Deletes a user.
     DeleteUser(Bytes),
-    /// A user has another password.
+    /// Changes a user's password.
     ChangePassword {
         /// Its name.
         name: Bytes,
         /// The hash.
         password: Bytes,
     },
-    /// A user has a role.
+    /// Grants a role to a user.
     GrantRole {
         /// The user.
         user: Bytes,
         /// The role.
         role: Bytes,
     },
-    /// A user does not have a role any more.
+    /// Revokes a role from a user.
     RevokeRole {
         /// The user.
         user: Bytes,
         /// The role.
         role: Bytes,
     },
-    /// There is a new role.
+    /// Adds a role.
     AddRole(Bytes),
-    /// A role is no more, for all who had it.
+    /// Deletes a role and revokes it from all users.
     DeleteRole(Bytes),
-    /// A role permits something; what it permitted there before is over.
+    /// Grants a permission to a role, replacing any with the same scope.
     GrantPermission {
         /// The role.
         role: Bytes,
-        /// What.
+        /// The permission.
         permission: Permission,
     },
-    /// A role does not permit something any more.
+    /// Revokes a permission from a role.
     RevokePermission {
         /// The role.
         role: Bytes,
-        /// The permission for exactly this.
+        /// The exact scope of the permission.
         scope: Scope,
     },
 }
 
-/// A question about users or roles.
+/// A query about users or roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum UsersQuery {
     /// Whether authentication is enabled.
@@ -151,29 +151,29 @@ pub enum UsersQuery {
     User(Bytes),
     /// The names of all users.
     Users,
-    /// What a role permits in the keyspace that is asked about.
+    /// The permissions of a role in a keyspace.
     Role(Bytes, KeyspaceId),
     /// The names of all roles.
     Roles,
     /// What a node needs to check a user's password. Only nodes get it.
     Login(Bytes),
-    /// Nothing: whoever has this right hears that.
+    /// Only checks that the caller has this permission.
     Right(Need<'static>),
 }
 
-/// What is answered.
+/// The response to a change or query of users and roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum UsersAnswer {
-    /// It is so.
+    /// The request succeeded.
     Done,
-    /// How things are.
+    /// The authentication status.
     Status {
         /// Whether authentication is enabled.
         enabled: bool,
         /// 1, and 1 more for each change.
         revision: u64,
     },
-    /// Names in their order.
+    /// Sorted names.
     Names(Vec<Bytes>),
     /// What a role permits, in the order of the keys.
     Permissions(Vec<Permission>),
@@ -181,27 +181,27 @@ pub enum UsersAnswer {
     Login {
         /// The hash; none if that user has no password.
         password: Option<Bytes>,
-        /// A token says which users its maker knew.
+        /// The auth revision to put into the token.
         revision: u64,
     },
 }
 
-/// Why users and roles are what they were, or a question has no answer.
+/// Why a change or query of users and roles failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UsersError {
-    /// Nobody could administrate: there is no user `root`.
+    /// The user `root` does not exist.
     NoRoot,
-    /// Nor may `root` do so: it does not have the role `root`.
+    /// The user `root` lacks the role `root`.
     RootWithoutRole,
     /// A user has no name.
     UserUnnamed,
-    /// There is such a user.
+    /// The user already exists.
     UserExists,
     /// There is no such user.
     UserUnknown,
     /// A role has no name.
     RoleUnnamed,
-    /// There is such a role.
+    /// The role already exists.
     RoleExists,
     /// There is no such role.
     RoleUnknown,
@@ -209,33 +209,33 @@ pub enum UsersError {
     RoleNotGranted,
     /// The role does not permit that.
     PermissionNotGranted,
-    /// The range is none, or nobody could administrate any more.
+    /// The key range is invalid, or the change would leave no administrator.
     Invalid,
     /// Authentication is disabled, so nobody can log in.
     Disabled,
-    /// There are as many, or a name is as long, as can be kept.
+    /// A name or the total size of users and roles exceeds its limit.
     TooMany,
 }
 
-/// How callers are known: what a node must have at hand to read their tokens.
+/// The settings that a node needs to verify tokens.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
     /// Whether authentication is enabled.
     pub enabled: bool,
-    /// With this nodes sign tokens.
+    /// The token signing key.
     pub secret: Bytes,
 }
 
 type Done = Result<(), UsersError>;
 
-/// What a change does to somebody's rights.
+/// The effect of a change on permissions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Effect {
-    /// All is as it was.
+    /// Nothing changed.
     Nothing,
-    /// Nobody has less.
+    /// No user lost a permission.
     Gives,
-    /// Somebody may have less.
+    /// A user may have lost a permission.
     Takes,
 }
 
@@ -250,7 +250,7 @@ impl Users {
         self.revision
     }
 
-    /// The last revision at which somebody lost a right.
+    /// The last revision that revoked a permission.
     pub(crate) const fn restricted(&self) -> u64 {
         self.restricted
     }
@@ -260,12 +260,12 @@ impl Users {
         self.revision == 0
     }
 
-    /// What a node needs to know callers by.
+    /// The settings for verifying tokens.
     pub(crate) fn identity(&self) -> Identity {
         Identity { enabled: self.enabled, secret: self.secret.clone() }
     }
 
-    /// Makes a change. One that is refused, or was made before, changes nothing.
+    /// Applies a change. A rejected or repeated change has no effect.
     pub(crate) fn apply(&mut self, change: UsersChange) -> Done {
         let switches = matches!(change, UsersChange::Enable { .. });
         let effect = self.make(change)?;
@@ -344,7 +344,7 @@ impl Users {
         }
     }
 
-    /// A keyspace is deleted: the next one of that name is another one, to which nobody has a right yet.
+    /// Drops all permissions for a deleted keyspace, so that a new one of that name does not inherit them.
     pub(crate) fn forget_keyspace(&mut self, keyspace: KeyspaceId) {
         let mut freed = 0;
         for role in self.roles.values_mut() {
@@ -360,7 +360,7 @@ impl Users {
         }
     }
 
-    /// Removes the key that signs tokens. A backup must not contain it, because whoever reads it could log in as any user.
+    /// Removes the token signing key. A backup must not contain it, because it allows logging in as any user.
     pub(crate) fn forget_secret(&mut self) {
         self.secret = Bytes::new();
     }
@@ -427,7 +427,7 @@ impl Users {
         Ok(match before {
             None => Effect::Gives,
             Some(before) if before == access => Effect::Nothing,
-            // What it allowed there before is over.
+            // The new access replaces the old one.
             Some(_) => Effect::Takes,
         })
     }
@@ -440,7 +440,7 @@ impl Users {
         Ok(())
     }
 
-    /// What [`UsersAnswer::Status`] will say after the change that is being made.
+    /// The revision that [`UsersAnswer::Status`] will report after the current change.
     const fn next(&self) -> u64 {
         self.shown() + 1
     }
@@ -449,12 +449,11 @@ impl Users {
         self.changes + 1
     }
 
-    /// While authentication is enabled, somebody can administrate.
+    /// Protects `root` while authentication is enabled.
     fn keep_root(&self, name: &[u8]) -> Done {
         if self.enabled && name == ROOT { Err(UsersError::Invalid) } else { Ok(()) }
     }
 
-    /// Answers a question.
     pub(crate) fn query(&self, query: &UsersQuery) -> Result<UsersAnswer, UsersError> {
         let names =
             |names: &mut dyn Iterator<Item = &Bytes>| UsersAnswer::Names(names.cloned().collect());
@@ -493,7 +492,7 @@ impl Users {
     }
 }
 
-/// What a name or hash takes, with what stands beside it.
+/// The accounted size of a name or hash, including overhead.
 const fn cost(bytes: &Bytes) -> usize {
     bytes.len() + 16
 }
@@ -520,7 +519,7 @@ impl Scope {
 
 fn check_name(name: &Bytes, unnamed: UsersError) -> Done {
     match name.len() {
-        // Nodes are called so among themselves.
+        // Reserved for the nodes' own requests.
         _ if name.starts_with(&[0]) => Err(unnamed),
         0 => Err(unnamed),
         1..=USER_NAME_BYTES_MAX => Ok(()),

@@ -1,11 +1,9 @@
-//! The watches of one group: cursors into the applied history, moved only as
-//! far as their watchers have room. There is no queue to overflow.
+//! Serves the watches of one group. A watch is a cursor into the applied history that advances only while it has
+//! credit, so no queue can overflow.
 //!
-//! Watches that want the same and stand at the same place are a cohort: what
-//! they are told is read once and shared, however many turns it takes to tell
-//! them all. A turn tells a bounded number, behind everything that is urgent, at
-//! a bounded pace; cohorts take turns, and whoever had to wait hears of more at
-//! once. So a put never waits for ten thousand watchers.
+//! Watches with the same filter and revision form a cohort, whose events are read once and shared, even across turns.
+//! Notifications have the lowest priority, and are bounded per turn and rate-limited. Cohorts are served round-robin,
+//! and one that had to wait gets a larger batch. So a put never waits for ten thousand watchers.
 
 mod cohorts;
 mod limiter;
@@ -21,7 +19,7 @@ use limiter::RateLimiter;
 use service::request::Filter;
 use service::state::{self, Compacted, State};
 
-/// Revisions that are looked at as fast as one watch is told.
+/// Scanning this many revisions costs as much as notifying one watch.
 const REVISIONS_PER_WORK: u64 = 16;
 
 #[derive(Debug)]
@@ -30,12 +28,12 @@ struct Watch {
     stand: IdlePosition,
 }
 
-/// I110: where a watch stands: in the one cohort that has it, or without room.
+/// I110: a watch is either in exactly one cohort or out of credit.
 #[derive(Debug)]
 enum IdlePosition {
-    /// With others.
+    /// A member of this cohort.
     In(CohortId),
-    /// Without room.
+    /// Out of credit.
     Apart(Arc<Filter>, Revision),
 }
 
@@ -43,21 +41,21 @@ enum IdlePosition {
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
     open: BTreeMap<WatchKey, Watch>,
-    /// All that have room.
+    /// All watches that have credit.
     cohorts: Cohorts,
-    /// Who wants to hear that all of some watches are up to date.
+    /// Each has the watch to notify and the watches that must be up to date.
     progress_requests: Vec<(WatchKey, Vec<WatchKey>)>,
-    /// Those that have ended since somebody asked.
+    /// The watches that ended since the last `fill`.
     ended: Vec<WatchKey>,
     seen: Revision,
     limiter: RateLimiter,
-    /// How many have no room, and how often one got there.
+    /// The number of watches without credit. `stalls` counts how often one ran out.
     stalled: usize,
     stalls: u64,
 }
 
 impl Watches {
-    /// Opens a watch; says at which revision it was opened.
+    /// Opens a watch and returns the current revision.
     pub(crate) fn open(&mut self, key: WatchKey, open: WatchOpen, current: Revision) -> Revision {
         let WatchOpen { filter, from, credit, .. } = open;
         if from.is_some_and(|from| from <= current) {
@@ -71,7 +69,7 @@ impl Watches {
         current
     }
 
-    /// Gives a watch more room.
+    /// Grants a watch more credit.
     pub(crate) fn credit(&mut self, key: WatchKey, batches: u32) {
         let Some(watch) = self.open.get_mut(&key) else { return };
         watch.credit = watch.credit.saturating_add(batches);
@@ -94,7 +92,7 @@ impl Watches {
         }
     }
 
-    /// How many are open, and how many of them wait for room.
+    /// Counts the open and the stalled watches.
     pub(crate) fn queues(&self) -> Queues {
         Queues {
             watches: self.open.len(),
@@ -104,7 +102,7 @@ impl Watches {
         }
     }
 
-    /// What must not happen when the state is replaced: everybody goes on from here.
+    /// A deliberate bug for a mutant: skips all watches ahead to `current` when the state is replaced.
     pub(crate) fn lose_places(&mut self, current: Revision) {
         let keys: Vec<WatchKey> = self.open.keys().copied().collect();
         for key in keys {
@@ -127,12 +125,12 @@ impl Watches {
         self.progress_requests.push((key, all));
     }
 
-    /// When somebody can be told of history that is there already.
+    /// When pending events can be delivered.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.cohorts.any_due().then(|| self.limiter.ready())
     }
 
-    /// Tells as many watches as a turn allows.
+    /// Notifies as many watches as the turn's budget allows. Returns those that ended.
     pub(crate) fn fill(
         &mut self,
         now: Time,
@@ -160,7 +158,7 @@ impl Watches {
         core::mem::take(&mut self.ended)
     }
 
-    /// What a cohort is to be told, and where it stands then.
+    /// Reads a cohort's next batch, and delivers it or advances the cursor.
     fn read(
         &mut self,
         cohort: CohortId,
@@ -191,8 +189,7 @@ impl Watches {
         }
     }
 
-    /// Tells a cohort a page. Those for whom the turn is too short are told the
-    /// same in a later one.
+    /// Delivers a batch to a cohort. Members left over when the budget runs out get it in a later turn.
     fn notify(
         &mut self,
         cohort: CohortId,
@@ -226,7 +223,7 @@ impl Watches {
         }
     }
 
-    /// All of a cohort are told that there is nothing more for them.
+    /// Closes the watches of a cohort with a final event.
     fn end(
         &mut self,
         cohort: CohortId,
@@ -256,7 +253,7 @@ impl Watches {
         }
     }
 
-    /// How far a watch is, if it is open.
+    /// The next revision of an open watch.
     fn next(&self, key: WatchKey) -> Option<Revision> {
         match &self.open.get(&key)?.stand {
             IdlePosition::In(cohort) => self.cohorts.next(*cohort),
@@ -265,7 +262,7 @@ impl Watches {
     }
 }
 
-/// The work of reading a page.
+/// The cost of reading a batch, in work units.
 fn price(next: Revision, from: Revision) -> usize {
     let looked = next.0.saturating_sub(from.0) / REVISIONS_PER_WORK;
     usize::try_from(looked).unwrap_or(usize::MAX).saturating_add(1)

@@ -1,5 +1,4 @@
-//! What nodes say to each other, to the byte: the frames of a connection.
-//! Drawn in docs/formats.md.
+//! Encodes and decodes the frames of a peer connection. See docs/formats.md.
 
 mod message;
 
@@ -255,8 +254,7 @@ fn take_id(body: &mut Reader) -> Result<ChunkId, CodecError> {
     bytes.first_chunk().map(|id| ChunkId(*id)).ok_or(invalid)
 }
 
-/// Takes a frame apart. Messages of a kind that this version does not know are
-/// left out: an older node may be sent them during an upgrade.
+/// Decodes a frame. Skips unknown message kinds, which an older node may receive during an upgrade.
 pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<GroupMessage>, CodecError> {
     if frame.len() > FRAME_BYTES_MAX {
         return Err(CodecError::Invalid { what: "frame length", got: frame.len() as u64 });
@@ -333,7 +331,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_SO_FAR => PeerMessage::SoFar(take_so_far(body)?),
         KIND_HERE => PeerMessage::Here { node: NodeId(body.u64()?), urls: take_strings(body)? },
         KIND_VERIFY_REMOVAL => PeerMessage::VerifyRemoval { nonce: body.u64()? },
-        // Older versions say no more than the kind.
+        // Older versions send no nonce.
         KIND_REMOVAL_NOTICE if body.left() == 0 => PeerMessage::RemovalNotice { nonce: 0 },
         KIND_REMOVAL_NOTICE => PeerMessage::RemovalNotice { nonce: body.u64()? },
         KIND_REMOTE_REQUEST => {

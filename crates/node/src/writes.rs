@@ -1,10 +1,8 @@
-//! The writes of one group that somebody waits for: parked, forwarded, or
-//! placed in the log.
+//! Tracks the pending writes of one group: parked, forwarded, or placed in the log.
 //!
-//! A write is proposed again only if it is certain that it was not and never will
-//! be committed: the leader says that it did not propose it, another entry is
-//! committed at its index, or the log has reached the next leadership and does not
-//! hold it. Anything else is an unknown outcome, and the client is told so.
+//! A write is proposed again only if it certainly was not and never will be committed: the leader reports that it did
+//! not propose it, another entry is committed at its index, or the log has reached the next ballot without it. In all
+//! other cases the client gets an unknown outcome.
 
 use crate::event::{RequestError, Response};
 use crate::wire::{CallId, NotProposed};
@@ -16,10 +14,10 @@ use bytes::Bytes;
 use consensus::contract::Lead;
 use consensus::entry::Entry;
 
-/// How many outcomes are kept for forwarded writes whose place is not known yet.
+/// The limit on results cached for forwarded writes whose log position is not known yet.
 const RECENT_MAX: usize = 8192;
 
-/// Who waits for a write.
+/// The origin of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Owner {
     /// A client.
@@ -30,28 +28,27 @@ pub(crate) enum Owner {
     Service(u64),
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Outcome {
-    /// Who waits.
     pub(crate) owner: Owner,
     /// The state machine's answer, or why there is none.
     pub(crate) result: Result<Option<Response>, RequestError>,
 }
 
-/// A write on its way through another node.
+/// A write that was forwarded to the leader.
 #[derive(Debug)]
 struct Forwarded {
     owner: Owner,
     to: NodeId,
-    /// The leadership it is meant for.
+    /// The target ballot.
     ballot: Ballot,
-    /// For another leader, if this one did not get it committed.
+    /// Kept for a retry with another leader.
     body: Bytes,
-    /// What was applied before it was sent: it can only be committed behind that.
+    /// The applied index when it was sent. It can only be committed after that index.
     since: Index,
-    /// The leadership is over, and the log may hold this write. Only its leader can say
-    /// so, and is waited for until then.
+    /// Set when the ballot has ended and the log may hold this write. Only the former leader knows, and this is the
+    /// deadline for its response.
     until: Option<Time>,
 }
 
@@ -60,34 +57,32 @@ struct Forwarded {
 struct Placed {
     owner: Owner,
     ballot: Ballot,
-    /// For the next leader, if another entry is committed there.
+    /// Kept for a retry, in case another entry is committed at its index.
     body: Bytes,
 }
 
-/// The writes of one group that somebody waits for.
+/// The pending writes of one group.
 #[derive(Debug)]
 pub(crate) struct Writes {
     /// Never proposed: no leader is known. These can be proposed later.
     parked: VecDeque<(Owner, Bytes)>,
-    /// Not proposed by the leader that is known: for the next one, or for the
-    /// same one after this time.
+    /// Rejected by the known leader. Retried after a leader change, or at the given time.
     rejected: VecDeque<(Time, Owner, Bytes)>,
-    /// Sent to a leader that has not said yet where they stand.
+    /// Sent to a leader that has not reported their log position yet.
     forwarded: BTreeMap<CallId, Forwarded>,
-    /// No later than the earliest `until` of these.
+    /// A lower bound on the earliest `until` in `forwarded`.
     unknown_until: Option<Time>,
-    /// In a log, by place: at most one of a place is the one that is chosen.
+    /// Appended writes by index. At most one entry per index is committed.
     placed: BTreeMap<Index, Vec<Placed>>,
-    /// What was applied while forwarded writes did not know their place: the
-    /// word of the leader may come later than the entry itself.
+    /// The results applied while writes were in `forwarded`. The leader's response may arrive after the entry itself.
     recent: VecDeque<(Index, Ballot, Option<Response>)>,
-    /// The newest leadership of which an entry was applied while it was in force.
+    /// The newest ballot of which an entry was applied while that ballot was current.
     begun: Ballot,
     last: CallId,
 }
 
 impl Writes {
-    /// No writes yet, in a life of the process that this random number names.
+    /// `process` is the random id of this process.
     pub(crate) const fn new(process: u64) -> Self {
         Self {
             parked: VecDeque::new(),
@@ -101,7 +96,7 @@ impl Writes {
         }
     }
 
-    /// How many writes have no leader, are on their way to one, and have a place.
+    /// The numbers of parked, forwarded and placed writes.
     pub(crate) fn waiting(&self) -> (usize, usize, usize) {
         let placed = self.placed.values().map(Vec::len).sum();
         (self.parked.len() + self.rejected.len(), self.forwarded.len(), placed)
@@ -118,8 +113,8 @@ impl Writes {
         core::mem::take(&mut self.parked)
     }
 
-    /// Notes that a write goes to the leader `to`, who leads under `ballot`, when all up to
-    /// `since` is applied here; returns the name of its answer.
+    /// Records a write forwarded to the leader `to` under `ballot`, and returns its call id. `since` is the local
+    /// applied index.
     pub(crate) fn forward(
         &mut self,
         owner: Owner,
@@ -134,15 +129,15 @@ impl Writes {
         self.last
     }
 
-    /// What went to this node and was not answered.
+    /// The unanswered writes forwarded to `node`.
     pub(crate) fn forwarded_to(&self, node: NodeId) -> Vec<(CallId, Ballot, Bytes)> {
         let sent = self.forwarded.iter();
         let sent = sent.filter(|(_, it)| mutant!(LostWriteNotSentAgain, it.to == node, false));
         sent.map(|(call_id, it)| (*call_id, it.ballot, it.body.clone())).collect()
     }
 
-    /// The leader said where a forwarded write stands, or that it does not know. Says the
-    /// outcome if it is known already. `lead` is who leads as far as is known here.
+    /// Handles the leader's report of a forwarded write's position, which may be unknown. Returns the outcome if it
+    /// is already decided. `lead` is the locally known leader.
     pub(crate) fn on_forwarded(
         &mut self,
         from: NodeId,
@@ -158,7 +153,7 @@ impl Writes {
                 Some(Outcome { owner: it.owner, result: Err(RequestError::OutcomeLost) })
             }
             None => {
-                // The log will show it when it reaches the next leadership.
+                // The log will show the outcome once it reaches the next ballot.
                 self.forwarded.insert(call_id, it);
                 None
             }
@@ -174,9 +169,8 @@ impl Writes {
         outcome
     }
 
-    /// A forwarded write was not proposed, and never will be by that message. It is
-    /// tried again after this time, or by the next leader, if only the place was
-    /// wrong. Says the outcome otherwise; this node's own writes come again anyway.
+    /// Handles the definite rejection of a forwarded write. A client's write that reached a non-leader is retried at
+    /// `after` or with the next leader. Otherwise returns the outcome; the node regenerates its own writes anyway.
     pub(crate) fn on_not_proposed(
         &mut self,
         from: NodeId,
@@ -201,7 +195,7 @@ impl Writes {
         waits.then(|| self.forwarded.remove(&call_id)).flatten()
     }
 
-    /// Outcomes are kept only for those who do not know their place.
+    /// Cached results are only needed while a forwarded write has no known position.
     fn forget_recent(&mut self) {
         if self.forwarded.is_empty() {
             self.recent.clear();
@@ -225,8 +219,8 @@ impl Writes {
         Some(Outcome { owner, result })
     }
 
-    /// A write was not committed and never will be: it goes to the next leader. This
-    /// node's own writes are made anew when they are still needed.
+    /// Handles a write that will never be committed. A client's write goes to the next leader; the node regenerates
+    /// its own if it still needs them.
     fn never(&mut self, owner: Owner, body: Bytes) -> Option<Outcome> {
         if let Owner::Client(_) = owner {
             sometimes!(TriedAgain);
@@ -236,12 +230,12 @@ impl Writes {
         Some(Outcome { owner, result: Err(RequestError::LeaderChanged) })
     }
 
-    /// Notes where a write stands.
+    /// Records a write's log position.
     pub(crate) fn place(&mut self, owner: Owner, index: Index, ballot: Ballot, body: Bytes) {
         self.placed.entry(index).or_default().push(Placed { owner, ballot, body });
     }
 
-    /// An entry was applied: who waited for this place?
+    /// Resolves the writes that waited for this index.
     pub(crate) fn on_applied(
         &mut self,
         index: Index,
@@ -266,12 +260,11 @@ impl Writes {
         }
     }
 
-    /// Everything up to `applied` is applied, and something of the leadership in force is in there.
+    /// Resolves writes forwarded to earlier leaders, once an entry of the current `ballot` is applied.
     ///
-    /// A log holds what an earlier leadership got committed before the first entry of a later
-    /// one. So when that one is applied, all is here that became of writes which went to an
-    /// earlier leader. Entries do not name who asked for them: if one since then has the same
-    /// body, it may be another client's, and only the earlier leader knows.
+    /// Everything committed under earlier ballots precedes the first entry of a later one, so the log up to `applied`
+    /// has every such write that succeeded. But entries do not name their client: an entry with the same body may be
+    /// another client's, and only the earlier leader knows.
     pub(crate) fn on_begun<'a>(
         &mut self,
         ballot: Ballot,
@@ -315,8 +308,7 @@ impl Writes {
         self.forget_recent();
     }
 
-    /// Everything up to `index` was taken over as a state: what became of a
-    /// write that was placed there is not known here, and never will be.
+    /// Handles a checkpoint installed at `index`. The outcomes of writes placed up to there are lost.
     pub(crate) fn on_skipped(&mut self, index: Index, outcomes: &mut Vec<Outcome>) {
         let behind = self.placed.split_off(&index.next());
         for it in core::mem::replace(&mut self.placed, behind).into_values().flatten() {
@@ -325,21 +317,20 @@ impl Writes {
         self.recent.clear();
     }
 
-    /// The leader changed: what nobody proposed goes to the next one.
+    /// Retries the rejected writes after a leader change.
     pub(crate) fn on_lead(&mut self) {
         self.again(|_| true);
     }
 
-    /// What was sent to this node may be lost, and so may its answer. If the log does not
-    /// tell what became of that, nobody will.
+    /// Handles possible message loss to or from `peer`. Writes that the log could not resolve get an unknown outcome.
     pub(crate) fn on_lost(&mut self, peer: NodeId, outcomes: &mut Vec<Outcome>) {
         if self.unknown_until.is_some() {
             self.give_up(|it| it.to == peer && it.until.is_some(), outcomes);
         }
     }
 
-    /// The time has come for what it says. `again` is when it is looked once more at those whose
-    /// node is heard.
+    /// Expires unresolved writes and retries rejected ones. The deadline moves to `again` while the former leader is
+    /// still heard.
     pub(crate) fn on_timeout(
         &mut self,
         (now, again): (Time, Time),
@@ -387,7 +378,7 @@ impl Writes {
         }
     }
 
-    /// Nobody waits for these asks any more. Says which of them were never proposed.
+    /// Drops the writes of these requests. Returns those that were never proposed.
     pub(crate) fn forget(&mut self, asks: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
         let gone = |owner: &Owner| matches!(owner, Owner::Client(id) if asks.contains(id));
         let mut never = BTreeSet::new();

@@ -27,30 +27,30 @@ pub(crate) struct View<'a> {
     pub(crate) leaving: bool,
 }
 
-/// What the planner wants done.
+/// An action that the planner requests.
 #[derive(Debug)]
 pub(crate) enum Step {
     /// Write this to the log of the metadata group: the request is answered when it is applied.
     Change(RequestId, Change),
-    /// Write these there. Nobody waits for them: what is lost is said again.
+    /// Propose these to the metadata group without waiting. The planner repeats lost proposals.
     Announce(Vec<Change>),
-    /// Find places for shards.
+    /// Compute a shard placement.
     Plan(Planning),
     /// Hand the leadership of a group over.
     HandOver(GroupId, NodeId),
     /// Answer a request.
     Respond(RequestId, Response),
-    /// Something people should know.
+    /// Log an event for operators.
     Note(Note),
 }
 
-/// What the planner has under way.
+/// The planner's work in progress.
 #[derive(Debug)]
 pub(crate) struct Planner {
     placement: placement::Placement,
-    /// New keyspaces that wait for members; each is a request in hand.
+    /// Pending requests for keyspaces that wait for members.
     unplaced: Vec<keyspaces::Unplaced>,
-    /// Members that are to leave; each is a request in hand.
+    /// Pending requests to remove members.
     removals: Vec<removal::Removal>,
 }
 
@@ -65,7 +65,7 @@ pub(crate) const DUTIES: [fn(&mut Planner, &View<'_>, &mut Vec<Step>); 6] = [
 ];
 
 impl Planner {
-    /// After `replace_after` of silence the shards of a node are held elsewhere; `None`: never.
+    /// The shards of a node move elsewhere after `replace_after` of silence; `None` disables that.
     pub(crate) const fn new(replace_after: Option<Duration>) -> Self {
         let placement = placement::Placement::new(replace_after);
         Self { placement, unplaced: Vec::new(), removals: Vec::new() }
@@ -78,8 +78,7 @@ impl View<'_> {
         self.host.groups.get(GroupId::METADATA).and_then(|it| it.log.leads_since())
     }
 
-    /// How long a node has been silent, as far as this one can know: it has led the metadata group
-    /// `since` then.
+    /// How long a node has been silent, counted at most from `since`, when this node became the metadata leader.
     fn silence(&self, since: Time, id: NodeId) -> Duration {
         let heard = self.host.connectivity.heard(id).unwrap_or(Time::ZERO).max(since);
         if id == self.host.own.me { Duration::ZERO } else { self.now.since(heard) }

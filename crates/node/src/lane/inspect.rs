@@ -17,37 +17,35 @@ impl Lane {
         Some(self.host.groups.get(group)?.machine().applied())
     }
 
-    /// How far the history of the keyspace `default` is here.
+    /// The local revision of the keyspace `default`.
     #[must_use]
     pub fn revision(&self) -> Revision {
         let state = self.host.groups.get(GroupId::DEFAULT).and_then(|it| it.machine().service());
         state.map_or(Revision::ZERO, State::revision)
     }
 
-    /// How far a group's state is here, and a hash of it: equal on every node
-    /// that applied as much.
+    /// A group's applied index and state hash. The hash is equal on all nodes at that index.
     #[must_use]
     pub fn state_hash(&self, group: GroupId) -> Option<(Index, u64)> {
         let machine = self.host.groups.get(group)?.machine();
         Some((machine.applied(), machine.state_hash()))
     }
 
-    /// The place of the newest checkpoint of a group on this node's disk, and a
-    /// hash of the names of its chunks, which are named by their bytes: the same
-    /// on every node that has a checkpoint of this place.
+    /// The index of a group's newest local checkpoint and a hash of its chunks' content ids. The hash is equal on all
+    /// nodes with a checkpoint at that index.
     #[must_use]
     pub fn checkpoint_hash(&self, group: GroupId) -> Option<(Index, u64)> {
         let contents = &self.host.groups.get(group)?.checkpoints.stored.newest()?.contents;
         Some((contents.index, hash64(&contents.encode())))
     }
 
-    /// Who takes part in a group, as far as this node knows that it is chosen.
+    /// The committed membership of a group, as known to this node.
     #[must_use]
     pub fn members(&self, group: GroupId) -> Option<&Members> {
         self.host.groups.get(group).map(|it| it.log.members())
     }
 
-    /// The shards of keyspaces beside `default` that are here.
+    /// The local shards of keyspaces other than `default`.
     pub fn shards_here(&self) -> impl Iterator<Item = GroupId> {
         self.host.groups.range(GroupId::DEFAULT.next()..).map(|(group, _)| group)
     }
@@ -58,19 +56,19 @@ impl Lane {
         self.host.wal.pending_bytes()
     }
 
-    /// How many groups rest here, because nothing happens in them.
+    /// The number of quiescent groups.
     #[must_use]
     pub fn resting(&self) -> usize {
         self.host.groups.resting()
     }
 
-    /// What a group speaks, if it is here.
+    /// The consensus protocol of a local group.
     #[must_use]
     pub fn protocol(&self, group: GroupId) -> Option<ProtocolKind> {
         self.host.groups.get(group).map(|it| it.log.protocol().kind())
     }
 
-    /// How a group's protocol is here.
+    /// The protocol status of a local group.
     #[must_use]
     pub fn protocol_status(&self, group: GroupId) -> Option<Status> {
         self.host.groups.get(group).map(|it| it.log.protocol().status())
@@ -82,21 +80,19 @@ impl Lane {
         self.host.groups.get(group).is_some_and(|it| it.log.leads())
     }
 
-    /// Whether a group has applied here all that an earlier life of this node may
-    /// have told of it.
+    /// Whether a group has applied everything that this node may have served before its restart.
     #[must_use]
     pub fn remembers(&self, group: GroupId) -> bool {
         self.host.groups.get(group).is_some_and(|it| it.reads.has_recovered())
     }
 
-    /// The life of a node's disk that the directory has, as far as it was applied here.
+    /// A node's incarnation, according to the local metadata.
     #[must_use]
     pub fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.host.groups.get(GroupId::METADATA)?.machine().incarnation(node)
     }
 
-    /// What stands at an index of a group's log, if it was applied here and is
-    /// still in the log.
+    /// The entry at `index`, if it is applied and still in the log.
     #[must_use]
     pub fn entry(&self, group: GroupId, index: Index) -> Option<&Entry> {
         let replica = self.host.groups.get(group)?;

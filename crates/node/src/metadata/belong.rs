@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: joins, promotions, departures and new addresses.
+//! Applies membership changes: joins, promotions, removals and new addresses.
 
 use super::Metadata;
 use crate::response::{Member, MemberError};
@@ -35,7 +35,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// What older versions did when a member was removed.
+    /// Removes a member with the semantics of older versions.
     pub(super) fn leave(&mut self, index: Index, node: NodeId) -> Result<(), MemberError> {
         self.may_leave(node)?;
         self.keyspaces.on_left(index, node);
@@ -43,8 +43,8 @@ impl Metadata {
         Ok(())
     }
 
-    /// A member goes, and leaves no shard with fewer copies unless it is dead. What others plan while it
-    /// gives up its shards may give it another one: that is seen here and nowhere else.
+    /// Removes a member, which must hold no shards unless it is dead. A concurrent plan may assign it a shard while
+    /// it drains, and only this check can detect that.
     pub(super) fn remove(
         &mut self,
         index: Index,
@@ -79,7 +79,7 @@ impl Metadata {
             self.gone.insert(node, member.peer_urls);
         }
         if self.gone.len() > GONE_MAX {
-            // Groups have yet to hear that this one left, and those whom shards still know.
+            // Avoid evicting this node or one that still holds shards: groups have yet to act on their removal.
             let others = self.gone.keys().filter(|other| **other != node);
             let old = others.min_by_key(|other| self.keyspaces.know(**other)).copied();
             old.map(|old| self.gone.remove(&old));
@@ -100,7 +100,7 @@ impl Metadata {
         self.members.values().filter(|member| !member.learner).count()
     }
 
-    /// Whether nobody else is reached there.
+    /// Checks that no other member uses these URLs.
     fn free(&self, node: NodeId, peer_urls: &[String]) -> Result<(), MemberError> {
         let others = self.members.values().filter(|member| member.id != node);
         let taken = { others }.any(|it| it.peer_urls.iter().any(|url| peer_urls.contains(url)));

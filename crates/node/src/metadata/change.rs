@@ -1,4 +1,4 @@
-//! What changes the directory, to the byte.
+//! Defines and encodes the commands of the metadata group.
 
 use super::keyspaces::{put_keyspace, take_keyspace};
 use super::words::{
@@ -45,104 +45,101 @@ const KIND_CLEARED: u8 = 20;
 const KIND_USERS: u8 = 21;
 const KIND_CHECKED: u8 = 22;
 
-/// A change of the directory.
+/// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     /// The first entry of every cluster: the record it was started from.
     Bootstrap(Bootstrap),
-    /// A member says where clients reach it.
+    /// Publishes a member's client URLs.
     Publish {
         /// Which member.
         node: NodeId,
         /// Where clients reach it.
         client_urls: Vec<String>,
     },
-    /// A member says which life its disk has: from now on a node with its id and
-    /// another disk is known to have lost this one.
+    /// Registers a member's incarnation. A node with the same id and another incarnation has lost its disk.
     Incarnation {
         /// Which member.
         node: NodeId,
-        /// The life.
+        /// The incarnation of its disk.
         incarnation: Incarnation,
     },
-    /// Somebody comes, under an id that nobody has had.
+    /// Adds a member under an unused id.
     Join(Member),
-    /// A learner is to have a vote.
+    /// Promotes a learner to a voter.
     Promote(NodeId),
-    /// A member goes for good, and so do copies that were to go for those that it was to get. Older
-    /// versions wrote it; what it did is what it does.
+    /// Removes a member, and also the replicas that it was about to replace. Only older versions write this; its
+    /// semantics must not change.
     Leave(NodeId),
-    /// A member goes for good.
+    /// Removes a member permanently.
     Remove {
         /// Which member.
         node: NodeId,
-        /// It goes whatever it holds. Otherwise it stays if it holds shards.
+        /// Remove it even if it holds shards.
         dead: bool,
     },
-    /// A member is reached elsewhere.
+    /// Changes a member's peer URLs.
     Move {
         /// Which member.
         node: NodeId,
         /// Where other nodes reach it.
         peer_urls: Vec<String>,
     },
-    /// A member says what it is called: whoever let it in did not know.
+    /// Publishes a member's name, which is unknown when it is added.
     Name {
         /// Which member.
         node: NodeId,
         /// Its name.
         name: String,
     },
-    /// A keyspace is made, with shards that are there; its groups get their numbers when
-    /// this is applied.
+    /// Creates a keyspace with placed shards. Group ids are assigned when this is applied.
     CreateKeyspace(Keyspace),
-    /// A keyspace is deleted, and there can be another one of its name at once. Older versions wrote it;
-    /// what it did is what it does.
+    /// Deletes a keyspace and frees its name at once. Only older versions write this; its semantics must not change.
     RemoveKeyspace(KeyspaceId),
-    /// A keyspace is deleted, with everything in it. Its name is free once its nodes have heard so.
+    /// Deletes a keyspace and its data. The name is free once its nodes have confirmed the deletion.
     DeleteKeyspace(KeyspaceId),
-    /// A node has nothing left of the keyspaces that were deleted up to an entry.
+    /// Confirms that a node has removed all keyspaces deleted up to an index.
     Cleared {
         /// Which node.
         node: NodeId,
         /// The entry.
         until: Index,
     },
-    /// A shard is to be held by other nodes, or led by another one.
+    /// Assigns a shard to other nodes or to another leader.
     Assign {
         /// The group of the shard.
         group: GroupId,
-        /// Who is to hold it, ascending.
+        /// The target nodes, ascending.
         nodes: Vec<NodeId>,
-        /// Who is to lead it.
+        /// The preferred leader.
         leader: NodeId,
     },
-    /// The group of a shard is as it is to be.
+    /// Confirms that a shard's group has reached its assigned membership.
     Settled {
         /// The group.
         group: GroupId,
-        /// The entry of the directory that said how.
+        /// The index of the assignment.
         assigned: Index,
     },
-    /// A node is to hold no shards, or may again.
+    /// Starts or stops draining a node.
     Drain {
         /// Which node.
         node: NodeId,
-        /// It is to hold none.
+        /// Whether the node is drained.
         on: bool,
     },
-    /// So many nodes are to hold each shard of a keyspace.
+    /// Sets the replication factor of a keyspace.
     Replicate {
         /// The keyspace.
         keyspace: KeyspaceId,
         /// How many.
         replicas: usize,
     },
-    /// Somebody wants a shard to be held by these nodes.
+    /// Moves a shard at an operator's request.
     Place {
         /// The group of the shard.
         group: GroupId,
-        /// Who is to hold it, ascending.
+        /// The target nodes, ascending.
         nodes: Vec<NodeId>,
     },
     /// Users or roles change.
@@ -150,7 +147,7 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    /// Whether it changes who belongs to the cluster, or who votes.
+    /// Whether it changes the set of members or voters.
     pub(crate) const fn is_of_members(&self) -> bool {
         matches!(self, Self::Join(_) | Self::Promote(_) | Self::Leave(_) | Self::Remove { .. })
     }
@@ -208,7 +205,7 @@ impl Change {
         bytes.into()
     }
 
-    /// The bytes of what changes keyspaces.
+    /// Encodes the keyspace commands.
     fn put_of_keyspaces(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::CreateKeyspace(keyspace) => {
@@ -254,7 +251,7 @@ impl Change {
                 bytes.put_u64(group.0);
                 put_nodes(bytes, nodes);
             }
-            // Everything else has its bytes already.
+            // `encode` handles the other variants.
             _ => {}
         }
     }
@@ -264,8 +261,7 @@ impl Change {
         Self::decode_checked(body).map(|(_, change)| change)
     }
 
-    /// The same with the revision of the users by which the rights to it were checked; a node's own changes need
-    /// none.
+    /// Decodes a change and the auth revision at which it was authorized. A node's own changes need none.
     pub(crate) fn decode_checked(body: &Bytes) -> Result<(u64, Self), CodecError> {
         let mut reader = Reader::new(body.clone());
         if reader.u8()? != VERSION || reader.u8()? != KIND_CHECKED {
@@ -274,7 +270,7 @@ impl Change {
         Ok((reader.varint()?, Self::take(&reader.rest())?))
     }
 
-    /// As an entry of the log. As long as there are no users, it looks as it always did.
+    /// Encodes the change with its auth revision. Revision 0 (no users yet) keeps the original format.
     pub(crate) fn encode_checked(&self, revision: u64) -> Bytes {
         if revision == 0 {
             return self.encode();
@@ -385,7 +381,7 @@ fn put_quorums(bytes: &mut Vec<u8>, voters: &Voters) {
     voters.votes().iter().for_each(|(_, weight)| bytes.put_u32(*weight));
 }
 
-/// What these voters weigh, and how much is enough.
+/// Decodes the voters' weights and the quorum thresholds.
 fn take_quorums(reader: &mut Reader, voters: &Voters) -> Result<Voters, CodecError> {
     let (claim, commit) = (reader.u32()?, reader.u32()?);
     let votes: Result<_, _> = voters.ids().map(|id| Ok((id, reader.u32()?))).collect();

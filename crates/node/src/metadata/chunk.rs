@@ -1,4 +1,4 @@
-//! The one chunk that a checkpoint of the directory is.
+//! Encodes the metadata checkpoint, which is a single chunk.
 
 use super::words::{put_member, put_strings, take_list, take_member, take_strings};
 use super::{Keyspaces, Metadata};
@@ -12,15 +12,15 @@ use base::limits::{GONE_MAX, LEARNERS_MAX, VOTERS_MAX};
 use base::{Incarnation, Index, NodeId};
 use bytes::Bytes;
 
-/// The version of the chunk that a checkpoint of the directory is.
+/// The base format.
 const CHUNK_VERSION: u8 = 1;
-/// The same where somebody came or went: who has no vote, and who was there.
+/// Adds learners and removed members.
 const CHUNK_VERSION_CHANGED: u8 = 2;
-/// The same where there is or was a keyspace beside `default`.
+/// Adds keyspaces other than `default`.
 const CHUNK_VERSION_KEYSPACES: u8 = 3;
-/// The same where a keyspace was deleted whose name is not free yet.
+/// Adds tombstones of deleted keyspaces.
 const CHUNK_VERSION_TOMBSTONES: u8 = 4;
-/// The same where there is or was a user or a role.
+/// Adds users and roles.
 const CHUNK_VERSION_USERS: u8 = 5;
 
 impl Metadata {
@@ -71,7 +71,7 @@ impl Metadata {
         Ok(Self { members, incarnations, gone, keyspaces, users, changed: applied, applied })
     }
 
-    /// The least version that can say all that there is to say.
+    /// The oldest format version that can represent this state.
     fn version(&self) -> u8 {
         if !self.users.is_untouched() {
             CHUNK_VERSION_USERS

@@ -1,4 +1,4 @@
-//! The keyspaces beside `default`, as the directory knows them.
+//! Stores the keyspaces other than `default` and the placement of their shards.
 
 mod refound;
 
@@ -12,19 +12,18 @@ use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
 use base::{GroupId, Index, KeyspaceId, NodeId};
 use consensus::kind::ProtocolKind;
 
-/// The first number of a group that is no keyspace's of the beginning.
+/// The first group id after the built-in groups.
 const FIRST_GROUP: GroupId = GroupId(GroupId::DEFAULT.0 + 1);
 
 /// All keyspaces that were made.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Keyspaces {
     pub(super) all: BTreeMap<KeyspaceId, Keyspace>,
-    /// The number of the next group. Numbers are never used twice, so what somebody has left of
-    /// an old group is taken for no new one.
+    /// The next group id. Ids are never reused, so leftovers of an old group cannot be mistaken for a new one.
     next: GroupId,
-    /// Where each shard stands: in which keyspace, and at which place of it.
+    /// The keyspace and shard number of each group.
     places: BTreeMap<GroupId, (KeyspaceId, usize)>,
-    /// Who is to hold no shards.
+    /// The nodes that must hold no shards.
     pub(super) drained: BTreeSet<NodeId>,
     /// Deleted keyspaces whose names are not free yet.
     pub(super) tombstones: Tombstones,
@@ -38,17 +37,16 @@ impl Default for Keyspaces {
 }
 
 impl Keyspaces {
-    /// Whether there never was any, and no node is drained.
+    /// Whether no keyspace was ever created and no node is drained.
     pub(super) fn is_untouched(&self) -> bool {
         self.next == FIRST_GROUP && self.drained.is_empty()
     }
 
-    /// Whether a node is to hold no shards.
     pub(crate) fn is_drained(&self, node: NodeId) -> bool {
         self.drained.contains(&node)
     }
 
-    /// The nodes that are to hold no shards, ascending.
+    /// The drained nodes, ascending.
     pub(crate) fn drained(&self) -> impl Iterator<Item = NodeId> {
         self.drained.iter().copied()
     }
@@ -63,7 +61,6 @@ impl Keyspaces {
         id != KeyspaceId::DEFAULT && !self.all.contains_key(&id)
     }
 
-    /// The one with this id.
     pub(crate) fn get(&self, id: KeyspaceId) -> Option<&Keyspace> {
         self.all.get(&id)
     }
@@ -84,12 +81,12 @@ impl Keyspaces {
         self.places.get(&group).and_then(|(keyspace, _)| self.all.get(keyspace))
     }
 
-    /// Whether this group was one, and is none any more.
+    /// Whether this group was deleted.
     pub(crate) fn is_gone(&self, group: GroupId) -> bool {
         (FIRST_GROUP..self.next).contains(&group) && self.shard(group).is_none()
     }
 
-    /// How many more shards there is room for.
+    /// How many more shards can be created.
     pub(crate) fn room(&self) -> usize {
         GROUPS_MAX.saturating_sub(self.places.len())
     }
@@ -107,13 +104,12 @@ impl Keyspaces {
         holder.map_or(Ok(id), |node| Err(KeyspaceError::Deleted(node)))
     }
 
-    /// The newest deletion of a keyspace of which the directory waits to hear that this node has carried
-    /// it out.
+    /// The newest keyspace deletion that `node` has yet to confirm.
     pub(crate) fn deletion_to_confirm(&self, node: NodeId) -> Option<Index> {
         self.tombstones.newest_of(node)
     }
 
-    /// Makes one; whoever planned it did not know the numbers of its groups.
+    /// Creates a keyspace and assigns its group ids.
     pub(super) fn create(
         &mut self,
         index: Index,
@@ -143,7 +139,7 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// A shard is to be held by these from now on, and led by one of them. Its group follows.
+    /// Sets a shard's nodes and preferred leader. Its group then changes its membership to match.
     pub(super) fn assign(
         &mut self,
         index: Index,
@@ -161,7 +157,7 @@ impl Keyspaces {
         }
     }
 
-    /// So many nodes are to hold each shard of a keyspace. Whoever plans sees to it.
+    /// Sets the replication factor. The planner then adds or removes replicas.
     pub(super) fn replicate(
         &mut self,
         id: KeyspaceId,
@@ -171,7 +167,7 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// Somebody wants a shard to be held by these, who may. Its leader stays, if it can.
+    /// Moves a shard to `nodes`, which must be eligible. Keeps the leader if possible.
     pub(super) fn place(
         &mut self,
         index: Index,
@@ -193,8 +189,8 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// The group of a shard is as the entry at `assigned` wanted it. A word that was long on its
-    /// way, and is about an older one, changes nothing: whoever held the shard then may be needed.
+    /// Completes the move assigned at index `assigned`. A delayed report about an older assignment is ignored,
+    /// because the holders that it would drop may be needed.
     pub(super) fn on_settled(&mut self, index: Index, group: GroupId, assigned: Index) {
         if let Some(shard) = self.shard_mut(group)
             && base::mutant!(SettledByOldWord, shard.assigned == assigned, true)
@@ -210,7 +206,6 @@ impl Keyspaces {
         self.all.get_mut(keyspace)?.shards.get_mut(*at)
     }
 
-    /// A node is to hold none, or may again.
     pub(super) fn drain(&mut self, node: NodeId, on: bool) {
         if on {
             self.drained.insert(node);
@@ -219,19 +214,19 @@ impl Keyspaces {
         }
     }
 
-    /// How many nodes every shard needs at the most.
+    /// The largest replication factor.
     pub(super) fn replicas(&self) -> usize {
         self.all.values().map(|keyspace| keyspace.replicas).max().unwrap_or_default()
     }
 
-    /// Deletes one. There can be no other of its name before its nodes have heard so.
+    /// Deletes a keyspace and reserves its name until its nodes have confirmed.
     pub(super) fn delete(&mut self, index: Index, id: KeyspaceId) -> Result<(), KeyspaceError> {
         let gone = self.remove(id)?;
         self.tombstones.add(index, &gone);
         Ok(())
     }
 
-    /// Takes one out.
+    /// Removes a keyspace without leaving a tombstone.
     pub(super) fn remove(&mut self, id: KeyspaceId) -> Result<Keyspace, KeyspaceError> {
         if id == KeyspaceId::DEFAULT {
             return Err(KeyspaceError::Default);
@@ -243,7 +238,7 @@ impl Keyspaces {
         Ok(gone)
     }
 
-    /// One node is all that is left.
+    /// Assigns all shards to the only surviving node.
     pub(super) fn rescue(&mut self, index: Index, node: NodeId) {
         self.drained.clear();
         self.tombstones = Tombstones::default();
@@ -311,14 +306,14 @@ fn places(keyspace: &Keyspace) -> impl Iterator<Item = (GroupId, (KeyspaceId, us
 }
 
 impl Shard {
-    /// A shard that the directory does not know yet.
+    /// A shard that is not in the metadata yet.
     pub(crate) fn new(nodes: Vec<NodeId>, leader: NodeId) -> Self {
         let (group, made, assigned, settled) = Default::default();
         let (founders, holders) = (nodes.clone(), Vec::new());
         Self { group, nodes, made, founders, holders, assigned, settled, leader, moving: false }
     }
 
-    /// Whoever is to hold it and does not takes part from `index` on.
+    /// Adds the newly assigned nodes as holders since `index`.
     fn hold(&mut self, index: Index) {
         let Self { nodes, holders, .. } = self;
         let new = nodes.iter().filter(|node| holders.iter().all(|it| it.node != **node));
@@ -326,8 +321,8 @@ impl Shard {
         holders.extend(new);
     }
 
-    /// Whether those who are there are a majority of all who may take part, and of those who were there
-    /// before the present move: who is new may have nothing yet.
+    /// Whether the reachable nodes are a majority both of all holders and of those from before the current move. New
+    /// holders may have no data yet.
     pub(crate) fn has_majority(&self, is_there: impl Fn(NodeId) -> bool) -> bool {
         let of = |holders: Vec<&Holder>| {
             2 * holders.iter().filter(|holder| is_there(holder.node)).count() > holders.len()
@@ -336,7 +331,7 @@ impl Shard {
         of(self.holders.iter().collect()) && of(old.collect())
     }
 
-    /// Since when a node takes part, if it may.
+    /// The index at which a node became a holder.
     pub(crate) fn since(&self, node: NodeId) -> Option<Index> {
         self.holders.iter().find(|holder| holder.node == node).map(|holder| holder.since)
     }
@@ -345,7 +340,7 @@ impl Shard {
 /// One byte holds the numbers of the protocol and, above these bits, of the service.
 const SERVICE_SHIFT: u32 = 4;
 
-/// A keyspace without what the directory adds: groups and founders.
+/// Encodes a keyspace without the fields set at creation, such as groups and founders.
 pub(super) fn put_keyspace(bytes: &mut Vec<u8>, keyspace: &Keyspace) {
     bytes.put_bytes(keyspace.name.as_bytes());
     bytes.put_u8(keyspace.partition.delimiter);
@@ -410,7 +405,7 @@ pub(super) mod tests {
         assign(&mut all, 6, &[1, 2, 4]);
         all.on_settled(Index(7), GROUP, Index(6));
         assign(&mut all, 8, &[1, 2, 3]);
-        // It was said of the same nodes once. Now the third begins anew, and the fourth is needed.
+        // A stale report about the same set of nodes. Node 3 now starts empty, and node 4 is needed.
         all.on_settled(Index(9), GROUP, Index(5));
         let shard = all.shard(GROUP).unwrap();
         assert!(shard.moving && shard.since(NodeId(4)) == Some(Index(6)));

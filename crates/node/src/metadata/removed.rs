@@ -1,4 +1,4 @@
-//! What becomes of the shards of a node that is removed.
+//! Updates shard placement when a node is removed.
 
 use super::Keyspaces;
 use crate::keyspace::{Holder, Shard};
@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use base::{Index, NodeId};
 
 impl Keyspaces {
-    /// Whether a shard would be nowhere without this node: who is no member may be dead.
+    /// Whether `node` has the last replica of a shard. Non-members do not count, because they may be dead.
     pub(super) fn need(&self, node: NodeId, is_member: impl Fn(NodeId) -> bool) -> bool {
         self.shards().any(|shard| {
             let whole = shard.holders.iter().filter(|holder| holder.since <= shard.settled);
@@ -20,7 +20,7 @@ impl Keyspaces {
         self.shards().any(|shard| shard.since(node).is_some())
     }
 
-    /// A node is to hold nothing any more.
+    /// Unassigns all shards from a node.
     pub(super) fn on_left(&mut self, index: Index, node: NodeId) {
         self.drained.remove(&node);
         self.tombstones.on_cleared(node, Index(u64::MAX));
@@ -35,8 +35,8 @@ impl Keyspaces {
         }
     }
 
-    /// A node was removed. Where it was to take the place of another one, that one stays: it is the copy
-    /// that there is.
+    /// Unassigns a removed node. Where it was about to replace another holder, that holder stays, because it has the
+    /// data.
     pub(super) fn on_removed(
         &mut self,
         index: Index,

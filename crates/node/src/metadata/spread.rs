@@ -1,4 +1,4 @@
-//! What the directory is asked about keyspaces: it looks at the members before they change.
+//! Validates keyspace changes against the membership and applies them.
 
 use super::{Change, Metadata};
 use crate::keyspace::KeyspaceError;
@@ -7,7 +7,7 @@ use base::{Index, NodeId};
 use cluster::plan::PlanError;
 
 impl Metadata {
-    /// The same of what is about keyspaces. Whoever asked for it hears what came of it.
+    /// Applies a keyspace change. Returns the response if the change has one.
     pub(super) fn apply_to_keyspaces(&mut self, index: Index, change: Change) -> Option<Response> {
         match change {
             Change::CreateKeyspace(keyspace) => {
@@ -64,12 +64,12 @@ impl Metadata {
                 self.keyspaces.tombstones.on_cleared(node, until);
                 None
             }
-            // The rest is about members, and was applied.
+            // `apply` handles the other variants.
             _ => None,
         }
     }
 
-    /// Those who stay must be enough to hold everything.
+    /// Fails if the remaining nodes would be too few to hold all replicas.
     fn drain(&mut self, node: NodeId, on: bool) -> Result<(), KeyspaceError> {
         let votes = self.members.get(&node).is_some_and(|member| !member.learner);
         if !votes || on && !self.can_drain(node) {
@@ -85,7 +85,7 @@ impl Metadata {
         staying >= self.keyspaces.replicas()
     }
 
-    /// Those who may hold shards.
+    /// The members that may hold shards.
     fn holders(&self) -> impl Iterator<Item = &Member> {
         let holds = |it: &&Member| it.may_hold() && !self.keyspaces.is_drained(it.id);
         self.members.values().filter(holds)

@@ -1,9 +1,8 @@
-//! Deleted keyspaces for which nodes may still answer.
+//! Reserves the names of deleted keyspaces that some nodes may still serve.
 //!
-//! A node that has not heard of a deletion serves the shards that it holds, as long as enough other
-//! holders have not heard of it either. If there were a new keyspace of the same name by then, clients of
-//! that node would read what was deleted, and lose what they write. So each node says when its
-//! replicas are gone for good, and a name is free again when no majority of any shard is left.
+//! A quorum of holders that have not applied a deletion keeps serving the shard. If the name were reused by then,
+//! their clients would read deleted data and lose their writes. So each node confirms when its replicas are
+//! permanently removed, and the name is freed when no shard has a majority left.
 
 use super::words::{put_nodes, take_list, take_nodes_of};
 use crate::keyspace::{Keyspace, Shard};
@@ -13,10 +12,10 @@ use base::codec::{CodecError, Reader, Writer};
 use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
 use base::{Index, KeyspaceId, NodeId};
 
-/// Holders of one shard: a move may be changed before it is over.
+/// The limit on holders of one shard. They accumulate if a move is reassigned before it completes.
 pub(super) const HOLDERS_MAX: usize = 64;
 
-/// What is left of the deleted keyspaces whose names are not free yet.
+/// The deleted keyspaces whose names are still reserved.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Tombstones(BTreeMap<KeyspaceId, Tombstone>);
 
@@ -25,14 +24,14 @@ pub(super) struct Tombstones(BTreeMap<KeyspaceId, Tombstone>);
 struct Tombstone {
     /// The entry that deleted it.
     deleted: Index,
-    /// Who may still have its shards. Most shards of a keyspace have the same few sets of holders.
+    /// The distinct holder sets that may still have a shard. Most shards share the same few sets.
     left: Vec<Left>,
 }
 
 /// Nodes that held a shard together and may still have it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Left {
-    /// How many of them could still serve it.
+    /// How many of them are needed to serve it.
     quorum: u64,
     /// Ascending.
     nodes: Vec<NodeId>,
@@ -42,7 +41,7 @@ impl Left {
     fn of(shard: &Shard) -> Self {
         let mut nodes: Vec<NodeId> = shard.holders.iter().map(|holder| holder.node).collect();
         nodes.sort_unstable();
-        // While a shard moves, nobody here knows which of them its group counts.
+        // During a move, the metadata does not know which holders are voters.
         let quorum = if shard.moving { 1 } else { nodes.len() as u64 / 2 + 1 };
         Self { quorum, nodes }
     }
@@ -69,13 +68,13 @@ impl Tombstones {
         self.0.get(&id)?.left.first()?.nodes.first().copied()
     }
 
-    /// The newest deletion of which this node has not said that it has carried it out.
+    /// The newest deletion that `node` has not confirmed.
     pub(super) fn newest_of(&self, node: NodeId) -> Option<Index> {
         let held = |it: &&Tombstone| it.left.iter().any(|left| left.nodes.contains(&node));
         self.0.values().filter(held).map(|it| it.deleted).max()
     }
 
-    /// A node has nothing left of the keyspaces that were deleted up to this entry.
+    /// Records that `node` has removed all keyspaces deleted up to `until`.
     pub(super) fn on_cleared(&mut self, node: NodeId, until: Index) {
         self.0.retain(|_, it| {
             if it.deleted <= until {

@@ -1,4 +1,4 @@
-//! What entries of the directory and its checkpoint are made of, to the byte.
+//! Encoding helpers shared by metadata entries and checkpoints.
 
 use crate::response::Member;
 use alloc::string::String;
@@ -60,7 +60,6 @@ pub(super) fn take_nodes(reader: &mut Reader) -> Result<Vec<NodeId>, CodecError>
     take_nodes_of(reader, VOTERS_MAX)
 }
 
-/// At most so many nodes.
 pub(super) fn take_nodes_of(reader: &mut Reader, most: usize) -> Result<Vec<NodeId>, CodecError> {
     take_list(reader, most, |reader| Ok(NodeId(reader.u64()?)))
 }

@@ -1,4 +1,4 @@
-//! Users, roles and their changes, to the byte (docs/formats.md).
+//! Encodes users, roles and their changes (docs/formats.md).
 
 use super::{Access, Permission, ROOT, Scope, User, Users, UsersChange};
 use alloc::vec::Vec;
@@ -137,7 +137,7 @@ impl Users {
         }
     }
 
-    /// What is read is a copy: a slice would hold the whole chunk.
+    /// Copies the decoded bytes, because a slice would keep the whole chunk alive.
     pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
         let mut users = Self { enabled: reader.u8()? != 0, ..Self::default() };
         users.revision = reader.varint()?;

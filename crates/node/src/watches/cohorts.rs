@@ -1,5 +1,5 @@
-//! Watches that want the same and stand at the same place, so that history is
-//! read once for all of them; and whose turn it is.
+//! Groups watches with the same filter and revision into cohorts that share history reads, and schedules the cohorts
+//! round-robin.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -9,66 +9,62 @@ use service::request::{Filter, WatchChanges};
 /// Names a cohort; never used twice.
 pub(super) type CohortId = u64;
 
-/// So many revisions behind a page are worth reading it again.
+/// A cached batch is read again once this many newer revisions exist.
 const MUCH_MORE: u64 = 64;
 
-/// What watches want, and from where on.
+/// A filter and the next revision to deliver.
 type Place = (Arc<Filter>, Revision);
 
-/// What a cohort is told.
+/// A batch of events for a cohort.
 #[derive(Clone, Debug)]
 pub(super) struct Page {
     pub(super) changes: WatchChanges,
-    /// Of what its members want.
     pub(super) filter: Arc<Filter>,
-    /// Where they stand then.
+    /// The members' next revision after this batch.
     pub(super) next: Revision,
-    /// More would not fit: whoever reads again finds the same.
+    /// The batch is at its size limit, so reading again would give the same result.
     pub(super) full: bool,
 }
 
-/// One cohort; it has members for as long as it exists.
+/// A cohort, which is never empty.
 #[derive(Debug)]
 struct Cohort {
     filter: Arc<Filter>,
-    /// I72: everything below was told to all members or does not concern them.
+    /// I72: every earlier revision was delivered to all members or does not match the filter.
     next: Revision,
     members: BTreeSet<WatchKey>,
-    /// From `next` on, as some were told already: the others are told the same,
-    /// so that it is made once and all of them stand at one place again.
+    /// The batch from `next` on that some watches already received. The rest get the same one, so it is built once
+    /// and all end up in one cohort again.
     page: Option<Page>,
-    /// There is history for it: its name is in the line.
+    /// It has pending history and is in the queue.
     due: bool,
 }
 
-/// All watches that have room.
+/// All watches that have credit.
 #[derive(Debug, Default)]
 pub(super) struct Cohorts {
     all: BTreeMap<CohortId, Cohort>,
-    /// I111: one cohort a place, and each at its place.
+    /// I111: each cursor has at most one cohort, and each cohort is indexed under its cursor.
     places: BTreeMap<Place, CohortId>,
-    /// Those for which there is no history yet.
+    /// The cohorts that wait for new revisions.
     resting: BTreeSet<(Revision, CohortId)>,
-    /// Those for which there is, in the order of their turns. Who has gone
-    /// meanwhile is left out when its turn comes.
+    /// The cohorts with pending history, in service order. Removed cohorts are skipped lazily.
     line: VecDeque<CohortId>,
     last: CohortId,
 }
 
 impl Cohorts {
-    /// How far a cohort is.
+    /// A cohort's next revision.
     pub(super) fn next(&self, id: CohortId) -> Option<Revision> {
         self.all.get(&id).map(|cohort| cohort.next)
     }
 
-    /// What a cohort wants, and from where on.
     pub(super) fn place(&self, id: CohortId) -> Option<Place> {
         self.all.get(&id).map(|cohort| (Arc::clone(&cohort.filter), cohort.next))
     }
 
-    /// What a cohort is being told, unless there is much more by now: whoever is
-    /// behind would stay behind if each that was first left a short page to the
-    /// others.
+    /// A cohort's cached batch, unless many newer revisions exist. Lagging watches would never catch up if they
+    /// always reused short batches.
     pub(super) fn page(&self, id: CohortId, newest: Revision) -> Option<Page> {
         let cohort = self.all.get(&id)?;
         let page = cohort.page.as_ref()?;
@@ -76,21 +72,21 @@ impl Cohorts {
         (page.full || more < MUCH_MORE).then(|| page.clone())
     }
 
-    /// A cohort is told this until all of it were.
+    /// Caches a batch until all members have received it.
     pub(super) fn keep(&mut self, id: CohortId, page: Page) {
         if let Some(cohort) = self.all.get_mut(&id) {
             cohort.page = Some(page);
         }
     }
 
-    /// The filter as others have it already, so that equal ones are kept once.
+    /// Interns a filter, so that equal ones are stored once.
     pub(super) fn shared(&self, filter: Filter) -> Arc<Filter> {
         let from = (Arc::new(filter), Revision::ZERO);
         let known = self.places.range(&from..).next().map(|((filter, _), _)| filter);
         known.filter(|known| **known == from.0).map_or(from.0, Arc::clone)
     }
 
-    /// Adds a watch to the cohort of a place; says which one that is.
+    /// Adds a watch to the cohort at a cursor and returns that cohort.
     pub(super) fn join(&mut self, place: Place, key: WatchKey, newest: Revision) -> CohortId {
         let id = match self.places.get(&place) {
             Some(id) => *id,
@@ -117,7 +113,7 @@ impl Cohorts {
         id
     }
 
-    /// Puts a cohort that is not in the line into it, or to rest.
+    /// Queues an unqueued cohort if it has pending history, and parks it otherwise.
     fn settle(&mut self, id: CohortId, newest: Revision) {
         let Some(cohort) = self.all.get_mut(&id) else { return };
         cohort.due = cohort.next <= newest;
@@ -151,7 +147,7 @@ impl Cohorts {
         }
     }
 
-    /// There is history up to here.
+    /// Queues the cohorts that have pending history up to `newest`.
     pub(super) fn wake(&mut self, newest: Revision) {
         while let Some((next, id)) = self.resting.first().copied().filter(|it| it.0 <= newest) {
             self.resting.remove(&(next, id));
@@ -159,12 +155,12 @@ impl Cohorts {
         }
     }
 
-    /// Whether there is history for somebody.
+    /// Whether any cohort is queued.
     pub(super) fn any_due(&self) -> bool {
         !self.line.is_empty()
     }
 
-    /// Whose turn it is. It must be told, moved or put back.
+    /// Dequeues the next cohort. The caller must notify it, advance it or put it back.
     pub(super) fn turn(&mut self) -> Option<CohortId> {
         loop {
             let id = self.line.pop_front()?;
@@ -175,14 +171,13 @@ impl Cohorts {
         }
     }
 
-    /// The rest of a cohort, whose turn was too short, goes to the end of the line.
+    /// Queues the remaining members of a partly served cohort again.
     pub(super) fn put_back(&mut self, id: CohortId, newest: Revision) {
         self.settle(id, newest);
     }
 
-    /// A whole cohort, whose turn it is, wants nothing below `next`. Says which
-    /// watches have another cohort by that, and which: the smaller of two that
-    /// meet goes over to the larger.
+    /// Advances a dequeued cohort to `next`. If another cohort is there, the smaller merges into the larger; returns
+    /// the moved watches and their new cohort.
     pub(super) fn advance(
         &mut self,
         id: CohortId,

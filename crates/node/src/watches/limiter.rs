@@ -1,42 +1,37 @@
-//! How much of a lane's time watches may take: so much that writers do not feel it. Work is paid
-//! from an account that fills slowly, and what an idle node has saved lets many watches hear of one
-//! write at once.
+//! A token bucket that limits the lane time spent on watches, so that they do not slow down writes. The burst
+//! allowance lets an idle node notify many watches of one write at once.
 
 use base::Time;
 
-/// What one turn does for watches, at most: so many are told something, or as
-/// much history is read as is about as much work. A write that comes meanwhile
-/// waits for no more than that.
+/// The work limit per turn, which bounds the delay for a write. One unit is a notification or an equally expensive
+/// history read.
 const WORK_PER_TURN: usize = 256;
 
-/// What the account gets: a piece of work this often. It takes about a tenth of it.
+/// The refill interval for one work unit. A unit takes about a tenth of this time.
 const NANOS_PER_WORK: u64 = 16_000;
 
-/// What can be saved.
+/// The bucket's capacity in work units.
 const SAVED_MAX: u64 = 16_384;
 
-/// The account.
 #[derive(Debug, Default)]
 pub(super) struct RateLimiter {
-    /// When the account was, or would be, full. Work moves it on.
+    /// When the bucket was or will be full. Work moves this time forward.
     full: Time,
 }
 
 impl RateLimiter {
-    /// How much may be done in this turn. Less than a turn's work is not begun:
-    /// it would cost a wake-up all the same.
+    /// The budget for this turn. It is all or nothing, because a partial turn would still cost a wake-up.
     pub(super) fn room(&self, now: Time) -> usize {
         if now < self.ready() { 0 } else { WORK_PER_TURN }
     }
 
-    /// So much was done.
     pub(super) fn spend(&mut self, now: Time, work: usize) {
         let work = u64::try_from(work).unwrap_or(u64::MAX);
         let nanos = work.saturating_mul(NANOS_PER_WORK);
         self.full = Time(self.full.max(now).0.saturating_add(nanos));
     }
 
-    /// When there is room for a turn's work.
+    /// When the budget for a full turn is available.
     pub(super) const fn ready(&self) -> Time {
         let saved = (SAVED_MAX - WORK_PER_TURN as u64) * NANOS_PER_WORK;
         Time(self.full.0.saturating_sub(saved))

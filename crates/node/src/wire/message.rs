@@ -1,4 +1,4 @@
-//! What nodes tell each other, as messages mean it.
+//! Defines the messages between nodes.
 
 use crate::event::Class;
 use crate::fetch::Offer;
@@ -15,39 +15,39 @@ use consensus::heal::SoFar;
 use consensus::message::ProtocolMessage;
 use service::request::{Answer, Query};
 
-/// One message in a frame: which copies of which group speak, and what is said.
+/// One message in a frame, with the identity of the sending replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GroupMessage {
     /// The group.
     pub(crate) group: GroupId,
     /// The era that the sender's replica is in.
     pub(crate) era: Era,
-    /// The life of the sender's disk.
+    /// The incarnation of the sender's disk.
     pub(crate) incarnation: Incarnation,
-    /// What is said.
+    /// The payload.
     pub(crate) message: PeerMessage,
 }
 
-/// What a message says.
+/// The payload of a message between nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PeerMessage {
     /// A message of the group's protocol.
     ProtocolMessage(ProtocolMessage),
-    /// Please propose this, if you still lead under `ballot`: my client waits for it here.
+    /// Asks the receiver to propose a command if it still leads under `ballot`.
     Forward {
-        /// Names the answer.
+        /// Identifies the response.
         call_id: CallId,
-        /// The leadership it is meant for: under any other it is stale.
+        /// The target ballot. Under any other the message is stale.
         ballot: Ballot,
         /// The encoded command.
         body: Bytes,
     },
-    /// Where the forwarded command stands; `None`: this message did not get it proposed,
-    /// but an earlier one may have.
+    /// Reports the log position of a forwarded command. `None` means that this delivery was not proposed, but an
+    /// earlier one may have been.
     Forwarded {
         /// Which command.
         call_id: CallId,
-        /// Its place in the leader's log.
+        /// Its position in the leader's log.
         place: Option<(Index, Ballot)>,
     },
     /// The forwarded command was not proposed and never will be, however often
@@ -58,101 +58,101 @@ pub(crate) enum PeerMessage {
         /// Why.
         why: NotProposed,
     },
-    /// A query of my client that only the leader can answer.
+    /// A client query that only the leader can answer.
     LeaderQuery {
-        /// Names the answer.
+        /// Identifies the response.
         call_id: CallId,
-        /// The revision of the users by which the client's rights were checked.
+        /// The auth revision at which the client was authorized.
         checked: u64,
-        /// What is asked. Boxed, as all messages are as large as the largest.
+        /// Boxed to keep the enum small.
         query: Box<Query>,
     },
-    /// What the leader answers; `None`: this node does not lead.
+    /// The response to a leader query; `None` if the sender does not lead.
     LeaderAnswer {
         /// Which query.
         call_id: CallId,
         /// The answer.
         answer: Option<Box<Answer>>,
     },
-    /// My log begins behind what you have: take over this checkpoint.
+    /// Offers a checkpoint, because the sender's log no longer has the entries that the receiver needs.
     Offer(Offer),
-    /// Please send me the bytes of this name.
+    /// Requests part of an offered checkpoint.
     Want {
-        /// A chunk of your checkpoint, or the contents of one that you offered.
+        /// The id of a chunk or of the table of contents.
         id: ChunkId,
     },
-    /// Bytes that were wanted.
+    /// A requested part of a checkpoint.
     Part {
-        /// Their name.
+        /// Its content id.
         id: ChunkId,
         /// The bytes.
         plain: Bytes,
     },
-    /// What was wanted is not here any more.
+    /// The requested part no longer exists.
     Gone {
-        /// Its name.
+        /// Its content id.
         id: ChunkId,
     },
-    /// My disk has the life of this message: have you known me with another?
+    /// Asks whether the receiver knows the sender under an incarnation other than this message's.
     WhoAmI,
-    /// What is known of you.
+    /// The response to an incarnation query.
     YouAre {
-        /// The life that was asked about.
+        /// The incarnation in the query.
         asked: Incarnation,
-        /// The life that is known, if any.
+        /// The incarnation that the sender knows, if any.
         known: Option<Incarnation>,
     },
-    /// A tick: whether I hear you, and what the triggers of my groups tell yours.
+    /// The node heartbeat, which also carries the state of the groups' election coordinators.
     Heartbeat {
         /// Whether the receiver was heard lately.
         hears: bool,
-        /// What is wrong with my disk. Only who is heard is told.
+        /// The sender's disk health. Only transmitted if `hears` is set.
         disk: Disk,
-        /// Each group that does not rest, and its heartbeat.
+        /// The heartbeats of the groups that are not quiescent.
         groups: Vec<GroupHeartbeat>,
     },
-    /// With each heartbeat: when I speak, and when you did.
+    /// Timestamps for measuring round trips, sent with each heartbeat.
     Stamp(Stamp),
-    /// My log lost something, and I am not whole yet: how far are you?
+    /// Asks for the receiver's log position, while the sender repairs its log.
     HowFar {
-        /// Names the answer.
+        /// Identifies the response.
         ctx: u64,
     },
-    /// How far the sender is.
+    /// The sender's log position.
     SoFar(SoFar),
-    /// You may not know this member: me, or who leads.
+    /// Announces a member that the receiver may not know: the sender or the leader.
     Here {
         /// The member.
         node: NodeId,
         /// Where it is reached.
         urls: Vec<String>,
     },
-    /// Somebody says that I am no member any more: is that so?
+    /// Asks the receiver to confirm a notice that the sender was removed.
     VerifyRemoval {
         /// The answer repeats it.
         nonce: u64,
     },
-    /// What I answered over this connection may be lost: ask again for what you still wait for.
+    /// Responses on this connection may be lost, so the receiver should repeat its pending requests.
     Lost {
-        /// Which connection. With the urgent one such a message may have been lost too, so
-        /// then it is about all of them.
+        /// The connection. `Urgent` stands for all classes, because it may have lost such a notice too.
         class: Class,
     },
-    /// You are no member any more.
+    /// Notifies the receiver that it was removed from the cluster.
     RemovalNotice {
-        /// What the receiver has asked with; 0 if it has not.
+        /// The nonce of the receiver's query; 0 if unsolicited.
         nonce: u64,
     },
-    /// My client asks for something of a shard that you hold and I do not.
+    /// Forwards a client request for a shard that the receiver holds and the sender does not.
     RemoteRequest {
-        /// Names the answer.
+        /// Identifies the response.
         call_id: CallId,
-        /// The process that was asked first: if the receiver is a later one, nobody knows what that did.
+        /// The process that the request was first sent to. If the receiver has restarted since, the outcome is
+        /// unknown.
         process: u64,
-        /// What is asked.
+        /// The encoded request.
         body: Bytes,
     },
-    /// What came of a remote request.
+    /// The response to a remote request.
     RemoteAnswer {
         /// Which one.
         call_id: CallId,
@@ -161,12 +161,12 @@ pub(crate) enum PeerMessage {
     },
 }
 
-/// Names a forwarded command: unique over all lives of the node that forwards.
+/// Identifies a forwarded command, uniquely across restarts of the forwarding node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct CallId {
     /// Drawn at random when the process started.
     pub(crate) process: u64,
-    /// Counts the commands of that life from 1.
+    /// Counts the commands of that process from 1.
     pub(crate) number: u64,
 }
 
@@ -176,15 +176,15 @@ pub(crate) struct CallId {
 pub(crate) enum NotProposed {
     /// This node does not lead any more, or is about to hand over: ask the next leader.
     NotLeader = 1,
-    /// The leader has too much in hand.
+    /// The leader is overloaded.
     Busy = 2,
-    /// The disk of the leader has no room.
+    /// The leader's disk is full.
     NoSpace = 3,
     /// The leader does not know such a command.
     NotUnderstood = 4,
-    /// Too few of the members that would be left are there.
+    /// Too few of the remaining members are reachable.
     AtRisk = 5,
-    /// The learner that is to have a vote does not have the log yet.
+    /// The learner to promote has not caught up.
     LearnerBehind = 6,
     /// Members of this cluster cannot change.
     Fixed = 7,

@@ -1,4 +1,4 @@
-//! New keyspaces: their shards get places as soon as there are members to hold them.
+//! Places the shards of new keyspaces as soon as enough members can hold them.
 
 use super::{Planner, Step, View};
 use crate::event::Response;
@@ -13,7 +13,7 @@ use cluster::place::Placed;
 use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
 
-/// A keyspace that somebody wants, and whose shards have no places yet.
+/// A requested keyspace whose shards are not placed yet.
 #[derive(Debug)]
 pub(super) struct Unplaced {
     id: RequestId,
@@ -23,7 +23,6 @@ pub(super) struct Unplaced {
 }
 
 impl Planner {
-    /// Somebody wants a keyspace.
     pub(crate) fn create_keyspace(
         &mut self,
         view: &View<'_>,
@@ -33,7 +32,7 @@ impl Planner {
         self.place_keyspace(view, Unplaced { id, new, until: view.wait_until() }, steps);
     }
 
-    /// What new keyspaces wait for may have happened.
+    /// Retries the keyspaces that wait for placement.
     pub(super) fn place_keyspaces(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
         for unplaced in core::mem::take(&mut self.unplaced) {
             self.place_keyspace(view, unplaced, steps);
@@ -50,14 +49,14 @@ impl Planner {
         }
     }
 
-    /// What is to be planned; nothing yet while members are about to start without whom there are too
-    /// few, or while members may still answer for a deleted keyspace of the same name.
+    /// The input of the placement job. `None` while required members have yet to start, or while members may still
+    /// serve a deleted keyspace of the same name.
     fn planning(&self, view: &View<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
         let Unplaced { id, new, until } = it;
         let (now, keyspaces) = (view.now, view.metadata.keyspaces());
         match keyspaces.free_id(&new.name) {
             Err(KeyspaceError::Deleted(_)) if now < *until => return Ok(None),
-            // This node may not have heard of a deletion: the log of the metadata group says whether it is there.
+            // This node may not have applied a deletion yet: the metadata log decides whether the keyspace exists.
             Ok(_) | Err(KeyspaceError::Exists) => {}
             Err(why) => return Err(why),
         }
@@ -67,7 +66,7 @@ impl Planner {
         }
         let nodes = self.holders(view, now);
         let there = nodes.iter().filter(|node| node.stays).count();
-        // Who has a vote is known before the metadata group has heard of anybody.
+        // The voters are known before the metadata lists any member.
         let voters =
             view.host.groups.get(GroupId::METADATA).map(|it: &Replica| it.log.members().voters());
         let able = voters.into_iter().flatten().filter(|id| !keyspaces.is_drained(*id)).count();
@@ -85,7 +84,7 @@ impl Planner {
     }
 }
 
-/// The plan is made: the keyspace can be created. `protocol`: what it speaks if nobody has said that.
+/// Turns a finished placement into the change that creates the keyspace. `protocol` is the default protocol.
 pub(crate) fn planned(
     (id, new): (RequestId, NewKeyspace),
     placed: Result<Vec<Placed>, PlanError>,

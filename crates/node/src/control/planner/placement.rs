@@ -1,6 +1,5 @@
-//! Shards go where they should be: when nodes came or left, are drained, or are away for too
-//! long. Whoever leads the directory looks after that; the group of each shard gets there by
-//! itself, and says so.
+//! Rebalances shards when nodes join, leave, are drained or stay unreachable. The metadata leader assigns the shards;
+//! each shard's group changes its own membership and reports completion.
 //!
 //! ```text
 //!   members, drained, away --plan--> Assign (a few at a time) --> the directory
@@ -8,7 +7,7 @@
 //!   Settled  <-- the shard's leader: join, catch up, vote, leave <----+
 //! ```
 //!
-//! Every step is an entry of a log: whoever leads after a crash goes on with what stands there.
+//! Every step is a log entry, so a new leader resumes after a crash.
 
 use super::{Planner, Step, View};
 use crate::control::membership::has_members;
@@ -24,24 +23,22 @@ use base::{GroupId, Index, NodeId, Time};
 use cluster::place::{Node, Placed};
 use core::time::Duration;
 
-/// What is known of where shards should be.
+/// The state of shard rebalancing.
 #[derive(Debug)]
 pub(super) struct Placement {
-    /// After so much silence the shards of a node are held elsewhere; `None`: never.
+    /// The shards of a node move elsewhere after this much silence; `None` disables that.
     replace_after: Option<Duration>,
     /// A plan is being made.
     planning: bool,
-    /// What the last plan was made from: there is no other plan until this changes.
+    /// The input of the last plan. No new plan is made until it changes.
     planned_for: Option<(Index, Vec<Node>)>,
-    /// What came of that plan may not get into the log of the metadata group: if nothing has changed by
-    /// then, the same is planned again.
+    /// When to plan again with the same input, because the resulting proposals may have been lost.
     plan_again: Option<Time>,
     /// When the leaders of shards may write to the metadata group again.
     next_word: Time,
-    /// When it is looked again who should lead.
+    /// When leader placement is checked next.
     next_look: Time,
-    /// The newest deletion of a keyspace that the directory was told to be carried out here, and when
-    /// it is told again.
+    /// The newest keyspace deletion that this node confirmed, and when to repeat the confirmation.
     cleared: (Index, Time),
 }
 
@@ -55,7 +52,7 @@ impl Placement {
 }
 
 impl Planner {
-    /// Whoever leads the metadata group looks whether every shard is where it should be.
+    /// On the metadata leader, starts a placement job if its input has changed.
     pub(super) fn balance(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
         let Some(since) = view.leads_since() else { return };
         let keyspaces = view.metadata.keyspaces();
@@ -77,8 +74,8 @@ impl Planner {
         self.placement.planning = true;
     }
 
-    /// Those who may hold shards. One that was silent for long is to hold none, if this node
-    /// has led long enough to know: it hears a majority, so it is not alone with that view.
+    /// The nodes that may hold shards. A node that has long been silent gets none, once this node has led long enough
+    /// to judge: a leader hears a majority, so it is not the isolated one.
     pub(super) fn holders(&self, view: &View<'_>, since: Time) -> Vec<Node> {
         let patience = self.placement.replace_after;
         let away = |id| patience.is_some_and(|patience| patience <= view.silence(since, id));
@@ -86,14 +83,13 @@ impl Planner {
         let able = members.iter().filter(|member| member.may_hold());
         let node = |(domain, member): (u32, &Member)| {
             let stays = !view.metadata.keyspaces().is_drained(member.id) && !away(member.id);
-            // Every node counts the same, and fails alone.
+            // All nodes have equal weight, and each is its own failure domain.
             Node { id: member.id, weight: 1, domain, stays }
         };
         (0..).zip(able).map(node).collect()
     }
 
-    /// The plan is made: a few shards begin to move, and all get the leaders that they should
-    /// have.
+    /// Applies a finished plan: starts a limited number of moves and assigns the preferred leaders.
     pub(crate) fn on_balanced(
         &mut self,
         view: &View<'_>,
@@ -142,8 +138,8 @@ impl Planner {
         }
     }
 
-    /// Shards are led where the metadata says, so that all nodes have their share. Whoever
-    /// should lead gets there after a while: it may have come back just now, or be about to go.
+    /// Transfers shard leadership to the preferred leaders, to spread the load. The transfer is delayed, because the
+    /// target may have just restarted or be about to stop.
     pub(super) fn hand_out_leaders(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
         let (now, me, patience) = (view.now, view.host.own.me, view.host.election_timeout());
         if now < self.placement.next_look || view.leaving {
@@ -154,7 +150,7 @@ impl Planner {
             let leader = view.metadata.keyspaces().shard(group)?.leader;
             let fit = leader != me && view.host.connectivity.hears(now, leader);
             let fit = fit && !view.host.space.is_full(leader) && !view.host.stall.has(me, leader);
-            // One without a vote gets no leadership, and must not keep the next shard waiting.
+            // A non-voter cannot lead, and must not block the transfer of the next shard.
             let fit = fit && replica.log.members().votes(leader);
             (fit && since + patience * 6 <= now).then_some(Step::HandOver(group, leader))
         };
@@ -164,14 +160,14 @@ impl Planner {
         }
     }
 
-    /// The leaders of shards that have got where they should be say so.
+    /// Reports the shards led by this node whose moves are complete.
     pub(super) fn announce_settled(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
         if view.now < self.placement.next_word {
             return;
         }
         let there = |shard: &&Shard| {
-            // A leader that is to go does not say it: those who stay may not know yet that they are enough
-            // without it, and it is gone as soon as the metadata group has read this.
+            // A departing leader must not report: its replica is removed once the report is applied, and the
+            // remaining members may not know yet that they form a quorum without it.
             let stays = |it: &&Replica| it.log.leads() && it.log.members().votes(view.host.own.me);
             let replica = view.host.groups.get(shard.group);
             let replica = base::mutant!(
@@ -186,14 +182,14 @@ impl Planner {
             .map(|shard| Change::Settled { group: shard.group, assigned: shard.assigned });
         let settled: Vec<Change> = settled.collect();
         if !settled.is_empty() {
-            // Whoever led the metadata group may have been replaced, and nobody waits for this.
+            // Repeat later: a change of the metadata leader may lose the proposal unnoticed.
             self.placement.next_word = view.now + view.host.election_timeout() * 2;
             steps.push(Step::Announce(settled));
         }
     }
 
-    /// Says that nothing is left here of keyspaces that were deleted. Once enough nodes have said so, there
-    /// may be others of the same names.
+    /// Confirms that this node has removed its replicas of deleted keyspaces. The names can be reused once enough
+    /// nodes have confirmed.
     pub(super) fn confirm_deletion(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
         let (node, keyspaces) = (view.host.own.me, view.metadata.keyspaces());
         let Some(until) = keyspaces.deletion_to_confirm(node) else { return };
@@ -209,14 +205,13 @@ impl Planner {
     }
 }
 
-/// Whether a shard moves, and all who are to hold it are there: one that waits for somebody who is
-/// gone needs another plan.
+/// Whether a shard is moving and all its target nodes are available. Otherwise a move needs a new plan.
 fn gets_on(shard: &Shard, nodes: &[Node]) -> bool {
     let stays = |id: &NodeId| nodes.iter().any(|node| node.id == *id && node.stays);
     shard.moving && shard.nodes.iter().all(stays)
 }
 
-/// All shards, by how many replicas they want.
+/// All shards, grouped by replication factor.
 fn by_replicas(keyspaces: &Keyspaces) -> Vec<(usize, Vec<(GroupId, Placed)>)> {
     let mut all: BTreeMap<usize, Vec<(GroupId, Placed)>> = BTreeMap::new();
     for keyspace in keyspaces.all() {

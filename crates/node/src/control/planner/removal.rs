@@ -1,5 +1,5 @@
-//! Members that are removed. One that lives gives up its shards first, as a drained one does; one that
-//! is dead goes at once, and copies are made of those that are left.
+//! Removes members. A live member is drained first. A dead member is removed at once, and its shards are
+//! re-replicated from the remaining replicas.
 //!
 //! ```text
 //!   holds shards --drain--> others hold them --> leaves
@@ -7,7 +7,7 @@
 //!        +--dead, and each shard has a majority without it--> leaves at once
 //! ```
 //!
-//! What has been done stands in the directory. Whoever asks again, at any node, goes on from there.
+//! Progress is stored in the metadata, so a retry at any node resumes the removal.
 
 use super::{Planner, Step, View};
 use crate::event::{MemberError, Note, Response};
@@ -16,8 +16,7 @@ use crate::metadata::Change;
 use alloc::vec::Vec;
 use base::{NodeId, RequestId, Time};
 
-/// After so many election timeouts of silence a member counts as dead here: a process that is started
-/// again is back before.
+/// Election timeouts of silence after which a member counts as dead. A restart takes less.
 const DEAD_AFTER: u32 = 2;
 
 /// A member that is to leave, and the request that waits for that.
@@ -25,17 +24,16 @@ const DEAD_AFTER: u32 = 2;
 pub(super) struct Removal {
     id: RequestId,
     node: NodeId,
-    /// Whoever asks hears by then how it is.
+    /// The deadline for responding to the request.
     until: Time,
-    /// The directory has said that it is to hold no shards.
+    /// The metadata has marked the member as drained.
     drained: bool,
-    /// When the directory may be told so again: who led it may have been replaced.
+    /// When to propose the drain again, in case a leader change lost it.
     tell_after: Time,
 }
 
-/// What comes next.
 enum Next {
-    /// For others to have its shards, if it is drained already; else to know whether it lives.
+    /// Wait until the shards have moved if the member is drained, else until its liveness is known.
     Wait {
         drained: bool,
     },
@@ -45,7 +43,7 @@ enum Next {
 }
 
 impl Planner {
-    /// Somebody wants a member to leave, and hears until then how it is.
+    /// Starts removing a member.
     pub(crate) fn remove_member(
         &mut self,
         view: &View<'_>,
@@ -57,7 +55,7 @@ impl Planner {
         self.go_on_removing(view, removal, steps);
     }
 
-    /// Shards may have got where they should be.
+    /// Advances all pending removals.
     pub(super) fn remove_members(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
         for removal in core::mem::take(&mut self.removals) {
             self.go_on_removing(view, removal, steps);
@@ -93,7 +91,7 @@ impl Planner {
 fn next(view: &View<'_>, removal: &Removal) -> Next {
     let Removal { node, until, drained, .. } = *removal;
     let (metadata, keyspaces) = (view.metadata, view.metadata.keyspaces());
-    // What is not known here is for the leader of the metadata group to say.
+    // The local metadata may be stale, so the metadata leader decides.
     if !metadata.has(node) || !keyspaces.know(node) {
         return Next::Propose(Change::Remove { node, dead: false });
     }
@@ -116,7 +114,7 @@ fn next(view: &View<'_>, removal: &Removal) -> Next {
     }
 }
 
-/// Whether a shard keeps its majority without this node, if it is one of those who hold it.
+/// Whether a shard keeps its majority without this node.
 fn does_without(view: &View<'_>, shard: &Shard, node: NodeId) -> bool {
     let there = |holder| holder != node && view.is_there(holder);
     shard.since(node).is_none() || shard.has_majority(there)

@@ -1,4 +1,4 @@
-//! The keyspaces of one cluster in another one, which begins with their shards.
+//! Adapts the keyspaces of a backup to the new cluster that is restored from it.
 
 use super::{Keyspaces, Tombstones};
 use crate::keyspace::Shard;
@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId};
 
 impl Keyspaces {
-    /// The same, held and led by these members in turn since the entry at `index`. Groups keep
-    /// their numbers, which stand in their states.
+    /// Assigns shards and leaders to `members` round-robin, as of `index`. Groups keep their ids, which are part of
+    /// their states.
     pub(in crate::metadata) fn refounded(mut self, index: Index, members: &[NodeId]) -> Self {
         self.drained.clear();
         self.tombstones = Tombstones::default();
@@ -29,8 +29,8 @@ impl Keyspaces {
         self
     }
 
-    /// Leaves out those of which none of these groups is. Says what is missing of one of which
-    /// some are.
+    /// Drops the keyspaces that have no shard in `groups`. Returns a missing shard if a remaining keyspace is
+    /// incomplete.
     pub(in crate::metadata) fn keep(&mut self, groups: &BTreeSet<GroupId>) -> Option<GroupId> {
         let has = |shard: &Shard| groups.contains(&shard.group);
         self.all.retain(|_, keyspace| keyspace.shards.iter().any(has));

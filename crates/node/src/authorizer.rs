@@ -6,7 +6,7 @@
 
 use crate::event::{Action, Answer, RequestError, Response, WatchOpen};
 use crate::host::ReplicaHost;
-use crate::reads::Who;
+use crate::reads::ReadOrigin;
 use crate::replica::Replica;
 use crate::request::{Body, Caller, Request, StateQuery};
 use crate::rights::{Granted, Rights};
@@ -50,7 +50,7 @@ impl Authorizer {
             None if !users.enabled() => users.revision(),
             None => {
                 let granted = self.rights.of_request(users, &request)?;
-                if request.is_weak() && request.about().is_some() && !knows_rights(host, now) {
+                if request.is_weak() && request.target_keyspace().is_some() && !knows_rights(host, now) {
                     return Err(RequestError::RightsUnconfirmed);
                 }
                 if !granted.leases.is_empty() {
@@ -169,6 +169,6 @@ pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
         && host.groups.get(GroupId::METADATA).is_some_and(is_due)
         && let Some(Replica { reads, log, .. }) = host.wake(now, GroupId::METADATA)
     {
-        reads.read(log, Who::Replica, StateQuery::Members);
+        reads.read(log, ReadOrigin::Replica, StateQuery::Members);
     }
 }

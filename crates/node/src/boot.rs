@@ -13,7 +13,7 @@ use crate::factory::{Factory, NewReplica};
 use crate::groups::Groups;
 use crate::host::ReplicaHost;
 use crate::lane::Lane;
-use crate::metadata::Own;
+use crate::metadata::LocalNode;
 use crate::peers;
 pub use crate::peers::Peer;
 use crate::replica::Limits;
@@ -304,7 +304,7 @@ fn assemble(
     let eligibility =
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
     let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
-    let own = Own { me: owner.node, name, owner, client_urls, bootstrap };
+    let own = LocalNode { me: owner.node, name, owner, client_urls, bootstrap };
     let groups = Groups::new(groups);
     let host = ReplicaHost::new(own, groups, factory, wal, options.request_timeout, prng, now);
     Ok(Lane::new(

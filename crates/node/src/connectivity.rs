@@ -18,7 +18,7 @@ pub(crate) struct Connectivity {
     every: Duration,
     next: Time,
     /// How long a heartbeat stays valid.
-    lately: Duration,
+    heartbeat_ttl: Duration,
     links: BTreeMap<NodeId, bool>,
     heard: BTreeMap<NodeId, Time>,
     /// Heartbeats received since a link was reported closed, counted while the peer hears this node.
@@ -34,10 +34,10 @@ const TICKS_ALIVE: u8 = 3;
 
 impl Connectivity {
     /// The first tick is due immediately.
-    pub(crate) fn new(every: Duration, lately: Duration, now: Time) -> Self {
+    pub(crate) fn new(every: Duration, heartbeat_ttl: Duration, now: Time) -> Self {
         let (links, heard, ticks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let (full, lagging) = Default::default();
-        Self { since: now, every, next: now, lately, links, heard, ticks, full, lagging }
+        Self { since: now, every, next: now, heartbeat_ttl, links, heard, ticks, full, lagging }
     }
 
     /// Whether a tick is due; if so, schedules the next one. Ticks missed during a pause are skipped.
@@ -59,7 +59,7 @@ impl Connectivity {
 
     /// Whether a peer's heartbeat came lately.
     pub(crate) fn hears(&self, now: Time, peer: NodeId) -> bool {
-        self.heard.get(&peer).is_some_and(|heard| now.since(*heard) < self.lately)
+        self.heard.get(&peer).is_some_and(|heard| now.since(*heard) < self.heartbeat_ttl)
     }
 
     /// When a peer's heartbeat came last.
@@ -95,7 +95,7 @@ impl Connectivity {
     }
 
     /// Notes whether a connection can take more.
-    pub(crate) fn on_room(&mut self, peer: NodeId, class: Class, free: bool) {
+    pub(crate) fn on_capacity(&mut self, peer: NodeId, class: Class, free: bool) {
         if free {
             self.full.remove(&(peer, class));
         } else {
@@ -104,12 +104,12 @@ impl Connectivity {
     }
 
     /// Whether a connection has capacity for more frames.
-    pub(crate) fn has_room(&self, peer: NodeId, class: Class) -> bool {
+    pub(crate) fn has_capacity(&self, peer: NodeId, class: Class) -> bool {
         !self.full.contains(&(peer, class))
     }
 
     /// The peers whose connection of this class can take no more, into `peers`.
-    pub(crate) fn without_room(&self, class: Class, peers: &mut Vec<NodeId>) {
+    pub(crate) fn without_capacity(&self, class: Class, peers: &mut Vec<NodeId>) {
         peers.clear();
         peers.extend(self.full.iter().filter(|(_, full)| *full == class).map(|(peer, _)| *peer));
     }

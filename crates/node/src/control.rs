@@ -22,7 +22,7 @@ use crate::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace};
 use crate::metadata::Change;
 use crate::retained_vote::RetainedVote;
 use crate::watch_table::WatchTable;
-use crate::writes::Owner;
+use crate::writes::WriteOrigin;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -31,7 +31,7 @@ use cluster::place::Placed;
 use cluster::plan::PlanError;
 use core::time::Duration;
 use membership::MembershipReconciler;
-use planner::{DUTIES, Planner, Step, View};
+use planner::{DUTIES, Planner, PlannerStep, PlannerView};
 use repair::Repair;
 use shards::ShardReconciler;
 
@@ -186,11 +186,11 @@ impl ControlPlane {
         host: &mut ReplicaHost,
         now: Time,
         out: &mut Vec<Action>,
-        duty: impl FnOnce(&mut Planner, &View<'_>, &mut Vec<Step>),
+        duty: impl FnOnce(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>),
     ) {
         let Some(metadata) = host.metadata() else { return };
         let view =
-            View { now, host, metadata, shards: &self.shards, leaving: self.leaving.is_some() };
+            PlannerView { now, host, metadata, shards: &self.shards, leaving: self.leaving.is_some() };
         let mut steps = Vec::new();
         duty(&mut self.planner, &view, &mut steps);
         steps.into_iter().for_each(|step| run_step(host, now, step, out));
@@ -229,31 +229,31 @@ impl ControlPlane {
     }
 }
 
-fn run_step(host: &mut ReplicaHost, now: Time, step: Step, out: &mut Vec<Action>) {
+fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<Action>) {
     match step {
-        Step::Change(id, change) if host.requests.has(id) => {
+        PlannerStep::Change(id, change) if host.requests.has(id) => {
             let body = change.encode_checked(host.requests.checked(id));
             host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
-                replica.write(turn, Owner::Client(id), body);
+                replica.write(turn, WriteOrigin::Client(id), body);
             });
         }
         // The request has expired.
-        Step::Change(..) => {}
-        Step::Announce(changes) => {
+        PlannerStep::Change(..) => {}
+        PlannerStep::Announce(changes) => {
             host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
                 if replica.log.leader().is_some() {
                     changes
                         .iter()
-                        .for_each(|it| replica.write(turn, Owner::Housekeeping, it.encode()));
+                        .for_each(|it| replica.write(turn, WriteOrigin::Housekeeping, it.encode()));
                 }
             });
         }
-        Step::Plan(planning) => out.push(Action::Job(Job::plan(planning))),
-        Step::HandOver(group, to) => {
+        PlannerStep::Plan(planning) => out.push(Action::Job(Job::plan(planning))),
+        PlannerStep::HandOver(group, to) => {
             host.with_replica(now, out, group, |it, turn| it.transfer_leadership(turn, Some(to)));
         }
-        Step::Respond(id, response) => host.requests.answer(id, 1, response),
-        Step::Note(note) => out.push(Action::Note(note)),
+        PlannerStep::Respond(id, response) => host.requests.answer(id, 1, response),
+        PlannerStep::Note(note) => out.push(Action::Note(note)),
     }
 }
 

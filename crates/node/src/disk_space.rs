@@ -13,7 +13,7 @@ use core::time::Duration;
 const RESERVE_BYTES: u64 = 4 << 10;
 
 /// The largest backoff factor for checkpoint retries. A checkpoint may write for minutes before it runs out of space.
-const PATIENCES_MAX: u32 = 8;
+const BACKOFF_MAX: u32 = 8;
 
 /// The operations that ran out of disk space, and the peers whose disks are full.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub(crate) struct DiskSpace {
     /// Until when leadership is not handed over again.
     lead_due: Option<Time>,
     /// The peers that were reachable at the last tick.
-    there: BTreeSet<NodeId>,
+    reachable: BTreeSet<NodeId>,
     /// The reachable peers that report a full disk.
     full: BTreeSet<NodeId>,
 }
@@ -67,7 +67,7 @@ impl DiskSpace {
 
     /// Whether a peer is reachable and has disk space.
     pub(crate) fn has_space(&self, node: NodeId) -> bool {
-        self.there.contains(&node) && !self.is_full(node)
+        self.reachable.contains(&node) && !self.is_full(node)
     }
 
     /// Whether another node says that its disk is full.
@@ -85,14 +85,14 @@ impl DiskSpace {
     }
 
     /// Updates the set of reachable peers.
-    pub(crate) fn on_tick(&mut self, there: BTreeSet<NodeId>) {
-        self.full.retain(|node| there.contains(node));
-        self.there = there;
+    pub(crate) fn on_tick(&mut self, reachable: BTreeSet<NodeId>) {
+        self.full.retain(|node| reachable.contains(node));
+        self.reachable = reachable;
     }
 
     /// Whether to transfer this node's leaderships now. Rate-limited.
     pub(crate) fn should_hand_over(&mut self, now: Time, patience: Duration) -> bool {
-        let should = self.is_short() && has_come(&mut self.lead_due, now);
+        let should = self.is_short() && is_due(&mut self.lead_due, now);
         if should {
             self.lead_due = Some(now + patience * 2);
         }
@@ -100,7 +100,7 @@ impl DiskSpace {
     }
 
     /// Records that a log file ran out of space.
-    pub(crate) fn no_log(&mut self, now: Time, patience: Duration) {
+    pub(crate) fn on_log_full(&mut self, now: Time, patience: Duration) {
         self.log = true;
         self.log_due = Some(now + patience);
     }
@@ -111,9 +111,9 @@ impl DiskSpace {
     }
 
     /// Records that a group's checkpoint ran out of space.
-    pub(crate) fn no_checkpoint(&mut self, group: GroupId, now: Time, patience: Duration) {
+    pub(crate) fn on_checkpoint_full(&mut self, group: GroupId, now: Time, patience: Duration) {
         self.checkpoints.insert(group);
-        self.tries = (self.tries + 1).min(PATIENCES_MAX);
+        self.tries = (self.tries + 1).min(BACKOFF_MAX);
         self.checkpoint_due = Some(now + patience * self.tries);
     }
 
@@ -132,24 +132,24 @@ impl DiskSpace {
     }
 
     /// Records that a fetched checkpoint ran out of space.
-    pub(crate) fn no_fetch(&mut self, now: Time, patience: Duration) {
+    pub(crate) fn on_fetch_full(&mut self, now: Time, patience: Duration) {
         base::sometimes!(FetchWithoutRoom);
-        self.fetch_due = Some(now + patience * (PATIENCES_MAX / 2));
+        self.fetch_due = Some(now + patience * (BACKOFF_MAX / 2));
     }
 
     /// Whether the log's files may be worked on now.
     pub(crate) fn may_log(&mut self, now: Time) -> bool {
-        has_come(&mut self.log_due, now)
+        is_due(&mut self.log_due, now)
     }
 
     /// Whether a checkpoint may be begun now.
     pub(crate) fn may_checkpoint(&mut self, now: Time) -> bool {
-        has_come(&mut self.checkpoint_due, now)
+        is_due(&mut self.checkpoint_due, now)
     }
 
     /// Whether a checkpoint may be fetched now.
     pub(crate) fn may_fetch(&mut self, now: Time) -> bool {
-        has_come(&mut self.fetch_due, now)
+        is_due(&mut self.fetch_due, now)
     }
 
     /// The time of the next retry. Fetches need no timer, because peers repeat their offers.
@@ -158,7 +158,7 @@ impl DiskSpace {
     }
 }
 
-fn has_come(due: &mut Option<Time>, now: Time) -> bool {
+fn is_due(due: &mut Option<Time>, now: Time) -> bool {
     let waits = due.is_some_and(|due| due > now);
     if !waits {
         *due = None;
@@ -175,50 +175,50 @@ mod tests {
 
     #[test]
     fn the_log_is_short_until_it_has_its_file() {
-        let mut room = DiskSpace::default();
-        assert!(room.may_log(Time(5)) && !room.is_short());
-        room.no_log(Time(5), SECOND);
-        assert!(room.is_short() && !room.may_log(Time(6)));
-        assert_eq!(room.deadline(), Some(Time(5) + SECOND));
-        assert!(room.may_log(Time(5) + SECOND) && room.is_short());
-        assert_eq!(room.deadline(), None, "it is under way");
-        room.on_log(true);
-        assert!(room.is_short());
-        room.on_log(false);
-        assert!(!room.is_short());
+        let mut space = DiskSpace::default();
+        assert!(space.may_log(Time(5)) && !space.is_short());
+        space.on_log_full(Time(5), SECOND);
+        assert!(space.is_short() && !space.may_log(Time(6)));
+        assert_eq!(space.deadline(), Some(Time(5) + SECOND));
+        assert!(space.may_log(Time(5) + SECOND) && space.is_short());
+        assert_eq!(space.deadline(), None, "it is under way");
+        space.on_log(true);
+        assert!(space.is_short());
+        space.on_log(false);
+        assert!(!space.is_short());
     }
 
     #[test]
     fn a_group_takes_writes_while_enough_disks_have_space() {
         let (me, others) = (NodeId(1), [NodeId(2), NodeId(3)]);
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
-        let mut room = DiskSpace::default();
-        assert!(room.is_enough(me, &members), "before anybody was heard");
-        room.on_tick(others.into());
-        room.no_log(Time(0), SECOND);
-        assert!(room.is_enough(me, &members) && room.full_of(me, &members) == [me]);
-        room.on_heartbeat(others[0], true);
-        assert!(!room.admits(me, &members, false, u64::MAX));
-        assert!(room.admits(me, &members, true, u64::MAX), "it frees space");
-        assert!(!room.admits(me, &members, true, RESERVE_BYTES));
-        room.on_heartbeat(others[0], false);
-        assert!(room.is_enough(me, &members));
-        room.on_tick([others[0]].into());
-        assert!(!room.is_enough(me, &members), "the full one would be needed");
+        let mut space = DiskSpace::default();
+        assert!(space.is_enough(me, &members), "before anybody was heard");
+        space.on_tick(others.into());
+        space.on_log_full(Time(0), SECOND);
+        assert!(space.is_enough(me, &members) && space.full_of(me, &members) == [me]);
+        space.on_heartbeat(others[0], true);
+        assert!(!space.admits(me, &members, false, u64::MAX));
+        assert!(space.admits(me, &members, true, u64::MAX), "it frees space");
+        assert!(!space.admits(me, &members, true, RESERVE_BYTES));
+        space.on_heartbeat(others[0], false);
+        assert!(space.is_enough(me, &members));
+        space.on_tick([others[0]].into());
+        assert!(!space.is_enough(me, &members), "the full one would be needed");
     }
 
     #[test]
     fn checkpoints_wait_longer_each_time_and_each_group_for_itself() {
-        let mut room = DiskSpace::default();
+        let mut space = DiskSpace::default();
         let (one, two) = (GroupId(1), GroupId(2));
-        room.no_checkpoint(one, Time(0), SECOND);
-        room.no_checkpoint(two, Time(0), SECOND);
-        assert_eq!(room.deadline(), Some(Time(0) + SECOND * 2));
-        room.on_checkpoint(one);
-        assert!(room.is_short());
-        room.on_checkpoint(two);
-        assert!(!room.is_short());
-        (0..40).for_each(|_| room.no_checkpoint(one, Time(0), SECOND));
-        assert_eq!(room.deadline(), Some(Time(0) + SECOND * 8));
+        space.on_checkpoint_full(one, Time(0), SECOND);
+        space.on_checkpoint_full(two, Time(0), SECOND);
+        assert_eq!(space.deadline(), Some(Time(0) + SECOND * 2));
+        space.on_checkpoint(one);
+        assert!(space.is_short());
+        space.on_checkpoint(two);
+        assert!(!space.is_short());
+        (0..40).for_each(|_| space.on_checkpoint_full(one, Time(0), SECOND));
+        assert_eq!(space.deadline(), Some(Time(0) + SECOND * 8));
     }
 }

@@ -20,17 +20,17 @@ const SENDERS_MAX: usize = 256;
 pub(crate) struct Duplicates {
     /// The last ballot under which this process led. The initial value matches no real ballot.
     ballot: Ballot,
-    taken: Taken,
+    taken: ReceivedCalls,
     answers: VecDeque<(NodeId, CallId, PeerMessage)>,
 }
 
 /// The call numbers received from each sender process.
 #[derive(Debug, Default)]
-pub(crate) struct Taken(BTreeMap<(NodeId, u64), Window>);
+pub(crate) struct ReceivedCalls(BTreeMap<(NodeId, u64), CallWindow>);
 
 /// Whether a forwarded command was received before.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Seen {
+pub(crate) enum Delivery {
     /// This is the first delivery. Later ones are rejected.
     Never,
     /// It is a duplicate, or too old to decide.
@@ -41,7 +41,7 @@ pub(crate) enum Seen {
 
 /// I73: every number up to `floor` and every one in `above` was taken or is refused for ever.
 #[derive(Debug, Default)]
-struct Window {
+struct CallWindow {
     floor: u64,
     above: BTreeSet<u64>,
 }
@@ -51,7 +51,7 @@ impl Duplicates {
     pub(crate) fn lead(&mut self, ballot: Ballot) {
         if self.ballot != ballot {
             self.ballot = ballot;
-            (self.taken, self.answers) = (Taken::default(), VecDeque::new());
+            (self.taken, self.answers) = (ReceivedCalls::default(), VecDeque::new());
         }
     }
 
@@ -70,16 +70,16 @@ impl Duplicates {
         found.map_or(PeerMessage::Forwarded { call_id, place: None }, |(.., answer)| answer.clone())
     }
 
-    /// Records a delivery. Returns [`Seen::Never`] at most once per command.
-    pub(crate) fn take(&mut self, ballot: Ballot, from: NodeId, call_id: CallId) -> Seen {
+    /// Records a delivery. Returns [`Delivery::Never`] at most once per command.
+    pub(crate) fn take(&mut self, ballot: Ballot, from: NodeId, call_id: CallId) -> Delivery {
         if self.ballot != ballot {
-            return Seen::Perhaps;
+            return Delivery::Perhaps;
         }
-        if self.taken.take(from, call_id) { Seen::Never } else { Seen::Before }
+        if self.taken.take(from, call_id) { Delivery::Never } else { Delivery::Before }
     }
 }
 
-impl Taken {
+impl ReceivedCalls {
     /// Records a call and returns whether it is new.
     pub(crate) fn take(&mut self, from: NodeId, call_id: CallId) -> bool {
         let sender = (from, call_id.process);
@@ -87,12 +87,12 @@ impl Taken {
             // After this many restarts, no message from the node's earlier processes is still in flight.
             self.0.retain(|(node, _), _| *node != from);
         }
-        let room = self.0.len() < SENDERS_MAX || self.0.contains_key(&sender);
-        room && self.0.entry(sender).or_default().take(call_id.number)
+        let fits = self.0.len() < SENDERS_MAX || self.0.contains_key(&sender);
+        fits && self.0.entry(sender).or_default().take(call_id.number)
     }
 }
 
-impl Window {
+impl CallWindow {
     fn take(&mut self, number: u64) -> bool {
         let floor = base::mutant!(ForwardTakenTwice, self.floor, self.floor.saturating_sub(1));
         if number <= floor || !self.above.insert(number) {
@@ -123,26 +123,26 @@ mod tests {
         let (mut duplicates, ballot) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
         duplicates.lead(ballot);
         for number in [2, 1, 5, 3, 4] {
-            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Seen::Never);
+            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Delivery::Never);
         }
         for number in 1..=5 {
-            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Seen::Before);
+            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Delivery::Before);
         }
         let other_process = CallId { process: 10, number: 1 };
-        assert_eq!(duplicates.take(ballot, FROM, other_process), Seen::Never);
+        assert_eq!(duplicates.take(ballot, FROM, other_process), Delivery::Never);
     }
 
     #[test]
     fn of_another_leadership_nothing_is_certain() {
         let (mut duplicates, old) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
-        assert_eq!(duplicates.take(old, FROM, call_id(1)), Seen::Perhaps, "of an earlier life");
+        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Perhaps, "of an earlier life");
         duplicates.lead(old);
-        assert_eq!(duplicates.take(old, FROM, call_id(1)), Seen::Never);
+        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Never);
         let new = Ballot::new(3, NodeId(1));
         duplicates.lead(new);
-        assert_eq!(duplicates.take(old, FROM, call_id(1)), Seen::Perhaps, "forgotten");
-        assert_eq!(duplicates.take(old, FROM, call_id(2)), Seen::Perhaps);
-        assert_eq!(duplicates.take(new, FROM, call_id(2)), Seen::Never);
+        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Perhaps, "forgotten");
+        assert_eq!(duplicates.take(old, FROM, call_id(2)), Delivery::Perhaps);
+        assert_eq!(duplicates.take(new, FROM, call_id(2)), Delivery::Never);
     }
 
     #[test]
@@ -151,9 +151,9 @@ mod tests {
         duplicates.lead(ballot);
         for number in 0..=WINDOW_MAX as u64 {
             let even = duplicates.take(ballot, FROM, call_id(2 * number + 2));
-            assert_eq!(even, Seen::Never);
+            assert_eq!(even, Delivery::Never);
         }
         let below = duplicates.take(ballot, FROM, call_id(1));
-        assert_eq!(below, Seen::Before, "below the window: perhaps taken");
+        assert_eq!(below, Delivery::Before, "below the window: perhaps taken");
     }
 }

@@ -44,7 +44,7 @@ impl Eligibility {
     }
 
     /// Whether this peer is still to be asked.
-    pub(crate) fn asks(&self, peer: NodeId) -> bool {
+    pub(crate) fn awaits_answer_from(&self, peer: NodeId) -> bool {
         matches!(self, Self::Asking { heard, .. } if !heard.contains(&peer))
     }
 
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
     use consensus::quorum::Voters;
 
-    const LIFE: Incarnation = Incarnation(5);
+    const INCARNATION: Incarnation = Incarnation(5);
 
     fn of(count: u64) -> Members {
         Members::new(Voters::majority((1..=count).map(NodeId)))
@@ -101,8 +101,8 @@ mod tests {
 
     #[test]
     fn of_two_the_other_one_is_enough() {
-        let mut eligibility = Eligibility::non_voting(LIFE);
-        assert!(!eligibility.on_answer(NodeId(1), LIFE, None));
+        let mut eligibility = Eligibility::non_voting(INCARNATION);
+        assert!(!eligibility.on_answer(NodeId(1), INCARNATION, None));
         assert!(!eligibility.proves(&of(0)), "who votes is not known");
         assert!(eligibility.proves(&of(2)));
         assert_eq!(eligibility, Eligibility::Proven);
@@ -110,20 +110,20 @@ mod tests {
 
     #[test]
     fn of_three_both_others_must_never_have_heard_of_it() {
-        let mut eligibility = Eligibility::non_voting(LIFE);
+        let mut eligibility = Eligibility::non_voting(INCARNATION);
         let answer = |eligibility: &mut Eligibility, from, incarnation, known| {
             assert!(!eligibility.on_answer(NodeId(from), incarnation, known));
             eligibility.proves(&of(3))
         };
-        assert!(!answer(&mut eligibility, 1, LIFE, None));
-        assert!(!answer(&mut eligibility, 1, LIFE, None), "one voice counts once");
+        assert!(!answer(&mut eligibility, 1, INCARNATION, None));
+        assert!(!answer(&mut eligibility, 1, INCARNATION, None), "one voice counts once");
         assert!(!answer(&mut eligibility, 2, Incarnation(4), None), "not about this life");
         assert!(
             eligibility != Eligibility::Voter
-                && eligibility.asks(NodeId(2))
-                && !eligibility.asks(NodeId(1))
+                && eligibility.awaits_answer_from(NodeId(2))
+                && !eligibility.awaits_answer_from(NodeId(1))
         );
-        assert!(answer(&mut eligibility, 2, LIFE, Some(LIFE)));
+        assert!(answer(&mut eligibility, 2, INCARNATION, Some(INCARNATION)));
         assert_eq!(eligibility, Eligibility::Proven);
         eligibility.on_written();
         assert_eq!(eligibility, Eligibility::Voter);
@@ -131,10 +131,10 @@ mod tests {
 
     #[test]
     fn who_had_another_life_stays_non_voting_whatever_the_others_say() {
-        let mut eligibility = Eligibility::non_voting(LIFE);
-        assert!(eligibility.on_answer(NodeId(1), LIFE, Some(Incarnation(4))));
+        let mut eligibility = Eligibility::non_voting(INCARNATION);
+        assert!(eligibility.on_answer(NodeId(1), INCARNATION, Some(Incarnation(4))));
         for from in [1, 2] {
-            assert!(!eligibility.on_answer(NodeId(from), LIFE, None));
+            assert!(!eligibility.on_answer(NodeId(from), INCARNATION, None));
         }
         assert!(!eligibility.proves(&of(3)));
         assert_eq!(eligibility, Eligibility::Lost);

@@ -3,10 +3,10 @@
 use crate::event::{Action, Level, Queues, RequestError, Response, ShardStatus, Status};
 use crate::host::ReplicaHost;
 use crate::metadata::Change;
-use crate::reads::Who;
+use crate::reads::ReadOrigin;
 use crate::replica::Replica;
 use crate::request::StateQuery;
-use crate::writes::Owner;
+use crate::writes::WriteOrigin;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::limits::ENTRY_BYTES_MAX;
@@ -55,7 +55,7 @@ pub(crate) fn write(
         if command.waits_for_sweep() {
             writes.wait_for_sweep(id);
         }
-        replica.write(turn, Owner::Client(id), body);
+        replica.write(turn, WriteOrigin::Client(id), body);
         Ok(None)
     });
     started.unwrap_or(Err(RequestError::NoSuchKeyspace))
@@ -72,7 +72,7 @@ pub(crate) fn write_metadata(
     let body = change.encode_checked(host.requests.checked_now());
     host.requests.admit(now, id, GroupId::METADATA, body.len())?;
     host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
-        replica.write(turn, Owner::Client(id), body);
+        replica.write(turn, WriteOrigin::Client(id), body);
     });
     Ok(None)
 }
@@ -87,8 +87,8 @@ pub(crate) fn read(
     consistency: Level,
 ) -> Execution {
     let replica = host.groups.get(group).ok_or(RequestError::NoSuchKeyspace)?;
-    let who = match consistency {
-        Level::Linearizable => Who::Client(id),
+    let origin = match consistency {
+        Level::Linearizable => ReadOrigin::Client(id),
         // Metadata never waits: operators need the list of members most when there is no leader.
         Level::Serializable
             if group == GroupId::METADATA
@@ -98,7 +98,7 @@ pub(crate) fn read(
         }
         Level::Serializable => {
             base::sometimes!(WeakReadWaited);
-            Who::Weak(id)
+            ReadOrigin::Weak(id)
         }
     };
     if matches!(query, StateQuery::Snapshot { partial: true })
@@ -108,7 +108,7 @@ pub(crate) fn read(
     }
     host.requests.admit(now, id, group, size_of::<StateQuery>())?;
     if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
-        reads.read(log, who, query);
+        reads.read(log, origin, query);
     }
     Ok(None)
 }
@@ -181,7 +181,7 @@ pub(crate) fn move_leader(
 /// The status of this node and its replica of `default`. `damage` describes data that is being repaired.
 pub(crate) fn status(host: &ReplicaHost, now: Time, damage: Option<&str>) -> Execution {
     let replica = host.groups.get(GroupId::DEFAULT).ok_or(RequestError::NoSuchKeyspace)?;
-    let (asks, ask_bytes) = host.requests.in_hand();
+    let (asks, ask_bytes) = host.requests.pending();
     let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
     let status = replica.status();
     Ok(Some(Response::Status(Box::new(Status {

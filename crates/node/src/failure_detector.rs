@@ -12,7 +12,7 @@
 
 use crate::event::{Action, Class, Note};
 use crate::groups::Selection;
-use crate::heartbeat::{Disk, GroupHeartbeat};
+use crate::heartbeat::{DiskHealth, GroupHeartbeat};
 use crate::host::ReplicaHost;
 use crate::quiescence::Activity;
 use crate::redial::Redial;
@@ -61,7 +61,7 @@ impl FailureDetector {
         host: &mut ReplicaHost,
         now: Time,
         from: NodeId,
-        (hears, disk): (bool, Disk),
+        (hears, disk): (bool, DiskHealth),
         groups: Vec<GroupHeartbeat>,
         out: &mut Vec<Action>,
     ) {
@@ -137,7 +137,7 @@ pub(crate) fn on_capacity(
     free: bool,
     out: &mut Vec<Action>,
 ) {
-    host.connectivity.on_room(peer, class, free);
+    host.connectivity.on_capacity(peer, class, free);
     if free && class == Class::Bulk {
         host.for_replicas(Selection::Awake, now, out, |replica, _| replica.log.dirty = true);
     }
@@ -148,19 +148,19 @@ pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<A
     let reminder = |Replica { log, leadership, quiescence, .. }: &Replica| {
         (log.sender.group, Activity::Quiescent, leadership.heartbeat(quiescence.time(now), log))
     };
-    let mut groups: Vec<GroupHeartbeat> = host.groups.take_asked().map(reminder).collect();
+    let mut groups: Vec<GroupHeartbeat> = host.groups.take_unannounced().map(reminder).collect();
     host.for_replicas(Selection::Awake, now, out, |replica, turn| {
         let (activity, heartbeat) = replica.tick(turn);
         groups.push((replica.log.sender.group, activity, heartbeat));
     });
     let Some(sender) = host.groups.get(GroupId::METADATA).map(|it| it.log.sender) else { return };
     let urls = urls_to_advertise(host);
-    let disk = Disk { full: host.space.is_short(), stalled: host.stall.is_stalled() };
+    let disk = DiskHealth { full: host.space.is_short(), stalled: host.stall.is_stalled() };
     for peer in host.peers.ids() {
         let mut send = |message| host.outgoing.send(sender, peer, message);
         let hears = host.connectivity.hears(now, peer);
         if let Some(urls) = urls.as_ref().filter(|_| !hears) {
-            send(PeerMessage::Here { node: host.own.me, urls: urls.clone() });
+            send(PeerMessage::MemberAddress { node: host.own.me, urls: urls.clone() });
         }
         send(PeerMessage::Heartbeat { hears, disk, groups: groups.clone() });
         send(PeerMessage::Stamp(host.round_trips.stamp(now, peer)));

@@ -13,7 +13,7 @@ use core::time::Duration;
 use journal::checkpoint::{Chunk, Contents};
 
 /// The limit on chunks that are being requested or saved at one time.
-const CHUNKS_IN_HAND_MAX: usize = 8;
+const CHUNKS_IN_FLIGHT_MAX: usize = 8;
 
 /// Checks for a loss while nothing arrives. The first one comes after half an election timeout, and
 /// each pause is twice as long as the one before. After the last one, 31 election timeouts in all,
@@ -36,7 +36,7 @@ pub(crate) struct Offer {
 pub(crate) struct Fetch {
     from: NodeId,
     offer: Offer,
-    stage: Stage,
+    stage: FetchStage,
     /// The other node does not have it any more, or does not answer.
     gone: bool,
     /// When something arrived or was requested last.
@@ -46,16 +46,16 @@ pub(crate) struct Fetch {
 }
 
 #[derive(Clone, Debug)]
-enum Stage {
+enum FetchStage {
     /// Requesting the table of contents.
-    Contents { asked: bool },
+    Contents { requested: bool },
     /// Looking up which chunks are already on disk.
     ChunkSearch(Contents),
     /// Chunks are fetched.
     Chunks {
         contents: Contents,
         lacking: VecDeque<Chunk>,
-        asked: BTreeMap<ChunkId, Chunk>,
+        requested: BTreeMap<ChunkId, Chunk>,
         saving: usize,
     },
     /// The state is built.
@@ -63,16 +63,16 @@ enum Stage {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Next {
+pub(crate) enum FetchStep {
     /// Request these chunks.
-    Ask(Vec<ChunkId>),
+    Request(Vec<ChunkId>),
     /// Everything is here: build the state.
     Install(Contents),
 }
 
 /// How to handle received data.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Got {
+pub(crate) enum FetchedPart {
     /// The contents: look up which of their chunks are here.
     ChunkSearch(Contents),
     /// A chunk to verify and save.
@@ -84,7 +84,7 @@ pub(crate) enum Got {
 impl Fetch {
     /// Begins with asking for the contents.
     pub(crate) const fn new(from: NodeId, offer: Offer, now: Time) -> Self {
-        let stage = Stage::Contents { asked: false };
+        let stage = FetchStage::Contents { requested: false };
         Self { from, offer, stage, gone: false, since: now, checks: 0 }
     }
 
@@ -94,49 +94,49 @@ impl Fetch {
     }
 
     /// Handles a received chunk or table of contents.
-    pub(crate) fn on_part(&mut self, now: Time, id: ChunkId, plain: &bytes::Bytes) -> Got {
+    pub(crate) fn on_part(&mut self, now: Time, id: ChunkId, plain: &bytes::Bytes) -> FetchedPart {
         let checks = core::mem::take(&mut self.checks);
         self.since = now;
         match &mut self.stage {
-            Stage::Contents { .. } if id == self.offer.id => {
-                let honest = base::checksum::content_id(plain) == id;
-                let contents = Contents::decode(plain.clone()).ok().filter(|_| honest);
+            FetchStage::Contents { .. } if id == self.offer.id => {
+                let intact = base::checksum::content_id(plain) == id;
+                let contents = Contents::decode(plain.clone()).ok().filter(|_| intact);
                 let Some(contents) = contents.filter(|it| it.index == self.offer.index) else {
-                    return Got::Nothing;
+                    return FetchedPart::Nothing;
                 };
-                self.stage = Stage::ChunkSearch(contents.clone());
-                Got::ChunkSearch(contents)
+                self.stage = FetchStage::ChunkSearch(contents.clone());
+                FetchedPart::ChunkSearch(contents)
             }
-            Stage::Chunks { .. } if id == self.offer.id => {
+            FetchStage::Chunks { .. } if id == self.offer.id => {
                 if checks > 0 {
                     self.on_lost();
                 }
-                Got::Nothing
+                FetchedPart::Nothing
             }
-            Stage::Chunks { asked, saving, .. } => match asked.remove(&id) {
+            FetchStage::Chunks { requested, saving, .. } => match requested.remove(&id) {
                 Some(chunk) if plain.len() == chunk.bytes as usize => {
                     *saving += 1;
-                    Got::Save(chunk)
+                    FetchedPart::Save(chunk)
                 }
-                _ => Got::Nothing,
+                _ => FetchedPart::Nothing,
             },
-            _ => Got::Nothing,
+            _ => FetchedPart::Nothing,
         }
     }
 
     /// Queues the chunks that were found missing or corrupt.
     pub(crate) fn on_lacking(&mut self, chunks: Vec<Chunk>) {
         let contents = match &self.stage {
-            Stage::ChunkSearch(contents) | Stage::Install(contents) => contents.clone(),
-            Stage::Contents { .. } | Stage::Chunks { .. } => return,
+            FetchStage::ChunkSearch(contents) | FetchStage::Install(contents) => contents.clone(),
+            FetchStage::Contents { .. } | FetchStage::Chunks { .. } => return,
         };
-        let (lacking, asked) = (chunks.into(), BTreeMap::new());
-        self.stage = Stage::Chunks { contents, lacking, asked, saving: 0 };
+        let (lacking, requested) = (chunks.into(), BTreeMap::new());
+        self.stage = FetchStage::Chunks { contents, lacking, requested, saving: 0 };
     }
 
     /// A chunk was saved, or failed verification.
     pub(crate) fn on_saved(&mut self, chunk: Chunk, good: bool) {
-        if let Stage::Chunks { lacking, saving, .. } = &mut self.stage {
+        if let FetchStage::Chunks { lacking, saving, .. } = &mut self.stage {
             *saving = saving.saturating_sub(1);
             if !good {
                 lacking.push_back(chunk);
@@ -145,9 +145,9 @@ impl Fetch {
     }
 
     /// Aborts the fetch because the disk is full. Saved chunks stay for the next offer.
-    pub(crate) const fn on_no_room(&mut self) {
+    pub(crate) const fn on_disk_full(&mut self) {
         self.gone = true;
-        if let Stage::Chunks { saving, .. } = &mut self.stage {
+        if let FetchStage::Chunks { saving, .. } = &mut self.stage {
             *saving = saving.saturating_sub(1);
         }
     }
@@ -155,12 +155,12 @@ impl Fetch {
     /// Queues the outstanding requests again, because they or their responses may be lost.
     pub(crate) fn on_lost(&mut self) {
         match &mut self.stage {
-            Stage::Contents { asked } => *asked = false,
-            Stage::Chunks { lacking, asked, .. } => {
+            FetchStage::Contents { requested } => *requested = false,
+            FetchStage::Chunks { lacking, requested, .. } => {
                 base::sometimes!(ChunkAskedAgain);
-                lacking.extend(core::mem::take(asked).into_values());
+                lacking.extend(core::mem::take(requested).into_values());
             }
-            Stage::ChunkSearch(_) | Stage::Install(_) => {}
+            FetchStage::ChunkSearch(_) | FetchStage::Install(_) => {}
         }
     }
 
@@ -170,7 +170,7 @@ impl Fetch {
     }
 
     /// The next step. Call this after every event.
-    pub(crate) fn next(&mut self, now: Time, patience: Duration) -> Option<Next> {
+    pub(crate) fn next(&mut self, now: Time, patience: Duration) -> Option<FetchStep> {
         if self.gone {
             return None;
         }
@@ -182,26 +182,26 @@ impl Fetch {
         self.gone = due && self.checks == CHECKS_MAX;
         let checks = due && !self.gone;
         self.checks += u32::from(checks);
-        checks.then(|| Next::Ask(Vec::from([self.offer.id])))
+        checks.then(|| FetchStep::Request(Vec::from([self.offer.id])))
     }
 
-    fn next_of_stage(&mut self) -> Option<Next> {
+    fn next_of_stage(&mut self) -> Option<FetchStep> {
         match &mut self.stage {
-            Stage::Contents { asked: asked @ false } => {
-                *asked = true;
-                Some(Next::Ask(Vec::from([self.offer.id])))
+            FetchStage::Contents { requested: requested @ false } => {
+                *requested = true;
+                Some(FetchStep::Request(Vec::from([self.offer.id])))
             }
-            Stage::Chunks { contents, lacking, asked, saving } => {
-                if lacking.is_empty() && asked.is_empty() && *saving == 0 {
+            FetchStage::Chunks { contents, lacking, requested, saving } => {
+                if lacking.is_empty() && requested.is_empty() && *saving == 0 {
                     let contents = contents.clone();
-                    self.stage = Stage::Install(contents.clone());
-                    return Some(Next::Install(contents));
+                    self.stage = FetchStage::Install(contents.clone());
+                    return Some(FetchStep::Install(contents));
                 }
-                let room = CHUNKS_IN_HAND_MAX.saturating_sub(asked.len() + *saving);
-                let next: Vec<Chunk> = lacking.drain(..room.min(lacking.len())).collect();
-                asked.extend(next.iter().map(|chunk| (chunk.id, *chunk)));
+                let capacity = CHUNKS_IN_FLIGHT_MAX.saturating_sub(requested.len() + *saving);
+                let next: Vec<Chunk> = lacking.drain(..capacity.min(lacking.len())).collect();
+                requested.extend(next.iter().map(|chunk| (chunk.id, *chunk)));
                 let ids: Vec<ChunkId> = next.into_iter().map(|chunk| chunk.id).collect();
-                (!ids.is_empty()).then_some(Next::Ask(ids))
+                (!ids.is_empty()).then_some(FetchStep::Request(ids))
             }
             _ => None,
         }
@@ -210,9 +210,9 @@ impl Fetch {
     /// When to check for a loss or give up.
     pub(crate) fn deadline(&self, patience: Duration) -> Option<Time> {
         let waits = match &self.stage {
-            Stage::Contents { .. } => true,
-            Stage::Chunks { asked, .. } => !asked.is_empty(),
-            Stage::ChunkSearch(_) | Stage::Install(_) => false,
+            FetchStage::Contents { .. } => true,
+            FetchStage::Chunks { requested, .. } => !requested.is_empty(),
+            FetchStage::ChunkSearch(_) | FetchStage::Install(_) => false,
         };
         let pauses = (2 << self.checks) - 1;
         (waits && !self.gone).then(|| self.since + patience / 2 * pauses)
@@ -221,11 +221,11 @@ impl Fetch {
     /// The source no longer has `id`. Late responses about ids that are not outstanding are ignored.
     pub(crate) fn on_gone(&mut self, id: ChunkId) {
         self.gone |= match &self.stage {
-            Stage::Contents { .. } => id == self.offer.id,
-            Stage::Chunks { asked, .. } => {
-                asked.contains_key(&id) || id == self.offer.id && self.checks > 0
+            FetchStage::Contents { .. } => id == self.offer.id,
+            FetchStage::Chunks { requested, .. } => {
+                requested.contains_key(&id) || id == self.offer.id && self.checks > 0
             }
-            Stage::ChunkSearch(_) | Stage::Install(_) => false,
+            FetchStage::ChunkSearch(_) | FetchStage::Install(_) => false,
         };
     }
 
@@ -237,9 +237,9 @@ impl Fetch {
     /// Whether one of its jobs is running, which prevents dropping it.
     pub(crate) const fn is_busy(&self) -> bool {
         match &self.stage {
-            Stage::ChunkSearch(_) | Stage::Install(_) => true,
-            Stage::Chunks { saving, .. } => *saving > 0,
-            Stage::Contents { .. } => false,
+            FetchStage::ChunkSearch(_) | FetchStage::Install(_) => true,
+            FetchStage::Chunks { saving, .. } => *saving > 0,
+            FetchStage::Contents { .. } => false,
         }
     }
 }
@@ -266,11 +266,11 @@ mod tests {
         let contents = Contents { group, index, ballot, clock: 0, chunks, protocol: 0, members };
         let offer = Offer { id: contents.id(), index, bytes: 2 };
         let mut fetch = Fetch::new(NodeId(1), offer, at(0));
-        assert_eq!(fetch.next(at(0), PATIENCE), Some(Next::Ask(Vec::from([offer.id]))));
+        assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::from([offer.id]))));
         let plain = contents.encode();
-        assert_eq!(fetch.on_part(at(0), offer.id, &plain), Got::ChunkSearch(contents.clone()));
+        assert_eq!(fetch.on_part(at(0), offer.id, &plain), FetchedPart::ChunkSearch(contents.clone()));
         fetch.on_lacking(contents.chunks);
-        assert_eq!(fetch.next(at(0), PATIENCE), Some(Next::Ask(Vec::clone(&ids))));
+        assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::clone(&ids))));
         (fetch, plain, ids)
     }
 
@@ -278,13 +278,13 @@ mod tests {
     fn contents_that_arrive_behind_chunks_show_that_those_were_lost() {
         let (mut fetch, plain, ids) = begun();
         let id = fetch.offer.id;
-        assert_eq!(fetch.on_part(at(0), id, &plain), Got::Nothing);
+        assert_eq!(fetch.on_part(at(0), id, &plain), FetchedPart::Nothing);
         assert_eq!(fetch.next(at(0), PATIENCE), None, "nobody has asked for these");
         assert_eq!(fetch.deadline(PATIENCE), Some(at(1)));
-        assert_eq!(fetch.next(at(1), PATIENCE), Some(Next::Ask(Vec::from([id]))));
+        assert_eq!(fetch.next(at(1), PATIENCE), Some(FetchStep::Request(Vec::from([id]))));
         assert_eq!(fetch.next(at(1), PATIENCE), None);
-        assert_eq!(fetch.on_part(at(2), id, &plain), Got::Nothing);
-        assert_eq!(fetch.next(at(2), PATIENCE), Some(Next::Ask(ids)));
+        assert_eq!(fetch.on_part(at(2), id, &plain), FetchedPart::Nothing);
+        assert_eq!(fetch.next(at(2), PATIENCE), Some(FetchStep::Request(ids)));
     }
 
     #[test]
@@ -292,17 +292,17 @@ mod tests {
         let (mut fetch, plain, ids) = begun();
         assert!(fetch.next(at(1), PATIENCE).is_some());
         let chunk = Bytes::from_static(&[1]);
-        assert!(matches!(fetch.on_part(at(2), ids[0], &chunk), Got::Save(_)));
-        assert_eq!(fetch.on_part(at(2), fetch.offer.id, &plain), Got::Nothing);
+        assert!(matches!(fetch.on_part(at(2), ids[0], &chunk), FetchedPart::Save(_)));
+        assert_eq!(fetch.on_part(at(2), fetch.offer.id, &plain), FetchedPart::Nothing);
         assert_eq!(fetch.next(at(2), PATIENCE), None);
     }
 
     #[test]
     fn who_never_answers_is_asked_more_and_more_rarely_and_then_given_up() {
         let (mut fetch, ..) = begun();
-        let asked: Vec<u32> =
+        let requested: Vec<u32> =
             (1..100).filter(|halves| fetch.next(at(*halves), PATIENCE).is_some()).collect();
-        assert_eq!(asked, [1, 3, 7, 15, 31]);
+        assert_eq!(requested, [1, 3, 7, 15, 31]);
         assert!(fetch.is_over(Index::ZERO));
     }
 }

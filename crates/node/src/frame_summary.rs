@@ -86,15 +86,15 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::NotProposed { .. } => What::NotProposed,
         PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderAnswer { .. } => What::Lease,
         PeerMessage::Offer(offer) => What::Offer(offer.index),
-        PeerMessage::Want { .. } => What::Want,
+        PeerMessage::ChunkRequest { .. } => What::Want,
         PeerMessage::Part { plain, .. } => What::Part { bytes: plain.len() },
         PeerMessage::Gone { .. } => What::Gone,
-        PeerMessage::WhoAmI | PeerMessage::YouAre { .. } => What::Eligibility,
+        PeerMessage::IncarnationQuery | PeerMessage::IncarnationAnswer { .. } => What::Eligibility,
         PeerMessage::Heartbeat { .. } | PeerMessage::Stamp(_) | PeerMessage::Lost { .. } => {
             What::Heartbeat
         }
-        PeerMessage::HowFar { .. } | PeerMessage::SoFar(_) => What::Healing,
-        PeerMessage::Here { .. }
+        PeerMessage::PositionQuery { .. } | PeerMessage::PositionAnswer(_) => What::Healing,
+        PeerMessage::MemberAddress { .. }
         | PeerMessage::VerifyRemoval { .. }
         | PeerMessage::RemovalNotice { .. } => What::Membership,
         PeerMessage::RemoteRequest { body, .. } | PeerMessage::RemoteAnswer { body, .. } => {
@@ -119,7 +119,7 @@ mod tests {
         };
         let mut frame = begin_frame();
         let part = PeerMessage::Part { id: ChunkId([9; 32]), plain: Bytes::from_static(b"chunk") };
-        [envelope(part), envelope(PeerMessage::WhoAmI)]
+        [envelope(part), envelope(PeerMessage::IncarnationQuery)]
             .iter()
             .for_each(|envelope| put_envelope(&mut frame, envelope));
         let bytes = frame.len() - begin_frame().len();

@@ -23,9 +23,9 @@ pub(crate) struct Groups {
     /// The untouched replicas that wait for the disk.
     writing: BTreeSet<GroupId>,
     /// The quiescent replicas, each with its latest wake time.
-    resting: BTreeMap<GroupId, Time>,
+    quiescent: BTreeMap<GroupId, Time>,
     /// Quiescent leaders with a follower that missed the announcement.
-    asked: BTreeSet<GroupId>,
+    unannounced: BTreeSet<GroupId>,
 }
 
 /// Selects the replicas to visit.
@@ -46,10 +46,10 @@ impl Groups {
     pub(crate) fn new(all: BTreeMap<GroupId, Replica>) -> Self {
         let awake = all.keys().map(|group| (*group, None)).collect();
         let touched = all.keys().copied().collect();
-        let (writing, resting, asked) = (BTreeSet::new(), BTreeMap::new(), BTreeSet::new());
+        let (writing, quiescent, unannounced) = (BTreeSet::new(), BTreeMap::new(), BTreeSet::new());
         let due = BTreeSet::new();
-        let mut groups = Self { all, awake, due, touched, writing, resting, asked };
-        groups.settle(Time::ZERO);
+        let mut groups = Self { all, awake, due, touched, writing, quiescent, unannounced };
+        groups.end_turn(Time::ZERO);
         groups
     }
 
@@ -110,7 +110,7 @@ impl Groups {
     }
 
     /// Calls `work` on each selected replica.
-    pub(crate) fn each(&mut self, selection: Selection, mut work: impl FnMut(&mut Replica)) {
+    pub(crate) fn for_each_selected(&mut self, selection: Selection, mut work: impl FnMut(&mut Replica)) {
         match selection {
             Selection::Awake => self.touch_all(),
             Selection::Due(now) => {
@@ -131,7 +131,7 @@ impl Groups {
     }
 
     /// Ends a turn and updates the timers. Replicas with remaining work stay touched.
-    pub(crate) fn settle(&mut self, now: Time) {
+    pub(crate) fn end_turn(&mut self, now: Time) {
         let Self { all, awake, due, touched, writing, .. } = self;
         touched.retain(|group| {
             let Some(replica) = all.get(group) else { return false };
@@ -157,15 +157,15 @@ impl Groups {
     }
 
     pub(crate) fn insert(&mut self, group: GroupId, replica: Replica) {
-        self.still(group);
+        self.unschedule(group);
         self.all.insert(group, replica);
         self.awake.insert(group, None);
         self.touch(group);
     }
 
     pub(crate) fn remove(&mut self, group: GroupId) -> Option<Replica> {
-        self.still(group);
-        self.resting.remove(&group);
+        self.unschedule(group);
+        self.quiescent.remove(&group);
         self.all.remove(&group)
     }
 
@@ -179,7 +179,7 @@ impl Groups {
         if self.touched.binary_search(&group).is_ok() {
             return self.all.get_mut(&group);
         }
-        if self.resting.remove(&group).is_some() {
+        if self.quiescent.remove(&group).is_some() {
             base::sometimes!(Woken);
             let Replica { log, quiescence, .. } = self.all.get_mut(&group)?;
             quiescence.wake(now, log.leader().filter(|_| !log.leads()).and_then(heard));
@@ -199,7 +199,7 @@ impl Groups {
             let wakes = *until <= now || self.all.get(group).is_some_and(&wakes);
             wakes.then_some(*group)
         };
-        let due: Vec<GroupId> = self.resting.iter().filter_map(due).collect();
+        let due: Vec<GroupId> = self.quiescent.iter().filter_map(due).collect();
         for group in due {
             self.wake(now, group, &heard);
         }
@@ -208,12 +208,12 @@ impl Groups {
     /// Quiesces a replica, at most until `until`.
     pub(crate) fn quiesce(&mut self, group: GroupId, until: Time) {
         base::sometimes!(Rested);
-        self.still(group);
-        self.resting.insert(group, until);
+        self.unschedule(group);
+        self.quiescent.insert(group, until);
     }
 
     /// Removes a replica from all work sets.
-    fn still(&mut self, group: GroupId) {
+    fn unschedule(&mut self, group: GroupId) {
         if let Some(due) = self.awake.remove(&group).flatten() {
             self.due.remove(&(due, group));
         }
@@ -222,8 +222,8 @@ impl Groups {
     }
 
     /// The number of quiescent replicas.
-    pub(crate) fn resting(&self) -> usize {
-        self.resting.len()
+    pub(crate) fn quiescent(&self) -> usize {
+        self.quiescent.len()
     }
 
     /// Handles a peer's heartbeat for a group and returns whether the group stays quiescent.
@@ -233,8 +233,8 @@ impl Groups {
         activity: Activity,
         heartbeat: &Heartbeat,
     ) -> bool {
-        let rests = self.resting.contains_key(&group);
-        let Some(Replica { log, .. }) = self.all.get(&group).filter(|_| rests) else {
+        let is_quiescent = self.quiescent.contains_key(&group);
+        let Some(Replica { log, .. }) = self.all.get(&group).filter(|_| is_quiescent) else {
             return false;
         };
         let position = (log.protocol().status().ballot, log.protocol().last());
@@ -242,15 +242,15 @@ impl Groups {
             activity == Activity::Idle && (heartbeat.ballot, heartbeat.last) == position;
         if idle_here && log.leads() {
             // The follower has missed that the leader is quiescent.
-            self.asked.insert(group);
+            self.unannounced.insert(group);
         }
         idle_here || activity == Activity::Quiescent
     }
 
     /// Takes the quiescent leaders that must announce their quiescence again.
-    pub(crate) fn take_asked(&mut self) -> impl Iterator<Item = &Replica> {
-        let asked = core::mem::take(&mut self.asked);
-        let resting = asked.into_iter().filter(|group| self.resting.contains_key(group));
-        resting.filter_map(|group| self.all.get(&group))
+    pub(crate) fn take_unannounced(&mut self) -> impl Iterator<Item = &Replica> {
+        let unannounced = core::mem::take(&mut self.unannounced);
+        let quiescent = unannounced.into_iter().filter(|group| self.quiescent.contains_key(group));
+        quiescent.filter_map(|group| self.all.get(&group))
     }
 }

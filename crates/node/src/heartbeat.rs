@@ -11,8 +11,8 @@ use core::time::Duration;
 const LEADS: u8 = 1;
 const QUORUM: u8 = 2;
 const FOLLOWS: u8 = 4;
-const CALM: u8 = 8;
-const RESTS: u8 = 16;
+const IDLE: u8 = 8;
+const QUIESCENT: u8 = 16;
 const CANDIDATE: u8 = 32;
 
 /// A group with its activity and heartbeat.
@@ -25,7 +25,7 @@ const STALLED: u8 = 4;
 
 /// The health of the sender's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Disk {
+pub(crate) struct DiskHealth {
     /// It has no space for what must be written.
     pub(crate) full: bool,
     /// It has not answered for long.
@@ -35,7 +35,7 @@ pub(crate) struct Disk {
 /// Encodes whether the sender hears the receiver, its disk health, and its groups' heartbeats.
 pub(crate) fn put_heartbeats(
     frame: &mut Vec<u8>,
-    (hears, disk): (bool, Disk),
+    (hears, disk): (bool, DiskHealth),
     groups: &[GroupHeartbeat],
 ) {
     let flag = |set: bool, flag: u8| if set { flag } else { 0 };
@@ -46,7 +46,7 @@ pub(crate) fn put_heartbeats(
         let follows = flag(heartbeat.silence.is_some(), FOLLOWS);
         frame.put_varint(group.0);
         let activity =
-            flag(*activity == Activity::Idle, CALM) | flag(*activity == Activity::Quiescent, RESTS);
+            flag(*activity == Activity::Idle, IDLE) | flag(*activity == Activity::Quiescent, QUIESCENT);
         let role = flag(heartbeat.leads, LEADS) | flag(heartbeat.candidate, CANDIDATE);
         frame.put_u8(role | flag(heartbeat.quorum, QUORUM) | follows | activity);
         put_ballot(frame, heartbeat.ballot);
@@ -61,7 +61,7 @@ pub(crate) fn put_heartbeats(
 /// Decodes the body of a heartbeat message.
 pub(crate) fn take_heartbeats(
     body: &mut Reader,
-) -> Result<((bool, Disk), Vec<GroupHeartbeat>), CodecError> {
+) -> Result<((bool, DiskHealth), Vec<GroupHeartbeat>), CodecError> {
     let own = body.u8()?;
     let mut groups = Vec::new();
     while body.left() > 0 {
@@ -71,9 +71,9 @@ pub(crate) fn take_heartbeats(
         let silence = if flags & FOLLOWS == 0 { None } else { Some(body.varint()?) };
         let silence = silence.map(Duration::from_millis);
         let (leads, quorum) = (flags & LEADS != 0, flags & QUORUM != 0);
-        let activity = match flags & (CALM | RESTS) {
+        let activity = match flags & (IDLE | QUIESCENT) {
             0 => Activity::Awake,
-            CALM => Activity::Idle,
+            IDLE => Activity::Idle,
             _ => Activity::Quiescent,
         };
         let candidate = flags & CANDIDATE != 0;
@@ -83,7 +83,7 @@ pub(crate) fn take_heartbeats(
             Heartbeat { ballot, leads, candidate, quorum, silence, last },
         ));
     }
-    let disk = Disk { full: own & FULL != 0, stalled: own & STALLED != 0 };
+    let disk = DiskHealth { full: own & FULL != 0, stalled: own & STALLED != 0 };
     Ok(((own & HEARS != 0, disk), groups))
 }
 

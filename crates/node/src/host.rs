@@ -7,7 +7,7 @@ use crate::factory::Factory;
 use crate::groups::{Groups, Selection};
 use crate::keyspace::Keyspace;
 use crate::loads::Loads;
-use crate::metadata::{Metadata, Own};
+use crate::metadata::{Metadata, LocalNode};
 use crate::outgoing::Outgoing;
 use crate::peers::{self, Peers};
 use crate::replica::Replica;
@@ -29,7 +29,7 @@ use journal::wal::Wal;
 #[derive(Debug)]
 pub(crate) struct ReplicaHost {
     /// This node's identity and addresses.
-    pub(crate) own: Own,
+    pub(crate) own: LocalNode,
     pub(crate) groups: Groups,
     pub(crate) factory: Factory,
     pub(crate) wal: Wal,
@@ -55,7 +55,7 @@ pub(crate) struct ReplicaHost {
 
 impl ReplicaHost {
     pub(crate) fn new(
-        own: Own,
+        own: LocalNode,
         groups: Groups,
         factory: Factory,
         wal: Wal,
@@ -127,7 +127,7 @@ impl ReplicaHost {
         mut work: impl FnMut(&mut Replica, &mut Turn<'_>),
     ) {
         let (groups, mut turn) = self.split(now, out);
-        groups.each(selection, |replica| {
+        groups.for_each_selected(selection, |replica| {
             turn.now = replica.quiescence.time(now);
             work(replica, &mut turn);
         });

@@ -198,7 +198,7 @@ impl Lane {
         self.watches.end_turn(host, &mut self.authorizer, now, out);
         host.quiesce_replicas(now, out);
         self.authorizer.publish_identity(host, out);
-        host.groups.settle(now);
+        host.groups.end_turn(now);
         self.control.check_shutdown(host, now, out);
         let is_ready = |it: &Replica| it.log.leader().is_some() && it.machine().knows(&host.own);
         if self.lifecycle == Lifecycle::Starting && host.groups.iter().all(|(_, it)| is_ready(it)) {

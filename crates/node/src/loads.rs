@@ -23,11 +23,11 @@ impl Loads {
         if self.waiting.iter().any(same) {
             return true;
         }
-        let room = self.waiting.len() < LOADS_WAITING_MAX;
-        if room {
+        let fits = self.waiting.len() < LOADS_WAITING_MAX;
+        if fits {
             self.waiting.push_back(load);
         }
-        room
+        fits
     }
 
     /// Starts the next read whose peer has capacity.

@@ -1,6 +1,6 @@
 //! Dispatches to a group's state machine: the cluster metadata or a service.
 
-use crate::metadata::{Change, Metadata, Own};
+use crate::metadata::{Change, Metadata, LocalNode};
 use crate::request::StateQuery;
 use crate::response::{RequestError, Response};
 use crate::snapshot::Source;
@@ -102,12 +102,12 @@ impl Machine {
     }
 
     /// What the group's log lacks and this node should propose.
-    pub(crate) fn housekeeping(&self, own: &Own, leads: bool) -> Option<Bytes> {
+    pub(crate) fn housekeeping(&self, own: &LocalNode, leads: bool) -> Option<Bytes> {
         self.metadata()?.lacks(own, leads).map(|it| it.encode())
     }
 
     /// Whether the metadata about this node is complete. Always true for a service.
-    pub(crate) fn knows(&self, own: &Own) -> bool {
+    pub(crate) fn knows(&self, own: &LocalNode) -> bool {
         self.metadata().is_none_or(|it| it.has(own.me) && it.lacks(own, true).is_none())
     }
 

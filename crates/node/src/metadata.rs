@@ -1,13 +1,13 @@
 //! The state machine of the metadata group (group 0): members, shard placement and users.
 
-mod belong;
+mod membership;
 mod change;
 mod chunk;
 mod keyspaces;
 mod removed;
-mod spread;
+mod keyspace_changes;
 mod tombstones;
-mod words;
+mod codec;
 
 use crate::bootstrap::Bootstrap;
 use crate::response::{Member, RequestError, Response};
@@ -20,7 +20,7 @@ use base::{GroupId, Incarnation, Index, NodeId};
 pub(crate) use change::Change;
 use journal::record::Owner;
 pub(crate) use keyspaces::Keyspaces;
-pub(crate) use words::{put_strings, take_strings};
+pub(crate) use codec::{put_strings, take_strings};
 
 /// The cluster metadata, as far as this node has applied it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -39,7 +39,7 @@ pub(crate) struct Metadata {
 
 /// The role that the metadata assigns to a node in a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Role {
+pub(crate) enum MemberRole {
     /// It gets the log.
     Learner,
     /// It receives the log, and votes once it has started and caught up.
@@ -58,10 +58,10 @@ pub(crate) enum Role {
 
 /// The desired membership of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct DesiredMembers {
     /// For a shard, the index of the assignment. Other nodes may already have acted on a later one.
     pub(crate) by: u64,
-    pub(crate) roles: Vec<(NodeId, Role)>,
+    pub(crate) roles: Vec<(NodeId, MemberRole)>,
 }
 
 impl Metadata {
@@ -122,7 +122,7 @@ impl Metadata {
 
     /// The desired role of each node in a group, current members first. All members replicate the metadata and the
     /// keyspace `default`; a shard is replicated by its assigned nodes.
-    pub(crate) fn wanted(&self, group: GroupId) -> Wanted {
+    pub(crate) fn wanted(&self, group: GroupId) -> DesiredMembers {
         let shard = self.keyspaces.shard(group);
         let role = |member: &Member| {
             // A new holder of a shard shows by its log that it has started.
@@ -130,20 +130,20 @@ impl Metadata {
             let started = of_shard || self.incarnations.contains_key(&member.id);
             let holds = shard.is_none_or(|shard| shard.nodes.contains(&member.id));
             let role = match member.learner {
-                _ if !holds => Role::Gone,
-                true => Role::Learner,
+                _ if !holds => MemberRole::Gone,
+                true => MemberRole::Learner,
                 false => {
                     let since = shard.and_then(|shard| shard.since(member.id));
-                    Role::Voter { started, since: since.map_or(0, |index| index.0) }
+                    MemberRole::Voter { started, since: since.map_or(0, |index| index.0) }
                 }
             };
             (member.id, role)
         };
-        let needed = |node| group == GroupId::METADATA && self.keyspaces.know(node);
-        let role_of_gone = |node| if needed(node) { Role::Leaving } else { Role::Gone };
+        let needed = |node| group == GroupId::METADATA && self.keyspaces.has_holder(node);
+        let role_of_gone = |node| if needed(node) { MemberRole::Leaving } else { MemberRole::Gone };
         let gone = self.gone.keys().map(|node| (*node, role_of_gone(*node)));
         let roles = self.members.values().map(role).chain(gone).collect();
-        Wanted { by: shard.map_or(0, |shard| shard.assigned.0), roles }
+        DesiredMembers { by: shard.map_or(0, |shard| shard.assigned.0), roles }
     }
 
     /// Applies the entry at `index`; `None` is an entry without a command. A second bootstrap record and updates from
@@ -205,7 +205,7 @@ impl Metadata {
 
     /// The next missing record that this node should propose: the bootstrap record if it leads, then its incarnation,
     /// name and client URLs.
-    pub(crate) fn lacks(&self, own: &Own, leads: bool) -> Option<Change> {
+    pub(crate) fn lacks(&self, own: &LocalNode, leads: bool) -> Option<Change> {
         if self.members.is_empty() {
             let first = leads && own.bootstrap.joined.is_none();
             return first.then(|| Change::Bootstrap(own.bootstrap.clone()));
@@ -266,7 +266,7 @@ impl Metadata {
 
 /// The facts about this node and its cluster that it publishes to the metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Own {
+pub(crate) struct LocalNode {
     /// This node.
     pub(crate) me: NodeId,
     pub(crate) name: String,
@@ -287,13 +287,13 @@ mod tests {
     use consensus::kind::ProtocolKind;
     use consensus::quorum::Voters;
 
-    fn own() -> Own {
+    fn own() -> LocalNode {
         let spec = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:1".into()] };
         let bootstrap = Bootstrap::new("t", ProtocolKind::Raft, &[spec]).unwrap();
         let me = bootstrap.members[0].id;
         let owner = Owner { cluster: bootstrap.cluster(), node: me, incarnation: Incarnation(3) };
         let (name, client_urls) = ("a".into(), vec!["http://a:2".into()]);
-        Own { me, name, owner, client_urls, bootstrap }
+        LocalNode { me, name, owner, client_urls, bootstrap }
     }
 
     #[test]
@@ -356,7 +356,7 @@ mod tests {
         Member { id: NodeId(id), name: String::new(), peer_urls, client_urls: vec![], learner }
     }
 
-    /// A directory with one member, and what it says to one change after another.
+    /// Applies changes in order to metadata with one member, and collects the responses.
     fn changed(changes: Vec<Change>) -> (Metadata, Vec<Option<Response>>) {
         let (own, mut metadata) = (own(), Metadata::default());
         metadata.apply(Index(1), Some(Change::Bootstrap(own.bootstrap)));
@@ -381,13 +381,13 @@ mod tests {
         };
         assert_eq!(announced.iter().map(counted).collect::<Vec<_>>(), [2, 2, 1, 0]);
         assert_eq!(announced[3], Some(Response::Unchanged(MemberError::IdTaken)));
-        assert_eq!(metadata.wanted(GroupId::DEFAULT).roles.last(), Some(&(node, Role::Gone)));
+        assert_eq!(metadata.wanted(GroupId::DEFAULT).roles.last(), Some(&(node, MemberRole::Gone)));
         let restored = Metadata::decode(&metadata.encode()).unwrap();
         assert_eq!(Metadata { changed: metadata.changed, ..restored }, metadata);
     }
 
-    /// The one with the lowest id was forgotten, and if that was the newest, groups went on counting
-    /// it as a member for ever.
+    /// Regression: the removed member with the lowest id was evicted. If it was the one just removed, groups kept it
+    /// as a member forever.
     #[test]
     fn who_was_removed_last_is_remembered_however_many_were_before() {
         let (mut metadata, _) = changed(Vec::new());

@@ -59,17 +59,17 @@ impl Outgoing {
             PeerMessage::ProtocolMessage(message) if !message.is_bulk() => Class::Urgent,
             PeerMessage::Forwarded { .. } | PeerMessage::NotProposed { .. } => Class::Urgent,
             PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderAnswer { .. } => Class::Urgent,
-            PeerMessage::Offer(_) | PeerMessage::Want { .. } | PeerMessage::Gone { .. } => {
+            PeerMessage::Offer(_) | PeerMessage::ChunkRequest { .. } | PeerMessage::Gone { .. } => {
                 Class::Urgent
             }
-            PeerMessage::WhoAmI
-            | PeerMessage::YouAre { .. }
+            PeerMessage::IncarnationQuery
+            | PeerMessage::IncarnationAnswer { .. }
             | PeerMessage::Heartbeat { .. }
             | PeerMessage::Stamp(_) => Class::Urgent,
-            PeerMessage::HowFar { .. } | PeerMessage::SoFar(_) | PeerMessage::Lost { .. } => {
+            PeerMessage::PositionQuery { .. } | PeerMessage::PositionAnswer(_) | PeerMessage::Lost { .. } => {
                 Class::Urgent
             }
-            PeerMessage::Here { .. }
+            PeerMessage::MemberAddress { .. }
             | PeerMessage::VerifyRemoval { .. }
             | PeerMessage::RemovalNotice { .. } => Class::Urgent,
             PeerMessage::ProtocolMessage(_) | PeerMessage::Forward { .. } => Class::Bulk,

@@ -62,13 +62,13 @@ pub(crate) fn first(bootstrap: &Bootstrap, me: NodeId) -> Vec<Peer> {
 pub(crate) struct Peers {
     known: BTreeMap<NodeId, Peer>,
     /// Members that joined while this node was away, known only from address announcements. At most `VOTERS_MAX`.
-    strangers: BTreeMap<NodeId, Peer>,
+    announced: BTreeMap<NodeId, Peer>,
 }
 
 impl Peers {
     pub(crate) fn new(first: Vec<Peer>) -> Self {
         let known = first.into_iter().map(|peer| (peer.id, peer)).collect();
-        Self { known, strangers: BTreeMap::new() }
+        Self { known, announced: BTreeMap::new() }
     }
 
     /// Their ids, in ascending order.
@@ -85,25 +85,25 @@ impl Peers {
     }
 
     /// Records the announced address of an unknown member.
-    pub(crate) fn on_here(&mut self, id: NodeId, urls: Vec<String>) {
-        if self.strangers.len() < VOTERS_MAX {
-            self.strangers.insert(id, Peer { id, name: String::new(), urls });
+    pub(crate) fn on_member_address(&mut self, id: NodeId, urls: Vec<String>) {
+        if self.announced.len() < VOTERS_MAX {
+            self.announced.insert(id, Peer { id, name: String::new(), urls });
         }
     }
 
     /// Whether [`Peers::replace`] with these would change nothing.
     pub(crate) fn are(&self, known: &BTreeMap<NodeId, PeerRef<'_>>) -> bool {
-        self.strangers.is_empty() && known.values().eq(self.known.values())
+        self.announced.is_empty() && known.values().eq(self.known.values())
     }
 
     /// Sets the peers to `known` plus the announced ones. Returns the new list if it changed.
     pub(crate) fn replace(&mut self, known: BTreeMap<NodeId, Peer>) -> Option<Vec<Peer>> {
-        self.strangers.retain(|id, _| !known.contains_key(id));
+        self.announced.retain(|id, _| !known.contains_key(id));
         let mut all = known;
-        all.extend(self.strangers.clone());
-        let news = all != self.known;
+        all.extend(self.announced.clone());
+        let changed = all != self.known;
         self.known = all;
-        news.then(|| self.known.values().cloned().collect())
+        changed.then(|| self.known.values().cloned().collect())
     }
 }
 
@@ -120,7 +120,7 @@ mod tests {
     fn a_stranger_is_spoken_with_until_the_directory_knows_it() {
         let mut peers = Peers::new(vec![peer(1).1]);
         assert_eq!(peers.replace([peer(1)].into()), None, "no news");
-        peers.on_here(NodeId(2), peer(2).1.urls);
+        peers.on_member_address(NodeId(2), peer(2).1.urls);
         assert!(!peers.has(NodeId(2)));
         assert_eq!(peers.replace([peer(1)].into()).map(|all| all.len()), Some(2));
         assert_eq!(peers.replace([peer(1), peer(2)].into()), None);

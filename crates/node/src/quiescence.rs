@@ -43,11 +43,11 @@ pub(crate) type IdlePosition = (Ballot, Place);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Quiescence {
     /// The total time for which the group's clock was paused.
-    slept: Duration,
+    paused: Duration,
     /// When it quiesced, on the node's clock.
     since: Option<Time>,
     /// The position at which it became idle, and the time on the group's clock.
-    calm: Option<(IdlePosition, Time)>,
+    idle_at: Option<(IdlePosition, Time)>,
     /// The idle peers, their positions, and the times of their reports on the group's clock.
     others: Vec<(NodeId, IdlePosition, Time)>,
     /// It will quiesce at the end of the turn.
@@ -58,26 +58,26 @@ impl Quiescence {
     /// Converts node time to group time.
     pub(crate) fn time(&self, clock: Time) -> Time {
         let clock = self.since.unwrap_or(clock);
-        Time(clock.0.saturating_sub(u64::try_from(self.slept.as_nanos()).unwrap_or(u64::MAX)))
+        Time(clock.0.saturating_sub(u64::try_from(self.paused.as_nanos()).unwrap_or(u64::MAX)))
     }
 
     /// Converts group time to node time.
     pub(crate) fn clock(&self, time: Time) -> Time {
-        time + self.slept
+        time + self.paused
     }
 
     /// Records the idle position, or `None` if busy. Returns whether the replica has been idle there for `patience`.
     pub(crate) fn note(
         &mut self,
         now: Time,
-        stand: Option<IdlePosition>,
+        position: Option<IdlePosition>,
         patience: Duration,
     ) -> bool {
-        self.calm = match (self.calm, stand) {
-            (Some((at, since)), Some(stand)) if at == stand => Some((stand, since)),
-            (_, stand) => stand.map(|stand| (stand, now)),
+        self.idle_at = match (self.idle_at, position) {
+            (Some((at, since)), Some(position)) if at == position => Some((position, since)),
+            (_, position) => position.map(|position| (position, now)),
         };
-        self.calm.is_some_and(|(_, since)| since + patience <= now)
+        self.idle_at.is_some_and(|(_, since)| since + patience <= now)
     }
 
     /// Records the activity that a peer reports.
@@ -86,11 +86,11 @@ impl Quiescence {
         now: Time,
         from: NodeId,
         activity: Activity,
-        stand: IdlePosition,
+        position: IdlePosition,
     ) {
         self.others.retain(|(id, ..)| *id != from);
         if activity != Activity::Awake {
-            self.others.push((from, stand, now));
+            self.others.push((from, position, now));
         }
     }
 
@@ -99,12 +99,12 @@ impl Quiescence {
         &self,
         now: Time,
         from: NodeId,
-        stand: IdlePosition,
-        lately: Duration,
+        position: IdlePosition,
+        heartbeat_ttl: Duration,
     ) -> bool {
         self.others
             .iter()
-            .any(|(id, at, heard)| (*id, *at) == (from, stand) && now.since(*heard) < lately)
+            .any(|(id, at, heard)| (*id, *at) == (from, position) && now.since(*heard) < heartbeat_ttl)
     }
 
     /// Quiesces at the end of the turn, unless work arrives first.
@@ -118,13 +118,13 @@ impl Quiescence {
     }
 
     /// Quiesces at the end of a turn if scheduled and still idle, and returns whether it did. `clock` is node time.
-    pub(crate) fn maybe_begin(&mut self, clock: Time, stand: Option<IdlePosition>) -> bool {
-        let still = stand.is_some() && self.calm.map(|(at, _)| at) == stand;
-        let rests = core::mem::take(&mut self.idle) && still;
-        if rests {
+    pub(crate) fn maybe_begin(&mut self, clock: Time, position: Option<IdlePosition>) -> bool {
+        let still_idle = position.is_some() && self.idle_at.map(|(at, _)| at) == position;
+        let is_quiescent = core::mem::take(&mut self.idle) && still_idle;
+        if is_quiescent {
             self.since = Some(clock);
         }
-        rests
+        is_quiescent
     }
 
     /// Wakes the replica. The group's clock advances only by the silence of the leader, which was last `heard` at the
@@ -133,8 +133,8 @@ impl Quiescence {
         let Some(since) = self.since.take() else { return };
         let silent = heard.map_or(Duration::ZERO, |heard| clock.since(heard.max(since)));
         let silent = base::mutant!(SilenceSleptThrough, silent, Duration::ZERO);
-        self.slept += clock.since(since).saturating_sub(silent);
-        (self.calm, self.idle) = (None, false);
+        self.paused += clock.since(since).saturating_sub(silent);
+        (self.idle_at, self.idle) = (None, false);
         self.others.clear();
     }
 }
@@ -150,31 +150,31 @@ mod tests {
         Time::ZERO + SECOND * seconds
     }
 
-    fn stand(index: u64) -> IdlePosition {
+    fn position(index: u64) -> IdlePosition {
         let ballot = Ballot::new(1, NodeId(1));
         (ballot, Place { ballot, index: Index(index) })
     }
 
-    /// One that rests since 5.
-    fn resting() -> Quiescence {
+    /// A replica that quiesced at time 5.
+    fn quiescent() -> Quiescence {
         let mut rest = Quiescence::default();
-        assert!(!rest.note(at(3), Some(stand(7)), SECOND));
-        assert!(rest.note(at(4), Some(stand(7)), SECOND));
+        assert!(!rest.note(at(3), Some(position(7)), SECOND));
+        assert!(rest.note(at(4), Some(position(7)), SECOND));
         rest.schedule();
-        assert!(rest.maybe_begin(at(5), Some(stand(7))));
+        assert!(rest.maybe_begin(at(5), Some(position(7))));
         rest
     }
 
     #[test]
     fn time_stands_still_but_for_the_silence_of_the_leader() {
-        let mut rest = resting();
+        let mut rest = quiescent();
         assert_eq!(rest.time(at(60)), at(5));
         rest.wake(at(60), Some(at(58)));
         assert_eq!(rest.time(at(60)), at(7), "two seconds of silence");
         assert_eq!(rest.clock(at(7)), at(60));
         rest.wake(at(61), None);
         assert_eq!(rest.time(at(61)), at(8), "it was awake");
-        let mut leads = resting();
+        let mut leads = quiescent();
         leads.wake(at(60), None);
         assert_eq!(leads.time(at(61)), at(6));
     }
@@ -182,24 +182,24 @@ mod tests {
     #[test]
     fn whatever_happens_begins_anew() {
         let mut rest = Quiescence::default();
-        assert!(!rest.note(at(1), Some(stand(7)), SECOND));
-        assert!(!rest.note(at(2), Some(stand(8)), SECOND), "one entry more");
+        assert!(!rest.note(at(1), Some(position(7)), SECOND));
+        assert!(!rest.note(at(2), Some(position(8)), SECOND), "one entry more");
         assert!(!rest.note(at(3), None, SECOND), "somebody waits");
-        assert!(!rest.note(at(4), Some(stand(8)), SECOND));
-        assert!(rest.note(at(5), Some(stand(8)), SECOND));
+        assert!(!rest.note(at(4), Some(position(8)), SECOND));
+        assert!(rest.note(at(5), Some(position(8)), SECOND));
         rest.schedule();
-        assert!(!rest.maybe_begin(at(5), Some(stand(9))), "a write came in the same turn");
-        assert!(!rest.maybe_begin(at(5), Some(stand(8))), "that was to be then, not now");
+        assert!(!rest.maybe_begin(at(5), Some(position(9))), "a write came in the same turn");
+        assert!(!rest.maybe_begin(at(5), Some(position(8))), "that was to be then, not now");
     }
 
     #[test]
     fn others_are_calm_at_one_place_and_for_a_while() {
         let mut rest = Quiescence::default();
         let heard =
-            |rest: &Quiescence, now, index| rest.has_heard(now, NodeId(2), stand(index), SECOND);
-        rest.on_activity(at(1), NodeId(2), Activity::Idle, stand(7));
+            |rest: &Quiescence, now, index| rest.has_heard(now, NodeId(2), position(index), SECOND);
+        rest.on_activity(at(1), NodeId(2), Activity::Idle, position(7));
         assert!(heard(&rest, at(1), 7) && !heard(&rest, at(1), 8) && !heard(&rest, at(2), 7));
-        rest.on_activity(at(2), NodeId(2), Activity::Awake, stand(7));
+        rest.on_activity(at(2), NodeId(2), Activity::Awake, position(7));
         assert!(!heard(&rest, at(2), 7));
     }
 }

@@ -10,7 +10,7 @@ use base::{Index, NodeId, RequestId, Time};
 
 /// The origin of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Who {
+pub(crate) enum ReadOrigin {
     /// A client of this node.
     Client(RequestId),
     /// A serializable read from a local client. It waits because the state may be older than what this node served
@@ -24,35 +24,35 @@ pub(crate) enum Who {
 
 /// A pending read.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Read {
-    pub(crate) who: Who,
+pub(crate) struct PendingRead {
+    pub(crate) origin: ReadOrigin,
     pub(crate) query: StateQuery,
 }
 
 /// The linearizable reads of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    gathering: Vec<Read>,
+    gathering: Vec<PendingRead>,
     /// Batches that wait for a read index, by request id. The protocol eventually answers or rejects each. Ids are
     /// never reused, so a stale response cannot match a new request (etcd issue 20418).
-    asked: BTreeMap<RequestId, Batch>,
+    asked: BTreeMap<RequestId, ReadBatch>,
     /// Reads that may be served once the state has applied an index.
-    waiting: BTreeMap<Index, Batch>,
+    waiting: BTreeMap<Index, ReadBatch>,
     last_question: u64,
     confirmed: Option<Time>,
 }
 
 /// Reads that share a read index.
 #[derive(Debug)]
-struct Batch {
+struct ReadBatch {
     /// When the index was requested, by the node's clock.
     requested: Time,
-    reads: Vec<Read>,
+    reads: Vec<PendingRead>,
 }
 
 impl Reads {
     /// Adds a read to this turn's batch.
-    pub(crate) fn gather(&mut self, read: Read) {
+    pub(crate) fn gather(&mut self, read: PendingRead) {
         self.gathering.push(read);
     }
 
@@ -73,13 +73,13 @@ impl Reads {
     }
 
     /// Closes the current batch and returns the id of its read index request.
-    pub(crate) fn ask(&mut self, clock: Time) -> RequestId {
+    pub(crate) fn start_batch(&mut self, clock: Time) -> RequestId {
         self.last_question += 1;
         let question = RequestId(self.last_question);
         // The next turn has about as many.
         let next = Vec::with_capacity(self.gathering.len());
         let reads = core::mem::replace(&mut self.gathering, next);
-        self.asked.insert(question, Batch { requested: clock, reads });
+        self.asked.insert(question, ReadBatch { requested: clock, reads });
         question
     }
 
@@ -106,7 +106,7 @@ impl Reads {
     }
 
     /// The reads that a state at `applied` may serve.
-    pub(crate) fn ready(&mut self, applied: Index) -> Vec<Read> {
+    pub(crate) fn ready(&mut self, applied: Index) -> Vec<PendingRead> {
         if self.waiting.first_key_value().is_none_or(|(index, _)| *index > applied) {
             return Vec::new();
         }
@@ -121,24 +121,24 @@ impl Reads {
     }
 
     /// Removes and returns the matching reads from all stages.
-    pub(crate) fn take(&mut self, wanted: impl Fn(&Read) -> bool) -> Vec<Read> {
-        let wanted = |read: &mut Read| wanted(read);
-        let mut taken: Vec<Read> = self.gathering.extract_if(.., wanted).collect();
-        for Batch { reads, .. } in self.asked.values_mut().chain(self.waiting.values_mut()) {
+    pub(crate) fn take(&mut self, wanted: impl Fn(&PendingRead) -> bool) -> Vec<PendingRead> {
+        let wanted = |read: &mut PendingRead| wanted(read);
+        let mut taken: Vec<PendingRead> = self.gathering.extract_if(.., wanted).collect();
+        for ReadBatch { reads, .. } in self.asked.values_mut().chain(self.waiting.values_mut()) {
             taken.extend(reads.extract_if(.., wanted));
         }
         taken
     }
 
     /// Drops the reads of these requests.
-    pub(crate) fn forget(&mut self, asks: &BTreeSet<RequestId>) {
-        let keep = |read: &Read| match read.who {
-            Who::Client(id) | Who::Weak(id) => !asks.contains(&id),
-            Who::Replica | Who::Peer(..) => true,
+    pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) {
+        let keep = |read: &PendingRead| match read.origin {
+            ReadOrigin::Client(id) | ReadOrigin::Weak(id) => !requests.contains(&id),
+            ReadOrigin::Replica | ReadOrigin::Peer(..) => true,
         };
         self.gathering.retain(keep);
         self.asked.values_mut().for_each(|batch| batch.reads.retain(keep));
-        self.waiting.retain(|_, Batch { reads, .. }| {
+        self.waiting.retain(|_, ReadBatch { reads, .. }| {
             reads.retain(keep);
             !reads.is_empty()
         });
@@ -149,8 +149,8 @@ impl Reads {
 mod tests {
     use super::*;
 
-    fn read(id: u64) -> Read {
-        Read { who: Who::Client(RequestId(id)), query: StateQuery::Members }
+    fn read(id: u64) -> PendingRead {
+        PendingRead { origin: ReadOrigin::Client(RequestId(id)), query: StateQuery::Members }
     }
 
     #[test]
@@ -158,7 +158,7 @@ mod tests {
         let mut reads = Reads::default();
         reads.gather(read(1));
         reads.gather(read(2));
-        let question = reads.ask(Time(7));
+        let question = reads.start_batch(Time(7));
         assert!(!reads.any_gathered());
         reads.on_read_at(question, Index(5));
         assert_eq!(reads.ready(Index(4)), []);
@@ -171,9 +171,9 @@ mod tests {
     fn a_refused_question_is_asked_again_under_another_name() {
         let mut reads = Reads::default();
         reads.gather(read(1));
-        let rejected = reads.ask(Time(7));
+        let rejected = reads.start_batch(Time(7));
         reads.on_refused(rejected);
-        let again = reads.ask(Time(7));
+        let again = reads.start_batch(Time(7));
         assert_ne!(rejected, again);
         reads.on_read_at(rejected, Index(1));
         assert_eq!(reads.ready(Index(9)), [], "the late answer is to a question of the past");
@@ -183,20 +183,20 @@ mod tests {
 
     #[test]
     fn weak_reads_are_taken_out_wherever_they_wait() {
-        let weak = |id| Read { who: Who::Weak(RequestId(id)), ..read(id) };
+        let weak = |id| PendingRead { origin: ReadOrigin::Weak(RequestId(id)), ..read(id) };
         let mut reads = Reads::default();
         for id in 1..4 {
             reads.gather(read(10 * id));
             reads.gather(weak(id));
             if id < 3 {
-                let question = reads.ask(Time(7));
+                let question = reads.start_batch(Time(7));
                 (id < 2).then(|| reads.on_read_at(question, Index(5)));
             }
         }
-        let is_weak = |read: &Read| matches!(read.who, Who::Weak(_));
+        let is_weak = |read: &PendingRead| matches!(read.origin, ReadOrigin::Weak(_));
         let mut taken = reads.take(is_weak);
-        taken.sort_by_key(|read| match read.who {
-            Who::Weak(RequestId(id)) => id,
+        taken.sort_by_key(|read| match read.origin {
+            ReadOrigin::Weak(RequestId(id)) => id,
             _ => 0,
         });
         assert_eq!(taken, [weak(1), weak(2), weak(3)]);
@@ -208,7 +208,7 @@ mod tests {
     fn what_is_forgotten_is_never_served() {
         let mut reads = Reads::default();
         reads.gather(read(1));
-        let question = reads.ask(Time(7));
+        let question = reads.start_batch(Time(7));
         reads.forget(&BTreeSet::from([RequestId(1)]));
         reads.on_read_at(question, Index(1));
         assert_eq!(reads.ready(Index(1)), []);

@@ -15,7 +15,7 @@ use core::time::Duration;
 /// and the peer has replaced its own if only those were dead.
 const TICKS_AFTER_GREETING: u32 = 4;
 
-/// The time that new connections get to deliver a first response, in units of `lately`.
+/// The time that new connections get to deliver a first response, in units of `heartbeat_ttl`.
 const PATIENCE_MIN: u32 = 2;
 /// The limit of the backoff, which doubles after each replacement that did not help.
 const PATIENCE_MAX: u32 = 32;
@@ -25,23 +25,23 @@ const PATIENCE_MAX: u32 = 32;
 pub(crate) struct Redial {
     heartbeat: Duration,
     /// How long a heartbeat stays valid.
-    lately: Duration,
-    peers: BTreeMap<NodeId, Peer>,
+    heartbeat_ttl: Duration,
+    peers: BTreeMap<NodeId, PeerConnections>,
 }
 
 #[derive(Clone, Debug)]
-struct Peer {
+struct PeerConnections {
     /// Whether its last heartbeat said that it hears this node.
     hears: bool,
     /// When its connections were opened or replaced.
     since: Time,
-    /// In units of `lately`.
+    /// In units of `heartbeat_ttl`.
     patience: u32,
-    stage: Stage,
+    stage: RedialStage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+enum RedialStage {
     /// No standby connection is being dialled.
     Open,
     Dialling,
@@ -49,9 +49,9 @@ enum Stage {
     Greeted(Time),
 }
 
-impl Peer {
+impl PeerConnections {
     const fn new(now: Time) -> Self {
-        Self { hears: true, since: now, patience: PATIENCE_MIN, stage: Stage::Open }
+        Self { hears: true, since: now, patience: PATIENCE_MIN, stage: RedialStage::Open }
     }
 
     /// Returns the command for this peer's connections, if any.
@@ -59,25 +59,25 @@ impl Peer {
         &mut self,
         now: Time,
         heard: bool,
-        (heartbeat, lately): (Duration, Duration),
+        (heartbeat, heartbeat_ttl): (Duration, Duration),
     ) -> Option<Connections> {
         if heard && mutant!(DeafPeerNotDialled, self.hears, true) {
             self.patience = PATIENCE_MIN;
-            let before = core::mem::replace(&mut self.stage, Stage::Open);
+            let before = core::mem::replace(&mut self.stage, RedialStage::Open);
             let kept = mutant!(
                 LivingConnectionReplaced,
                 Connections::Keep,
                 Connections::Replace
             );
-            return (before != Stage::Open).then_some(kept);
+            return (before != RedialStage::Open).then_some(kept);
         }
         match self.stage {
-            Stage::Open if now.since(self.since) >= lately * self.patience => {
-                self.stage = Stage::Dialling;
+            RedialStage::Open if now.since(self.since) >= heartbeat_ttl * self.patience => {
+                self.stage = RedialStage::Dialling;
                 mutant!(DeadConnectionKept, Some(Connections::DialBeside), None)
             }
-            Stage::Greeted(at) if now.since(at) >= heartbeat * TICKS_AFTER_GREETING => {
-                self.stage = Stage::Open;
+            RedialStage::Greeted(at) if now.since(at) >= heartbeat * TICKS_AFTER_GREETING => {
+                self.stage = RedialStage::Open;
                 self.since = now;
                 self.patience = PATIENCE_MAX.min(self.patience * 2);
                 Some(Connections::Replace)
@@ -88,29 +88,29 @@ impl Peer {
 }
 
 impl Redial {
-    pub(crate) const fn new(heartbeat: Duration, lately: Duration) -> Self {
-        Self { heartbeat, lately, peers: BTreeMap::new() }
+    pub(crate) const fn new(heartbeat: Duration, heartbeat_ttl: Duration) -> Self {
+        Self { heartbeat, heartbeat_ttl, peers: BTreeMap::new() }
     }
 
     /// A peer's heartbeat came, and says whether it hears this node.
     pub(crate) fn on_heartbeat(&mut self, now: Time, peer: NodeId, hears: bool) {
-        self.peers.entry(peer).or_insert(Peer::new(now)).hears = hears;
+        self.peers.entry(peer).or_insert(PeerConnections::new(now)).hears = hears;
     }
 
     /// The connections to a peer are new.
     pub(crate) fn on_opened(&mut self, now: Time, peer: NodeId) -> Option<Connections> {
-        let peer = self.peers.entry(peer).or_insert(Peer::new(now));
+        let peer = self.peers.entry(peer).or_insert(PeerConnections::new(now));
         peer.since = now;
-        let before = core::mem::replace(&mut peer.stage, Stage::Open);
-        (before != Stage::Open).then_some(Connections::Keep)
+        let before = core::mem::replace(&mut peer.stage, RedialStage::Open);
+        (before != RedialStage::Open).then_some(Connections::Keep)
     }
 
     /// A standby connection completed its handshake.
     pub(crate) fn on_greeted(&mut self, now: Time, peer: NodeId) {
         if let Some(peer) = self.peers.get_mut(&peer)
-            && peer.stage == Stage::Dialling
+            && peer.stage == RedialStage::Dialling
         {
-            peer.stage = Stage::Greeted(now);
+            peer.stage = RedialStage::Greeted(now);
         }
     }
 
@@ -120,12 +120,12 @@ impl Redial {
         now: Time,
         peers: impl Iterator<Item = (NodeId, bool)>,
     ) -> Vec<(NodeId, Connections)> {
-        let Self { heartbeat, lately, peers: known } = self;
+        let Self { heartbeat, heartbeat_ttl, peers: known } = self;
         let (mut wanted, mut there) = (Vec::new(), Vec::with_capacity(known.len()));
         for (id, heard) in peers {
             there.push(id);
-            let peer = known.entry(id).or_insert(Peer::new(now));
-            let connections = peer.tick(now, heard, (*heartbeat, *lately));
+            let peer = known.entry(id).or_insert(PeerConnections::new(now));
+            let connections = peer.tick(now, heard, (*heartbeat, *heartbeat_ttl));
             wanted.extend(connections.map(|connections| (id, connections)));
         }
         if known.len() > there.len() {
@@ -163,7 +163,7 @@ mod tests {
             wanted.first().map(|(_, connections)| *connections)
         }
 
-        /// The next that is wanted while nothing is heard, and after how many ticks.
+        /// The next command while the peer is silent, and the number of ticks until then.
         fn next(&mut self) -> Option<(u32, Connections)> {
             (1..1000).find_map(|ticks| Some((ticks, self.tick(false)?)))
         }

@@ -18,7 +18,7 @@ const NODE: &[u8] = &[0];
 
 /// Whether a request is safe to repeat. Reads and fences are, and so are numbered writes outside `default`. In
 /// `default` a write must enter the log only once, numbered or not.
-pub(crate) fn repeats(group: GroupId, request: &Request) -> bool {
+pub(crate) fn is_idempotent(group: GroupId, request: &Request) -> bool {
     match &request.body {
         Body::Write(command) if command.is_fence() => true,
         Body::Write(_) => group != GroupId::DEFAULT && request.number.is_some(),
@@ -114,17 +114,17 @@ pub(crate) fn encode_answer(remote: &RemoteAnswer) -> Bytes {
     let mut bytes = remote.head();
     match &remote.answer {
         Response::Service(answer) if answer.put(&mut bytes) => {}
-        Response::Error(why) => return refusal(remote, *why),
-        _ => return refusal(remote, RequestError::Elsewhere),
+        Response::Error(why) => return encode_error(remote, *why),
+        _ => return encode_error(remote, RequestError::Elsewhere),
     }
     if bytes.len() > ANSWER_BYTES_MAX {
-        refusal(remote, RequestError::TooLarge)
+        encode_error(remote, RequestError::TooLarge)
     } else {
         bytes.into()
     }
 }
 
-fn refusal(remote: &RemoteAnswer, why: RequestError) -> Bytes {
+fn encode_error(remote: &RemoteAnswer, why: RequestError) -> Bytes {
     let mut bytes = remote.head();
     bytes.put_u8(Answer::ERROR);
     bytes.put_u8(code_of(why));
@@ -136,14 +136,14 @@ pub(crate) fn decode_answer(body: Bytes) -> Result<RemoteAnswer, CodecError> {
     let mut reader = Reader::new(body);
     let (term, applied) = (reader.u64()?, Index(reader.varint()?));
     let answer = match reader.u8()? {
-        Answer::ERROR => Response::Error(refused_of(reader.u8()?)?),
+        Answer::ERROR => Response::Error(error_of(reader.u8()?)?),
         kind => Response::Service(Answer::take(kind, &mut reader)?),
     };
     reader.finish().map(|()| RemoteAnswer { term, applied, answer })
 }
 
 /// All errors in the order of their wire codes, starting at 1.
-const REFUSALS: [RequestError; 22] = [
+const ERRORS: [RequestError; 22] = [
     RequestError::NoLeader,
     RequestError::LeaderChanged,
     RequestError::TimedOut,
@@ -169,12 +169,12 @@ const REFUSALS: [RequestError; 22] = [
 ];
 
 fn code_of(why: RequestError) -> u8 {
-    let at = REFUSALS.iter().position(|it| *it == why);
+    let at = ERRORS.iter().position(|it| *it == why);
     at.and_then(|at| u8::try_from(at + 1).ok()).unwrap_or_default()
 }
 
-fn refused_of(code: u8) -> Result<RequestError, CodecError> {
-    let found = usize::from(code).checked_sub(1).and_then(|at| REFUSALS.get(at));
+fn error_of(code: u8) -> Result<RequestError, CodecError> {
+    let found = usize::from(code).checked_sub(1).and_then(|at| ERRORS.get(at));
     found.copied().ok_or(CodecError::Invalid { what: "code of a refusal", got: code.into() })
 }
 
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn so_is_what_is_answered() {
         let reply = Reply { revision: Revision(9), result: Ok(OpReply::Put { previous: None }) };
-        let rejected = REFUSALS.map(Response::Error);
+        let rejected = ERRORS.map(Response::Error);
         let status = LeaseStatus { ttl_s: 60, remaining_ms: 3 };
         let lease = Response::Service(Answer::Lease { status, keys: vec!["a".into(), "".into()] });
         let alarms =

@@ -21,13 +21,13 @@ use crate::fetch::Fetch;
 use crate::job::{Job, StoredCheckpoint, Unfit};
 use crate::machine::Machine;
 use crate::quiescence::Quiescence;
-use crate::reads::Who;
+use crate::reads::ReadOrigin;
 use crate::restore::Restored;
 use crate::retained_vote::RetainedVote;
 use crate::snapshot::Snapshot;
 use crate::turn::Turn;
 use crate::watches::Watches;
-use crate::writes::{Outcome, Owner};
+use crate::writes::{WriteOutcome, WriteOrigin};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -109,7 +109,7 @@ impl Replica {
     }
 
     /// Writes a command to the group's log, through the leader. `owner` gets the outcome.
-    pub(crate) fn write(&mut self, turn: &mut Turn<'_>, owner: Owner, body: Bytes) {
+    pub(crate) fn write(&mut self, turn: &mut Turn<'_>, owner: WriteOrigin, body: Bytes) {
         self.writes.write(turn, &mut self.log, &self.state.machine, owner, body);
         self.advance(turn);
     }
@@ -179,22 +179,22 @@ impl Replica {
 
     fn complete_writes(&mut self, turn: &mut Turn<'_>) {
         let Self { log, state, writes, reads, .. } = self;
-        for Outcome { owner, result } in core::mem::take(&mut writes.outcomes) {
+        for WriteOutcome { owner, result } in core::mem::take(&mut writes.outcomes) {
             match (owner, result) {
-                (Owner::Client(id), Ok(response)) => {
+                (WriteOrigin::Client(id), Ok(response)) => {
                     let response = response.unwrap_or(Response::Members(Vec::new()));
                     writes.respond(turn, log, state, id, response);
                 }
-                (Owner::Client(id), Err(why)) => {
+                (WriteOrigin::Client(id), Err(why)) => {
                     writes.respond(turn, log, state, id, Response::Error(why));
                 }
-                (Owner::Housekeeping, result) => {
+                (WriteOrigin::Housekeeping, result) => {
                     writes.on_housekeeping_done(turn.now, log, result.is_ok());
                 }
-                (Owner::Service(number), Ok(_)) => {
+                (WriteOrigin::Service(number), Ok(_)) => {
                     reads.on_service_command_applied(turn, log, state, number);
                 }
-                (Owner::Service(number), Err(_)) => {
+                (WriteOrigin::Service(number), Err(_)) => {
                     state.volatile.on_dropped(number, turn.now + log.election_timeout);
                 }
             }
@@ -221,14 +221,14 @@ impl Replica {
         if self.log.leader().is_some() {
             for (owner, body) in self.writes.pending.unpark() {
                 // A client that has left may have sent another copy of its write.
-                if !matches!(owner, Owner::Client(id) if !turn.requests.has(id)) {
+                if !matches!(owner, WriteOrigin::Client(id) if !turn.requests.has(id)) {
                     self.write(turn, owner, body);
                 }
             }
             self.reads.flush(turn, &mut self.log, &mut self.state);
             self.advance(turn);
         }
-        turn.connectivity.without_room(Class::Bulk, &mut self.log.outbox.full);
+        turn.connectivity.without_capacity(Class::Bulk, &mut self.log.outbox.full);
         self.step(turn, Input::Flush);
         self.reads.serve_ready(turn, &mut self.log, &mut self.state);
         self.writes.sweep(turn, &self.log, &mut self.state.machine);
@@ -254,8 +254,8 @@ impl Replica {
         let lag = self.clock_lag();
         let Self { log, state: AppliedState { machine, volatile, .. }, writes, reads, .. } = self;
         if !log.leads() || !log.protocol().status().serves {
-            for (who, query) in volatile.stop_leading() {
-                reads.postpone(turn, log, who, &query);
+            for (origin, query) in volatile.stop_leading() {
+                reads.postpone(turn, log, origin, &query);
             }
             return;
         }
@@ -263,7 +263,7 @@ impl Replica {
         let Some((number, body)) = volatile.propose(service, lag, turn.now) else { return };
         match log.propose(turn, EntryKind::Command, body.clone()) {
             Ok((index, ballot)) => {
-                writes.pending.place(Owner::Service(number), index, ballot, body)
+                writes.pending.place(WriteOrigin::Service(number), index, ballot, body)
             }
             Err(_) => volatile.on_dropped(number, turn.now + log.election_timeout),
         }
@@ -299,7 +299,7 @@ impl Replica {
     pub(crate) fn expire(&mut self, turn: &mut Turn<'_>, expired: &BTreeSet<RequestId>) {
         self.reads.expire_snapshots(turn, &self.log, &self.state, expired);
         self.reads.forget(expired);
-        self.state.volatile.forget(|who| matches!(who, Who::Client(id) if expired.contains(id)));
+        self.state.volatile.forget(|origin| matches!(origin, ReadOrigin::Client(id) if expired.contains(id)));
         self.leadership.transfers.retain(|(id, _)| !expired.contains(id));
         let failed = self.writes.forget(expired);
         for id in expired {
@@ -354,7 +354,7 @@ impl Replica {
         let members = members.unwrap_or_else(|_| self.initial_members.clone());
         turn.out.push(Action::Job(Job::take_apart(state.replace(machine, place, clock))));
         if let Some(service) = base::mutant!(WatchSkipsInstall, None, state.machine.service()) {
-            self.watches.lose_places(State::revision(service));
+            self.watches.skip_history(State::revision(service));
         }
         checkpoints.stored.on_installed(kept);
         writes.pending.on_skipped(index, &mut writes.outcomes);

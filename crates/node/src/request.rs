@@ -167,7 +167,7 @@ impl Request {
     }
 
     /// The target keyspace; `None` for requests about the cluster.
-    pub(crate) fn about(&self) -> Option<KeyspaceId> {
+    pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
         use StateQuery::{Drained, Keyspaces, Members, Users};
         let of_cluster = match &self.body {
             Body::Write(_) => false,
@@ -179,7 +179,7 @@ impl Request {
 
     /// The group that serves it here: a keyspace of one shard has the number of its group.
     pub(crate) fn group(&self) -> GroupId {
-        match (self.about(), &self.body) {
+        match (self.target_keyspace(), &self.body) {
             (Some(keyspace), _) => GroupId(keyspace.0),
             (None, Body::Status | Body::Shards | Body::MoveLeader(_)) => GroupId::DEFAULT,
             (None, _) => GroupId::METADATA,
@@ -188,7 +188,7 @@ impl Request {
 
     /// Addresses the request to one shard. A shard's state uses its group id as its keyspace id.
     pub(crate) fn of_shard(mut self: Box<Self>, group: GroupId) -> Box<Self> {
-        if self.about().is_some() {
+        if self.target_keyspace().is_some() {
             self.keyspace = KeyspaceId(group.0);
         }
         self

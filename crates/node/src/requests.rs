@@ -9,7 +9,7 @@ use core::time::Duration;
 
 /// A response that is ready to send.
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct QueuedResponse {
     pub(crate) id: RequestId,
     /// The term that clients see.
     pub(crate) term: u64,
@@ -21,18 +21,18 @@ pub(crate) struct Answered {
 pub(crate) struct Requests {
     timeout: Duration,
     /// I70: `bytes` is the sum over `held`.
-    held: BTreeMap<RequestId, Held>,
+    held: BTreeMap<RequestId, PendingRequest>,
     bytes: usize,
     /// Contains every pending request. Answered ones stay until they are at the front at the end of a turn.
     deadlines: VecDeque<(Time, RequestId)>,
     /// The responses produced in this step.
-    answers: VecDeque<Answered>,
+    answers: VecDeque<QueuedResponse>,
     /// The auth revision of the request that is being admitted.
     checked: u64,
 }
 
 #[derive(Debug)]
-struct Held {
+struct PendingRequest {
     group: GroupId,
     bytes: usize,
     /// Its client is gone. The group may hold it until it times out.
@@ -80,7 +80,7 @@ impl Requests {
         }
         self.bytes += bytes;
         let checked = self.checked;
-        self.held.insert(id, Held { group, bytes, abandoned: false, checked });
+        self.held.insert(id, PendingRequest { group, bytes, abandoned: false, checked });
         self.deadlines.push_back((now + self.timeout, id));
         Ok(())
     }
@@ -94,7 +94,7 @@ impl Requests {
 
     /// Responds to a request that was not admitted.
     pub(crate) fn answer_at_once(&mut self, id: RequestId, term: u64, answer: Response) {
-        self.answers.push_back(Answered { id, term, answer });
+        self.answers.push_back(QueuedResponse { id, term, answer });
     }
 
     /// Rejects a request that was not admitted.
@@ -103,7 +103,7 @@ impl Requests {
     }
 
     /// Takes the oldest queued response.
-    pub(crate) fn next_answer(&mut self) -> Option<Answered> {
+    pub(crate) fn next_answer(&mut self) -> Option<QueuedResponse> {
         self.answers.pop_front()
     }
 
@@ -157,7 +157,7 @@ impl Requests {
     }
 
     /// The number and total size of pending requests.
-    pub(crate) fn in_hand(&self) -> (usize, usize) {
+    pub(crate) fn pending(&self) -> (usize, usize) {
         (self.held.len(), self.bytes)
     }
 
@@ -211,10 +211,10 @@ mod tests {
         let mut requests = Requests::new(SECOND);
         requests.admit(Time(1), RequestId(1), GroupId(1), 10).unwrap();
         requests.abandon(RequestId(1));
-        assert_eq!((requests.has(RequestId(1)), requests.in_hand()), (false, (1, 10)));
+        assert_eq!((requests.has(RequestId(1)), requests.pending()), (false, (1, 10)));
         assert_eq!(requests.expired(Time(1) + SECOND), [(GroupId(1), RequestId(1))]);
         requests.answer(RequestId(1), 1, Response::Moved);
         assert!(requests.next_answer().is_none());
-        assert_eq!(requests.in_hand(), (0, 0));
+        assert_eq!(requests.pending(), (0, 0));
     }
 }

@@ -10,37 +10,37 @@ use base::Time;
 use core::time::Duration;
 
 /// Election timeouts after startup until a node serves its local state anyway.
-const PATIENCES: u32 = 3;
+const WAIT_ELECTIONS: u32 = 3;
 
 /// Whether a replica has caught up with what it may have served before the restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RestartGuard {
     /// Not yet: local reads wait.
-    Waits {
+    Waiting {
         /// The end of the wait.
         until: Time,
         /// Whether the commit index was requested.
         asked: bool,
     },
     /// The wait timed out.
-    Lost {
+    TimedOut {
         /// Whether the commit index was requested.
         asked: bool,
     },
     /// The replica has caught up.
-    Whole,
+    CaughtUp,
 }
 
 impl RestartGuard {
     pub(crate) fn new(now: Time, patience: Duration) -> Self {
-        let waits = Self::Waits { until: now + patience * PATIENCES, asked: false };
-        base::mutant!(WeakReadForgets, waits, Self::Whole)
+        let waits = Self::Waiting { until: now + patience * WAIT_ELECTIONS, asked: false };
+        base::mutant!(WeakReadForgets, waits, Self::CaughtUp)
     }
 
     pub(crate) const fn deadline(&self) -> Option<Time> {
         match self {
-            Self::Waits { until, .. } => Some(*until),
-            Self::Lost { .. } | Self::Whole => None,
+            Self::Waiting { until, .. } => Some(*until),
+            Self::TimedOut { .. } | Self::CaughtUp => None,
         }
     }
 }

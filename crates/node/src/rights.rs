@@ -12,7 +12,7 @@ use bytes::Bytes;
 use service::request::{Access, KeyRange, Need};
 
 /// The capacity of the permission cache.
-const KEPT_MAX: usize = 1024;
+const CACHE_MAX: usize = 1024;
 
 /// The result of a successful check.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,29 +25,29 @@ pub(crate) struct Granted {
 
 /// The permitted key ranges in one keyspace.
 #[derive(Debug, Default)]
-struct Spans {
+struct PermittedSpans {
     /// Sorted; neither overlapping nor adjacent.
-    all: Vec<(Bytes, End)>,
+    all: Vec<(Bytes, SpanEnd)>,
     /// The last span used. Most callers need the same one again.
     last: usize,
 }
 
 /// Where a span of keys ends: before a key, or never.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum End {
+enum SpanEnd {
     Before(Bytes),
     Never,
 }
 
 /// A user's effective permissions in one keyspace.
 #[derive(Debug, Default)]
-struct Reach {
+struct UserRights {
     /// Tokens that were made earlier are void.
     since: u64,
     /// Everything is allowed.
     is_root: bool,
-    read: Spans,
-    write: Spans,
+    read: PermittedSpans,
+    write: PermittedSpans,
 }
 
 /// A cache of effective permissions, computed from roles on first use.
@@ -55,16 +55,16 @@ struct Reach {
 pub(crate) struct Rights {
     /// The auth revision for which the cache is valid.
     revision: u64,
-    kept: BTreeMap<(Bytes, KeyspaceId), Reach>,
+    cache: BTreeMap<(Bytes, KeyspaceId), UserRights>,
 }
 
 /// A caller, resolved to its permissions.
-enum Who<'a> {
+enum Principal<'a> {
     /// Everything is allowed.
     Root,
     /// The caller is not authenticated.
     Nobody,
-    User(&'a mut Reach),
+    User(&'a mut UserRights),
 }
 
 impl Rights {
@@ -109,27 +109,27 @@ impl Rights {
         each: impl FnOnce(&mut dyn FnMut(Need)),
     ) -> Result<Granted, RequestError> {
         let mut granted = Granted { revision: users.revision(), leases: Vec::new() };
-        let mut who = if users.enabled() { self.who(users, caller, keyspace)? } else { Who::Root };
+        let mut who = if users.enabled() { self.who(users, caller, keyspace)? } else { Principal::Root };
         let (mut refused, mut any) = (None, false);
         each(&mut |need| {
             any = true;
             let allowed = match (need, &mut who) {
                 (Need::Node, _) => false,
-                (_, Who::Root) => true,
-                (_, Who::Nobody) | (Need::Root, _) => false,
+                (_, Principal::Root) => true,
+                (_, Principal::Nobody) | (Need::Root, _) => false,
                 (Need::User, _) => true,
-                (Need::Keys(range, access), Who::User(reach)) => reach.allows(&range, access),
+                (Need::Keys(range, access), Principal::User(rights)) => rights.allows(&range, access),
                 (Need::Lease(id, access), _) => {
                     granted.leases.push((id, access));
                     true
                 }
             };
             if !allowed {
-                let nobody = matches!(who, Who::Nobody);
+                let nobody = matches!(who, Principal::Nobody);
                 refused = Some(if nobody { RequestError::Nobody } else { RequestError::Denied });
             }
         });
-        if !any && keyspace != KeyspaceId::DEFAULT && matches!(who, Who::Nobody) {
+        if !any && keyspace != KeyspaceId::DEFAULT && matches!(who, Principal::Nobody) {
             // An empty transaction needs no permission, but would reveal whether the keyspace exists.
             refused = Some(RequestError::Nobody);
         }
@@ -156,25 +156,25 @@ impl Rights {
         users: &Users,
         caller: &Caller,
         keyspace: KeyspaceId,
-    ) -> Result<Who<'_>, RequestError> {
-        let Caller::User { name, since } = caller else { return Ok(Who::Nobody) };
-        if self.revision != users.revision() || self.kept.len() >= KEPT_MAX {
+    ) -> Result<Principal<'_>, RequestError> {
+        let Caller::User { name, since } = caller else { return Ok(Principal::Nobody) };
+        if self.revision != users.revision() || self.cache.len() >= CACHE_MAX {
             self.revision = users.revision();
-            self.kept.clear();
+            self.cache.clear();
         }
-        let reach = match self.kept.entry((name.clone(), keyspace)) {
+        let rights = match self.cache.entry((name.clone(), keyspace)) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => match users.users.get(name) {
-                Some(user) => entry.insert(Reach::of(users, user, keyspace)),
+                Some(user) => entry.insert(UserRights::of(users, user, keyspace)),
                 // A certificate may name an unknown user. A token was issued to a user that existed.
                 None if *since == u64::MAX => return Err(RequestError::Denied),
                 None => return Err(RequestError::TokenInvalid),
             },
         };
-        match reach {
-            _ if reach.since > *since => Err(RequestError::TokenInvalid),
-            _ if reach.is_root => Ok(Who::Root),
-            _ => Ok(Who::User(reach)),
+        match rights {
+            _ if rights.since > *since => Err(RequestError::TokenInvalid),
+            _ if rights.is_root => Ok(Principal::Root),
+            _ => Ok(Principal::User(rights)),
         }
     }
 }
@@ -197,14 +197,14 @@ fn of_query(users: &Users, caller: &Caller, query: &UsersQuery) -> Need<'static>
     }
 }
 
-impl Reach {
+impl UserRights {
     fn of(users: &Users, user: &User, keyspace: KeyspaceId) -> Self {
         let roles = user.roles.iter().filter_map(|role| users.roles.get(role)).flatten();
         let there = roles.filter(|(scope, _)| scope.keyspace == keyspace);
         let all: Vec<(&Scope, Allowed)> = there.map(|(scope, access)| (scope, *access)).collect();
         let spans = |without: Allowed| {
             let allowed = all.iter().filter(|(_, access)| *access != without);
-            Spans::merged(allowed.map(|(scope, _)| scope.span()).collect())
+            PermittedSpans::merged(allowed.map(|(scope, _)| scope.span()).collect())
         };
         Self {
             since: user.since,
@@ -215,30 +215,30 @@ impl Reach {
     }
 
     fn allows(&mut self, range: &KeyRange, access: Access) -> bool {
-        (!access.read || self.read.hold(range)) && (!access.write || self.write.hold(range))
+        (!access.read || self.read.covers(range)) && (!access.write || self.write.covers(range))
     }
 }
 
 impl Scope {
-    fn span(&self) -> (Bytes, End) {
+    fn span(&self) -> (Bytes, SpanEnd) {
         let end = match &*self.range_end {
-            [] => End::Before(behind(&self.key)),
-            [0] => End::Never,
-            _ => End::Before(self.range_end.clone()),
+            [] => SpanEnd::Before(successor(&self.key)),
+            [0] => SpanEnd::Never,
+            _ => SpanEnd::Before(self.range_end.clone()),
         };
         (self.key.clone(), end)
     }
 }
 
 /// The smallest key greater than `key`.
-fn behind(key: &[u8]) -> Bytes {
+fn successor(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
-impl Spans {
-    fn merged(mut spans: Vec<(Bytes, End)>) -> Self {
+impl PermittedSpans {
+    fn merged(mut spans: Vec<(Bytes, SpanEnd)>) -> Self {
         spans.sort_unstable();
-        let mut merged: Vec<(Bytes, End)> = Vec::new();
+        let mut merged: Vec<(Bytes, SpanEnd)> = Vec::new();
         for (start, end) in spans {
             match merged.last_mut() {
                 Some((_, last)) if last.reaches(&start) => *last = end.max(last.clone()),
@@ -249,8 +249,8 @@ impl Spans {
     }
 
     /// Whether one span covers the range. Spans are merged, so no range needs several.
-    fn hold(&mut self, range: &KeyRange) -> bool {
-        let holds = |span: &(Bytes, End)| span.0 <= *range.start() && span.1.is_behind(range);
+    fn covers(&mut self, range: &KeyRange) -> bool {
+        let holds = |span: &(Bytes, SpanEnd)| span.0 <= *range.start() && span.1.is_behind(range);
         if self.all.get(self.last).is_some_and(holds) {
             return true;
         }
@@ -260,7 +260,7 @@ impl Spans {
     }
 }
 
-impl End {
+impl SpanEnd {
     /// Whether a range ends here or before, and begins before.
     fn is_behind(&self, range: &KeyRange) -> bool {
         match (self, range) {

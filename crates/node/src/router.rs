@@ -53,7 +53,7 @@ impl Router {
         id: RequestId,
         request: Box<Request>,
     ) -> Result<Option<Box<Request>>, RequestError> {
-        match request.about() {
+        match request.target_keyspace() {
             Some(KeyspaceId::DEFAULT) if should_forward_default(host, now, &request) => {
                 base::sometimes!(DefaultElsewhere);
                 // The other node's state may be older than what this one has shown to its clients.

@@ -26,7 +26,7 @@ impl JobScheduler {
     /// Starts the jobs that are due. Log files come before checkpoints, because writes may wait for them.
     pub(crate) fn start_jobs(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         while let Some(load) =
-            host.loads.next(|node| host.connectivity.has_room(node, Class::Checkpoints))
+            host.loads.next(|node| host.connectivity.has_capacity(node, Class::Checkpoints))
         {
             out.push(Action::Job(Job::load(load)));
         }
@@ -146,19 +146,19 @@ impl JobScheduler {
         match wanted {
             Wanted::Maintenance => {
                 host.wal.on_maintenance(Err(why.clone()));
-                host.space.no_log(now, timeout);
+                host.space.on_log_full(now, timeout);
             }
             Wanted::Checkpoint(group) => {
                 base::sometimes!(CheckpointWithoutRoom);
                 self.round.clear();
-                host.space.no_checkpoint(group, now, timeout);
+                host.space.on_checkpoint_full(group, now, timeout);
                 control.shards.cancel_creation(group);
                 host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
             }
             Wanted::Save(group) | Wanted::Install(group) => {
                 let installing = matches!(wanted, Wanted::Install(_));
                 host.with_replica(now, out, group, |replica, turn| {
-                    turn.space.no_fetch(now, timeout);
+                    turn.space.on_fetch_full(now, timeout);
                     replica.checkpoints.on_disk_full(replica.machine().applied(), installing);
                 });
                 return out.push(Action::Note(Note::DiskFull { why }));

@@ -86,9 +86,9 @@ impl Stall {
     pub(crate) fn on_tick(
         &mut self,
         now: Time,
-        is_there: impl Fn(NodeId) -> bool,
+        is_reachable: impl Fn(NodeId) -> bool,
     ) -> Option<Duration> {
-        self.others.retain(|node| is_there(*node));
+        self.others.retain(|node| is_reachable(*node));
         let wait = self.wait(now);
         let late = wait >= self.bound;
         let was_late = core::mem::replace(&mut self.late, late);

@@ -14,14 +14,14 @@ pub(crate) struct StoredCheckpoints {
     newest: Option<StoredCheckpoint>,
     older: Option<StoredCheckpoint>,
     /// The one that is being made.
-    writing: Option<Writing>,
+    writing: Option<CheckpointInProgress>,
     /// Log bytes written since the newest checkpoint.
     since: u64,
 }
 
 /// A checkpoint that is being made.
 #[derive(Clone, Debug, Default)]
-struct Writing {
+struct CheckpointInProgress {
     /// Log bytes written since it started.
     since: u64,
     /// Cancels its job.
@@ -71,7 +71,7 @@ impl StoredCheckpoints {
     /// Starts a checkpoint of the current state and returns its cancellation flag. The slot's old checkpoint stays
     /// valid until the manifest is replaced.
     pub(crate) fn begin(&mut self) -> Arc<AtomicBool> {
-        let writing = self.writing.insert(Writing::default());
+        let writing = self.writing.insert(CheckpointInProgress::default());
         Arc::clone(&writing.cancelled)
     }
 

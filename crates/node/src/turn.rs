@@ -4,7 +4,7 @@ use crate::connectivity::Connectivity;
 use crate::disk_space::DiskSpace;
 use crate::event::{Action, Halt};
 use crate::loads::Loads;
-use crate::metadata::Own;
+use crate::metadata::LocalNode;
 use crate::outgoing::Outgoing;
 use crate::requests::Requests;
 use crate::stall::Stall;
@@ -20,7 +20,7 @@ pub(crate) struct Turn<'a> {
     /// The node's time.
     pub(crate) clock: Time,
     pub(crate) durable: Lsn,
-    pub(crate) own: &'a Own,
+    pub(crate) own: &'a LocalNode,
     pub(crate) connectivity: &'a Connectivity,
     pub(crate) reconciled: Index,
     pub(crate) wal: &'a mut Wal,

@@ -234,9 +234,9 @@ enum Effect {
     /// Nothing changed.
     Nothing,
     /// No user lost a permission.
-    Gives,
+    Grants,
     /// A user may have lost a permission.
-    Takes,
+    Revokes,
 }
 
 impl Users {
@@ -273,7 +273,7 @@ impl Users {
             self.revision += 1;
             self.changes += u64::from(!switches);
         }
-        if effect == Effect::Takes {
+        if effect == Effect::Revokes {
             self.restricted = self.revision;
         }
         Ok(())
@@ -294,14 +294,14 @@ impl Users {
             }
             UsersChange::Disable => {
                 let before = core::mem::replace(&mut self.enabled, false);
-                Ok(if before { Effect::Gives } else { Effect::Nothing })
+                Ok(if before { Effect::Grants } else { Effect::Nothing })
             }
             UsersChange::AddUser { name, password } => self.add_user(name, password),
             UsersChange::DeleteUser(name) => {
                 self.keep_root(&name)?;
                 let user = self.users.remove(&name).ok_or(UsersError::UserUnknown)?;
                 self.bytes -= user.bytes(&name);
-                Ok(Effect::Takes)
+                Ok(Effect::Revokes)
             }
             UsersChange::ChangePassword { name, password } => {
                 let since = self.next();
@@ -311,7 +311,7 @@ impl Users {
                     *before = password;
                 }
                 user.since = since;
-                Ok(Effect::Takes)
+                Ok(Effect::Revokes)
             }
             UsersChange::GrantRole { user, role } => self.grant_role(&user, role),
             UsersChange::RevokeRole { user, role } => {
@@ -321,7 +321,7 @@ impl Users {
                 let roles = &mut self.users.get_mut(&user).ok_or(UsersError::UserUnknown)?.roles;
                 roles.remove(&role).then_some(()).ok_or(UsersError::RoleNotGranted)?;
                 self.bytes -= cost(&role);
-                Ok(Effect::Takes)
+                Ok(Effect::Revokes)
             }
             UsersChange::AddRole(name) => self.add_role(name),
             UsersChange::DeleteRole(name) => {
@@ -330,7 +330,7 @@ impl Users {
                 self.bytes -= cost(&name) + role.keys().map(Scope::cost).sum::<usize>();
                 let had = self.users.values_mut().filter_map(|user| user.roles.take(&name));
                 self.bytes -= had.count() * cost(&name);
-                Ok(Effect::Takes)
+                Ok(Effect::Revokes)
             }
             UsersChange::GrantPermission { role, permission } => {
                 self.grant_permission(&role, permission)
@@ -339,7 +339,7 @@ impl Users {
                 let role = self.roles.get_mut(&role).ok_or(UsersError::RoleUnknown)?;
                 role.remove(&scope).ok_or(UsersError::PermissionNotGranted)?;
                 self.bytes -= scope.cost();
-                Ok(Effect::Takes)
+                Ok(Effect::Revokes)
             }
         }
     }
@@ -372,12 +372,12 @@ impl Users {
             if restored {
                 self.secret = secret;
             }
-            return Ok(if restored { Effect::Gives } else { Effect::Nothing });
+            return Ok(if restored { Effect::Grants } else { Effect::Nothing });
         }
         let root = self.users.get(ROOT).ok_or(UsersError::NoRoot)?;
         root.roles.contains(ROOT).then_some(()).ok_or(UsersError::RootWithoutRole)?;
         (self.enabled, self.secret) = (true, secret);
-        Ok(Effect::Takes)
+        Ok(Effect::Revokes)
     }
 
     fn add_user(&mut self, name: Bytes, password: Option<Bytes>) -> Result<Effect, UsersError> {
@@ -386,9 +386,9 @@ impl Users {
             return Err(UsersError::UserExists);
         }
         let user = User { password, roles: BTreeSet::new(), since: self.next() };
-        self.take_room(user.bytes(&name))?;
+        self.reserve_bytes(user.bytes(&name))?;
         self.users.insert(name, user);
-        Ok(Effect::Gives)
+        Ok(Effect::Grants)
     }
 
     fn grant_role(&mut self, name: &Bytes, role: Bytes) -> Result<Effect, UsersError> {
@@ -399,9 +399,9 @@ impl Users {
         if user.roles.contains(&role) {
             return Ok(Effect::Nothing);
         }
-        self.take_room(cost(&role))?;
+        self.reserve_bytes(cost(&role))?;
         self.users.entry(name.clone()).or_default().roles.insert(role);
-        Ok(Effect::Gives)
+        Ok(Effect::Grants)
     }
 
     fn add_role(&mut self, name: Bytes) -> Result<Effect, UsersError> {
@@ -409,9 +409,9 @@ impl Users {
         if self.roles.contains_key(&name) {
             return Err(UsersError::RoleExists);
         }
-        self.take_room(cost(&name))?;
+        self.reserve_bytes(cost(&name))?;
         self.roles.insert(name, BTreeMap::new());
-        Ok(Effect::Gives)
+        Ok(Effect::Grants)
     }
 
     fn grant_permission(&mut self, name: &Bytes, new: Permission) -> Result<Effect, UsersError> {
@@ -421,18 +421,18 @@ impl Users {
         }
         let before = self.roles.get(name).ok_or(UsersError::RoleUnknown)?.get(&scope).copied();
         if before.is_none() {
-            self.take_room(scope.cost())?;
+            self.reserve_bytes(scope.cost())?;
         }
         self.roles.entry(name.clone()).or_default().insert(scope, access);
         Ok(match before {
-            None => Effect::Gives,
+            None => Effect::Grants,
             Some(before) if before == access => Effect::Nothing,
             // The new access replaces the old one.
-            Some(_) => Effect::Takes,
+            Some(_) => Effect::Revokes,
         })
     }
 
-    fn take_room(&mut self, bytes: usize) -> Done {
+    fn reserve_bytes(&mut self, bytes: usize) -> Done {
         if self.bytes + bytes > USERS_BYTES_MAX {
             return Err(UsersError::TooMany);
         }

@@ -14,7 +14,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::limits::WATCH_BATCH_REVISIONS_MAX;
 use base::{Revision, Time, WatchKey, sometimes};
-use cohorts::{CohortId, Cohorts, Page};
+use cohorts::{CohortId, Cohorts, CohortBatch};
 use limiter::RateLimiter;
 use service::request::Filter;
 use service::state::{self, Compacted, State};
@@ -25,16 +25,16 @@ const REVISIONS_PER_WORK: u64 = 16;
 #[derive(Debug)]
 struct Watch {
     credit: u32,
-    stand: IdlePosition,
+    position: WatchPosition,
 }
 
 /// I110: a watch is either in exactly one cohort or out of credit.
 #[derive(Debug)]
-enum IdlePosition {
+enum WatchPosition {
     /// A member of this cohort.
-    In(CohortId),
+    InCohort(CohortId),
     /// Out of credit.
-    Apart(Arc<Filter>, Revision),
+    Stalled(Arc<Filter>, Revision),
 }
 
 /// The watches of one group.
@@ -62,9 +62,9 @@ impl Watches {
             sometimes!(WatchCaughtUp);
         }
         let (filter, next) = (self.cohorts.shared(filter), from.unwrap_or(current.next()));
-        let stand = IdlePosition::Apart(filter, next);
+        let position = WatchPosition::Stalled(filter, next);
         self.stalled += 1;
-        self.open.insert(key, Watch { credit: 0, stand });
+        self.open.insert(key, Watch { credit: 0, position });
         self.credit(key, credit);
         current
     }
@@ -73,21 +73,21 @@ impl Watches {
     pub(crate) fn credit(&mut self, key: WatchKey, batches: u32) {
         let Some(watch) = self.open.get_mut(&key) else { return };
         watch.credit = watch.credit.saturating_add(batches);
-        if let IdlePosition::Apart(filter, next) = &watch.stand
+        if let WatchPosition::Stalled(filter, next) = &watch.position
             && watch.credit > 0
         {
             let next = base::mutant!(SlowWatchSkips, *next, self.seen.next().max(*next));
-            let place = (Arc::clone(filter), next);
-            watch.stand = IdlePosition::In(self.cohorts.join(place, key, self.seen));
+            let cursor = (Arc::clone(filter), next);
+            watch.position = WatchPosition::InCohort(self.cohorts.join(cursor, key, self.seen));
             self.stalled -= 1;
         }
     }
 
     /// Closes a watch.
     pub(crate) fn close(&mut self, key: WatchKey) {
-        match self.open.remove(&key).map(|watch| watch.stand) {
-            Some(IdlePosition::In(cohort)) => self.cohorts.leave(cohort, key),
-            Some(IdlePosition::Apart(..)) => self.stalled -= 1,
+        match self.open.remove(&key).map(|watch| watch.position) {
+            Some(WatchPosition::InCohort(cohort)) => self.cohorts.leave(cohort, key),
+            Some(WatchPosition::Stalled(..)) => self.stalled -= 1,
             None => {}
         }
     }
@@ -103,19 +103,19 @@ impl Watches {
     }
 
     /// A deliberate bug for a mutant: skips all watches ahead to `current` when the state is replaced.
-    pub(crate) fn lose_places(&mut self, current: Revision) {
+    pub(crate) fn skip_history(&mut self, current: Revision) {
         let keys: Vec<WatchKey> = self.open.keys().copied().collect();
         for key in keys {
-            let Some(Watch { credit, stand }) = self.open.get(&key) else { continue };
-            let place = match stand {
-                IdlePosition::In(cohort) => self.cohorts.place(*cohort),
-                IdlePosition::Apart(filter, next) => Some((Arc::clone(filter), *next)),
+            let Some(Watch { credit, position }) = self.open.get(&key) else { continue };
+            let cursor = match position {
+                WatchPosition::InCohort(cohort) => self.cohorts.cursor(*cohort),
+                WatchPosition::Stalled(filter, next) => Some((Arc::clone(filter), *next)),
             };
-            let (credit, Some((filter, next))) = (*credit, place) else { continue };
+            let (credit, Some((filter, next))) = (*credit, cursor) else { continue };
             self.close(key);
             self.stalled += 1;
-            let stand = IdlePosition::Apart(filter, next.max(current.next()));
-            self.open.insert(key, Watch { credit: 0, stand });
+            let position = WatchPosition::Stalled(filter, next.max(current.next()));
+            self.open.insert(key, Watch { credit: 0, position });
             self.credit(key, credit);
         }
     }
@@ -143,8 +143,8 @@ impl Watches {
             self.seen = revision;
             self.cohorts.wake(revision);
         }
-        let room = self.limiter.room(now);
-        let mut work = room;
+        let budget = self.limiter.budget(now);
+        let mut work = budget;
         while work > 0
             && let Some(cohort) = self.cohorts.turn()
         {
@@ -153,7 +153,7 @@ impl Watches {
                 None => self.read(cohort, state, term, &mut work, out),
             }
         }
-        self.limiter.spend(now, room - work);
+        self.limiter.spend(now, budget - work);
         self.notify_progress(revision, term, out);
         core::mem::take(&mut self.ended)
     }
@@ -167,21 +167,21 @@ impl Watches {
         work: &mut usize,
         out: &mut Vec<Action>,
     ) {
-        let Some((filter, from)) = self.cohorts.place(cohort) else { return };
+        let Some((filter, from)) = self.cohorts.cursor(cohort) else { return };
         match state.changes(&filter, from, WATCH_BATCH_REVISIONS_MAX) {
             Err(Compacted { oldest }) => {
                 self.end(cohort, &WatchEvent::Compacted { oldest }, term, work, out);
             }
             Ok(state::Page { changes, next }) => {
                 base::invariant!(I72, next > from, "{next:?} after {from:?}");
-                *work = work.saturating_sub(price(next, from));
+                *work = work.saturating_sub(read_cost(next, from));
                 if changes.is_empty() {
                     if let Some((moved, to)) = self.cohorts.advance(cohort, next, self.seen) {
-                        moved.iter().for_each(|key| self.stands(*key, IdlePosition::In(to)));
+                        moved.iter().for_each(|key| self.set_position(*key, WatchPosition::InCohort(to)));
                     }
                 } else {
                     let full = next <= state.revision();
-                    let page = Page { changes, filter, next, full };
+                    let page = CohortBatch { changes, filter, next, full };
                     self.cohorts.keep(cohort, page.clone());
                     self.notify(cohort, &page, term, work, out);
                 }
@@ -193,23 +193,23 @@ impl Watches {
     fn notify(
         &mut self,
         cohort: CohortId,
-        page: &Page,
+        page: &CohortBatch,
         term: u64,
         work: &mut usize,
         out: &mut Vec<Action>,
     ) {
-        let (Page { changes, filter, next, .. }, revision) = (page, self.seen);
+        let (CohortBatch { changes, filter, next, .. }, revision) = (page, self.seen);
         while let Some(key) = (*work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
             *work -= 1;
             let Some(watch) = self.open.get_mut(&key) else { continue };
             let event = WatchEvent::Changes { revision, changes: changes.clone() };
             out.push(Action::Watch { key, term, event });
             watch.credit -= 1;
-            let place = (Arc::clone(filter), *next);
+            let cursor = (Arc::clone(filter), *next);
             if watch.credit > 0 {
-                watch.stand = IdlePosition::In(self.cohorts.join(place, key, revision));
+                watch.position = WatchPosition::InCohort(self.cohorts.join(cursor, key, revision));
             } else {
-                watch.stand = IdlePosition::Apart(place.0, place.1);
+                watch.position = WatchPosition::Stalled(cursor.0, cursor.1);
                 self.stalled += 1;
                 self.stalls += 1;
             }
@@ -217,9 +217,9 @@ impl Watches {
         self.cohorts.put_back(cohort, revision);
     }
 
-    fn stands(&mut self, key: WatchKey, stand: IdlePosition) {
+    fn set_position(&mut self, key: WatchKey, position: WatchPosition) {
         if let Some(watch) = self.open.get_mut(&key) {
-            watch.stand = stand;
+            watch.position = position;
         }
     }
 
@@ -255,15 +255,15 @@ impl Watches {
 
     /// The next revision of an open watch.
     fn next(&self, key: WatchKey) -> Option<Revision> {
-        match &self.open.get(&key)?.stand {
-            IdlePosition::In(cohort) => self.cohorts.next(*cohort),
-            IdlePosition::Apart(_, next) => Some(*next),
+        match &self.open.get(&key)?.position {
+            WatchPosition::InCohort(cohort) => self.cohorts.next(*cohort),
+            WatchPosition::Stalled(_, next) => Some(*next),
         }
     }
 }
 
 /// The cost of reading a batch, in work units.
-fn price(next: Revision, from: Revision) -> usize {
+fn read_cost(next: Revision, from: Revision) -> usize {
     let looked = next.0.saturating_sub(from.0) / REVISIONS_PER_WORK;
     usize::try_from(looked).unwrap_or(usize::MAX).saturating_add(1)
 }

@@ -28,19 +28,19 @@ const KIND_LEADER_QUERY: u8 = 5;
 const KIND_LEADER_ANSWER: u8 = 6;
 const KIND_NO_LEADER_ANSWER: u8 = 7;
 const KIND_OFFER: u8 = 8;
-const KIND_WANT: u8 = 9;
+const KIND_CHUNK_REQUEST: u8 = 9;
 const KIND_PART: u8 = 10;
 const KIND_GONE: u8 = 11;
-const KIND_WHO_AM_I: u8 = 12;
-const KIND_YOU_ARE: u8 = 13;
+const KIND_INCARNATION_QUERY: u8 = 12;
+const KIND_INCARNATION_ANSWER: u8 = 13;
 const KIND_NOT_PROPOSED: u8 = 14;
 const KIND_HEARTBEAT: u8 = 15;
-const KIND_HOW_FAR: u8 = 16;
-const KIND_SO_FAR: u8 = 17;
-const KIND_HERE: u8 = 18;
+const KIND_POSITION_QUERY: u8 = 16;
+const KIND_POSITION_ANSWER: u8 = 17;
+const KIND_MEMBER_ADDRESS: u8 = 18;
 const KIND_REMOVAL_NOTICE: u8 = 19;
 const KIND_REMOTE_REQUEST: u8 = 20;
-const KIND_TOLD: u8 = 21;
+const KIND_REMOTE_ANSWER: u8 = 21;
 const KIND_VERIFY_REMOVAL: u8 = 22;
 const KIND_LOST: u8 = 23;
 const KIND_STAMP: u8 = 24;
@@ -97,17 +97,17 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_leader_answer(frame, answer.as_deref())
         }
         PeerMessage::Offer(offer) => put_offer(frame, offer),
-        PeerMessage::Want { id } => put_bytes(frame, &id.0, KIND_WANT),
+        PeerMessage::ChunkRequest { id } => put_bytes(frame, &id.0, KIND_CHUNK_REQUEST),
         PeerMessage::Part { id, plain } => {
             frame.extend_from_slice(&id.0);
             put_bytes(frame, plain, KIND_PART)
         }
         PeerMessage::Gone { id } => put_bytes(frame, &id.0, KIND_GONE),
-        PeerMessage::WhoAmI => KIND_WHO_AM_I,
-        PeerMessage::YouAre { asked, known } => {
+        PeerMessage::IncarnationQuery => KIND_INCARNATION_QUERY,
+        PeerMessage::IncarnationAnswer { asked, known } => {
             frame.put_u64(asked.0);
             frame.put_u64(known.unwrap_or_default().0);
-            KIND_YOU_ARE
+            KIND_INCARNATION_ANSWER
         }
         PeerMessage::Heartbeat { hears, disk, groups } => {
             put_heartbeats(frame, (*hears, *disk), groups);
@@ -117,15 +117,15 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_stamp(frame, *stamp);
             KIND_STAMP
         }
-        PeerMessage::HowFar { ctx } => put_number(frame, *ctx, KIND_HOW_FAR),
-        PeerMessage::SoFar(said) => {
-            put_so_far(frame, said);
-            KIND_SO_FAR
+        PeerMessage::PositionQuery { ctx } => put_number(frame, *ctx, KIND_POSITION_QUERY),
+        PeerMessage::PositionAnswer(position) => {
+            put_position(frame, position);
+            KIND_POSITION_ANSWER
         }
-        PeerMessage::Here { node, urls } => {
+        PeerMessage::MemberAddress { node, urls } => {
             frame.put_u64(node.0);
             put_strings(frame, urls);
-            KIND_HERE
+            KIND_MEMBER_ADDRESS
         }
         PeerMessage::VerifyRemoval { nonce } => put_number(frame, *nonce, KIND_VERIFY_REMOVAL),
         PeerMessage::RemovalNotice { nonce } => put_number(frame, *nonce, KIND_REMOVAL_NOTICE),
@@ -135,7 +135,7 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         }
         PeerMessage::RemoteAnswer { call_id, body } => {
             put_call_id(frame, *call_id);
-            put_bytes(frame, body, KIND_TOLD)
+            put_bytes(frame, body, KIND_REMOTE_ANSWER)
         }
     }
 }
@@ -195,8 +195,8 @@ fn put_place(frame: &mut Vec<u8>, place: Option<(Index, Ballot)>) -> u8 {
     KIND_FORWARDED
 }
 
-fn put_so_far(frame: &mut Vec<u8>, said: &SoFar) {
-    let SoFar { ctx, term, non_voting, leads, last } = *said;
+fn put_position(frame: &mut Vec<u8>, position: &SoFar) {
+    let SoFar { ctx, term, non_voting, leads, last } = *position;
     frame.put_u64(ctx);
     frame.put_u64(term);
     frame.put_u8(u8::from(non_voting));
@@ -204,7 +204,7 @@ fn put_so_far(frame: &mut Vec<u8>, said: &SoFar) {
     frame.put_u64(last.0);
 }
 
-fn take_so_far(body: &mut Reader) -> Result<SoFar, CodecError> {
+fn take_position(body: &mut Reader) -> Result<SoFar, CodecError> {
     let (ctx, term) = (body.u64()?, body.u64()?);
     let (non_voting, leads) = (body.u8()? != 0, body.u8()? != 0);
     Ok(SoFar { ctx, term, non_voting, leads, last: Index(body.u64()?) })
@@ -311,14 +311,14 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             index: Index(body.u64()?),
             bytes: body.u64()?,
         }),
-        KIND_WANT => PeerMessage::Want { id: take_id(body)? },
+        KIND_CHUNK_REQUEST => PeerMessage::ChunkRequest { id: take_id(body)? },
         KIND_PART => {
             let id = take_id(body)?;
             PeerMessage::Part { id, plain: body.rest() }
         }
         KIND_GONE => PeerMessage::Gone { id: take_id(body)? },
-        KIND_WHO_AM_I => PeerMessage::WhoAmI,
-        KIND_YOU_ARE => PeerMessage::YouAre {
+        KIND_INCARNATION_QUERY => PeerMessage::IncarnationQuery,
+        KIND_INCARNATION_ANSWER => PeerMessage::IncarnationAnswer {
             asked: Incarnation(body.u64()?),
             known: Some(Incarnation(body.u64()?)).filter(|process| *process > Incarnation::ZERO),
         },
@@ -327,9 +327,9 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             PeerMessage::Heartbeat { hears, disk, groups }
         }
         KIND_STAMP => PeerMessage::Stamp(take_stamp(body)?),
-        KIND_HOW_FAR => PeerMessage::HowFar { ctx: body.u64()? },
-        KIND_SO_FAR => PeerMessage::SoFar(take_so_far(body)?),
-        KIND_HERE => PeerMessage::Here { node: NodeId(body.u64()?), urls: take_strings(body)? },
+        KIND_POSITION_QUERY => PeerMessage::PositionQuery { ctx: body.u64()? },
+        KIND_POSITION_ANSWER => PeerMessage::PositionAnswer(take_position(body)?),
+        KIND_MEMBER_ADDRESS => PeerMessage::MemberAddress { node: NodeId(body.u64()?), urls: take_strings(body)? },
         KIND_VERIFY_REMOVAL => PeerMessage::VerifyRemoval { nonce: body.u64()? },
         // Older versions send no nonce.
         KIND_REMOVAL_NOTICE if body.left() == 0 => PeerMessage::RemovalNotice { nonce: 0 },
@@ -338,7 +338,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             let (call_id, process) = (take_call_id(body)?, body.u64()?);
             PeerMessage::RemoteRequest { call_id, process, body: body.rest() }
         }
-        KIND_TOLD => PeerMessage::RemoteAnswer { call_id: take_call_id(body)?, body: body.rest() },
+        KIND_REMOTE_ANSWER => PeerMessage::RemoteAnswer { call_id: take_call_id(body)?, body: body.rest() },
         KIND_LOST => {
             PeerMessage::Lost { class: Class::decode(body.u8()?).unwrap_or(Class::Urgent) }
         }
@@ -349,7 +349,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::heartbeat::Disk;
+    use crate::heartbeat::DiskHealth;
     use crate::quiescence::Activity;
     use consensus::coordinator::Heartbeat;
     use consensus::entry::Place;
@@ -376,8 +376,8 @@ mod tests {
         let heartbeats = moods.map(|activity| (GroupId(300), activity, follows));
         let heartbeats =
             [&[(GroupId(0), Activity::Awake, heartbeat)], heartbeats.as_slice()].concat();
-        let full = Disk { full: true, ..Disk::default() };
-        let stalled = Disk { stalled: true, ..Disk::default() };
+        let full = DiskHealth { full: true, ..DiskHealth::default() };
+        let stalled = DiskHealth { stalled: true, ..DiskHealth::default() };
         let envelopes = vec![
             envelope(PeerMessage::Forward { call_id, ballot, body }),
             envelope(PeerMessage::Forwarded { call_id, place }),
@@ -389,7 +389,7 @@ mod tests {
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::AtRisk }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::LearnerBehind }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::Fixed }),
-            envelope(PeerMessage::Here { node: NodeId(4), urls: vec!["http://d:2380".into()] }),
+            envelope(PeerMessage::MemberAddress { node: NodeId(4), urls: vec!["http://d:2380".into()] }),
             envelope(PeerMessage::VerifyRemoval { nonce: 7 }),
             envelope(PeerMessage::RemovalNotice { nonce: 7 }),
             envelope(PeerMessage::Lost { class: Class::Checkpoints }),
@@ -413,18 +413,18 @@ mod tests {
             }),
             envelope(PeerMessage::LeaderAnswer { call_id, answer: None }),
             envelope(PeerMessage::Offer(Offer { id, index: Index(8), bytes: 7 })),
-            envelope(PeerMessage::Want { id }),
+            envelope(PeerMessage::ChunkRequest { id }),
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),
-            envelope(PeerMessage::WhoAmI),
-            envelope(PeerMessage::YouAre { asked: Incarnation(1), known: Some(Incarnation(2)) }),
-            envelope(PeerMessage::YouAre { asked: Incarnation(1), known: None }),
-            envelope(PeerMessage::Heartbeat { hears: true, disk: Disk::default(), groups: vec![] }),
+            envelope(PeerMessage::IncarnationQuery),
+            envelope(PeerMessage::IncarnationAnswer { asked: Incarnation(1), known: Some(Incarnation(2)) }),
+            envelope(PeerMessage::IncarnationAnswer { asked: Incarnation(1), known: None }),
+            envelope(PeerMessage::Heartbeat { hears: true, disk: DiskHealth::default(), groups: vec![] }),
             envelope(PeerMessage::Heartbeat { hears: true, disk: full, groups: vec![] }),
             envelope(PeerMessage::Heartbeat { hears: true, disk: stalled, groups: vec![] }),
             envelope(PeerMessage::Heartbeat {
                 hears: false,
-                disk: Disk::default(),
+                disk: DiskHealth::default(),
                 groups: heartbeats,
             }),
             envelope(PeerMessage::Stamp(Stamp { process: 8, sent: Time(7000), echo: None })),
@@ -433,8 +433,8 @@ mod tests {
                 sent: Time(7000),
                 echo: Some((Time(5000), Duration::from_micros(9))),
             })),
-            envelope(PeerMessage::HowFar { ctx: 7 }),
-            envelope(PeerMessage::SoFar(SoFar {
+            envelope(PeerMessage::PositionQuery { ctx: 7 }),
+            envelope(PeerMessage::PositionAnswer(SoFar {
                 ctx: 7,
                 term: 3,
                 non_voting: true,

@@ -19,7 +19,7 @@ const RECENT_MAX: usize = 8192;
 
 /// The origin of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Owner {
+pub(crate) enum WriteOrigin {
     /// A client.
     Client(RequestId),
     /// This node itself.
@@ -30,8 +30,8 @@ pub(crate) enum Owner {
 
 /// The outcome of a write.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Outcome {
-    pub(crate) owner: Owner,
+pub(crate) struct WriteOutcome {
+    pub(crate) owner: WriteOrigin,
     /// The state machine's answer, or why there is none.
     pub(crate) result: Result<Option<Response>, RequestError>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Outcome {
 /// A write that was forwarded to the leader.
 #[derive(Debug)]
 struct Forwarded {
-    owner: Owner,
+    owner: WriteOrigin,
     to: NodeId,
     /// The target ballot.
     ballot: Ballot,
@@ -54,8 +54,8 @@ struct Forwarded {
 
 /// A write that has an index in a log.
 #[derive(Debug)]
-struct Placed {
-    owner: Owner,
+struct PlacedWrite {
+    owner: WriteOrigin,
     ballot: Ballot,
     /// Kept for a retry, in case another entry is committed at its index.
     body: Bytes,
@@ -65,15 +65,15 @@ struct Placed {
 #[derive(Debug)]
 pub(crate) struct Writes {
     /// Never proposed: no leader is known. These can be proposed later.
-    parked: VecDeque<(Owner, Bytes)>,
+    parked: VecDeque<(WriteOrigin, Bytes)>,
     /// Rejected by the known leader. Retried after a leader change, or at the given time.
-    rejected: VecDeque<(Time, Owner, Bytes)>,
+    rejected: VecDeque<(Time, WriteOrigin, Bytes)>,
     /// Sent to a leader that has not reported their log position yet.
     forwarded: BTreeMap<CallId, Forwarded>,
     /// A lower bound on the earliest `until` in `forwarded`.
     unknown_until: Option<Time>,
     /// Appended writes by index. At most one entry per index is committed.
-    placed: BTreeMap<Index, Vec<Placed>>,
+    placed: BTreeMap<Index, Vec<PlacedWrite>>,
     /// The results applied while writes were in `forwarded`. The leader's response may arrive after the entry itself.
     recent: VecDeque<(Index, Ballot, Option<Response>)>,
     /// The newest ballot of which an entry was applied while that ballot was current.
@@ -103,13 +103,13 @@ impl Writes {
     }
 
     /// Keeps a write until a leader is known.
-    pub(crate) fn park(&mut self, owner: Owner, body: Bytes) {
+    pub(crate) fn park(&mut self, owner: WriteOrigin, body: Bytes) {
         sometimes!(AskParked);
         self.parked.push_back((owner, body));
     }
 
     /// Everything that waits for a leader, to be tried again.
-    pub(crate) fn unpark(&mut self) -> VecDeque<(Owner, Bytes)> {
+    pub(crate) fn unpark(&mut self) -> VecDeque<(WriteOrigin, Bytes)> {
         core::mem::take(&mut self.parked)
     }
 
@@ -117,7 +117,7 @@ impl Writes {
     /// applied index.
     pub(crate) fn forward(
         &mut self,
-        owner: Owner,
+        owner: WriteOrigin,
         (to, ballot): (NodeId, Ballot),
         body: Bytes,
         since: Index,
@@ -145,12 +145,12 @@ impl Writes {
         place: Option<(Index, Ballot)>,
         applied: Index,
         lead: Lead,
-    ) -> Option<Outcome> {
+    ) -> Option<WriteOutcome> {
         let it = self.answered(from, call_id)?;
         let lasts = lead == Lead { ballot: it.ballot, leader: Some(from) };
         let outcome = match place {
             None if lasts || it.until.is_some() => {
-                Some(Outcome { owner: it.owner, result: Err(RequestError::OutcomeLost) })
+                Some(WriteOutcome { owner: it.owner, result: Err(RequestError::OutcomeLost) })
             }
             None => {
                 // The log will show the outcome once it reaches the next ballot.
@@ -177,17 +177,17 @@ impl Writes {
         call_id: CallId,
         why: NotProposed,
         after: Time,
-    ) -> Option<Outcome> {
+    ) -> Option<WriteOutcome> {
         let Forwarded { owner, body, .. } = self.answered(from, call_id)?;
         self.forget_recent();
         let result = match (why, owner) {
-            (NotProposed::NotLeader, Owner::Client(_)) => {
+            (NotProposed::NotLeader, WriteOrigin::Client(_)) => {
                 self.rejected.push_back((after, owner, body));
                 return None;
             }
             (why, _) => Err(why.into()),
         };
-        Some(Outcome { owner, result })
+        Some(WriteOutcome { owner, result })
     }
 
     fn answered(&mut self, from: NodeId, call_id: CallId) -> Option<Forwarded> {
@@ -206,33 +206,33 @@ impl Writes {
         &mut self,
         index: Index,
         ballot: Ballot,
-        owner: Owner,
+        owner: WriteOrigin,
         body: Bytes,
-    ) -> Option<Outcome> {
+    ) -> Option<WriteOutcome> {
         let here = || self.recent.iter().filter(|(at, ..)| *at == index);
         let found = here().find(|(_, by, _)| *by == ballot);
         let result = match found {
             Some((.., answer)) => Ok(answer.clone()),
-            None if here().next().is_some() => return self.never(owner, body),
+            None if here().next().is_some() => return self.retry_or_fail(owner, body),
             None => Err(RequestError::OutcomeLost),
         };
-        Some(Outcome { owner, result })
+        Some(WriteOutcome { owner, result })
     }
 
     /// Handles a write that will never be committed. A client's write goes to the next leader; the node regenerates
     /// its own if it still needs them.
-    fn never(&mut self, owner: Owner, body: Bytes) -> Option<Outcome> {
-        if let Owner::Client(_) = owner {
+    fn retry_or_fail(&mut self, owner: WriteOrigin, body: Bytes) -> Option<WriteOutcome> {
+        if let WriteOrigin::Client(_) = owner {
             sometimes!(TriedAgain);
             self.parked.push_back((owner, body));
             return None;
         }
-        Some(Outcome { owner, result: Err(RequestError::LeaderChanged) })
+        Some(WriteOutcome { owner, result: Err(RequestError::LeaderChanged) })
     }
 
     /// Records a write's log position.
-    pub(crate) fn place(&mut self, owner: Owner, index: Index, ballot: Ballot, body: Bytes) {
-        self.placed.entry(index).or_default().push(Placed { owner, ballot, body });
+    pub(crate) fn place(&mut self, owner: WriteOrigin, index: Index, ballot: Ballot, body: Bytes) {
+        self.placed.entry(index).or_default().push(PlacedWrite { owner, ballot, body });
     }
 
     /// Resolves the writes that waited for this index.
@@ -241,7 +241,7 @@ impl Writes {
         index: Index,
         ballot: Ballot,
         answer: Option<Response>,
-        outcomes: &mut Vec<Outcome>,
+        outcomes: &mut Vec<WriteOutcome>,
     ) {
         if !self.forwarded.is_empty() {
             self.recent.push_back((index, ballot, answer.clone()));
@@ -250,12 +250,12 @@ impl Writes {
             }
         }
         let Some(waiting) = self.placed.remove(&index) else { return };
-        for Placed { owner, ballot: by, body } in waiting {
+        for PlacedWrite { owner, ballot: by, body } in waiting {
             let won = mutant!(AnsweredByPlaceAlone, by == ballot, true);
             if won {
-                outcomes.push(Outcome { owner, result: Ok(answer.clone()) });
+                outcomes.push(WriteOutcome { owner, result: Ok(answer.clone()) });
             } else {
-                outcomes.extend(self.never(owner, body));
+                outcomes.extend(self.retry_or_fail(owner, body));
             }
         }
     }
@@ -271,7 +271,7 @@ impl Writes {
         applied: Index,
         entry: impl Fn(Index) -> Option<&'a Entry>,
         until: Time,
-        outcomes: &mut Vec<Outcome>,
+        outcomes: &mut Vec<WriteOutcome>,
     ) {
         if ballot <= self.begun {
             return;
@@ -302,28 +302,28 @@ impl Writes {
             may_be
         });
         for (owner, body) in never {
-            outcomes.extend(self.never(owner, body));
+            outcomes.extend(self.retry_or_fail(owner, body));
         }
         self.unknown_until = self.forwarded.values().filter_map(|it| it.until).min();
         self.forget_recent();
     }
 
     /// Handles a checkpoint installed at `index`. The outcomes of writes placed up to there are lost.
-    pub(crate) fn on_skipped(&mut self, index: Index, outcomes: &mut Vec<Outcome>) {
+    pub(crate) fn on_skipped(&mut self, index: Index, outcomes: &mut Vec<WriteOutcome>) {
         let behind = self.placed.split_off(&index.next());
         for it in core::mem::replace(&mut self.placed, behind).into_values().flatten() {
-            outcomes.push(Outcome { owner: it.owner, result: Err(RequestError::OutcomeLost) });
+            outcomes.push(WriteOutcome { owner: it.owner, result: Err(RequestError::OutcomeLost) });
         }
         self.recent.clear();
     }
 
     /// Retries the rejected writes after a leader change.
     pub(crate) fn on_lead(&mut self) {
-        self.again(|_| true);
+        self.retry_rejected(|_| true);
     }
 
     /// Handles possible message loss to or from `peer`. Writes that the log could not resolve get an unknown outcome.
-    pub(crate) fn on_lost(&mut self, peer: NodeId, outcomes: &mut Vec<Outcome>) {
+    pub(crate) fn on_lost(&mut self, peer: NodeId, outcomes: &mut Vec<WriteOutcome>) {
         if self.unknown_until.is_some() {
             self.give_up(|it| it.to == peer && it.until.is_some(), outcomes);
         }
@@ -335,7 +335,7 @@ impl Writes {
         &mut self,
         (now, again): (Time, Time),
         heard: impl Fn(NodeId) -> bool,
-        outcomes: &mut Vec<Outcome>,
+        outcomes: &mut Vec<WriteOutcome>,
     ) {
         if self.unknown_until.is_some_and(|unknown_until| unknown_until <= now) {
             for it in self.forwarded.values_mut().filter(|it| heard(it.to)) {
@@ -343,7 +343,7 @@ impl Writes {
             }
             self.give_up(|it| it.until.is_some_and(|until| until <= now), outcomes);
         }
-        self.again(|after| after <= now);
+        self.retry_rejected(|after| after <= now);
     }
 
     /// When [`Writes::on_timeout`] has something to do.
@@ -351,13 +351,13 @@ impl Writes {
         earliest(self.unknown_until, self.rejected.iter().map(|(after, ..)| *after).min())
     }
 
-    fn give_up(&mut self, gone: impl Fn(&Forwarded) -> bool, outcomes: &mut Vec<Outcome>) {
+    fn give_up(&mut self, gone: impl Fn(&Forwarded) -> bool, outcomes: &mut Vec<WriteOutcome>) {
         let Self { forwarded, parked, .. } = self;
         forwarded.retain(|_, it| {
             let gone = gone(it);
             if gone {
                 sometimes!(OutcomeUnknown);
-                let lost = Outcome { owner: it.owner, result: Err(RequestError::LeaderChanged) };
+                let lost = WriteOutcome { owner: it.owner, result: Err(RequestError::LeaderChanged) };
                 let again = (it.owner, it.body.clone());
                 mutant!(DoubtTriedAgain, outcomes.push(lost), parked.push_back(again));
             }
@@ -367,7 +367,7 @@ impl Writes {
         self.forget_recent();
     }
 
-    fn again(&mut self, due: impl Fn(Time) -> bool) {
+    fn retry_rejected(&mut self, due: impl Fn(Time) -> bool) {
         for (after, owner, body) in core::mem::take(&mut self.rejected) {
             if due(after) {
                 sometimes!(TriedAgain);
@@ -379,11 +379,11 @@ impl Writes {
     }
 
     /// Drops the writes of these requests. Returns those that were never proposed.
-    pub(crate) fn forget(&mut self, asks: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
-        let gone = |owner: &Owner| matches!(owner, Owner::Client(id) if asks.contains(id));
+    pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
+        let gone = |owner: &WriteOrigin| matches!(owner, WriteOrigin::Client(id) if requests.contains(id));
         let mut never = BTreeSet::new();
-        let mut keeps = |owner: &Owner| match owner {
-            Owner::Client(id) if asks.contains(id) => !never.insert(*id),
+        let mut keeps = |owner: &WriteOrigin| match owner {
+            WriteOrigin::Client(id) if requests.contains(id) => !never.insert(*id),
             _ => true,
         };
         self.parked.retain(|(owner, _)| keeps(owner));
@@ -408,20 +408,20 @@ mod tests {
 
     const LEADER: NodeId = NodeId(1);
     const BALLOT: Ballot = Ballot::new(3, LEADER);
-    const CLIENT: Owner = Owner::Client(RequestId(7));
-    /// Now, and when it is looked again.
+    const CLIENT: WriteOrigin = WriteOrigin::Client(RequestId(7));
+    /// The current time and the time of the next check.
     const FOUR: (Time, Time) = (Time(4), Time(9));
     const FIVE: (Time, Time) = (Time(5), Time(9));
     const LATER: (Time, Time) = (Time(9), Time(13));
 
-    fn applied(writes: &mut Writes, index: u64, ballot: Ballot) -> Vec<Outcome> {
+    fn applied(writes: &mut Writes, index: u64, ballot: Ballot) -> Vec<WriteOutcome> {
         let mut outcomes = Vec::new();
         writes.on_applied(Index(index), ballot, None, &mut outcomes);
         outcomes
     }
 
     const BODY: Bytes = Bytes::from_static(b"put");
-    /// The leader, and what leads after it.
+    /// The leader and its successor.
     const LED: (NodeId, Ballot) = (LEADER, BALLOT);
     const LEAD: Lead = Lead { ballot: BALLOT, leader: Some(LEADER) };
     const NEXT: Ballot = Ballot::new(4, NodeId(2));
@@ -430,12 +430,12 @@ mod tests {
     fn a_place_is_won_by_the_ballot_that_is_applied_there() {
         let mut writes = Writes::new(1);
         writes.place(CLIENT, Index(5), BALLOT, BODY);
-        writes.place(Owner::Housekeeping, Index(5), Ballot::new(2, NodeId(2)), BODY);
+        writes.place(WriteOrigin::Housekeeping, Index(5), Ballot::new(2, NodeId(2)), BODY);
         assert_eq!(
             applied(&mut writes, 5, BALLOT),
             [
-                Outcome { owner: CLIENT, result: Ok(None) },
-                Outcome { owner: Owner::Housekeeping, result: Err(RequestError::LeaderChanged) },
+                WriteOutcome { owner: CLIENT, result: Ok(None) },
+                WriteOutcome { owner: WriteOrigin::Housekeeping, result: Err(RequestError::LeaderChanged) },
             ]
         );
         assert_eq!(applied(&mut writes, 5, BALLOT), []);
@@ -448,7 +448,7 @@ mod tests {
         writes.place(CLIENT, Index(5), BALLOT, BODY);
         assert_eq!(applied(&mut writes, 5, NEXT), []);
         assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
-        // The same if its leader says where it stood after that.
+        // Likewise if the leader reports the position afterwards.
         let id = writes.forward(CLIENT, LED, BODY, Index(5));
         assert_eq!(applied(&mut writes, 6, NEXT), []);
         let place = Some((Index(6), BALLOT));
@@ -463,11 +463,11 @@ mod tests {
         assert_eq!(applied(&mut writes, 4, BALLOT), []);
         let place = Some((Index(4), BALLOT));
         let outcome = writes.on_forwarded(LEADER, id, place, Index(4), LEAD);
-        assert_eq!(outcome, Some(Outcome { owner: CLIENT, result: Ok(None) }));
+        assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Ok(None) }));
     }
 
-    /// A log that begins behind `base`, with these bodies; all of it is applied.
-    fn begin(writes: &mut Writes, base: u64, bodies: &[&'static [u8]]) -> Vec<Outcome> {
+    /// A fully applied log with these bodies, starting after `base`.
+    fn begin(writes: &mut Writes, base: u64, bodies: &[&'static [u8]]) -> Vec<WriteOutcome> {
         let entry = |(index, body): (u64, &&'static [u8])| Entry {
             index: Index(index),
             ballot: BALLOT,
@@ -487,17 +487,17 @@ mod tests {
     fn what_the_log_lacks_when_the_next_leadership_begins_was_not_done() {
         let mut writes = Writes::new(1);
         let id = writes.forward(CLIENT, LED, BODY, Index(3));
-        writes.forward(Owner::Housekeeping, LED, BODY, Index(3));
+        writes.forward(WriteOrigin::Housekeeping, LED, BODY, Index(3));
         let mut outcomes = Vec::new();
         writes.on_lost(LEADER, &mut outcomes);
         assert_eq!((outcomes, writes.deadline()), (Vec::new(), None), "it is not known yet");
         let next = Lead { ballot: NEXT, leader: None };
         assert_eq!(writes.on_forwarded(LEADER, id, None, Index(3), next), None, "nor by that");
-        // What was applied before it was sent is another one.
+        // An entry applied before the write was sent belongs to another write.
         let outcomes = begin(&mut writes, 2, &[b"put", b"else", b""]);
         assert_eq!(
             outcomes,
-            [Outcome { owner: Owner::Housekeeping, result: Err(RequestError::LeaderChanged) }]
+            [WriteOutcome { owner: WriteOrigin::Housekeeping, result: Err(RequestError::LeaderChanged) }]
         );
         assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
         let late = writes.on_forwarded(LEADER, id, Some((Index(9), BALLOT)), Index(5), LEAD);
@@ -506,8 +506,8 @@ mod tests {
 
     #[test]
     fn what_the_log_may_hold_is_in_doubt_until_its_leader_says_more() {
-        let lost = [Outcome { owner: CLIENT, result: Err(RequestError::LeaderChanged) }];
-        let outcomes = |base, bodies: &[&'static [u8]], end: fn(&mut Writes, &mut Vec<Outcome>)| {
+        let lost = [WriteOutcome { owner: CLIENT, result: Err(RequestError::LeaderChanged) }];
+        let outcomes = |base, bodies: &[&'static [u8]], end: fn(&mut Writes, &mut Vec<WriteOutcome>)| {
             let mut writes = Writes::new(1);
             let id = writes.forward(CLIENT, LED, BODY, Index(3));
             assert_eq!(begin(&mut writes, base, bodies), []);
@@ -570,7 +570,7 @@ mod tests {
         ] {
             let id = writes.forward(CLIENT, LED, BODY, Index(3));
             let outcome = writes.on_not_proposed(LEADER, id, why, Time(5));
-            assert_eq!(outcome, Some(Outcome { owner: CLIENT, result: Err(rejected) }));
+            assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Err(rejected) }));
         }
         assert_eq!(writes.waiting(), (0, 0, 0));
     }
@@ -579,12 +579,12 @@ mod tests {
     fn what_was_never_proposed_is_told_apart() {
         let mut writes = Writes::new(1);
         writes.park(CLIENT, Bytes::new());
-        writes.place(Owner::Client(RequestId(8)), Index(1), BALLOT, BODY);
-        let id = writes.forward(Owner::Client(RequestId(9)), LED, BODY, Index(3));
+        writes.place(WriteOrigin::Client(RequestId(8)), Index(1), BALLOT, BODY);
+        let id = writes.forward(WriteOrigin::Client(RequestId(9)), LED, BODY, Index(3));
         assert_eq!(writes.on_not_proposed(LEADER, id, NotProposed::NotLeader, Time(5)), None);
-        writes.forward(Owner::Client(RequestId(10)), LED, BODY, Index(3));
-        let asks: BTreeSet<RequestId> = (7..=10).map(RequestId).collect();
-        assert_eq!(writes.forget(&asks), BTreeSet::from([RequestId(7), RequestId(9)]));
+        writes.forward(WriteOrigin::Client(RequestId(10)), LED, BODY, Index(3));
+        let requests: BTreeSet<RequestId> = (7..=10).map(RequestId).collect();
+        assert_eq!(writes.forget(&requests), BTreeSet::from([RequestId(7), RequestId(9)]));
         assert!(!writes.any_parked());
         assert_eq!(writes.deadline(), None);
         assert_eq!(applied(&mut writes, 1, BALLOT), []);

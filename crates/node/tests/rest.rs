@@ -18,7 +18,7 @@ fn resting() -> (Cluster, usize, Time) {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "v"));
     let leader = cluster.leader();
-    let all = |cluster: &Cluster| cluster.nodes.iter().flatten().all(|it| it.lane.resting() == 2);
+    let all = |cluster: &Cluster| cluster.nodes.iter().flatten().all(|it| it.lane.quiescent() == 2);
     cluster.run(all);
     let long = cluster.now + Duration::from_secs(20);
     cluster.run(|cluster| cluster.now >= long);
@@ -96,11 +96,11 @@ fn as_long_as_one_lacks_something_its_leader_goes_on_telling_it() {
     let end = cluster.now + Duration::from_secs(20);
     cluster.run(|cluster| {
         // The directory rests: nothing was written there.
-        assert!(cluster.nodes[leader].as_ref().unwrap().lane.resting() < 2, "at {}", cluster.now);
+        assert!(cluster.nodes[leader].as_ref().unwrap().lane.quiescent() < 2, "at {}", cluster.now);
         cluster.now >= end
     });
     cluster.cut = None;
-    cluster.run(|cluster| cluster.nodes.iter().flatten().all(|it| it.lane.resting() == 2));
+    cluster.run(|cluster| cluster.nodes.iter().flatten().all(|it| it.lane.quiescent() == 2));
     let applied = |at: usize| cluster.nodes[at].as_ref().unwrap().lane.applied(GroupId::DEFAULT);
     assert_eq!(applied(late), applied(leader));
 }

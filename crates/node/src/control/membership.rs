@@ -3,7 +3,7 @@
 use crate::event::{Action, Halt, Member, Note};
 use crate::groups::Selection;
 use crate::host::ReplicaHost;
-use crate::metadata::{Change, Role, Wanted};
+use crate::metadata::{Change, MemberRole, DesiredMembers};
 use crate::outgoing::Sender;
 use crate::peers::{Peer, PeerRef};
 use crate::replica::Replica;
@@ -141,7 +141,7 @@ impl MembershipReconciler {
                 if log.protocol().status().serves && !log.participants().contains(&node) {
                     host.outgoing.send(log.sender, node, PeerMessage::RemovalNotice { nonce });
                 } else if let Some(Peer { id, urls, .. }) = leader.filter(|it| it.id != node) {
-                    let address = PeerMessage::Here { node: *id, urls: urls.clone() };
+                    let address = PeerMessage::MemberAddress { node: *id, urls: urls.clone() };
                     host.outgoing.send(log.sender, node, address);
                 }
             }
@@ -216,7 +216,7 @@ fn publish_members(replica: &mut Replica, turn: &mut Turn<'_>) {
 }
 
 /// Whether a group has committed the configuration that the metadata wants.
-pub(super) fn has_members(log: &ReplicatedLog, wanted: &Wanted) -> bool {
+pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool {
     let (protocol, members) = (log.protocol(), log.members());
     protocol.roster().since() <= protocol.status().commit
         && !members.is_joint()
@@ -226,7 +226,7 @@ pub(super) fn has_members(log: &ReplicatedLog, wanted: &Wanted) -> bool {
 }
 
 /// If the replica leads, proposes one change towards the wanted configuration.
-fn propose_next_change(replica: &mut Replica, turn: &mut Turn<'_>, wanted: &Wanted) {
+fn propose_next_change(replica: &mut Replica, turn: &mut Turn<'_>, wanted: &DesiredMembers) {
     if !replica.log.protocol().status().serves {
         return;
     }
@@ -257,17 +257,17 @@ fn propose_next_change(replica: &mut Replica, turn: &mut Turn<'_>, wanted: &Want
 }
 
 /// The change that brings a node closer to its role.
-fn next_change(members: &Members, node: NodeId, role: Role) -> Option<members::Change> {
+fn next_change(members: &Members, node: NodeId, role: MemberRole) -> Option<members::Change> {
     let is_member = members.votes(node) || members.learns(node);
     match role {
-        Role::Gone => is_member.then_some(members::Change::Remove(node)),
+        MemberRole::Gone => is_member.then_some(members::Change::Remove(node)),
         // A voter becomes a learner by being removed and added again.
-        Role::Leaving if members.votes(node) => Some(members::Change::Remove(node)),
-        Role::Learner | Role::Leaving if !is_member => Some(members::Change::Add(node, 0)),
-        Role::Voter { since, .. } if !is_member => Some(members::Change::Add(node, since)),
-        Role::Voter { started: true, .. } if members.learns(node) => {
+        MemberRole::Leaving if members.votes(node) => Some(members::Change::Remove(node)),
+        MemberRole::Learner | MemberRole::Leaving if !is_member => Some(members::Change::Add(node, 0)),
+        MemberRole::Voter { since, .. } if !is_member => Some(members::Change::Add(node, since)),
+        MemberRole::Voter { started: true, .. } if members.learns(node) => {
             Some(members::Change::Promote(node))
         }
-        Role::Learner | Role::Leaving | Role::Voter { .. } => None,
+        MemberRole::Learner | MemberRole::Leaving | MemberRole::Voter { .. } => None,
     }
 }

@@ -1,6 +1,6 @@
 //! Decides where shards belong, creates keyspaces and removes members.
 //!
-//! The planner changes nothing itself: it reads a [`View`] of the node and returns [`Step`]s. Its progress is in
+//! The planner changes nothing itself: it reads a [`PlannerView`] of the node and returns [`PlannerStep`]s. Its progress is in
 //! the log of the metadata group, so the next leader of that group continues from there.
 
 pub(crate) mod keyspaces;
@@ -17,7 +17,7 @@ use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
 
 /// What the planner sees of the node.
-pub(crate) struct View<'a> {
+pub(crate) struct PlannerView<'a> {
     pub(crate) now: Time,
     pub(crate) host: &'a ReplicaHost,
     /// The metadata of the cluster, as far as this node has applied it.
@@ -29,7 +29,7 @@ pub(crate) struct View<'a> {
 
 /// An action that the planner requests.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum PlannerStep {
     /// Write this to the log of the metadata group: the request is answered when it is applied.
     Change(RequestId, Change),
     /// Propose these to the metadata group without waiting. The planner repeats lost proposals.
@@ -55,8 +55,8 @@ pub(crate) struct Planner {
 }
 
 /// The duties of the planner, in their order.
-pub(crate) const DUTIES: [fn(&mut Planner, &View<'_>, &mut Vec<Step>); 6] = [
-    Planner::hand_out_leaders,
+pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 6] = [
+    Planner::balance_leaders,
     Planner::announce_settled,
     Planner::confirm_deletion,
     Planner::balance,
@@ -72,7 +72,7 @@ impl Planner {
     }
 }
 
-impl View<'_> {
+impl PlannerView<'_> {
     /// Since when this node leads the metadata group, if it does.
     fn leads_since(&self) -> Option<Time> {
         self.host.groups.get(GroupId::METADATA).and_then(|it| it.log.leads_since())
@@ -89,7 +89,7 @@ impl View<'_> {
         self.now + self.host.requests.timeout() / 2
     }
 
-    fn is_there(&self, node: NodeId) -> bool {
+    fn is_reachable(&self, node: NodeId) -> bool {
         node == self.host.own.me || self.host.connectivity.hears(self.now, node)
     }
 }

@@ -51,8 +51,8 @@ impl Repair {
     /// tick, because the messages are tiny and the voters may have changed.
     pub(super) fn check_eligibility(&mut self, host: &mut ReplicaHost, out: &mut Vec<Action>) {
         self.conclude_eligibility(host, out);
-        let peers: Vec<_> = host.peers.ids().filter(|peer| self.eligibility.asks(*peer)).collect();
-        peers.into_iter().for_each(|peer| host.send(peer, PeerMessage::WhoAmI));
+        let peers: Vec<_> = host.peers.ids().filter(|peer| self.eligibility.awaits_answer_from(*peer)).collect();
+        peers.into_iter().for_each(|peer| host.send(peer, PeerMessage::IncarnationQuery));
     }
 
     /// Answers that question of a peer, unless this node may have lost the answer.
@@ -65,7 +65,7 @@ impl Repair {
                 _ => None,
             })
         });
-        host.send(from, PeerMessage::YouAre { asked, known });
+        host.send(from, PeerMessage::IncarnationAnswer { asked, known });
     }
 
     /// Handles a peer's answer.
@@ -140,7 +140,7 @@ pub(super) fn request_progress(host: &mut ReplicaHost) {
     for Replica { healing, log, .. } in host.groups.awake() {
         let Some(healing) = healing else { continue };
         for peer in host.peers.ids() {
-            host.outgoing.send(log.sender, peer, PeerMessage::HowFar { ctx: healing.ctx() });
+            host.outgoing.send(log.sender, peer, PeerMessage::PositionQuery { ctx: healing.ctx() });
         }
     }
 }

@@ -26,7 +26,7 @@ impl Lane {
             out.push(dropped("not a member"));
             // The sender may have joined while this node was away, or may have been removed.
             envelopes.retain(|it| {
-                matches!(it.message, PeerMessage::Here { .. } | PeerMessage::VerifyRemoval { .. })
+                matches!(it.message, PeerMessage::MemberAddress { .. } | PeerMessage::VerifyRemoval { .. })
             });
         }
         for envelope in envelopes {
@@ -51,9 +51,9 @@ impl Lane {
                 detector.on_heartbeat(host, now, from, (hears, disk), groups, out);
             }
             PeerMessage::Stamp(stamp) => host.round_trips.on_stamp(now, from, stamp),
-            PeerMessage::Here { node, urls } => {
+            PeerMessage::MemberAddress { node, urls } => {
                 if node != host.own.me && !host.peers.has(node) {
-                    host.peers.on_here(node, urls);
+                    host.peers.on_member_address(node, urls);
                 }
             }
             PeerMessage::Lost { class } => {
@@ -71,8 +71,8 @@ impl Lane {
             PeerMessage::RemoteAnswer { call_id, body } => {
                 router.remote.on_response(host, now, from, call_id, body)?;
             }
-            PeerMessage::WhoAmI => control.repair.on_who_am_i(host, from, incarnation),
-            PeerMessage::YouAre { asked, known } => {
+            PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
+            PeerMessage::IncarnationAnswer { asked, known } => {
                 control.repair.on_you_are(host, from, asked, known, out)
             }
             PeerMessage::VerifyRemoval { nonce } => {

@@ -58,8 +58,8 @@ impl Lane {
 
     /// The number of quiescent groups.
     #[must_use]
-    pub fn resting(&self) -> usize {
-        self.host.groups.resting()
+    pub fn quiescent(&self) -> usize {
+        self.host.groups.quiescent()
     }
 
     /// The consensus protocol of a local group.

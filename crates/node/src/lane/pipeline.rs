@@ -7,7 +7,7 @@ use crate::execute::{self, Execution};
 use crate::metadata::Change;
 use crate::remote_request::RemoteAnswer;
 use crate::request::{Body, Request, StateQuery};
-use crate::requests::Answered;
+use crate::requests::QueuedResponse;
 use crate::router::{self, references};
 use crate::subrequests::{Continuation, QueuedRequest, Subrequests};
 use alloc::boxed::Box;
@@ -116,7 +116,7 @@ impl Lane {
 
     /// Passes each response to its client, or to the continuation of its subrequest.
     pub(super) fn deliver_responses(&mut self, now: Time, out: &mut Vec<Action>) {
-        while let Some(Answered { id, term, answer }) = self.host.requests.next_answer() {
+        while let Some(QueuedResponse { id, term, answer }) = self.host.requests.next_answer() {
             if !Subrequests::is_subrequest(id) {
                 out.push(Action::Reply { id, term, answer });
             } else if let Some(continuation) = self.subrequests.complete(id) {

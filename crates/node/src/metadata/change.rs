@@ -1,7 +1,7 @@
 //! Defines and encodes the commands of the metadata group.
 
 use super::keyspaces::{put_keyspace, take_keyspace};
-use super::words::{
+use super::codec::{
     put_member, put_nodes, put_strings, take_list, take_member, take_nodes, take_string,
     take_strings,
 };
@@ -26,7 +26,7 @@ const KIND_BOOTSTRAP_OF: u8 = 4;
 /// The same with the quorums, if those are not majorities.
 const KIND_BOOTSTRAP_COUNTED: u8 = 5;
 const KIND_PUBLISH: u8 = 2;
-const KIND_LIFE: u8 = 3;
+const KIND_INCARNATION: u8 = 3;
 const KIND_JOIN: u8 = 6;
 const KIND_PROMOTE: u8 = 7;
 const KIND_LEAVE: u8 = 8;
@@ -164,7 +164,7 @@ impl Change {
                 put_strings(&mut bytes, client_urls);
             }
             Self::Incarnation { node, incarnation } => {
-                bytes.put_u8(KIND_LIFE);
+                bytes.put_u8(KIND_INCARNATION);
                 bytes.put_u64(node.0);
                 bytes.put_u64(incarnation.0);
             }
@@ -303,7 +303,7 @@ impl Change {
                 node: NodeId(reader.u64()?),
                 client_urls: take_strings(&mut reader)?,
             },
-            KIND_LIFE => Self::Incarnation {
+            KIND_INCARNATION => Self::Incarnation {
                 node: NodeId(reader.u64()?),
                 incarnation: Incarnation(reader.u64()?),
             },

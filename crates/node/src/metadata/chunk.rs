@@ -1,6 +1,6 @@
 //! Encodes the metadata checkpoint, which is a single chunk.
 
-use super::words::{put_member, put_strings, take_list, take_member, take_strings};
+use super::codec::{put_member, put_strings, take_list, take_member, take_strings};
 use super::{Keyspaces, Metadata};
 use crate::response::Member;
 use crate::users::Users;

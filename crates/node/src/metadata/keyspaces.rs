@@ -3,7 +3,7 @@
 mod refound;
 
 use super::tombstones::{HOLDERS_MAX, Tombstones};
-use super::words::{put_nodes, take_list, take_nodes, take_string};
+use super::codec::{put_nodes, take_list, take_nodes, take_string};
 use crate::keyspace::{Holder, Keyspace, KeyspaceError, Partition, ServiceKind, Shard, is_name};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -87,7 +87,7 @@ impl Keyspaces {
     }
 
     /// How many more shards can be created.
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn shards_left(&self) -> usize {
         GROUPS_MAX.saturating_sub(self.places.len())
     }
 
@@ -118,8 +118,8 @@ impl Keyspaces {
     ) -> Result<(), KeyspaceError> {
         let count = keyspace.shards.len();
         self.free_id(&keyspace.name)?;
-        if !(1..=self.room()).contains(&count) {
-            return Err(KeyspaceError::Shards { wanted: count, most: self.room() });
+        if !(1..=self.shards_left()).contains(&count) {
+            return Err(KeyspaceError::Shards { wanted: count, most: self.shards_left() });
         }
         if self.all.len() + self.tombstones.len() >= KEYSPACES_MAX {
             return Err(KeyspaceError::TooMany);
@@ -323,9 +323,9 @@ impl Shard {
 
     /// Whether the reachable nodes are a majority both of all holders and of those from before the current move. New
     /// holders may have no data yet.
-    pub(crate) fn has_majority(&self, is_there: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn has_majority(&self, is_reachable: impl Fn(NodeId) -> bool) -> bool {
         let of = |holders: Vec<&Holder>| {
-            2 * holders.iter().filter(|holder| is_there(holder.node)).count() > holders.len()
+            2 * holders.iter().filter(|holder| is_reachable(holder.node)).count() > holders.len()
         };
         let old = self.holders.iter().filter(|holder| holder.since <= self.settled);
         of(self.holders.iter().collect()) && of(old.collect())
@@ -437,11 +437,11 @@ pub(super) mod tests {
     #[test]
     fn who_has_nothing_yet_makes_no_majority() {
         let mut all = keyspaces();
-        let lives = |node: NodeId| ![2, 3].contains(&node.0);
+        let is_alive = |node: NodeId| ![2, 3].contains(&node.0);
         assign(&mut all, 6, &[1, 4, 5]);
-        assert!(!all.shard(GROUP).unwrap().has_majority(lives));
+        assert!(!all.shard(GROUP).unwrap().has_majority(is_alive));
         all.on_settled(Index(7), GROUP, Index(6));
-        assert!(all.shard(GROUP).unwrap().has_majority(lives));
+        assert!(all.shard(GROUP).unwrap().has_majority(is_alive));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use base::{Index, NodeId};
 
 impl Keyspaces {
     /// Whether `node` has the last replica of a shard. Non-members do not count, because they may be dead.
-    pub(super) fn need(&self, node: NodeId, is_member: impl Fn(NodeId) -> bool) -> bool {
+    pub(super) fn has_last_replica_on(&self, node: NodeId, is_member: impl Fn(NodeId) -> bool) -> bool {
         self.shards().any(|shard| {
             let whole = shard.holders.iter().filter(|holder| holder.since <= shard.settled);
             let whole = whole.filter(|holder| is_member(holder.node));
@@ -16,7 +16,7 @@ impl Keyspaces {
     }
 
     /// Whether a node may still take part in the group of a shard.
-    pub(crate) fn know(&self, node: NodeId) -> bool {
+    pub(crate) fn has_holder(&self, node: NodeId) -> bool {
         self.shards().any(|shard| shard.since(node).is_some())
     }
 
@@ -71,11 +71,11 @@ mod tests {
         assign(&mut all, 6, &[1, 4, 5]);
         all.on_left(Index(7), NodeId(2));
         all.on_left(Index(8), NodeId(3));
-        let need = |all: &Keyspaces, id| all.need(NodeId(id), |node| ![2, 3].contains(&node.0));
-        assert!(!need(&all, 4), "it has nothing yet");
-        assert!(need(&all, 1), "two more are to hold it, and do not yet");
+        let has_last_replica_on = |all: &Keyspaces, id| all.has_last_replica_on(NodeId(id), |node| ![2, 3].contains(&node.0));
+        assert!(!has_last_replica_on(&all, 4), "it has nothing yet");
+        assert!(has_last_replica_on(&all, 1), "two more are to hold it, and do not yet");
         all.on_settled(Index(9), GROUP, Index(8));
-        assert!(!need(&all, 1));
+        assert!(!has_last_replica_on(&all, 1));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! their clients would read deleted data and lose their writes. So each node confirms when its replicas are
 //! permanently removed, and the name is freed when no shard has a majority left.
 
-use super::words::{put_nodes, take_list, take_nodes_of};
+use super::codec::{put_nodes, take_list, take_nodes_of};
 use crate::keyspace::{Keyspace, Shard};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -25,19 +25,19 @@ struct Tombstone {
     /// The entry that deleted it.
     deleted: Index,
     /// The distinct holder sets that may still have a shard. Most shards share the same few sets.
-    left: Vec<Left>,
+    left: Vec<RemainingHolders>,
 }
 
 /// Nodes that held a shard together and may still have it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Left {
+struct RemainingHolders {
     /// How many of them are needed to serve it.
     quorum: u64,
     /// Ascending.
     nodes: Vec<NodeId>,
 }
 
-impl Left {
+impl RemainingHolders {
     fn of(shard: &Shard) -> Self {
         let mut nodes: Vec<NodeId> = shard.holders.iter().map(|holder| holder.node).collect();
         nodes.sort_unstable();
@@ -57,7 +57,7 @@ impl Tombstones {
     }
 
     pub(super) fn add(&mut self, deleted: Index, keyspace: &Keyspace) {
-        let mut left: Vec<Left> = keyspace.shards.iter().map(Left::of).collect();
+        let mut left: Vec<RemainingHolders> = keyspace.shards.iter().map(RemainingHolders::of).collect();
         left.sort_unstable();
         left.dedup();
         self.0.insert(keyspace.id, Tombstone { deleted, left });
@@ -91,7 +91,7 @@ impl Tombstones {
             bytes.put_u64(id.0);
             bytes.put_varint(deleted.0);
             bytes.put_varint(left.len() as u64);
-            for Left { quorum, nodes } in left {
+            for RemainingHolders { quorum, nodes } in left {
                 bytes.put_varint(*quorum);
                 put_nodes(bytes, nodes);
             }
@@ -100,7 +100,7 @@ impl Tombstones {
 
     pub(super) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
         let left = |reader: &mut Reader| {
-            Ok(Left { quorum: reader.varint()?, nodes: take_nodes_of(reader, HOLDERS_MAX)? })
+            Ok(RemainingHolders { quorum: reader.varint()?, nodes: take_nodes_of(reader, HOLDERS_MAX)? })
         };
         let all = take_list(reader, KEYSPACES_MAX, |reader| {
             let (id, deleted) = (KeyspaceId(reader.u64()?), Index(reader.varint()?));

@@ -4,7 +4,7 @@
 use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::event::{Action, Note};
-use crate::fetch::{Fetch, Got, Next, Offer};
+use crate::fetch::{Fetch, FetchedPart, FetchStep, Offer};
 use crate::job::{self, Job, StoredCheckpoint, Unfit};
 use crate::stored_checkpoints::StoredCheckpoints;
 use crate::turn::Turn;
@@ -200,14 +200,14 @@ impl Checkpointer {
         let (owner, group, slot) = (turn.own.owner, log.sender.group, self.stored.next_slot());
         let Some(fetch) = self.fetch_from(from) else { return };
         let job = match fetch.on_part(turn.now, id, &plain) {
-            Got::ChunkSearch(contents) => {
+            FetchedPart::ChunkSearch(contents) => {
                 let (wanted, begun) = (contents.chunks, false);
                 Job::search_chunks(job::ChunkSearch { group, slot, wanted, begun })
             }
-            Got::Save(chunk) => {
+            FetchedPart::Save(chunk) => {
                 Job::save(job::Save { owner, group, slot, chunk, plain: Some(plain), good: false })
             }
-            Got::Nothing => return self.continue_fetch(turn, log, applied),
+            FetchedPart::Nothing => return self.continue_fetch(turn, log, applied),
         };
         turn.out.push(Action::Job(job));
     }
@@ -226,7 +226,7 @@ impl Checkpointer {
     pub(crate) fn on_disk_full(&mut self, applied: Index, installing: bool) {
         self.fetch.take_if(|fetch| {
             installing || {
-                fetch.on_no_room();
+                fetch.on_disk_full();
                 fetch.is_over(applied)
             }
         });
@@ -267,10 +267,10 @@ impl Checkpointer {
         let Some(fetch) = &mut self.fetch else { return };
         let from = fetch.from();
         match fetch.next(turn.now, log.election_timeout) {
-            Some(Next::Ask(ids)) => {
-                ids.into_iter().for_each(|id| log.send(turn, from, PeerMessage::Want { id }));
+            Some(FetchStep::Request(ids)) => {
+                ids.into_iter().for_each(|id| log.send(turn, from, PeerMessage::ChunkRequest { id }));
             }
-            Some(Next::Install(contents)) => {
+            Some(FetchStep::Install(contents)) => {
                 if log.protocol().takes(Place { ballot: contents.ballot, index: contents.index }) {
                     let job = job::Install::new(turn.own.owner, self.stored.next_slot(), contents);
                     turn.out.push(Action::Job(Job::install(job)));

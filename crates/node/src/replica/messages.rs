@@ -3,7 +3,7 @@
 use super::Replica;
 use crate::event::Class;
 use crate::fetch::Fetch;
-use crate::reads::Who;
+use crate::reads::ReadOrigin;
 use crate::turn::Turn;
 use crate::wire::PeerMessage;
 use base::{Incarnation, NodeId};
@@ -40,7 +40,7 @@ impl Replica {
                 writes.on_not_proposed(turn.now, log, (from, call_id), why);
             }
             PeerMessage::LeaderQuery { call_id, checked, query } => {
-                reads.on_leader_query(turn, log, Who::Peer(from, call_id, checked), *query);
+                reads.on_leader_query(turn, log, ReadOrigin::Peer(from, call_id, checked), *query);
             }
             PeerMessage::LeaderAnswer { call_id, answer } => {
                 reads.on_leader_answer(turn, log, call_id, answer.map(|it| *it));
@@ -48,25 +48,25 @@ impl Replica {
             PeerMessage::Offer(offer) => {
                 checkpoints.on_offer(turn, log, &self.leadership.coordinator, applied, from, offer);
             }
-            PeerMessage::Want { id } => checkpoints.on_want(turn, log, from, id),
+            PeerMessage::ChunkRequest { id } => checkpoints.on_want(turn, log, from, id),
             PeerMessage::Part { id, plain } => {
                 checkpoints.on_part(turn, log, applied, from, id, plain)
             }
             PeerMessage::Gone { id } => checkpoints.on_gone(applied, from, Some(id)),
-            PeerMessage::HowFar { ctx } => {
-                log.send(turn, from, PeerMessage::SoFar(SoFar::new(ctx, &log.protocol().status())));
+            PeerMessage::PositionQuery { ctx } => {
+                log.send(turn, from, PeerMessage::PositionAnswer(SoFar::new(ctx, &log.protocol().status())));
             }
-            PeerMessage::SoFar(progress) => {
+            PeerMessage::PositionAnswer(progress) => {
                 if let Some(healing) = self.healing.as_mut().filter(|_| !another) {
                     healing.on_answer(from, progress);
                 }
             }
             // The lane handles these.
-            PeerMessage::WhoAmI
-            | PeerMessage::YouAre { .. }
+            PeerMessage::IncarnationQuery
+            | PeerMessage::IncarnationAnswer { .. }
             | PeerMessage::Heartbeat { .. }
             | PeerMessage::Stamp(_)
-            | PeerMessage::Here { .. }
+            | PeerMessage::MemberAddress { .. }
             | PeerMessage::Lost { .. }
             | PeerMessage::RemoteRequest { .. }
             | PeerMessage::RemoteAnswer { .. }

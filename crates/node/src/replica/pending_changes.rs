@@ -32,7 +32,7 @@ pub(super) fn reason_to_reject(
         Change::Promote(node) => members::Change::Promote(node),
         // The node that reports it dead may be the only one that is cut off from it.
         Change::Leave(node) | Change::Remove { node, dead: true }
-            if metadata.keyspaces().know(node)
+            if metadata.keyspaces().has_holder(node)
                 && base::mutant!(CopiesDroppedFirst, is_heard(node), false) =>
         {
             return Some(NotProposed::AtRisk);

@@ -5,7 +5,7 @@ use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::event::{RequestError, Response};
 use crate::leader_queries::LeaderQueries;
-use crate::reads::{Read, Reads, Who};
+use crate::reads::{PendingRead, Reads, ReadOrigin};
 use crate::request::StateQuery;
 use crate::restart_guard::RestartGuard;
 use crate::turn::Turn;
@@ -41,14 +41,14 @@ impl ReadPath {
 
     /// Queues a read. All reads of a turn share one read index.
     #[inline]
-    pub(crate) fn read(&mut self, log: &mut ReplicatedLog, who: Who, query: StateQuery) {
+    pub(crate) fn read(&mut self, log: &mut ReplicatedLog, origin: ReadOrigin, query: StateQuery) {
         log.dirty = true;
-        self.pending.gather(Read { who, query });
+        self.pending.gather(PendingRead { origin, query });
     }
 
     /// Whether a serializable read may be served at once. The revision that clients see at a node must not go back.
     pub(crate) fn can_serve_locally(&self, applied: Index) -> bool {
-        !matches!(self.guard, RestartGuard::Waits { .. }) && applied >= self.applied_elsewhere
+        !matches!(self.guard, RestartGuard::Waiting { .. }) && applied >= self.applied_elsewhere
     }
 
     /// Records that another node answered a client of this one at this applied index.
@@ -58,7 +58,7 @@ impl ReadPath {
 
     /// Whether the state holds everything that this node may have shown to clients before its restart.
     pub(crate) fn has_recovered(&self) -> bool {
-        self.guard == RestartGuard::Whole
+        self.guard == RestartGuard::CaughtUp
     }
 
     /// Retries the queries that waited for a leader, and requests a read index for the queued reads.
@@ -72,13 +72,13 @@ impl ReadPath {
             self.query_leader(turn, log, state, id, query);
         }
         // One read after each start finds out how far the log is committed.
-        if let RestartGuard::Waits { asked, .. } | RestartGuard::Lost { asked } = &mut self.guard
+        if let RestartGuard::Waiting { asked, .. } | RestartGuard::TimedOut { asked } = &mut self.guard
             && !core::mem::replace(asked, true)
         {
-            self.pending.gather(Read { who: Who::Replica, query: StateQuery::Members });
+            self.pending.gather(PendingRead { origin: ReadOrigin::Replica, query: StateQuery::Members });
         }
         if self.pending.any_gathered() {
-            let id = self.pending.ask(turn.clock);
+            let id = self.pending.start_batch(turn.clock);
             log.step(turn, Input::Read { id });
         }
     }
@@ -91,7 +91,7 @@ impl ReadPath {
         state: &mut AppliedState,
     ) {
         for read in &self.pending.ready(state.machine.applied()) {
-            self.guard = RestartGuard::Whole;
+            self.guard = RestartGuard::CaughtUp;
             self.serve(turn, log, state, read);
         }
     }
@@ -101,29 +101,29 @@ impl ReadPath {
         turn: &mut Turn<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
-        read: &Read,
+        read: &PendingRead,
     ) {
         let fence = state.fence();
-        match (read.who, &read.query) {
-            (Who::Client(id) | Who::Weak(id), _)
+        match (read.origin, &read.query) {
+            (ReadOrigin::Client(id) | ReadOrigin::Weak(id), _)
                 if fence > 0 && turn.requests.checked(id) < fence =>
             {
                 log.respond(turn, id, Response::Error(RequestError::RightsChanged));
             }
             // The other node retries, and rejects the query itself once it has applied the fence.
-            (Who::Peer(from, call_id, checked), _) if checked < fence => {
+            (ReadOrigin::Peer(from, call_id, checked), _) if checked < fence => {
                 log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer: None });
             }
-            (who, StateQuery::Service(query)) if query.is_for_leader() => {
-                self.serve_as_leader(turn, log, state, who, query);
+            (origin, StateQuery::Service(query)) if query.is_for_leader() => {
+                self.serve_as_leader(turn, log, state, origin, query);
             }
-            (Who::Client(id), StateQuery::Snapshot { .. }) => {
+            (ReadOrigin::Client(id), StateQuery::Snapshot { .. }) => {
                 log.respond(turn, id, Response::Snapshot(state.snapshot(false)));
             }
-            (Who::Client(id) | Who::Weak(id), query) => {
+            (ReadOrigin::Client(id) | ReadOrigin::Weak(id), query) => {
                 log.respond(turn, id, state.machine.query(query));
             }
-            (Who::Replica | Who::Peer(..), _) => {}
+            (ReadOrigin::Replica | ReadOrigin::Peer(..), _) => {}
         }
     }
 
@@ -135,16 +135,16 @@ impl ReadPath {
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
     ) {
-        let RestartGuard::Waits { until, asked } = self.guard else { return };
+        let RestartGuard::Waiting { until, asked } = self.guard else { return };
         if until > turn.now {
             return;
         }
         self.guard = match log.leader() {
-            Some(_) => RestartGuard::Waits { until: turn.now + log.election_timeout, asked },
-            None => RestartGuard::Lost { asked },
+            Some(_) => RestartGuard::Waiting { until: turn.now + log.election_timeout, asked },
+            None => RestartGuard::TimedOut { asked },
         };
         if self.can_serve_locally(state.machine.applied()) {
-            for read in &self.pending.take(|read| matches!(read.who, Who::Weak(_))) {
+            for read in &self.pending.take(|read| matches!(read.origin, ReadOrigin::Weak(_))) {
                 self.serve(turn, log, state, read);
             }
         }
@@ -166,8 +166,8 @@ impl ReadPath {
         if log.leader().is_some() {
             return;
         }
-        let is_expired = |read: &Read| match (read.who, &read.query) {
-            (Who::Client(id), StateQuery::Snapshot { .. }) => expired.contains(&id),
+        let is_expired = |read: &PendingRead| match (read.origin, &read.query) {
+            (ReadOrigin::Client(id), StateQuery::Snapshot { .. }) => expired.contains(&id),
             _ => false,
         };
         for read in self.pending.take(is_expired) {
@@ -175,7 +175,7 @@ impl ReadPath {
                 StateQuery::Snapshot { partial: true } => Response::Snapshot(state.snapshot(true)),
                 _ => Response::Error(RequestError::NoLeader),
             };
-            if let Who::Client(id) = read.who {
+            if let ReadOrigin::Client(id) = read.origin {
                 log.respond(turn, id, response);
             }
         }
@@ -198,8 +198,8 @@ impl ReadPath {
         match log.leader() {
             Some(leader) if leader == log.me => base::mutant!(
                 RenewedWithoutQuorum,
-                self.read(log, Who::Client(id), query.into()),
-                self.serve_as_leader(turn, log, state, Who::Client(id), &query)
+                self.read(log, ReadOrigin::Client(id), query.into()),
+                self.serve_as_leader(turn, log, state, ReadOrigin::Client(id), &query)
             ),
             Some(leader) => {
                 let call_id = self.leader_queries.send((id, checked), query.clone(), leader);
@@ -223,13 +223,13 @@ impl ReadPath {
         &mut self,
         turn: &mut Turn<'_>,
         log: &mut ReplicatedLog,
-        who: Who,
+        origin: ReadOrigin,
         query: Query,
     ) {
         if log.leads() {
-            self.read(log, who, query.into());
+            self.read(log, origin, query.into());
         } else {
-            self.postpone(turn, log, who, &query);
+            self.postpone(turn, log, origin, &query);
         }
     }
 
@@ -254,20 +254,20 @@ impl ReadPath {
         turn: &mut Turn<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
-        who: Who,
+        origin: ReadOrigin,
         query: &Query,
     ) {
         let Some(service) = state.machine.service() else { return };
-        match state.volatile.answer(service, who, query, turn.now) {
-            LeaderAnswer::Answer(Who::Client(id), answer) => {
+        match state.volatile.answer(service, origin, query, turn.now) {
+            LeaderAnswer::Answer(ReadOrigin::Client(id), answer) => {
                 self.complete(turn, log, id, query, answer);
             }
-            LeaderAnswer::Answer(Who::Peer(from, call_id, _), answer) => {
+            LeaderAnswer::Answer(ReadOrigin::Peer(from, call_id, _), answer) => {
                 let answer = Some(Box::new(answer));
                 log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer });
             }
-            LeaderAnswer::Later(who) => self.postpone(turn, log, who, query),
-            LeaderAnswer::Waits | LeaderAnswer::Answer(Who::Weak(_) | Who::Replica, _) => {}
+            LeaderAnswer::Later(origin) => self.postpone(turn, log, origin, query),
+            LeaderAnswer::Waits | LeaderAnswer::Answer(ReadOrigin::Weak(_) | ReadOrigin::Replica, _) => {}
         }
     }
 
@@ -276,15 +276,15 @@ impl ReadPath {
         &mut self,
         turn: &mut Turn<'_>,
         log: &ReplicatedLog,
-        who: Who,
+        origin: ReadOrigin,
         query: &Query,
     ) {
-        match who {
-            Who::Client(id) => self.leader_queries.park(id, query.clone()),
-            Who::Peer(from, call_id, _) => {
+        match origin {
+            ReadOrigin::Client(id) => self.leader_queries.park(id, query.clone()),
+            ReadOrigin::Peer(from, call_id, _) => {
                 log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer: None });
             }
-            Who::Weak(_) | Who::Replica => {}
+            ReadOrigin::Weak(_) | ReadOrigin::Replica => {}
         }
     }
 
@@ -298,7 +298,7 @@ impl ReadPath {
         answer: Answer,
     ) {
         match query.after_leader(&answer) {
-            Some(query) => self.read(log, Who::Client(id), query.into()),
+            Some(query) => self.read(log, ReadOrigin::Client(id), query.into()),
             None => log.respond(turn, id, Response::Service(answer)),
         }
     }
@@ -312,8 +312,8 @@ impl ReadPath {
         number: u64,
     ) {
         let Some(service) = state.machine.service() else { return };
-        for (who, query) in state.volatile.on_committed(service, number, turn.now) {
-            self.serve_as_leader(turn, log, state, who, &query);
+        for (origin, query) in state.volatile.on_committed(service, number, turn.now) {
+            self.serve_as_leader(turn, log, state, origin, &query);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::event::Response;
 use crate::machine::Machine;
-use crate::reads::Who;
+use crate::reads::ReadOrigin;
 use crate::snapshot::{Snapshot, Source};
 use base::Time;
 use consensus::entry::{Entry, Place};
@@ -19,7 +19,7 @@ pub(crate) struct AppliedState {
     /// The log time of that entry.
     pub(super) clock: u64,
     /// What the service keeps in memory beside its replicated state.
-    pub(super) volatile: Volatile<Who>,
+    pub(super) volatile: Volatile<ReadOrigin>,
     pub(super) limits: Limits,
 }
 

@@ -3,13 +3,13 @@
 use super::log::ReplicatedLog;
 use super::pending_changes::reason_to_reject;
 use super::state::AppliedState;
-use crate::duplicates::{Duplicates, Seen};
+use crate::duplicates::{Duplicates, Delivery};
 use crate::event::Response;
 use crate::machine::Machine;
 use crate::numbered::Numbered;
 use crate::turn::Turn;
 use crate::wire::{CallId, NotProposed, PeerMessage};
-use crate::writes::{Outcome, Owner, Writes};
+use crate::writes::{WriteOutcome, WriteOrigin, Writes};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{Ballot, Index, NodeId, RequestId, Time};
@@ -26,7 +26,7 @@ pub(crate) struct WritePath {
     /// This node's writes that have no outcome yet.
     pub(super) pending: Writes,
     /// Those that have one now.
-    pub(super) outcomes: Vec<Outcome>,
+    pub(super) outcomes: Vec<WriteOutcome>,
     duplicates: Duplicates,
     numbered: Numbered,
     /// No housekeeping command is proposed before this time.
@@ -59,14 +59,14 @@ impl WritePath {
         turn: &mut Turn<'_>,
         log: &mut ReplicatedLog,
         machine: &Machine,
-        owner: Owner,
+        owner: WriteOrigin,
         body: Bytes,
     ) {
         match log.leader() {
             Some(leader) if leader == log.me => match self.propose(turn, log, machine, &body) {
                 Ok((index, ballot)) => self.pending.place(owner, index, ballot, body),
                 Err(NotProposed::NotLeader) => self.pending.park(owner, body),
-                Err(why) => self.outcomes.push(Outcome { owner, result: Err(why.into()) }),
+                Err(why) => self.outcomes.push(WriteOutcome { owner, result: Err(why.into()) }),
             },
             Some(leader) => {
                 let (ballot, applied) = (log.lead.ballot, machine.applied());
@@ -125,9 +125,9 @@ impl WritePath {
         body: &Bytes,
     ) {
         let message = match self.duplicates.take(ballot, from, call_id) {
-            Seen::Before => return log.send(turn, from, self.duplicates.answer(from, call_id)),
-            Seen::Perhaps => PeerMessage::Forwarded { call_id, place: None },
-            Seen::Never => match self.propose_forwarded(turn, log, machine, ballot, body) {
+            Delivery::Before => return log.send(turn, from, self.duplicates.answer(from, call_id)),
+            Delivery::Perhaps => PeerMessage::Forwarded { call_id, place: None },
+            Delivery::Never => match self.propose_forwarded(turn, log, machine, ballot, body) {
                 Ok(place) => base::mutant!(
                     ProposedAndDenied,
                     PeerMessage::Forwarded { call_id, place: Some(place) },
@@ -238,7 +238,7 @@ impl WritePath {
             .or_else(|| volatile.housekeeping(machine.service()?, log.me, log.leads(), turn.clock));
         if let Some(body) = body {
             self.housekeeping_after = turn.now + log.election_timeout * HOUSEKEEPING_TIMEOUTS;
-            self.write(turn, log, machine, Owner::Housekeeping, body);
+            self.write(turn, log, machine, WriteOrigin::Housekeeping, body);
         }
     }
 

@@ -1,10 +1,10 @@
 //! Forwards requests to nodes that hold their shard, and accepts the requests that other nodes forward.
 
-use crate::duplicates::Taken;
+use crate::duplicates::ReceivedCalls;
 use crate::event::{RequestError, Response};
 use crate::host::ReplicaHost;
 use crate::remote_request::{
-    RemoteAnswer, decode_answer, decode_request, encode_answer, encode_request, repeats,
+    RemoteAnswer, decode_answer, decode_request, encode_answer, encode_request, is_idempotent,
 };
 use crate::request::Request;
 use crate::subrequests::{Continuation, Subrequests};
@@ -25,7 +25,7 @@ pub(crate) struct RemoteCalls {
     /// Calls from other nodes that are being executed.
     executing: BTreeSet<(NodeId, CallId)>,
     /// I149: calls from other nodes that are not idempotent, and were executed or rejected.
-    taken: Taken,
+    taken: ReceivedCalls,
 }
 
 /// A request that another node is to execute.
@@ -95,7 +95,7 @@ impl RemoteCalls {
         let body = encode_request(request).ok_or(RequestError::Elsewhere)?;
         host.requests.admit(now, id, group, body.len())?;
         let (to, process, earlier, declined) = Default::default();
-        let idempotent = repeats(group, request);
+        let idempotent = is_idempotent(group, request);
         let call = RemoteCall { id, group, body, idempotent, to, process, earlier, declined };
         self.start(host, now, call);
         Ok(())
@@ -209,7 +209,7 @@ impl RemoteCalls {
             return Ok(());
         }
         let meant = base::mutant!(EarlierProcessIgnored, process == self.last.process, true);
-        if !(repeats(group, &request) || meant && self.taken.take(from, call_id)) {
+        if !(is_idempotent(group, &request) || meant && self.taken.take(from, call_id)) {
             // It was answered before, or an earlier process may have executed it.
             let unknown = RemoteAnswer::rejected(RequestError::OutcomeLost);
             self.respond(host, (from, call_id), group, &unknown);

@@ -10,14 +10,14 @@ use service::request::{Filter, WatchChanges};
 pub(super) type CohortId = u64;
 
 /// A cached batch is read again once this many newer revisions exist.
-const MUCH_MORE: u64 = 64;
+const REREAD_REVISIONS: u64 = 64;
 
 /// A filter and the next revision to deliver.
-type Place = (Arc<Filter>, Revision);
+type WatchCursor = (Arc<Filter>, Revision);
 
 /// A batch of events for a cohort.
 #[derive(Clone, Debug)]
-pub(super) struct Page {
+pub(super) struct CohortBatch {
     pub(super) changes: WatchChanges,
     pub(super) filter: Arc<Filter>,
     /// The members' next revision after this batch.
@@ -35,7 +35,7 @@ struct Cohort {
     members: BTreeSet<WatchKey>,
     /// The batch from `next` on that some watches already received. The rest get the same one, so it is built once
     /// and all end up in one cohort again.
-    page: Option<Page>,
+    page: Option<CohortBatch>,
     /// It has pending history and is in the queue.
     due: bool,
 }
@@ -45,11 +45,11 @@ struct Cohort {
 pub(super) struct Cohorts {
     all: BTreeMap<CohortId, Cohort>,
     /// I111: each cursor has at most one cohort, and each cohort is indexed under its cursor.
-    places: BTreeMap<Place, CohortId>,
+    cursors: BTreeMap<WatchCursor, CohortId>,
     /// The cohorts that wait for new revisions.
-    resting: BTreeSet<(Revision, CohortId)>,
+    parked: BTreeSet<(Revision, CohortId)>,
     /// The cohorts with pending history, in service order. Removed cohorts are skipped lazily.
-    line: VecDeque<CohortId>,
+    queue: VecDeque<CohortId>,
     last: CohortId,
 }
 
@@ -59,21 +59,21 @@ impl Cohorts {
         self.all.get(&id).map(|cohort| cohort.next)
     }
 
-    pub(super) fn place(&self, id: CohortId) -> Option<Place> {
+    pub(super) fn cursor(&self, id: CohortId) -> Option<WatchCursor> {
         self.all.get(&id).map(|cohort| (Arc::clone(&cohort.filter), cohort.next))
     }
 
     /// A cohort's cached batch, unless many newer revisions exist. Lagging watches would never catch up if they
     /// always reused short batches.
-    pub(super) fn page(&self, id: CohortId, newest: Revision) -> Option<Page> {
+    pub(super) fn page(&self, id: CohortId, newest: Revision) -> Option<CohortBatch> {
         let cohort = self.all.get(&id)?;
         let page = cohort.page.as_ref()?;
         let more = newest.next().0.saturating_sub(page.next.0);
-        (page.full || more < MUCH_MORE).then(|| page.clone())
+        (page.full || more < REREAD_REVISIONS).then(|| page.clone())
     }
 
     /// Caches a batch until all members have received it.
-    pub(super) fn keep(&mut self, id: CohortId, page: Page) {
+    pub(super) fn keep(&mut self, id: CohortId, page: CohortBatch) {
         if let Some(cohort) = self.all.get_mut(&id) {
             cohort.page = Some(page);
         }
@@ -82,15 +82,15 @@ impl Cohorts {
     /// Interns a filter, so that equal ones are stored once.
     pub(super) fn shared(&self, filter: Filter) -> Arc<Filter> {
         let from = (Arc::new(filter), Revision::ZERO);
-        let known = self.places.range(&from..).next().map(|((filter, _), _)| filter);
+        let known = self.cursors.range(&from..).next().map(|((filter, _), _)| filter);
         known.filter(|known| **known == from.0).map_or(from.0, Arc::clone)
     }
 
     /// Adds a watch to the cohort at a cursor and returns that cohort.
-    pub(super) fn join(&mut self, place: Place, key: WatchKey, newest: Revision) -> CohortId {
-        let id = match self.places.get(&place) {
+    pub(super) fn join(&mut self, cursor: WatchCursor, key: WatchKey, newest: Revision) -> CohortId {
+        let id = match self.cursors.get(&cursor) {
             Some(id) => *id,
-            None => self.found(place, newest),
+            None => self.create(cursor, newest),
         };
         self.add(id, key);
         id
@@ -103,24 +103,24 @@ impl Cohorts {
         }
     }
 
-    fn found(&mut self, place: Place, newest: Revision) -> CohortId {
+    fn create(&mut self, cursor: WatchCursor, newest: Revision) -> CohortId {
         self.last += 1;
-        let (id, (filter, next)) = (self.last, place.clone());
+        let (id, (filter, next)) = (self.last, cursor.clone());
         let cohort = Cohort { filter, next, members: BTreeSet::new(), page: None, due: false };
         self.all.insert(id, cohort);
-        base::invariant!(I111, self.places.insert(place, id).is_none());
-        self.settle(id, newest);
+        base::invariant!(I111, self.cursors.insert(cursor, id).is_none());
+        self.schedule(id, newest);
         id
     }
 
     /// Queues an unqueued cohort if it has pending history, and parks it otherwise.
-    fn settle(&mut self, id: CohortId, newest: Revision) {
+    fn schedule(&mut self, id: CohortId, newest: Revision) {
         let Some(cohort) = self.all.get_mut(&id) else { return };
         cohort.due = cohort.next <= newest;
         if cohort.due {
-            self.line.push_back(id);
+            self.queue.push_back(id);
         } else {
-            self.resting.insert((cohort.next, id));
+            self.parked.insert((cohort.next, id));
         }
     }
 
@@ -142,28 +142,28 @@ impl Cohorts {
         if self.all.get(&id).is_some_and(|cohort| cohort.members.is_empty())
             && let Some(cohort) = self.all.remove(&id)
         {
-            self.resting.remove(&(cohort.next, id));
-            self.places.remove(&(cohort.filter, cohort.next));
+            self.parked.remove(&(cohort.next, id));
+            self.cursors.remove(&(cohort.filter, cohort.next));
         }
     }
 
     /// Queues the cohorts that have pending history up to `newest`.
     pub(super) fn wake(&mut self, newest: Revision) {
-        while let Some((next, id)) = self.resting.first().copied().filter(|it| it.0 <= newest) {
-            self.resting.remove(&(next, id));
-            self.settle(id, newest);
+        while let Some((next, id)) = self.parked.first().copied().filter(|it| it.0 <= newest) {
+            self.parked.remove(&(next, id));
+            self.schedule(id, newest);
         }
     }
 
     /// Whether any cohort is queued.
     pub(super) fn any_due(&self) -> bool {
-        !self.line.is_empty()
+        !self.queue.is_empty()
     }
 
     /// Dequeues the next cohort. The caller must notify it, advance it or put it back.
     pub(super) fn turn(&mut self) -> Option<CohortId> {
         loop {
-            let id = self.line.pop_front()?;
+            let id = self.queue.pop_front()?;
             if let Some(cohort) = self.all.get_mut(&id) {
                 cohort.due = false;
                 return Some(id);
@@ -173,7 +173,7 @@ impl Cohorts {
 
     /// Queues the remaining members of a partly served cohort again.
     pub(super) fn put_back(&mut self, id: CohortId, newest: Revision) {
-        self.settle(id, newest);
+        self.schedule(id, newest);
     }
 
     /// Advances a dequeued cohort to `next`. If another cohort is there, the smaller merges into the larger; returns
@@ -187,9 +187,9 @@ impl Cohorts {
         let cohort = self.all.get_mut(&id)?;
         let old = (Arc::clone(&cohort.filter), cohort.next);
         (cohort.next, cohort.page) = (next, None);
-        self.places.remove(&old);
-        let place = (old.0, next);
-        let other = self.places.get(&place).copied();
+        self.cursors.remove(&old);
+        let cursor = (old.0, next);
+        let other = self.cursors.get(&cursor).copied();
         let (stays, goes) = match other.and_then(|other| self.all.get(&other).map(|it| (other, it)))
         {
             None => (id, None),
@@ -198,11 +198,11 @@ impl Cohorts {
         };
         let moved = goes.and_then(|goes| self.all.remove(&goes));
         if let Some(gone) = other.filter(|_| stays == id) {
-            self.resting.remove(&(next, gone));
+            self.parked.remove(&(next, gone));
         }
         if stays == id {
-            self.places.insert(place, id);
-            self.settle(id, newest);
+            self.cursors.insert(cursor, id);
+            self.schedule(id, newest);
         }
         let members = moved?.members;
         members.iter().for_each(|key| self.add(stays, *key));

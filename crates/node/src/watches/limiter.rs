@@ -11,7 +11,7 @@ const WORK_PER_TURN: usize = 256;
 const NANOS_PER_WORK: u64 = 16_000;
 
 /// The bucket's capacity in work units.
-const SAVED_MAX: u64 = 16_384;
+const BURST_MAX: u64 = 16_384;
 
 #[derive(Debug, Default)]
 pub(super) struct RateLimiter {
@@ -21,7 +21,7 @@ pub(super) struct RateLimiter {
 
 impl RateLimiter {
     /// The budget for this turn. It is all or nothing, because a partial turn would still cost a wake-up.
-    pub(super) fn room(&self, now: Time) -> usize {
+    pub(super) fn budget(&self, now: Time) -> usize {
         if now < self.ready() { 0 } else { WORK_PER_TURN }
     }
 
@@ -33,7 +33,7 @@ impl RateLimiter {
 
     /// When the budget for a full turn is available.
     pub(super) const fn ready(&self) -> Time {
-        let saved = (SAVED_MAX - WORK_PER_TURN as u64) * NANOS_PER_WORK;
+        let saved = (BURST_MAX - WORK_PER_TURN as u64) * NANOS_PER_WORK;
         Time(self.full.0.saturating_sub(saved))
     }
 }
@@ -42,14 +42,14 @@ impl RateLimiter {
 mod tests {
     use super::*;
 
-    /// What is done from `now` on for so long, by one who does all that may be.
+    /// The work done in this period by a caller that always uses its full budget.
     fn done(limiter: &mut RateLimiter, from: u64, nanos: u64) -> usize {
         let (mut now, mut done) = (from, 0);
         while now <= from + nanos {
-            let room = limiter.room(Time(now));
-            limiter.spend(Time(now), room);
-            done += room;
-            now = now.max(limiter.ready().0).max(now + u64::from(room == 0));
+            let budget = limiter.budget(Time(now));
+            limiter.spend(Time(now), budget);
+            done += budget;
+            now = now.max(limiter.ready().0).max(now + u64::from(budget == 0));
         }
         done
     }
@@ -58,7 +58,7 @@ mod tests {
     fn what_was_saved_is_spent_at_once_and_then_only_what_comes_in() {
         let mut limiter = RateLimiter::default();
         let second = 1_000_000_000;
-        let saved = usize::try_from(SAVED_MAX).unwrap();
+        let saved = usize::try_from(BURST_MAX).unwrap();
         let first = done(&mut limiter, 10 * second, 0);
         assert_eq!(first, saved, "whatever time had passed before");
         let then = done(&mut limiter, 10 * second + 1, second);
@@ -71,13 +71,13 @@ mod tests {
     fn little_work_is_paid_as_little() {
         let mut limiter = RateLimiter::default();
         let now = Time(1_000_000_000);
-        for _ in 0..SAVED_MAX - WORK_PER_TURN as u64 {
-            assert_eq!(limiter.room(now), WORK_PER_TURN);
+        for _ in 0..BURST_MAX - WORK_PER_TURN as u64 {
+            assert_eq!(limiter.budget(now), WORK_PER_TURN);
             limiter.spend(now, 1);
         }
-        assert_eq!(limiter.room(now), WORK_PER_TURN);
+        assert_eq!(limiter.budget(now), WORK_PER_TURN);
         limiter.spend(now, 1);
-        assert_eq!(limiter.room(now), 0);
-        assert_eq!(limiter.room(Time(now.0 + NANOS_PER_WORK)), WORK_PER_TURN);
+        assert_eq!(limiter.budget(now), 0);
+        assert_eq!(limiter.budget(Time(now.0 + NANOS_PER_WORK)), WORK_PER_TURN);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::event::Class;
 use crate::fetch::Offer;
-use crate::heartbeat::{Disk, GroupHeartbeat};
+use crate::heartbeat::{DiskHealth, GroupHeartbeat};
 use crate::response::RequestError;
 use crate::round_trip::Stamp;
 use alloc::boxed::Box;
@@ -77,7 +77,7 @@ pub(crate) enum PeerMessage {
     /// Offers a checkpoint, because the sender's log no longer has the entries that the receiver needs.
     Offer(Offer),
     /// Requests part of an offered checkpoint.
-    Want {
+    ChunkRequest {
         /// The id of a chunk or of the table of contents.
         id: ChunkId,
     },
@@ -94,9 +94,9 @@ pub(crate) enum PeerMessage {
         id: ChunkId,
     },
     /// Asks whether the receiver knows the sender under an incarnation other than this message's.
-    WhoAmI,
+    IncarnationQuery,
     /// The response to an incarnation query.
-    YouAre {
+    IncarnationAnswer {
         /// The incarnation in the query.
         asked: Incarnation,
         /// The incarnation that the sender knows, if any.
@@ -107,21 +107,21 @@ pub(crate) enum PeerMessage {
         /// Whether the receiver was heard lately.
         hears: bool,
         /// The sender's disk health. Only transmitted if `hears` is set.
-        disk: Disk,
+        disk: DiskHealth,
         /// The heartbeats of the groups that are not quiescent.
         groups: Vec<GroupHeartbeat>,
     },
     /// Timestamps for measuring round trips, sent with each heartbeat.
     Stamp(Stamp),
     /// Asks for the receiver's log position, while the sender repairs its log.
-    HowFar {
+    PositionQuery {
         /// Identifies the response.
         ctx: u64,
     },
     /// The sender's log position.
-    SoFar(SoFar),
+    PositionAnswer(SoFar),
     /// Announces a member that the receiver may not know: the sender or the leader.
-    Here {
+    MemberAddress {
         /// The member.
         node: NodeId,
         /// Where it is reached.

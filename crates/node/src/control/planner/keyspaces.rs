@@ -1,6 +1,6 @@
 //! Places the shards of new keyspaces as soon as enough members can hold them.
 
-use super::{Planner, Step, View};
+use super::{Planner, PlannerStep, PlannerView};
 use crate::event::Response;
 use crate::job::{Places, Planning};
 use crate::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
@@ -25,33 +25,33 @@ pub(super) struct Unplaced {
 impl Planner {
     pub(crate) fn create_keyspace(
         &mut self,
-        view: &View<'_>,
+        view: &PlannerView<'_>,
         (id, new): (RequestId, NewKeyspace),
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<PlannerStep>,
     ) {
         self.place_keyspace(view, Unplaced { id, new, until: view.wait_until() }, steps);
     }
 
     /// Retries the keyspaces that wait for placement.
-    pub(super) fn place_keyspaces(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
+    pub(super) fn place_keyspaces(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         for unplaced in core::mem::take(&mut self.unplaced) {
             self.place_keyspace(view, unplaced, steps);
         }
     }
 
-    fn place_keyspace(&mut self, view: &View<'_>, unplaced: Unplaced, steps: &mut Vec<Step>) {
+    fn place_keyspace(&mut self, view: &PlannerView<'_>, unplaced: Unplaced, steps: &mut Vec<PlannerStep>) {
         match self.planning(view, &unplaced) {
-            Ok(Some(planning)) => steps.push(Step::Plan(planning)),
+            Ok(Some(planning)) => steps.push(PlannerStep::Plan(planning)),
             Ok(None) => self.unplaced.push(unplaced),
             Err(why) => {
-                steps.push(Step::Respond(unplaced.id, Response::KeyspaceUnchanged(why)));
+                steps.push(PlannerStep::Respond(unplaced.id, Response::KeyspaceUnchanged(why)));
             }
         }
     }
 
     /// The input of the placement job. `None` while required members have yet to start, or while members may still
     /// serve a deleted keyspace of the same name.
-    fn planning(&self, view: &View<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
+    fn planning(&self, view: &PlannerView<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
         let Unplaced { id, new, until } = it;
         let (now, keyspaces) = (view.now, view.metadata.keyspaces());
         match keyspaces.free_id(&new.name) {
@@ -60,8 +60,8 @@ impl Planner {
             Ok(_) | Err(KeyspaceError::Exists) => {}
             Err(why) => return Err(why),
         }
-        if !(1..=keyspaces.room()).contains(&new.shards) {
-            let (wanted, most) = (new.shards, keyspaces.room());
+        if !(1..=keyspaces.shards_left()).contains(&new.shards) {
+            let (wanted, most) = (new.shards, keyspaces.shards_left());
             return Err(KeyspaceError::Shards { wanted, most });
         }
         let nodes = self.holders(view, now);
@@ -89,11 +89,11 @@ pub(crate) fn planned(
     (id, new): (RequestId, NewKeyspace),
     placed: Result<Vec<Placed>, PlanError>,
     protocol: ProtocolKind,
-) -> Step {
+) -> PlannerStep {
     let placed = match placed {
         Ok(placed) => placed,
         Err(why) => {
-            return Step::Respond(id, Response::KeyspaceUnchanged(KeyspaceError::Plan(why)));
+            return PlannerStep::Respond(id, Response::KeyspaceUnchanged(KeyspaceError::Plan(why)));
         }
     };
     let NewKeyspace { name, service, partition, protocol: wanted, .. } = new;
@@ -102,7 +102,7 @@ pub(crate) fn planned(
     let shards = placed.into_iter().map(shard).collect();
     let keyspace = KeyspaceId::named(&name);
     let keyspace = Keyspace { id: keyspace, name, service, partition, protocol, replicas, shards };
-    Step::Change(id, Change::CreateKeyspace(keyspace))
+    PlannerStep::Change(id, Change::CreateKeyspace(keyspace))
 }
 
 /// A shard whose group has no number yet.

@@ -2,14 +2,14 @@
 //! each shard's group changes its own membership and reports completion.
 //!
 //! ```text
-//!   members, drained, away --plan--> Assign (a few at a time) --> the directory
+//!   members, drained, away --plan--> Assign (a few at a time) --> the metadata
 //!                                                                     |
 //!   Settled  <-- the shard's leader: join, catch up, vote, leave <----+
 //! ```
 //!
 //! Every step is a log entry, so a new leader resumes after a crash.
 
-use super::{Planner, Step, View};
+use super::{Planner, PlannerStep, PlannerView};
 use crate::control::membership::has_members;
 use crate::event::{Member, Note, Reason};
 use crate::job::{Places, Planning};
@@ -35,32 +35,32 @@ pub(super) struct Placement {
     /// When to plan again with the same input, because the resulting proposals may have been lost.
     plan_again: Option<Time>,
     /// When the leaders of shards may write to the metadata group again.
-    next_word: Time,
+    next_report: Time,
     /// When leader placement is checked next.
-    next_look: Time,
+    next_leader_check: Time,
     /// The newest keyspace deletion that this node confirmed, and when to repeat the confirmation.
     cleared: (Index, Time),
 }
 
 impl Placement {
     pub(super) const fn new(replace_after: Option<Duration>) -> Self {
-        let (next_word, next_look) = (Time::ZERO, Time::ZERO);
+        let (next_report, next_leader_check) = (Time::ZERO, Time::ZERO);
         let (planning, planned_for, plan_again) = (false, None, None);
         let cleared = (Index::ZERO, Time::ZERO);
-        Self { replace_after, planning, planned_for, plan_again, next_word, next_look, cleared }
+        Self { replace_after, planning, planned_for, plan_again, next_report, next_leader_check, cleared }
     }
 }
 
 impl Planner {
     /// On the metadata leader, starts a placement job if its input has changed.
-    pub(super) fn balance(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
+    pub(super) fn balance(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(since) = view.leads_since() else { return };
         let keyspaces = view.metadata.keyspaces();
         if self.placement.planning || keyspaces.shards().next().is_none() {
             return;
         }
         let nodes = self.holders(view, since);
-        if keyspaces.shards().filter(|shard| gets_on(shard, &nodes)).count() >= MOVES_MAX {
+        if keyspaces.shards().filter(|shard| move_can_finish(shard, &nodes)).count() >= MOVES_MAX {
             return;
         }
         let state = (view.metadata.applied(), nodes);
@@ -69,14 +69,14 @@ impl Planner {
             return;
         }
         let wanted = Places::There(by_replicas(keyspaces));
-        steps.push(Step::Plan(Planning { nodes: state.1.clone(), wanted }));
+        steps.push(PlannerStep::Plan(Planning { nodes: state.1.clone(), wanted }));
         self.placement.planned_for = Some(state);
         self.placement.planning = true;
     }
 
     /// The nodes that may hold shards. A node that has long been silent gets none, once this node has led long enough
     /// to judge: a leader hears a majority, so it is not the isolated one.
-    pub(super) fn holders(&self, view: &View<'_>, since: Time) -> Vec<Node> {
+    pub(super) fn holders(&self, view: &PlannerView<'_>, since: Time) -> Vec<Node> {
         let patience = self.placement.replace_after;
         let away = |id| patience.is_some_and(|patience| patience <= view.silence(since, id));
         let members = view.metadata.members();
@@ -92,38 +92,38 @@ impl Planner {
     /// Applies a finished plan: starts a limited number of moves and assigns the preferred leaders.
     pub(crate) fn on_balanced(
         &mut self,
-        view: &View<'_>,
+        view: &PlannerView<'_>,
         changes: Vec<(GroupId, Placed)>,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<PlannerStep>,
     ) {
         self.placement.planning = false;
         let keyspaces = view.metadata.keyspaces();
         let nodes = self.placement.planned_for.as_ref().map(|(_, nodes)| nodes.as_slice());
         let nodes = nodes.unwrap_or_default();
-        let moving = keyspaces.shards().filter(|shard| gets_on(shard, nodes)).count();
-        let mut room = MOVES_MAX.saturating_sub(moving);
+        let moving = keyspaces.shards().filter(|shard| move_can_finish(shard, nodes)).count();
+        let mut moves_left = MOVES_MAX.saturating_sub(moving);
         let mut assigned = Vec::new();
         for (group, Placed { replicas: mut to, leader }) in changes {
             to.sort_unstable();
             let Some(shard) = keyspaces.shard(group) else { continue };
             let moves = shard.nodes != to;
-            if moves && (room == 0 || gets_on(shard, nodes)) {
+            if moves && (moves_left == 0 || move_can_finish(shard, nodes)) {
                 continue;
             }
-            room -= usize::from(moves);
+            moves_left -= usize::from(moves);
             let leader = leader.or(to.first().copied()).unwrap_or_default();
             let why = self.reason(view, shard, &to);
             let (from, nodes) = (shard.nodes.clone(), to.clone());
-            steps.push(Step::Note(Note::Assigned { group, from, to, leader, why }));
+            steps.push(PlannerStep::Note(Note::Assigned { group, from, to, leader, why }));
             assigned.push(Change::Assign { group, nodes, leader });
         }
         self.placement.plan_again =
             (!assigned.is_empty()).then_some(view.now + view.host.election_timeout() * 2);
-        steps.push(Step::Announce(assigned));
+        steps.push(PlannerStep::Announce(assigned));
     }
 
     /// Why a shard is to be held by these nodes.
-    fn reason(&self, view: &View<'_>, shard: &Shard, nodes: &[NodeId]) -> Reason {
+    fn reason(&self, view: &PlannerView<'_>, shard: &Shard, nodes: &[NodeId]) -> Reason {
         let gone = shard.nodes.iter().find(|node| !nodes.contains(node)).copied();
         let silent = |node| view.silence(view.leads_since().unwrap_or(view.now), node);
         match gone {
@@ -140,9 +140,9 @@ impl Planner {
 
     /// Transfers shard leadership to the preferred leaders, to spread the load. The transfer is delayed, because the
     /// target may have just restarted or be about to stop.
-    pub(super) fn hand_out_leaders(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
+    pub(super) fn balance_leaders(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let (now, me, patience) = (view.now, view.host.own.me, view.host.election_timeout());
-        if now < self.placement.next_look || view.leaving {
+        if now < self.placement.next_leader_check || view.leaving {
             return;
         }
         let due = |(group, replica): (GroupId, &Replica)| {
@@ -152,17 +152,17 @@ impl Planner {
             let fit = fit && !view.host.space.is_full(leader) && !view.host.stall.has(me, leader);
             // A non-voter cannot lead, and must not block the transfer of the next shard.
             let fit = fit && replica.log.members().votes(leader);
-            (fit && since + patience * 6 <= now).then_some(Step::HandOver(group, leader))
+            (fit && since + patience * 6 <= now).then_some(PlannerStep::HandOver(group, leader))
         };
         match view.host.groups.iter().find_map(due) {
-            None => self.placement.next_look = now + patience,
+            None => self.placement.next_leader_check = now + patience,
             Some(step) => steps.push(step),
         }
     }
 
     /// Reports the shards led by this node whose moves are complete.
-    pub(super) fn announce_settled(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
-        if view.now < self.placement.next_word {
+    pub(super) fn announce_settled(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
+        if view.now < self.placement.next_report {
             return;
         }
         let there = |shard: &&Shard| {
@@ -183,14 +183,14 @@ impl Planner {
         let settled: Vec<Change> = settled.collect();
         if !settled.is_empty() {
             // Repeat later: a change of the metadata leader may lose the proposal unnoticed.
-            self.placement.next_word = view.now + view.host.election_timeout() * 2;
-            steps.push(Step::Announce(settled));
+            self.placement.next_report = view.now + view.host.election_timeout() * 2;
+            steps.push(PlannerStep::Announce(settled));
         }
     }
 
     /// Confirms that this node has removed its replicas of deleted keyspaces. The names can be reused once enough
     /// nodes have confirmed.
-    pub(super) fn confirm_deletion(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
+    pub(super) fn confirm_deletion(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let (node, keyspaces) = (view.host.own.me, view.metadata.keyspaces());
         let Some(until) = keyspaces.deletion_to_confirm(node) else { return };
         let (confirmed, again) = self.placement.cleared;
@@ -201,12 +201,12 @@ impl Planner {
             return;
         }
         self.placement.cleared = (until, view.now + view.host.election_timeout() * 2);
-        steps.push(Step::Announce(Vec::from([Change::Cleared { node, until }])));
+        steps.push(PlannerStep::Announce(Vec::from([Change::Cleared { node, until }])));
     }
 }
 
 /// Whether a shard is moving and all its target nodes are available. Otherwise a move needs a new plan.
-fn gets_on(shard: &Shard, nodes: &[Node]) -> bool {
+fn move_can_finish(shard: &Shard, nodes: &[Node]) -> bool {
     let stays = |id: &NodeId| nodes.iter().any(|node| node.id == *id && node.stays);
     shard.moving && shard.nodes.iter().all(stays)
 }

@@ -9,7 +9,7 @@
 //!
 //! Progress is stored in the metadata, so a retry at any node resumes the removal.
 
-use super::{Planner, Step, View};
+use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{MemberError, Note, Response};
 use crate::keyspace::Shard;
 use crate::metadata::Change;
@@ -29,10 +29,10 @@ pub(super) struct Removal {
     /// The metadata has marked the member as drained.
     drained: bool,
     /// When to propose the drain again, in case a leader change lost it.
-    tell_after: Time,
+    retry_after: Time,
 }
 
-enum Next {
+enum RemovalStep {
     /// Wait until the shards have moved if the member is drained, else until its liveness is known.
     Wait {
         drained: bool,
@@ -46,76 +46,76 @@ impl Planner {
     /// Starts removing a member.
     pub(crate) fn remove_member(
         &mut self,
-        view: &View<'_>,
+        view: &PlannerView<'_>,
         (id, node): (RequestId, NodeId),
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<PlannerStep>,
     ) {
         let removal =
-            Removal { id, node, until: view.wait_until(), drained: false, tell_after: view.now };
-        self.go_on_removing(view, removal, steps);
+            Removal { id, node, until: view.wait_until(), drained: false, retry_after: view.now };
+        self.advance_removal(view, removal, steps);
     }
 
     /// Advances all pending removals.
-    pub(super) fn remove_members(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
+    pub(super) fn remove_members(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         for removal in core::mem::take(&mut self.removals) {
-            self.go_on_removing(view, removal, steps);
+            self.advance_removal(view, removal, steps);
         }
     }
 
-    fn go_on_removing(&mut self, view: &View<'_>, mut removal: Removal, steps: &mut Vec<Step>) {
+    fn advance_removal(&mut self, view: &PlannerView<'_>, mut removal: Removal, steps: &mut Vec<PlannerStep>) {
         let Removal { id, node, .. } = removal;
         if !view.host.requests.has(id) {
             return;
         }
         match next(view, &removal) {
-            Next::End(why) => return steps.push(Step::Respond(id, Response::Unchanged(why))),
-            Next::Propose(change) => {
-                if matches!(change, Change::Remove { dead: true, .. }) && !view.is_there(node) {
-                    steps.push(Step::Note(Note::GivenUp { node }));
+            RemovalStep::End(why) => return steps.push(PlannerStep::Respond(id, Response::Unchanged(why))),
+            RemovalStep::Propose(change) => {
+                if matches!(change, Change::Remove { dead: true, .. }) && !view.is_reachable(node) {
+                    steps.push(PlannerStep::Note(Note::GivenUp { node }));
                 } else if removal.drained {
                     base::sometimes!(ShardsGivenUp);
                 }
-                return steps.push(Step::Change(id, change));
+                return steps.push(PlannerStep::Change(id, change));
             }
-            Next::Drain if view.now < removal.tell_after => {}
-            Next::Drain => {
-                removal.tell_after = view.now + view.host.election_timeout() * 2;
-                steps.push(Step::Announce(Vec::from([Change::Drain { node, on: true }])));
+            RemovalStep::Drain if view.now < removal.retry_after => {}
+            RemovalStep::Drain => {
+                removal.retry_after = view.now + view.host.election_timeout() * 2;
+                steps.push(PlannerStep::Announce(Vec::from([Change::Drain { node, on: true }])));
             }
-            Next::Wait { drained } => removal.drained = drained,
+            RemovalStep::Wait { drained } => removal.drained = drained,
         }
         self.removals.push(removal);
     }
 }
 
-fn next(view: &View<'_>, removal: &Removal) -> Next {
+fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     let Removal { node, until, drained, .. } = *removal;
     let (metadata, keyspaces) = (view.metadata, view.metadata.keyspaces());
     // The local metadata may be stale, so the metadata leader decides.
-    if !metadata.has(node) || !keyspaces.know(node) {
-        return Next::Propose(Change::Remove { node, dead: false });
+    if !metadata.has(node) || !keyspaces.has_holder(node) {
+        return RemovalStep::Propose(Change::Remove { node, dead: false });
     }
-    let heard = view.is_there(node);
+    let heard = view.is_reachable(node);
     let silence = view.host.connectivity.silence(view.now, node);
     let dead = !heard && silence >= view.host.election_timeout() * DEAD_AFTER;
     if base::mutant!(CopiesDroppedFirst, dead, true) {
-        let spared = keyspaces.shards().all(|shard| does_without(view, shard, node));
+        let spared = keyspaces.shards().all(|shard| has_majority_without(view, shard, node));
         return match spared {
-            true => Next::Propose(Change::Remove { node, dead: true }),
-            false => Next::End(MemberError::NoMajority),
+            true => RemovalStep::Propose(Change::Remove { node, dead: true }),
+            false => RemovalStep::End(MemberError::NoMajority),
         };
     }
     match keyspaces.is_drained(node) {
-        false if drained => Next::End(MemberError::CalledOff),
-        _ if until <= view.now => Next::End(MemberError::HoldsShards),
-        drained if drained || !heard => Next::Wait { drained },
-        _ if metadata.can_drain(node) => Next::Drain,
-        _ => Next::End(MemberError::TooFewHolders),
+        false if drained => RemovalStep::End(MemberError::CalledOff),
+        _ if until <= view.now => RemovalStep::End(MemberError::HoldsShards),
+        drained if drained || !heard => RemovalStep::Wait { drained },
+        _ if metadata.can_drain(node) => RemovalStep::Drain,
+        _ => RemovalStep::End(MemberError::TooFewHolders),
     }
 }
 
 /// Whether a shard keeps its majority without this node.
-fn does_without(view: &View<'_>, shard: &Shard, node: NodeId) -> bool {
-    let there = |holder| holder != node && view.is_there(holder);
+fn has_majority_without(view: &PlannerView<'_>, shard: &Shard, node: NodeId) -> bool {
+    let there = |holder| holder != node && view.is_reachable(holder);
     shard.since(node).is_none() || shard.has_majority(there)
 }

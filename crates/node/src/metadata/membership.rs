@@ -9,7 +9,7 @@ use base::{Index, NodeId};
 
 impl Metadata {
     pub(super) fn join(&mut self, member: Member) -> Result<(), MemberError> {
-        self.free(member.id, &member.peer_urls)?;
+        self.check_urls_unused(member.id, &member.peer_urls)?;
         let of_its_kind = self.members.values().filter(|it| it.learner == member.learner).count();
         if member.learner && of_its_kind >= LEARNERS_MAX {
             return Err(MemberError::TooManyLearners);
@@ -52,7 +52,7 @@ impl Metadata {
         dead: bool,
     ) -> Result<(), MemberError> {
         self.may_leave(node)?;
-        if !dead && self.keyspaces.know(node) {
+        if !dead && self.keyspaces.has_holder(node) {
             return Err(MemberError::HoldsShards);
         }
         let Self { keyspaces, members, .. } = self;
@@ -66,7 +66,7 @@ impl Metadata {
         if !member.learner && self.voters() == 1 {
             return Err(MemberError::LastVoter);
         }
-        let last = self.keyspaces.need(node, |node| self.has(node));
+        let last = self.keyspaces.has_last_replica_on(node, |node| self.has(node));
         if base::mutant!(LastCopyLeaves, last, false) {
             return Err(MemberError::LastCopy);
         }
@@ -81,7 +81,7 @@ impl Metadata {
         if self.gone.len() > GONE_MAX {
             // Avoid evicting this node or one that still holds shards: groups have yet to act on their removal.
             let others = self.gone.keys().filter(|other| **other != node);
-            let old = others.min_by_key(|other| self.keyspaces.know(**other)).copied();
+            let old = others.min_by_key(|other| self.keyspaces.has_holder(**other)).copied();
             old.map(|old| self.gone.remove(&old));
         }
     }
@@ -91,7 +91,7 @@ impl Metadata {
         node: NodeId,
         peer_urls: Vec<String>,
     ) -> Result<(), MemberError> {
-        self.free(node, &peer_urls)?;
+        self.check_urls_unused(node, &peer_urls)?;
         self.members.get_mut(&node).ok_or(MemberError::Unknown)?.peer_urls = peer_urls;
         Ok(())
     }
@@ -101,7 +101,7 @@ impl Metadata {
     }
 
     /// Checks that no other member uses these URLs.
-    fn free(&self, node: NodeId, peer_urls: &[String]) -> Result<(), MemberError> {
+    fn check_urls_unused(&self, node: NodeId, peer_urls: &[String]) -> Result<(), MemberError> {
         let others = self.members.values().filter(|member| member.id != node);
         let taken = { others }.any(|it| it.peer_urls.iter().any(|url| peer_urls.contains(url)));
         if taken { Err(MemberError::UrlsTaken) } else { Ok(()) }

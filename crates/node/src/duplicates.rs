@@ -1,10 +1,8 @@
-//! Commands that other nodes forward to a leader here: each is proposed at
-//! most once, however often the network repeats the message.
+//! The duplicate filter for forwarded commands: the leader proposes each at most once, however often the message is
+//! repeated.
 //!
-//! A forwarded command names the leadership it is meant for, so only repeats
-//! under one ballot can do harm, and only those have to be remembered. They are
-//! remembered until this node leads again: as long as that is so, it can say for
-//! certain that a command was not proposed, though it leads no more.
+//! A forwarded command names its target ballot, so only duplicates within one ballot need to be detected. The filter
+//! is kept until this node leads again, so even a former leader can confirm that it did not propose a command.
 
 use crate::wire::{CallId, PeerMessage};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,38 +10,38 @@ use base::{Ballot, NodeId};
 
 /// Numbers remembered per sender beyond the first missing one.
 const WINDOW_MAX: usize = 8192;
-/// Answers remembered, for those whose connection is replaced before they have them.
+/// Cached responses, for senders whose connection was replaced before the response arrived.
 const ANSWERS_MAX: usize = 4096;
-/// Lives of senders remembered.
+/// The limit on tracked sender processes.
 const SENDERS_MAX: usize = 256;
 
-/// Which forwarded commands were taken under one leadership.
+/// The forwarded commands received under one ballot.
 #[derive(Debug, Default)]
 pub(crate) struct Duplicates {
-    /// The newest leadership of this life of the process; none has this value at first.
+    /// The last ballot under which this process led. The initial value matches no real ballot.
     ballot: Ballot,
-    taken: Taken,
+    taken: ReceivedCalls,
     answers: VecDeque<(NodeId, CallId, PeerMessage)>,
 }
 
-/// Which numbers came, of each life of each sender.
+/// The call numbers received from each sender process.
 #[derive(Debug, Default)]
-pub(crate) struct Taken(BTreeMap<(NodeId, u64), Window>);
+pub(crate) struct ReceivedCalls(BTreeMap<(NodeId, u64), CallWindow>);
 
-/// What is known of a forwarded command.
+/// Whether a forwarded command was received before.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Seen {
-    /// It has never been here, and is not let in again.
+pub(crate) enum Delivery {
+    /// This is the first delivery. Later ones are rejected.
     Never,
-    /// It has been here, or so much came after it that nobody knows.
+    /// It is a duplicate, or too old to decide.
     Before,
-    /// It is meant for a leadership of which nothing is remembered.
+    /// It targets a ballot that the filter does not cover.
     Perhaps,
 }
 
 /// I73: every number up to `floor` and every one in `above` was taken or is refused for ever.
 #[derive(Debug, Default)]
-struct Window {
+struct CallWindow {
     floor: u64,
     above: BTreeSet<u64>,
 }
@@ -53,11 +51,11 @@ impl Duplicates {
     pub(crate) fn lead(&mut self, ballot: Ballot) {
         if self.ballot != ballot {
             self.ballot = ballot;
-            (self.taken, self.answers) = (Taken::default(), VecDeque::new());
+            (self.taken, self.answers) = (ReceivedCalls::default(), VecDeque::new());
         }
     }
 
-    /// What was answered to a command that was here for the first time.
+    /// Caches the response to a first delivery.
     pub(crate) fn note(&mut self, from: NodeId, call_id: CallId, answer: &PeerMessage) {
         if self.answers.len() >= ANSWERS_MAX {
             self.answers.pop_front();
@@ -65,37 +63,36 @@ impl Duplicates {
         self.answers.push_back((from, call_id, answer.clone()));
     }
 
-    /// What was answered to one that was here before; if that is forgotten, that it may have
-    /// been proposed.
+    /// The cached response for a duplicate, or "may have been proposed" if it was evicted.
     pub(crate) fn answer(&self, from: NodeId, call_id: CallId) -> PeerMessage {
         let mut answers = self.answers.iter().rev();
         let found = answers.find(|(node, name, _)| (*node, *name) == (from, call_id));
         found.map_or(PeerMessage::Forwarded { call_id, place: None }, |(.., answer)| answer.clone())
     }
 
-    /// Whether this command was here: [`Seen::Never`] once for each.
-    pub(crate) fn take(&mut self, ballot: Ballot, from: NodeId, call_id: CallId) -> Seen {
+    /// Records a delivery. Returns [`Delivery::Never`] at most once per command.
+    pub(crate) fn take(&mut self, ballot: Ballot, from: NodeId, call_id: CallId) -> Delivery {
         if self.ballot != ballot {
-            return Seen::Perhaps;
+            return Delivery::Perhaps;
         }
-        if self.taken.take(from, call_id) { Seen::Never } else { Seen::Before }
+        if self.taken.take(from, call_id) { Delivery::Never } else { Delivery::Before }
     }
 }
 
-impl Taken {
-    /// Whether this one has never been here; true once for each.
+impl ReceivedCalls {
+    /// Records a call and returns whether it is new.
     pub(crate) fn take(&mut self, from: NodeId, call_id: CallId) -> bool {
         let sender = (from, call_id.process);
         if self.0.len() >= SENDERS_MAX && !self.0.contains_key(&sender) {
-            // So many restarts later nothing that its earlier lives said is on its way any more.
+            // After this many restarts, no message from the node's earlier processes is still in flight.
             self.0.retain(|(node, _), _| *node != from);
         }
-        let room = self.0.len() < SENDERS_MAX || self.0.contains_key(&sender);
-        room && self.0.entry(sender).or_default().take(call_id.number)
+        let fits = self.0.len() < SENDERS_MAX || self.0.contains_key(&sender);
+        fits && self.0.entry(sender).or_default().take(call_id.number)
     }
 }
 
-impl Window {
+impl CallWindow {
     fn take(&mut self, number: u64) -> bool {
         let floor = base::mutant!(ForwardTakenTwice, self.floor, self.floor.saturating_sub(1));
         if number <= floor || !self.above.insert(number) {
@@ -126,26 +123,26 @@ mod tests {
         let (mut duplicates, ballot) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
         duplicates.lead(ballot);
         for number in [2, 1, 5, 3, 4] {
-            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Seen::Never);
+            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Delivery::Never);
         }
         for number in 1..=5 {
-            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Seen::Before);
+            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Delivery::Before);
         }
         let other_process = CallId { process: 10, number: 1 };
-        assert_eq!(duplicates.take(ballot, FROM, other_process), Seen::Never);
+        assert_eq!(duplicates.take(ballot, FROM, other_process), Delivery::Never);
     }
 
     #[test]
     fn of_another_leadership_nothing_is_certain() {
         let (mut duplicates, old) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
-        assert_eq!(duplicates.take(old, FROM, call_id(1)), Seen::Perhaps, "of an earlier life");
+        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Perhaps, "of an earlier life");
         duplicates.lead(old);
-        assert_eq!(duplicates.take(old, FROM, call_id(1)), Seen::Never);
+        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Never);
         let new = Ballot::new(3, NodeId(1));
         duplicates.lead(new);
-        assert_eq!(duplicates.take(old, FROM, call_id(1)), Seen::Perhaps, "forgotten");
-        assert_eq!(duplicates.take(old, FROM, call_id(2)), Seen::Perhaps);
-        assert_eq!(duplicates.take(new, FROM, call_id(2)), Seen::Never);
+        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Perhaps, "forgotten");
+        assert_eq!(duplicates.take(old, FROM, call_id(2)), Delivery::Perhaps);
+        assert_eq!(duplicates.take(new, FROM, call_id(2)), Delivery::Never);
     }
 
     #[test]
@@ -154,9 +151,9 @@ mod tests {
         duplicates.lead(ballot);
         for number in 0..=WINDOW_MAX as u64 {
             let even = duplicates.take(ballot, FROM, call_id(2 * number + 2));
-            assert_eq!(even, Seen::Never);
+            assert_eq!(even, Delivery::Never);
         }
         let below = duplicates.take(ballot, FROM, call_id(1));
-        assert_eq!(below, Seen::Before, "below the window: perhaps taken");
+        assert_eq!(below, Delivery::Before, "below the window: perhaps taken");
     }
 }

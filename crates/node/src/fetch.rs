@@ -1,11 +1,10 @@
-//! Taking over another node's checkpoint: what is asked for, what has come, and
-//! what is still lacking. Resumable: chunks that are here already, from whatever
-//! earlier attempt, are not asked for again.
+//! Fetches a checkpoint from another node. The transfer is resumable: chunks left by any earlier attempt are not
+//! requested again.
 //!
-//! A chunk is large, and may take a minute on a narrow link. So it is asked for again when
-//! something was lost, and not because it takes long. Usually that is told. For a loss that nobody
-//! notices the contents are requested again after a while: they are small, and are sent behind the
-//! chunks that were requested before. A chunk that is still missing when they arrive was lost.
+//! A chunk may take a minute on a slow link, so it is requested again after a loss, not after a timeout. The
+//! transport usually reports losses. To detect unreported ones, the contents are requested again after a while: they
+//! are small, and are sent after the chunks requested earlier. A chunk that is still missing when they arrive was
+//! lost.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -13,8 +12,8 @@ use base::{ChunkId, Index, NodeId, Time};
 use core::time::Duration;
 use journal::checkpoint::{Chunk, Contents};
 
-/// Chunks that are asked for or being kept at one time.
-const CHUNKS_IN_HAND_MAX: usize = 8;
+/// The limit on chunks that are being requested or saved at one time.
+const CHUNKS_IN_FLIGHT_MAX: usize = 8;
 
 /// Checks for a loss while nothing arrives. The first one comes after half an election timeout, and
 /// each pause is twice as long as the one before. After the last one, 31 election timeouts in all,
@@ -24,20 +23,20 @@ const CHECKS_MAX: u32 = 5;
 /// A node offered a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Offer {
-    /// The name of its contents.
+    /// The content id of its table of contents.
     pub(crate) id: ChunkId,
-    /// Of which place of the log it is.
+    /// The log index that it covers.
     pub(crate) index: Index,
-    /// Plain bytes of all chunks.
+    /// The uncompressed size of all chunks.
     pub(crate) bytes: u64,
 }
 
-/// One checkpoint on its way here.
+/// One checkpoint transfer in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Fetch {
     from: NodeId,
     offer: Offer,
-    stage: Stage,
+    stage: FetchStage,
     /// The other node does not have it any more, or does not answer.
     gone: bool,
     /// When something arrived or was requested last.
@@ -47,37 +46,36 @@ pub(crate) struct Fetch {
 }
 
 #[derive(Clone, Debug)]
-enum Stage {
-    /// What it consists of is asked for, or is to be.
-    Contents { asked: bool },
-    /// Which chunks are here is being looked up.
+enum FetchStage {
+    /// Requesting the table of contents.
+    Contents { requested: bool },
+    /// Looking up which chunks are already on disk.
     ChunkSearch(Contents),
     /// Chunks are fetched.
     Chunks {
         contents: Contents,
         lacking: VecDeque<Chunk>,
-        asked: BTreeMap<ChunkId, Chunk>,
+        requested: BTreeMap<ChunkId, Chunk>,
         saving: usize,
     },
     /// The state is built.
     Install(Contents),
 }
 
-/// What is to be done next.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Next {
-    /// Ask for these.
-    Ask(Vec<ChunkId>),
+pub(crate) enum FetchStep {
+    /// Request these chunks.
+    Request(Vec<ChunkId>),
     /// Everything is here: build the state.
     Install(Contents),
 }
 
-/// What came for a fetch.
+/// How to handle received data.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Got {
+pub(crate) enum FetchedPart {
     /// The contents: look up which of their chunks are here.
     ChunkSearch(Contents),
-    /// A chunk, to be checked and kept.
+    /// A chunk to verify and save.
     Save(Chunk),
     /// Nothing to keep. Something may have to be requested again.
     Nothing,
@@ -86,59 +84,59 @@ pub(crate) enum Got {
 impl Fetch {
     /// Begins with asking for the contents.
     pub(crate) const fn new(from: NodeId, offer: Offer, now: Time) -> Self {
-        let stage = Stage::Contents { asked: false };
+        let stage = FetchStage::Contents { requested: false };
         Self { from, offer, stage, gone: false, since: now, checks: 0 }
     }
 
-    /// Whom it comes from.
+    /// The source node.
     pub(crate) const fn from(&self) -> NodeId {
         self.from
     }
 
-    /// Bytes came under this name.
-    pub(crate) fn on_part(&mut self, now: Time, id: ChunkId, plain: &bytes::Bytes) -> Got {
+    /// Handles a received chunk or table of contents.
+    pub(crate) fn on_part(&mut self, now: Time, id: ChunkId, plain: &bytes::Bytes) -> FetchedPart {
         let checks = core::mem::take(&mut self.checks);
         self.since = now;
         match &mut self.stage {
-            Stage::Contents { .. } if id == self.offer.id => {
-                let honest = base::checksum::content_id(plain) == id;
-                let contents = Contents::decode(plain.clone()).ok().filter(|_| honest);
+            FetchStage::Contents { .. } if id == self.offer.id => {
+                let intact = base::checksum::content_id(plain) == id;
+                let contents = Contents::decode(plain.clone()).ok().filter(|_| intact);
                 let Some(contents) = contents.filter(|it| it.index == self.offer.index) else {
-                    return Got::Nothing;
+                    return FetchedPart::Nothing;
                 };
-                self.stage = Stage::ChunkSearch(contents.clone());
-                Got::ChunkSearch(contents)
+                self.stage = FetchStage::ChunkSearch(contents.clone());
+                FetchedPart::ChunkSearch(contents)
             }
-            Stage::Chunks { .. } if id == self.offer.id => {
+            FetchStage::Chunks { .. } if id == self.offer.id => {
                 if checks > 0 {
                     self.on_lost();
                 }
-                Got::Nothing
+                FetchedPart::Nothing
             }
-            Stage::Chunks { asked, saving, .. } => match asked.remove(&id) {
+            FetchStage::Chunks { requested, saving, .. } => match requested.remove(&id) {
                 Some(chunk) if plain.len() == chunk.bytes as usize => {
                     *saving += 1;
-                    Got::Save(chunk)
+                    FetchedPart::Save(chunk)
                 }
-                _ => Got::Nothing,
+                _ => FetchedPart::Nothing,
             },
-            _ => Got::Nothing,
+            _ => FetchedPart::Nothing,
         }
     }
 
-    /// These chunks are not here: looked up, or found damaged.
+    /// Queues the chunks that were found missing or corrupt.
     pub(crate) fn on_lacking(&mut self, chunks: Vec<Chunk>) {
         let contents = match &self.stage {
-            Stage::ChunkSearch(contents) | Stage::Install(contents) => contents.clone(),
-            Stage::Contents { .. } | Stage::Chunks { .. } => return,
+            FetchStage::ChunkSearch(contents) | FetchStage::Install(contents) => contents.clone(),
+            FetchStage::Contents { .. } | FetchStage::Chunks { .. } => return,
         };
-        let (lacking, asked) = (chunks.into(), BTreeMap::new());
-        self.stage = Stage::Chunks { contents, lacking, asked, saving: 0 };
+        let (lacking, requested) = (chunks.into(), BTreeMap::new());
+        self.stage = FetchStage::Chunks { contents, lacking, requested, saving: 0 };
     }
 
-    /// A chunk was kept, or it was not what its name says.
+    /// A chunk was saved, or failed verification.
     pub(crate) fn on_saved(&mut self, chunk: Chunk, good: bool) {
-        if let Stage::Chunks { lacking, saving, .. } = &mut self.stage {
+        if let FetchStage::Chunks { lacking, saving, .. } = &mut self.stage {
             *saving = saving.saturating_sub(1);
             if !good {
                 lacking.push_back(chunk);
@@ -146,33 +144,33 @@ impl Fetch {
         }
     }
 
-    /// There was no room for a chunk: what is here stays, for the next offer.
-    pub(crate) const fn on_no_room(&mut self) {
+    /// Aborts the fetch because the disk is full. Saved chunks stay for the next offer.
+    pub(crate) const fn on_disk_full(&mut self) {
         self.gone = true;
-        if let Stage::Chunks { saving, .. } = &mut self.stage {
+        if let FetchStage::Chunks { saving, .. } = &mut self.stage {
             *saving = saving.saturating_sub(1);
         }
     }
 
-    /// What was asked for may be lost, or the answer. Whatever comes all the same is taken.
+    /// Queues the outstanding requests again, because they or their responses may be lost.
     pub(crate) fn on_lost(&mut self) {
         match &mut self.stage {
-            Stage::Contents { asked } => *asked = false,
-            Stage::Chunks { lacking, asked, .. } => {
+            FetchStage::Contents { requested } => *requested = false,
+            FetchStage::Chunks { lacking, requested, .. } => {
                 base::sometimes!(ChunkAskedAgain);
-                lacking.extend(core::mem::take(asked).into_values());
+                lacking.extend(core::mem::take(requested).into_values());
             }
-            Stage::ChunkSearch(_) | Stage::Install(_) => {}
+            FetchStage::ChunkSearch(_) | FetchStage::Install(_) => {}
         }
     }
 
-    /// The node that has it is gone: another one will offer its own.
+    /// The source is unreachable. Another node will offer its own checkpoint.
     pub(crate) const fn on_source_gone(&mut self) {
         self.gone = true;
     }
 
-    /// What is to be done now; to be asked after everything that happens.
-    pub(crate) fn next(&mut self, now: Time, patience: Duration) -> Option<Next> {
+    /// The next step. Call this after every event.
+    pub(crate) fn next(&mut self, now: Time, patience: Duration) -> Option<FetchStep> {
         if self.gone {
             return None;
         }
@@ -184,66 +182,64 @@ impl Fetch {
         self.gone = due && self.checks == CHECKS_MAX;
         let checks = due && !self.gone;
         self.checks += u32::from(checks);
-        checks.then(|| Next::Ask(Vec::from([self.offer.id])))
+        checks.then(|| FetchStep::Request(Vec::from([self.offer.id])))
     }
 
-    fn next_of_stage(&mut self) -> Option<Next> {
+    fn next_of_stage(&mut self) -> Option<FetchStep> {
         match &mut self.stage {
-            Stage::Contents { asked: asked @ false } => {
-                *asked = true;
-                Some(Next::Ask(Vec::from([self.offer.id])))
+            FetchStage::Contents { requested: requested @ false } => {
+                *requested = true;
+                Some(FetchStep::Request(Vec::from([self.offer.id])))
             }
-            Stage::Chunks { contents, lacking, asked, saving } => {
-                if lacking.is_empty() && asked.is_empty() && *saving == 0 {
+            FetchStage::Chunks { contents, lacking, requested, saving } => {
+                if lacking.is_empty() && requested.is_empty() && *saving == 0 {
                     let contents = contents.clone();
-                    self.stage = Stage::Install(contents.clone());
-                    return Some(Next::Install(contents));
+                    self.stage = FetchStage::Install(contents.clone());
+                    return Some(FetchStep::Install(contents));
                 }
-                let room = CHUNKS_IN_HAND_MAX.saturating_sub(asked.len() + *saving);
-                let next: Vec<Chunk> = lacking.drain(..room.min(lacking.len())).collect();
-                asked.extend(next.iter().map(|chunk| (chunk.id, *chunk)));
+                let capacity = CHUNKS_IN_FLIGHT_MAX.saturating_sub(requested.len() + *saving);
+                let next: Vec<Chunk> = lacking.drain(..capacity.min(lacking.len())).collect();
+                requested.extend(next.iter().map(|chunk| (chunk.id, *chunk)));
                 let ids: Vec<ChunkId> = next.into_iter().map(|chunk| chunk.id).collect();
-                (!ids.is_empty()).then_some(Next::Ask(ids))
+                (!ids.is_empty()).then_some(FetchStep::Request(ids))
             }
             _ => None,
         }
     }
 
-    /// When it is checked whether something was lost, or nothing is waited for any longer.
+    /// When to check for a loss or give up.
     pub(crate) fn deadline(&self, patience: Duration) -> Option<Time> {
         let waits = match &self.stage {
-            Stage::Contents { .. } => true,
-            Stage::Chunks { asked, .. } => !asked.is_empty(),
-            Stage::ChunkSearch(_) | Stage::Install(_) => false,
+            FetchStage::Contents { .. } => true,
+            FetchStage::Chunks { requested, .. } => !requested.is_empty(),
+            FetchStage::ChunkSearch(_) | FetchStage::Install(_) => false,
         };
         let pauses = (2 << self.checks) - 1;
         (waits && !self.gone).then(|| self.since + patience / 2 * pauses)
     }
 
-    /// The other node does not have this any more; late news of something that
-    /// is not asked for says nothing.
+    /// The source no longer has `id`. Late responses about ids that are not outstanding are ignored.
     pub(crate) fn on_gone(&mut self, id: ChunkId) {
         self.gone |= match &self.stage {
-            Stage::Contents { .. } => id == self.offer.id,
-            Stage::Chunks { asked, .. } => {
-                asked.contains_key(&id) || id == self.offer.id && self.checks > 0
+            FetchStage::Contents { .. } => id == self.offer.id,
+            FetchStage::Chunks { requested, .. } => {
+                requested.contains_key(&id) || id == self.offer.id && self.checks > 0
             }
-            Stage::ChunkSearch(_) | Stage::Install(_) => false,
+            FetchStage::ChunkSearch(_) | FetchStage::Install(_) => false,
         };
     }
 
-    /// Whether it has come to nothing, or is not needed any more by a state that
-    /// has `applied` so much, and can be forgotten.
+    /// Whether the fetch can be dropped, because it failed or `applied` has made it obsolete.
     pub(crate) fn is_over(&self, applied: Index) -> bool {
         (self.gone || self.offer.index <= applied) && !self.is_busy()
     }
 
-    /// Whether a job of its is under way, so that it cannot be given up now.
+    /// Whether one of its jobs is running, which prevents dropping it.
     pub(crate) const fn is_busy(&self) -> bool {
         match &self.stage {
-            Stage::ChunkSearch(_) | Stage::Install(_) => true,
-            Stage::Chunks { saving, .. } => *saving > 0,
-            Stage::Contents { .. } => false,
+            FetchStage::ChunkSearch(_) | FetchStage::Install(_) => true,
+            FetchStage::Chunks { saving, .. } => *saving > 0,
+            FetchStage::Contents { .. } => false,
         }
     }
 }
@@ -270,11 +266,11 @@ mod tests {
         let contents = Contents { group, index, ballot, clock: 0, chunks, protocol: 0, members };
         let offer = Offer { id: contents.id(), index, bytes: 2 };
         let mut fetch = Fetch::new(NodeId(1), offer, at(0));
-        assert_eq!(fetch.next(at(0), PATIENCE), Some(Next::Ask(Vec::from([offer.id]))));
+        assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::from([offer.id]))));
         let plain = contents.encode();
-        assert_eq!(fetch.on_part(at(0), offer.id, &plain), Got::ChunkSearch(contents.clone()));
+        assert_eq!(fetch.on_part(at(0), offer.id, &plain), FetchedPart::ChunkSearch(contents.clone()));
         fetch.on_lacking(contents.chunks);
-        assert_eq!(fetch.next(at(0), PATIENCE), Some(Next::Ask(Vec::clone(&ids))));
+        assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::clone(&ids))));
         (fetch, plain, ids)
     }
 
@@ -282,13 +278,13 @@ mod tests {
     fn contents_that_arrive_behind_chunks_show_that_those_were_lost() {
         let (mut fetch, plain, ids) = begun();
         let id = fetch.offer.id;
-        assert_eq!(fetch.on_part(at(0), id, &plain), Got::Nothing);
+        assert_eq!(fetch.on_part(at(0), id, &plain), FetchedPart::Nothing);
         assert_eq!(fetch.next(at(0), PATIENCE), None, "nobody has asked for these");
         assert_eq!(fetch.deadline(PATIENCE), Some(at(1)));
-        assert_eq!(fetch.next(at(1), PATIENCE), Some(Next::Ask(Vec::from([id]))));
+        assert_eq!(fetch.next(at(1), PATIENCE), Some(FetchStep::Request(Vec::from([id]))));
         assert_eq!(fetch.next(at(1), PATIENCE), None);
-        assert_eq!(fetch.on_part(at(2), id, &plain), Got::Nothing);
-        assert_eq!(fetch.next(at(2), PATIENCE), Some(Next::Ask(ids)));
+        assert_eq!(fetch.on_part(at(2), id, &plain), FetchedPart::Nothing);
+        assert_eq!(fetch.next(at(2), PATIENCE), Some(FetchStep::Request(ids)));
     }
 
     #[test]
@@ -296,17 +292,17 @@ mod tests {
         let (mut fetch, plain, ids) = begun();
         assert!(fetch.next(at(1), PATIENCE).is_some());
         let chunk = Bytes::from_static(&[1]);
-        assert!(matches!(fetch.on_part(at(2), ids[0], &chunk), Got::Save(_)));
-        assert_eq!(fetch.on_part(at(2), fetch.offer.id, &plain), Got::Nothing);
+        assert!(matches!(fetch.on_part(at(2), ids[0], &chunk), FetchedPart::Save(_)));
+        assert_eq!(fetch.on_part(at(2), fetch.offer.id, &plain), FetchedPart::Nothing);
         assert_eq!(fetch.next(at(2), PATIENCE), None);
     }
 
     #[test]
     fn who_never_answers_is_asked_more_and_more_rarely_and_then_given_up() {
         let (mut fetch, ..) = begun();
-        let asked: Vec<u32> =
+        let requested: Vec<u32> =
             (1..100).filter(|halves| fetch.next(at(*halves), PATIENCE).is_some()).collect();
-        assert_eq!(asked, [1, 3, 7, 15, 31]);
+        assert_eq!(requested, [1, 3, 7, 15, 31]);
         assert!(fetch.is_over(Index::ZERO));
     }
 }

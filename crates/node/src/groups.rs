@@ -1,5 +1,5 @@
-//! The replicas of a lane. Those that rest cost nothing until somebody wants something of them, and
-//! in a turn those cost nothing to which nothing happens: a node may have hundreds.
+//! Holds the replicas of a lane and tracks which need work. A node may have hundreds, so quiescent replicas and those
+//! untouched in a turn cost nothing.
 
 use crate::quiescence::Activity;
 use crate::replica::Replica;
@@ -13,44 +13,43 @@ use core::ops::RangeFrom;
 #[derive(Debug)]
 pub(crate) struct Groups {
     all: BTreeMap<GroupId, Replica>,
-    /// Whoever has something to do is here, and nobody who rests; and when it is looked at again if
-    /// nothing happens to it, by the node's clock: never later than it has something to do.
+    /// The replicas that are not quiescent, each with its timer on the node's clock. A timer may be early, but never
+    /// late.
     awake: BTreeMap<GroupId, Option<Time>>,
-    /// The same by time, of those who have one: the soonest first.
+    /// The same timers, earliest first.
     due: BTreeSet<(Time, GroupId)>,
-    /// Of these, those to which something happened since the last turn ended. The others have
-    /// nothing to do when this one ends. Ascending, and all of them awake.
+    /// The awake replicas touched in this turn, ascending. Only they have work at the end of the turn.
     touched: Vec<GroupId>,
-    /// Those of the others that wait for the disk.
+    /// The untouched replicas that wait for the disk.
     writing: BTreeSet<GroupId>,
-    /// Those that rest, and until when at the latest.
-    resting: BTreeMap<GroupId, Time>,
-    /// Somebody does not know that these rest, which lead.
-    asked: BTreeSet<GroupId>,
+    /// The quiescent replicas, each with its latest wake time.
+    quiescent: BTreeMap<GroupId, Time>,
+    /// Quiescent leaders with a follower that missed the announcement.
+    unannounced: BTreeSet<GroupId>,
 }
 
-/// To whom something is to happen.
+/// Selects the replicas to visit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Selection {
-    /// All who do not rest.
+    /// All that are not quiescent.
     Awake,
-    /// Those for whom it is time, and those below.
+    /// Those whose timer has expired, and the touched ones.
     Due(Time),
-    /// Those who may have written something that was not on disk, and those below.
+    /// Those that wait for the disk, and the touched ones.
     Written,
-    /// Those to whom something happened in this turn.
+    /// Those touched in this turn.
     Touched,
 }
 
 impl Groups {
-    /// These, all awake.
+    /// All replicas start awake.
     pub(crate) fn new(all: BTreeMap<GroupId, Replica>) -> Self {
         let awake = all.keys().map(|group| (*group, None)).collect();
         let touched = all.keys().copied().collect();
-        let (writing, resting, asked) = (BTreeSet::new(), BTreeMap::new(), BTreeSet::new());
+        let (writing, quiescent, unannounced) = (BTreeSet::new(), BTreeMap::new(), BTreeSet::new());
         let due = BTreeSet::new();
-        let mut groups = Self { all, awake, due, touched, writing, resting, asked };
-        groups.settle(Time::ZERO);
+        let mut groups = Self { all, awake, due, touched, writing, quiescent, unannounced };
+        groups.end_turn(Time::ZERO);
         groups
     }
 
@@ -58,7 +57,7 @@ impl Groups {
         self.all.get(&group)
     }
 
-    /// One that goes on resting: for what gives it nothing to do.
+    /// Accesses a replica without waking it, for changes that create no work.
     pub(crate) fn get_mut(&mut self, group: GroupId) -> Option<&mut Replica> {
         if self.awake.contains_key(&group) {
             self.touch(group);
@@ -66,14 +65,13 @@ impl Groups {
         self.all.get_mut(&group)
     }
 
-    /// Something happens to one that is awake.
+    /// Marks an awake replica as touched.
     fn touch(&mut self, group: GroupId) {
         if let Err(place) = self.touched.binary_search(&group) {
             self.touched.insert(place, group);
         }
     }
 
-    /// Something happens to all that are awake.
     fn touch_all(&mut self) {
         if self.touched.len() < self.awake.len() {
             self.touched.clear();
@@ -81,7 +79,7 @@ impl Groups {
         }
     }
 
-    /// The same of all.
+    /// Accesses all replicas without waking them.
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
         self.touch_all();
         self.all.values_mut()
@@ -102,18 +100,17 @@ impl Groups {
         self.all.range(from).map(|(group, replica)| (*group, replica))
     }
 
-    /// Those to which something happens.
     pub(crate) fn awake(&self) -> impl Iterator<Item = &Replica> {
         self.awake.keys().filter_map(|group| self.all.get(group))
     }
 
-    /// Those to which something happened since the last turn ended.
+    /// The replicas touched in this turn.
     pub(crate) fn touched(&self) -> impl Iterator<Item = &Replica> {
         self.touched.iter().filter_map(|group| self.all.get(group))
     }
 
-    /// Does something with each of these.
-    pub(crate) fn each(&mut self, selection: Selection, mut work: impl FnMut(&mut Replica)) {
+    /// Calls `work` on each selected replica.
+    pub(crate) fn for_each_selected(&mut self, selection: Selection, mut work: impl FnMut(&mut Replica)) {
         match selection {
             Selection::Awake => self.touch_all(),
             Selection::Due(now) => {
@@ -133,15 +130,14 @@ impl Groups {
         }
     }
 
-    /// A turn is over. Whoever still has something to do has it in the next one.
-    pub(crate) fn settle(&mut self, now: Time) {
+    /// Ends a turn and updates the timers. Replicas with remaining work stay touched.
+    pub(crate) fn end_turn(&mut self, now: Time) {
         let Self { all, awake, due, touched, writing, .. } = self;
         touched.retain(|group| {
             let Some(replica) = all.get(group) else { return false };
             let alarm = awake.entry(*group).or_default();
             let next = replica.deadline().map(|due| replica.quiescence.clock(due));
-            // Most that happens only puts off what is next: then it is looked at once too often,
-            // and not sorted in again in every turn.
+            // Most events only postpone the deadline. One early timer is cheaper than reinserting it in every turn.
             let early = alarm.is_some_and(|alarm| now < alarm && next.is_none_or(|it| alarm <= it));
             if !early && *alarm != next {
                 alarm.map(|alarm| due.remove(&(alarm, *group)));
@@ -155,25 +151,25 @@ impl Groups {
         });
     }
 
-    /// When somebody may have something to do, as it was at the end of the last turn.
+    /// The earliest timer, as of the end of the last turn.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.due.first().map(|(due, _)| *due)
     }
 
     pub(crate) fn insert(&mut self, group: GroupId, replica: Replica) {
-        self.still(group);
+        self.unschedule(group);
         self.all.insert(group, replica);
         self.awake.insert(group, None);
         self.touch(group);
     }
 
     pub(crate) fn remove(&mut self, group: GroupId) -> Option<Replica> {
-        self.still(group);
-        self.resting.remove(&group);
+        self.unschedule(group);
+        self.quiescent.remove(&group);
         self.all.remove(&group)
     }
 
-    /// A replica to which something happens now. `heard` says when a node was heard last.
+    /// Wakes and touches a replica. `heard` returns the time of a node's last heartbeat.
     pub(crate) fn wake(
         &mut self,
         now: Time,
@@ -183,7 +179,7 @@ impl Groups {
         if self.touched.binary_search(&group).is_ok() {
             return self.all.get_mut(&group);
         }
-        if self.resting.remove(&group).is_some() {
+        if self.quiescent.remove(&group).is_some() {
             base::sometimes!(Woken);
             let Replica { log, quiescence, .. } = self.all.get_mut(&group)?;
             quiescence.wake(now, log.leader().filter(|_| !log.leads()).and_then(heard));
@@ -192,7 +188,7 @@ impl Groups {
         self.get_mut(group)
     }
 
-    /// Wakes those for which this holds, and those that have rested for long enough.
+    /// Wakes the replicas that match `wakes` or have reached their wake time.
     pub(crate) fn wake_if(
         &mut self,
         now: Time,
@@ -203,21 +199,21 @@ impl Groups {
             let wakes = *until <= now || self.all.get(group).is_some_and(&wakes);
             wakes.then_some(*group)
         };
-        let due: Vec<GroupId> = self.resting.iter().filter_map(due).collect();
+        let due: Vec<GroupId> = self.quiescent.iter().filter_map(due).collect();
         for group in due {
             self.wake(now, group, &heard);
         }
     }
 
-    /// These rest from now on, until then at the latest.
+    /// Quiesces a replica, at most until `until`.
     pub(crate) fn quiesce(&mut self, group: GroupId, until: Time) {
         base::sometimes!(Rested);
-        self.still(group);
-        self.resting.insert(group, until);
+        self.unschedule(group);
+        self.quiescent.insert(group, until);
     }
 
-    /// Nothing happens to it any more.
-    fn still(&mut self, group: GroupId) {
+    /// Removes a replica from all work sets.
+    fn unschedule(&mut self, group: GroupId) {
         if let Some(due) = self.awake.remove(&group).flatten() {
             self.due.remove(&(due, group));
         }
@@ -225,20 +221,20 @@ impl Groups {
         self.writing.remove(&group);
     }
 
-    /// How many rest.
-    pub(crate) fn resting(&self) -> usize {
-        self.resting.len()
+    /// The number of quiescent replicas.
+    pub(crate) fn quiescent(&self) -> usize {
+        self.quiescent.len()
     }
 
-    /// Another node says this of a group. Whether that goes on resting all the same.
+    /// Handles a peer's heartbeat for a group and returns whether the group stays quiescent.
     pub(crate) fn stays_quiescent(
         &mut self,
         group: GroupId,
         activity: Activity,
         heartbeat: &Heartbeat,
     ) -> bool {
-        let rests = self.resting.contains_key(&group);
-        let Some(Replica { log, .. }) = self.all.get(&group).filter(|_| rests) else {
+        let is_quiescent = self.quiescent.contains_key(&group);
+        let Some(Replica { log, .. }) = self.all.get(&group).filter(|_| is_quiescent) else {
             return false;
         };
         let position = (log.protocol().status().ballot, log.protocol().last());
@@ -246,15 +242,15 @@ impl Groups {
             activity == Activity::Idle && (heartbeat.ballot, heartbeat.last) == position;
         if idle_here && log.leads() {
             // The follower has missed that the leader is quiescent.
-            self.asked.insert(group);
+            self.unannounced.insert(group);
         }
         idle_here || activity == Activity::Quiescent
     }
 
-    /// Those that rest and must say so again.
-    pub(crate) fn take_asked(&mut self) -> impl Iterator<Item = &Replica> {
-        let asked = core::mem::take(&mut self.asked);
-        let resting = asked.into_iter().filter(|group| self.resting.contains_key(group));
-        resting.filter_map(|group| self.all.get(&group))
+    /// Takes the quiescent leaders that must announce their quiescence again.
+    pub(crate) fn take_unannounced(&mut self) -> impl Iterator<Item = &Replica> {
+        let unannounced = core::mem::take(&mut self.unannounced);
+        let quiescent = unannounced.into_iter().filter(|group| self.quiescent.contains_key(group));
+        quiescent.filter_map(|group| self.all.get(&group))
     }
 }

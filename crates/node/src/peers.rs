@@ -1,4 +1,4 @@
-//! The other nodes: who they are, and where each of them is reached.
+//! Tracks the other nodes and their addresses.
 
 use crate::bootstrap::Bootstrap;
 use crate::response::Member;
@@ -13,7 +13,7 @@ use base::limits::VOTERS_MAX;
 pub struct Peer {
     /// Its id.
     pub id: NodeId,
-    /// Its name; empty if it has not said that.
+    /// Its name; empty until it is published.
     pub name: String,
     /// Where it is reached.
     pub urls: Vec<String>,
@@ -25,7 +25,7 @@ impl From<&Member> for Peer {
     }
 }
 
-/// The same, borrowed from whoever knows it.
+/// A borrowed [`Peer`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PeerRef<'a> {
     pub(crate) id: NodeId,
@@ -52,25 +52,23 @@ impl From<PeerRef<'_>> for Peer {
     }
 }
 
-/// Whom a node that begins so knows.
+/// The initial peers, from the bootstrap record.
 pub(crate) fn first(bootstrap: &Bootstrap, me: NodeId) -> Vec<Peer> {
     bootstrap.members.iter().filter(|it| it.id != me).map(Peer::from).collect()
 }
 
-/// All nodes that are spoken with.
+/// All nodes that this node communicates with.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peers {
     known: BTreeMap<NodeId, Peer>,
-    /// Those who came while this node was away: they say themselves where they are. At
-    /// most as many as may vote.
-    strangers: BTreeMap<NodeId, Peer>,
+    /// Members that joined while this node was away, known only from address announcements. At most `VOTERS_MAX`.
+    announced: BTreeMap<NodeId, Peer>,
 }
 
 impl Peers {
-    /// These, until others are known.
     pub(crate) fn new(first: Vec<Peer>) -> Self {
         let known = first.into_iter().map(|peer| (peer.id, peer)).collect();
-        Self { known, strangers: BTreeMap::new() }
+        Self { known, announced: BTreeMap::new() }
     }
 
     /// Their ids, in ascending order.
@@ -78,37 +76,34 @@ impl Peers {
         self.known.keys().copied()
     }
 
-    /// Whether this node is one of them.
     pub(crate) fn has(&self, node: NodeId) -> bool {
         self.known.contains_key(&node)
     }
 
-    /// The one with this id.
     pub(crate) fn get(&self, node: NodeId) -> Option<&Peer> {
         self.known.get(&node)
     }
 
-    /// A node that is not known is there.
-    pub(crate) fn on_here(&mut self, id: NodeId, urls: Vec<String>) {
-        if self.strangers.len() < VOTERS_MAX {
-            self.strangers.insert(id, Peer { id, name: String::new(), urls });
+    /// Records the announced address of an unknown member.
+    pub(crate) fn on_member_address(&mut self, id: NodeId, urls: Vec<String>) {
+        if self.announced.len() < VOTERS_MAX {
+            self.announced.insert(id, Peer { id, name: String::new(), urls });
         }
     }
 
     /// Whether [`Peers::replace`] with these would change nothing.
     pub(crate) fn are(&self, known: &BTreeMap<NodeId, PeerRef<'_>>) -> bool {
-        self.strangers.is_empty() && known.values().eq(self.known.values())
+        self.announced.is_empty() && known.values().eq(self.known.values())
     }
 
-    /// These are the others now, and those who have said so themselves. Tells all of
-    /// them, if that is news.
+    /// Sets the peers to `known` plus the announced ones. Returns the new list if it changed.
     pub(crate) fn replace(&mut self, known: BTreeMap<NodeId, Peer>) -> Option<Vec<Peer>> {
-        self.strangers.retain(|id, _| !known.contains_key(id));
+        self.announced.retain(|id, _| !known.contains_key(id));
         let mut all = known;
-        all.extend(self.strangers.clone());
-        let news = all != self.known;
+        all.extend(self.announced.clone());
+        let changed = all != self.known;
         self.known = all;
-        news.then(|| self.known.values().cloned().collect())
+        changed.then(|| self.known.values().cloned().collect())
     }
 }
 
@@ -125,7 +120,7 @@ mod tests {
     fn a_stranger_is_spoken_with_until_the_directory_knows_it() {
         let mut peers = Peers::new(vec![peer(1).1]);
         assert_eq!(peers.replace([peer(1)].into()), None, "no news");
-        peers.on_here(NodeId(2), peer(2).1.urls);
+        peers.on_member_address(NodeId(2), peer(2).1.urls);
         assert!(!peers.has(NodeId(2)));
         assert_eq!(peers.replace([peer(1)].into()).map(|all| all.len()), Some(2));
         assert_eq!(peers.replace([peer(1), peer(2)].into()), None);

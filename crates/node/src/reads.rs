@@ -1,5 +1,5 @@
-//! The linearizable reads of one group: all that arrive in a turn share one
-//! question to the leadership, then wait until the state is far enough.
+//! Batches the linearizable reads of one group. The reads of a turn share one read index request, then wait until
+//! that index is applied.
 
 use crate::request::StateQuery;
 use crate::wire::CallId;
@@ -8,63 +8,60 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{Index, NodeId, RequestId, Time};
 
-/// Who waits for a read.
+/// The origin of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Who {
+pub(crate) enum ReadOrigin {
     /// A client of this node.
     Client(RequestId),
-    /// A client of this node that would do with what is here, if that were as
-    /// much as an earlier life of the node may have told.
+    /// A serializable read from a local client. It waits because the state may be older than what this node served
+    /// before its restart.
     Weak(RequestId),
     /// This replica itself, to confirm that its state is current.
     Replica,
-    /// Another node, for a client of its own, whose rights were checked by this revision of the users.
+    /// A peer's client, authorized at this auth revision.
     Peer(NodeId, CallId, u64),
 }
 
-/// A read that somebody waits for.
+/// A pending read.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Read {
-    /// Who waits.
-    pub(crate) who: Who,
-    /// What is read.
+pub(crate) struct PendingRead {
+    pub(crate) origin: ReadOrigin,
     pub(crate) query: StateQuery,
 }
 
 /// The linearizable reads of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    gathering: Vec<Read>,
-    /// Reads whose question was put to the protocol, by the question's name. The protocol
-    /// answers each, or refuses it, however long that takes. A name is never used twice: an
-    /// answer to an old question must not answer a new one (etcd issue 20418).
-    asked: BTreeMap<RequestId, Batch>,
+    gathering: Vec<PendingRead>,
+    /// Batches that wait for a read index, by request id. The protocol eventually answers or rejects each. Ids are
+    /// never reused, so a stale response cannot match a new request (etcd issue 20418).
+    asked: BTreeMap<RequestId, ReadBatch>,
     /// Reads that may be served once the state has applied an index.
-    waiting: BTreeMap<Index, Batch>,
+    waiting: BTreeMap<Index, ReadBatch>,
     last_question: u64,
     confirmed: Option<Time>,
 }
 
 /// Reads that share a read index.
 #[derive(Debug)]
-struct Batch {
+struct ReadBatch {
     /// When the index was requested, by the node's clock.
     requested: Time,
-    reads: Vec<Read>,
+    reads: Vec<PendingRead>,
 }
 
 impl Reads {
-    /// Takes a read; it is asked for at the end of the turn.
-    pub(crate) fn gather(&mut self, read: Read) {
+    /// Adds a read to this turn's batch.
+    pub(crate) fn gather(&mut self, read: PendingRead) {
         self.gathering.push(read);
     }
 
-    /// Whether a question can be asked.
+    /// Whether any read needs a read index request.
     pub(crate) const fn any_gathered(&self) -> bool {
         !self.gathering.is_empty()
     }
 
-    /// Whether anybody waits for a read.
+    /// Whether any read is pending.
     pub(crate) fn any(&self) -> bool {
         !(self.gathering.is_empty() && self.asked.is_empty() && self.waiting.is_empty())
     }
@@ -75,14 +72,14 @@ impl Reads {
         self.confirmed
     }
 
-    /// One question for everything gathered.
-    pub(crate) fn ask(&mut self, clock: Time) -> RequestId {
+    /// Closes the current batch and returns the id of its read index request.
+    pub(crate) fn start_batch(&mut self, clock: Time) -> RequestId {
         self.last_question += 1;
         let question = RequestId(self.last_question);
         // The next turn has about as many.
         let next = Vec::with_capacity(self.gathering.len());
         let reads = core::mem::replace(&mut self.gathering, next);
-        self.asked.insert(question, Batch { requested: clock, reads });
+        self.asked.insert(question, ReadBatch { requested: clock, reads });
         question
     }
 
@@ -101,8 +98,7 @@ impl Reads {
         }
     }
 
-    /// The protocol could not answer: the reads are gathered again. Asking
-    /// twice is harmless, a read changes nothing.
+    /// Queues the reads of a rejected request again. Reads are safe to retry.
     pub(crate) fn on_refused(&mut self, question: RequestId) {
         if let Some(batch) = self.asked.remove(&question) {
             self.gathering.extend(batch.reads);
@@ -110,7 +106,7 @@ impl Reads {
     }
 
     /// The reads that a state at `applied` may serve.
-    pub(crate) fn ready(&mut self, applied: Index) -> Vec<Read> {
+    pub(crate) fn ready(&mut self, applied: Index) -> Vec<PendingRead> {
         if self.waiting.first_key_value().is_none_or(|(index, _)| *index > applied) {
             return Vec::new();
         }
@@ -124,25 +120,25 @@ impl Reads {
         reads
     }
 
-    /// Takes out the reads for which this holds, wherever they wait.
-    pub(crate) fn take(&mut self, wanted: impl Fn(&Read) -> bool) -> Vec<Read> {
-        let wanted = |read: &mut Read| wanted(read);
-        let mut taken: Vec<Read> = self.gathering.extract_if(.., wanted).collect();
-        for Batch { reads, .. } in self.asked.values_mut().chain(self.waiting.values_mut()) {
+    /// Removes and returns the matching reads from all stages.
+    pub(crate) fn take(&mut self, wanted: impl Fn(&PendingRead) -> bool) -> Vec<PendingRead> {
+        let wanted = |read: &mut PendingRead| wanted(read);
+        let mut taken: Vec<PendingRead> = self.gathering.extract_if(.., wanted).collect();
+        for ReadBatch { reads, .. } in self.asked.values_mut().chain(self.waiting.values_mut()) {
             taken.extend(reads.extract_if(.., wanted));
         }
         taken
     }
 
-    /// Nobody waits for these any more.
-    pub(crate) fn forget(&mut self, asks: &BTreeSet<RequestId>) {
-        let keep = |read: &Read| match read.who {
-            Who::Client(id) | Who::Weak(id) => !asks.contains(&id),
-            Who::Replica | Who::Peer(..) => true,
+    /// Drops the reads of these requests.
+    pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) {
+        let keep = |read: &PendingRead| match read.origin {
+            ReadOrigin::Client(id) | ReadOrigin::Weak(id) => !requests.contains(&id),
+            ReadOrigin::Replica | ReadOrigin::Peer(..) => true,
         };
         self.gathering.retain(keep);
         self.asked.values_mut().for_each(|batch| batch.reads.retain(keep));
-        self.waiting.retain(|_, Batch { reads, .. }| {
+        self.waiting.retain(|_, ReadBatch { reads, .. }| {
             reads.retain(keep);
             !reads.is_empty()
         });
@@ -153,8 +149,8 @@ impl Reads {
 mod tests {
     use super::*;
 
-    fn read(id: u64) -> Read {
-        Read { who: Who::Client(RequestId(id)), query: StateQuery::Members }
+    fn read(id: u64) -> PendingRead {
+        PendingRead { origin: ReadOrigin::Client(RequestId(id)), query: StateQuery::Members }
     }
 
     #[test]
@@ -162,7 +158,7 @@ mod tests {
         let mut reads = Reads::default();
         reads.gather(read(1));
         reads.gather(read(2));
-        let question = reads.ask(Time(7));
+        let question = reads.start_batch(Time(7));
         assert!(!reads.any_gathered());
         reads.on_read_at(question, Index(5));
         assert_eq!(reads.ready(Index(4)), []);
@@ -175,9 +171,9 @@ mod tests {
     fn a_refused_question_is_asked_again_under_another_name() {
         let mut reads = Reads::default();
         reads.gather(read(1));
-        let rejected = reads.ask(Time(7));
+        let rejected = reads.start_batch(Time(7));
         reads.on_refused(rejected);
-        let again = reads.ask(Time(7));
+        let again = reads.start_batch(Time(7));
         assert_ne!(rejected, again);
         reads.on_read_at(rejected, Index(1));
         assert_eq!(reads.ready(Index(9)), [], "the late answer is to a question of the past");
@@ -187,20 +183,20 @@ mod tests {
 
     #[test]
     fn weak_reads_are_taken_out_wherever_they_wait() {
-        let weak = |id| Read { who: Who::Weak(RequestId(id)), ..read(id) };
+        let weak = |id| PendingRead { origin: ReadOrigin::Weak(RequestId(id)), ..read(id) };
         let mut reads = Reads::default();
         for id in 1..4 {
             reads.gather(read(10 * id));
             reads.gather(weak(id));
             if id < 3 {
-                let question = reads.ask(Time(7));
+                let question = reads.start_batch(Time(7));
                 (id < 2).then(|| reads.on_read_at(question, Index(5)));
             }
         }
-        let is_weak = |read: &Read| matches!(read.who, Who::Weak(_));
+        let is_weak = |read: &PendingRead| matches!(read.origin, ReadOrigin::Weak(_));
         let mut taken = reads.take(is_weak);
-        taken.sort_by_key(|read| match read.who {
-            Who::Weak(RequestId(id)) => id,
+        taken.sort_by_key(|read| match read.origin {
+            ReadOrigin::Weak(RequestId(id)) => id,
             _ => 0,
         });
         assert_eq!(taken, [weak(1), weak(2), weak(3)]);
@@ -212,7 +208,7 @@ mod tests {
     fn what_is_forgotten_is_never_served() {
         let mut reads = Reads::default();
         reads.gather(read(1));
-        let question = reads.ask(Time(7));
+        let question = reads.start_batch(Time(7));
         reads.forget(&BTreeSet::from([RequestId(1)]));
         reads.on_read_at(question, Index(1));
         assert_eq!(reads.ready(Index(1)), []);

@@ -1,9 +1,9 @@
-//! When connections are replaced that are open and bring nothing.
+//! Decides when to replace connections that are open but deliver nothing.
 //!
-//! A firewall that forgets a connection tells nobody, and after a long outage the kernel waits as long again
-//! before it sends the next packet. So new connections are dialled beside those of a peer that is not heard, or
-//! does not hear this node. If one of them is greeted and the old ones still bring no sign of life, the new ones
-//! take their place; if they do, as after a stall, they stay: what they carry is not lost.
+//! A firewall can drop a connection silently, and after a long outage TCP backoff delays the next packet about as
+//! long again. So when heartbeats stop in either direction, standby connections are dialled. If one completes its
+//! handshake while the old connections stay silent, the standbys replace them. If the old ones recover, as after a
+//! stall, they are kept, so their data is not lost.
 
 use crate::event::Connections;
 use alloc::collections::BTreeMap;
@@ -11,73 +11,73 @@ use alloc::vec::Vec;
 use base::{NodeId, Time, mutant};
 use core::time::Duration;
 
-/// So many heartbeats after the greeting the old connections have brought a heartbeat if they live. If it is the peer's
-/// alone that are dead, it has replaced them by then and is heard.
+/// Heartbeat intervals to wait after the standby handshake. By then working connections have delivered a heartbeat,
+/// and the peer has replaced its own if only those were dead.
 const TICKS_AFTER_GREETING: u32 = 4;
 
-/// New connections have this many times the usual patience to bring the first answer.
+/// The time that new connections get to deliver a first response, in units of `heartbeat_ttl`.
 const PATIENCE_MIN: u32 = 2;
-/// The patience doubles with each replacement that changed nothing, up to this: then it is not the connections.
+/// The limit of the backoff, which doubles after each replacement that did not help.
 const PATIENCE_MAX: u32 = 32;
 
-/// The connections to each peer, as far as their replacement goes.
+/// The redial state of all peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Redial {
     heartbeat: Duration,
-    /// How long a heartbeat is good for.
-    lately: Duration,
-    peers: BTreeMap<NodeId, Peer>,
+    /// How long a heartbeat stays valid.
+    heartbeat_ttl: Duration,
+    peers: BTreeMap<NodeId, PeerConnections>,
 }
 
 #[derive(Clone, Debug)]
-struct Peer {
+struct PeerConnections {
     /// Whether its last heartbeat said that it hears this node.
     hears: bool,
     /// When its connections were opened or replaced.
     since: Time,
-    /// In units of `lately`.
+    /// In units of `heartbeat_ttl`.
     patience: u32,
-    stage: Stage,
+    stage: RedialStage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
-    /// Nothing is dialled beside the open connections.
+enum RedialStage {
+    /// No standby connection is being dialled.
     Open,
     Dialling,
-    /// A new connection was greeted at this time.
+    /// A standby connection completed its handshake at this time.
     Greeted(Time),
 }
 
-impl Peer {
+impl PeerConnections {
     const fn new(now: Time) -> Self {
-        Self { hears: true, since: now, patience: PATIENCE_MIN, stage: Stage::Open }
+        Self { hears: true, since: now, patience: PATIENCE_MIN, stage: RedialStage::Open }
     }
 
-    /// A tick: what is to be done with its connections.
+    /// Returns the command for this peer's connections, if any.
     fn tick(
         &mut self,
         now: Time,
         heard: bool,
-        (heartbeat, lately): (Duration, Duration),
+        (heartbeat, heartbeat_ttl): (Duration, Duration),
     ) -> Option<Connections> {
         if heard && mutant!(DeafPeerNotDialled, self.hears, true) {
             self.patience = PATIENCE_MIN;
-            let before = core::mem::replace(&mut self.stage, Stage::Open);
+            let before = core::mem::replace(&mut self.stage, RedialStage::Open);
             let kept = mutant!(
                 LivingConnectionReplaced,
                 Connections::Keep,
                 Connections::Replace
             );
-            return (before != Stage::Open).then_some(kept);
+            return (before != RedialStage::Open).then_some(kept);
         }
         match self.stage {
-            Stage::Open if now.since(self.since) >= lately * self.patience => {
-                self.stage = Stage::Dialling;
+            RedialStage::Open if now.since(self.since) >= heartbeat_ttl * self.patience => {
+                self.stage = RedialStage::Dialling;
                 mutant!(DeadConnectionKept, Some(Connections::DialBeside), None)
             }
-            Stage::Greeted(at) if now.since(at) >= heartbeat * TICKS_AFTER_GREETING => {
-                self.stage = Stage::Open;
+            RedialStage::Greeted(at) if now.since(at) >= heartbeat * TICKS_AFTER_GREETING => {
+                self.stage = RedialStage::Open;
                 self.since = now;
                 self.patience = PATIENCE_MAX.min(self.patience * 2);
                 Some(Connections::Replace)
@@ -88,45 +88,44 @@ impl Peer {
 }
 
 impl Redial {
-    pub(crate) const fn new(heartbeat: Duration, lately: Duration) -> Self {
-        Self { heartbeat, lately, peers: BTreeMap::new() }
+    pub(crate) const fn new(heartbeat: Duration, heartbeat_ttl: Duration) -> Self {
+        Self { heartbeat, heartbeat_ttl, peers: BTreeMap::new() }
     }
 
     /// A peer's heartbeat came, and says whether it hears this node.
     pub(crate) fn on_heartbeat(&mut self, now: Time, peer: NodeId, hears: bool) {
-        self.peers.entry(peer).or_insert(Peer::new(now)).hears = hears;
+        self.peers.entry(peer).or_insert(PeerConnections::new(now)).hears = hears;
     }
 
     /// The connections to a peer are new.
     pub(crate) fn on_opened(&mut self, now: Time, peer: NodeId) -> Option<Connections> {
-        let peer = self.peers.entry(peer).or_insert(Peer::new(now));
+        let peer = self.peers.entry(peer).or_insert(PeerConnections::new(now));
         peer.since = now;
-        let before = core::mem::replace(&mut peer.stage, Stage::Open);
-        (before != Stage::Open).then_some(Connections::Keep)
+        let before = core::mem::replace(&mut peer.stage, RedialStage::Open);
+        (before != RedialStage::Open).then_some(Connections::Keep)
     }
 
-    /// A new connection beside the open ones was greeted.
+    /// A standby connection completed its handshake.
     pub(crate) fn on_greeted(&mut self, now: Time, peer: NodeId) {
         if let Some(peer) = self.peers.get_mut(&peer)
-            && peer.stage == Stage::Dialling
+            && peer.stage == RedialStage::Dialling
         {
-            peer.stage = Stage::Greeted(now);
+            peer.stage = RedialStage::Greeted(now);
         }
     }
 
-    /// A tick: what is to be done with the connections to these peers, of which it is known whether they
-    /// are heard.
+    /// Returns the connection commands for this tick. `peers` yields each peer and whether it is heard.
     pub(crate) fn tick(
         &mut self,
         now: Time,
         peers: impl Iterator<Item = (NodeId, bool)>,
     ) -> Vec<(NodeId, Connections)> {
-        let Self { heartbeat, lately, peers: known } = self;
+        let Self { heartbeat, heartbeat_ttl, peers: known } = self;
         let (mut wanted, mut there) = (Vec::new(), Vec::with_capacity(known.len()));
         for (id, heard) in peers {
             there.push(id);
-            let peer = known.entry(id).or_insert(Peer::new(now));
-            let connections = peer.tick(now, heard, (*heartbeat, *lately));
+            let peer = known.entry(id).or_insert(PeerConnections::new(now));
+            let connections = peer.tick(now, heard, (*heartbeat, *heartbeat_ttl));
             wanted.extend(connections.map(|connections| (id, connections)));
         }
         if known.len() > there.len() {
@@ -164,7 +163,7 @@ mod tests {
             wanted.first().map(|(_, connections)| *connections)
         }
 
-        /// The next that is wanted while nothing is heard, and after how many ticks.
+        /// The next command while the peer is silent, and the number of ticks until then.
         fn next(&mut self) -> Option<(u32, Connections)> {
             (1..1000).find_map(|ticks| Some((ticks, self.tick(false)?)))
         }

@@ -1,4 +1,4 @@
-//! What a node that does not hold a shard has another one do for its client, to the byte.
+//! Encodes the client requests that are forwarded to a node that holds the shard, and their responses.
 
 use crate::request::{Body, Caller, Request, StateQuery};
 use crate::response::{Level, RequestError, Response};
@@ -10,15 +10,15 @@ use bytes::Bytes;
 use service::remote::Operation;
 use service::request::{Answer, Envelope};
 
-/// An answer with its head must fit one frame beside others.
+/// A response and its header must fit into a frame together with other messages.
 const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
-/// How a node speaks for itself: no user has such a name.
+/// The caller name of a node's own requests. It is not a valid user name.
 const NODE: &[u8] = &[0];
 
-/// Whether a request may be done twice without harm. In `default` a write is in the log once, numbered
-/// or not; elsewhere one that has a number takes effect once. A fence is where it is.
-pub(crate) fn repeats(group: GroupId, request: &Request) -> bool {
+/// Whether a request is safe to repeat. Reads and fences are, and so are numbered writes outside `default`. In
+/// `default` a write must enter the log only once, numbered or not.
+pub(crate) fn is_idempotent(group: GroupId, request: &Request) -> bool {
     match &request.body {
         Body::Write(command) if command.is_fence() => true,
         Body::Write(_) => group != GroupId::DEFAULT && request.number.is_some(),
@@ -26,7 +26,7 @@ pub(crate) fn repeats(group: GroupId, request: &Request) -> bool {
     }
 }
 
-/// Whether another node may be given this request.
+/// Whether this request can be forwarded.
 pub(crate) const fn is_remote_request(request: &Request) -> bool {
     match &request.body {
         Body::Write(_) => true,
@@ -35,7 +35,7 @@ pub(crate) const fn is_remote_request(request: &Request) -> bool {
     }
 }
 
-/// A request that another node may be given; nothing if it is of a kind that stays here.
+/// Encodes a request; `None` if it cannot be forwarded.
 pub(crate) fn encode_request(request: &Request) -> Option<Bytes> {
     let operation = match &request.body {
         Body::Write(command) => Operation::Write(command.clone()),
@@ -64,7 +64,7 @@ fn decode_caller(caller: Bytes) -> Caller {
     }
 }
 
-/// The mirror of [`encode_request`].
+/// The inverse of [`encode_request`].
 pub(crate) fn decode_request(body: &Bytes) -> Result<Request, CodecError> {
     if body.len() > ENTRY_BYTES_MAX {
         let (what, got) = ("length of a forwarded request", body.len() as u64);
@@ -86,19 +86,18 @@ pub(crate) fn decode_request(body: &Bytes) -> Result<Request, CodecError> {
     Ok(Request { caller, keyspace, consistency, number, wall_ms, from, checked, lease_keys, body })
 }
 
-/// What came of a request.
+/// The response to a forwarded request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RemoteAnswer {
     /// The term in which it was answered.
     pub(crate) term: u64,
-    /// How far the shard was applied there. A revision does not say it: a compaction changes what
-    /// is answered and has none.
+    /// The responder's applied index. A revision is not enough: compaction changes responses without creating one.
     pub(crate) applied: Index,
     pub(crate) answer: Response,
 }
 
 impl RemoteAnswer {
-    /// Nothing was done, and nobody's state was looked at.
+    /// A rejection that neither read nor changed any state.
     pub(crate) const fn rejected(why: RequestError) -> Self {
         Self { term: 1, applied: Index::ZERO, answer: Response::Error(why) }
     }
@@ -111,41 +110,40 @@ impl RemoteAnswer {
     }
 }
 
-/// What came of a request, for the node that made it.
 pub(crate) fn encode_answer(remote: &RemoteAnswer) -> Bytes {
     let mut bytes = remote.head();
     match &remote.answer {
         Response::Service(answer) if answer.put(&mut bytes) => {}
-        Response::Error(why) => return refusal(remote, *why),
-        _ => return refusal(remote, RequestError::Elsewhere),
+        Response::Error(why) => return encode_error(remote, *why),
+        _ => return encode_error(remote, RequestError::Elsewhere),
     }
     if bytes.len() > ANSWER_BYTES_MAX {
-        refusal(remote, RequestError::TooLarge)
+        encode_error(remote, RequestError::TooLarge)
     } else {
         bytes.into()
     }
 }
 
-fn refusal(remote: &RemoteAnswer, why: RequestError) -> Bytes {
+fn encode_error(remote: &RemoteAnswer, why: RequestError) -> Bytes {
     let mut bytes = remote.head();
     bytes.put_u8(Answer::ERROR);
     bytes.put_u8(code_of(why));
     bytes.into()
 }
 
-/// The mirror of [`encode_answer`].
+/// The inverse of [`encode_answer`].
 pub(crate) fn decode_answer(body: Bytes) -> Result<RemoteAnswer, CodecError> {
     let mut reader = Reader::new(body);
     let (term, applied) = (reader.u64()?, Index(reader.varint()?));
     let answer = match reader.u8()? {
-        Answer::ERROR => Response::Error(refused_of(reader.u8()?)?),
+        Answer::ERROR => Response::Error(error_of(reader.u8()?)?),
         kind => Response::Service(Answer::take(kind, &mut reader)?),
     };
     reader.finish().map(|()| RemoteAnswer { term, applied, answer })
 }
 
-/// All refusals in the order of their codes, from 1 on.
-const REFUSALS: [RequestError; 22] = [
+/// All errors in the order of their wire codes, starting at 1.
+const ERRORS: [RequestError; 22] = [
     RequestError::NoLeader,
     RequestError::LeaderChanged,
     RequestError::TimedOut,
@@ -171,12 +169,12 @@ const REFUSALS: [RequestError; 22] = [
 ];
 
 fn code_of(why: RequestError) -> u8 {
-    let at = REFUSALS.iter().position(|it| *it == why);
+    let at = ERRORS.iter().position(|it| *it == why);
     at.and_then(|at| u8::try_from(at + 1).ok()).unwrap_or_default()
 }
 
-fn refused_of(code: u8) -> Result<RequestError, CodecError> {
-    let found = usize::from(code).checked_sub(1).and_then(|at| REFUSALS.get(at));
+fn error_of(code: u8) -> Result<RequestError, CodecError> {
+    let found = usize::from(code).checked_sub(1).and_then(|at| ERRORS.get(at));
     found.copied().ok_or(CodecError::Invalid { what: "code of a refusal", got: code.into() })
 }
 
@@ -240,7 +238,7 @@ mod tests {
     #[test]
     fn so_is_what_is_answered() {
         let reply = Reply { revision: Revision(9), result: Ok(OpReply::Put { previous: None }) };
-        let rejected = REFUSALS.map(Response::Error);
+        let rejected = ERRORS.map(Response::Error);
         let status = LeaseStatus { ttl_s: 60, remaining_ms: 3 };
         let lease = Response::Service(Answer::Lease { status, keys: vec!["a".into(), "".into()] });
         let alarms =

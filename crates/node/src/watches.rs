@@ -1,11 +1,9 @@
-//! The watches of one group: cursors into the applied history, moved only as
-//! far as their watchers have room. There is no queue to overflow.
+//! Serves the watches of one group. A watch is a cursor into the applied history that advances only while it has
+//! credit, so no queue can overflow.
 //!
-//! Watches that want the same and stand at the same place are a cohort: what
-//! they are told is read once and shared, however many turns it takes to tell
-//! them all. A turn tells a bounded number, behind everything that is urgent, at
-//! a bounded pace; cohorts take turns, and whoever had to wait hears of more at
-//! once. So a put never waits for ten thousand watchers.
+//! Watches with the same filter and revision form a cohort, whose events are read once and shared, even across turns.
+//! Notifications have the lowest priority, and are bounded per turn and rate-limited. Cohorts are served round-robin,
+//! and one that had to wait gets a larger batch. So a put never waits for ten thousand watchers.
 
 mod cohorts;
 mod limiter;
@@ -16,85 +14,85 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::limits::WATCH_BATCH_REVISIONS_MAX;
 use base::{Revision, Time, WatchKey, sometimes};
-use cohorts::{CohortId, Cohorts, Page};
+use cohorts::{CohortId, Cohorts, CohortBatch};
 use limiter::RateLimiter;
 use service::request::Filter;
 use service::state::{self, Compacted, State};
 
-/// Revisions that are looked at as fast as one watch is told.
+/// Scanning this many revisions costs as much as notifying one watch.
 const REVISIONS_PER_WORK: u64 = 16;
 
 #[derive(Debug)]
 struct Watch {
     credit: u32,
-    stand: IdlePosition,
+    position: WatchPosition,
 }
 
-/// I110: where a watch stands: in the one cohort that has it, or without room.
+/// I110: a watch is either in exactly one cohort or out of credit.
 #[derive(Debug)]
-enum IdlePosition {
-    /// With others.
-    In(CohortId),
-    /// Without room.
-    Apart(Arc<Filter>, Revision),
+enum WatchPosition {
+    /// A member of this cohort.
+    InCohort(CohortId),
+    /// Out of credit.
+    Stalled(Arc<Filter>, Revision),
 }
 
 /// The watches of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
     open: BTreeMap<WatchKey, Watch>,
-    /// All that have room.
+    /// All watches that have credit.
     cohorts: Cohorts,
-    /// Who wants to hear that all of some watches are up to date.
+    /// Each has the watch to notify and the watches that must be up to date.
     progress_requests: Vec<(WatchKey, Vec<WatchKey>)>,
-    /// Those that have ended since somebody asked.
+    /// The watches that ended since the last `fill`.
     ended: Vec<WatchKey>,
     seen: Revision,
     limiter: RateLimiter,
-    /// How many have no room, and how often one got there.
+    /// The number of watches without credit. `stalls` counts how often one ran out.
     stalled: usize,
     stalls: u64,
 }
 
 impl Watches {
-    /// Opens a watch; says at which revision it was opened.
+    /// Opens a watch and returns the current revision.
     pub(crate) fn open(&mut self, key: WatchKey, open: WatchOpen, current: Revision) -> Revision {
         let WatchOpen { filter, from, credit, .. } = open;
         if from.is_some_and(|from| from <= current) {
             sometimes!(WatchCaughtUp);
         }
         let (filter, next) = (self.cohorts.shared(filter), from.unwrap_or(current.next()));
-        let stand = IdlePosition::Apart(filter, next);
+        let position = WatchPosition::Stalled(filter, next);
         self.stalled += 1;
-        self.open.insert(key, Watch { credit: 0, stand });
+        self.open.insert(key, Watch { credit: 0, position });
         self.credit(key, credit);
         current
     }
 
-    /// Gives a watch more room.
+    /// Grants a watch more credit.
     pub(crate) fn credit(&mut self, key: WatchKey, batches: u32) {
         let Some(watch) = self.open.get_mut(&key) else { return };
         watch.credit = watch.credit.saturating_add(batches);
-        if let IdlePosition::Apart(filter, next) = &watch.stand
+        if let WatchPosition::Stalled(filter, next) = &watch.position
             && watch.credit > 0
         {
             let next = base::mutant!(SlowWatchSkips, *next, self.seen.next().max(*next));
-            let place = (Arc::clone(filter), next);
-            watch.stand = IdlePosition::In(self.cohorts.join(place, key, self.seen));
+            let cursor = (Arc::clone(filter), next);
+            watch.position = WatchPosition::InCohort(self.cohorts.join(cursor, key, self.seen));
             self.stalled -= 1;
         }
     }
 
     /// Closes a watch.
     pub(crate) fn close(&mut self, key: WatchKey) {
-        match self.open.remove(&key).map(|watch| watch.stand) {
-            Some(IdlePosition::In(cohort)) => self.cohorts.leave(cohort, key),
-            Some(IdlePosition::Apart(..)) => self.stalled -= 1,
+        match self.open.remove(&key).map(|watch| watch.position) {
+            Some(WatchPosition::InCohort(cohort)) => self.cohorts.leave(cohort, key),
+            Some(WatchPosition::Stalled(..)) => self.stalled -= 1,
             None => {}
         }
     }
 
-    /// How many are open, and how many of them wait for room.
+    /// Counts the open and the stalled watches.
     pub(crate) fn queues(&self) -> Queues {
         Queues {
             watches: self.open.len(),
@@ -104,20 +102,20 @@ impl Watches {
         }
     }
 
-    /// What must not happen when the state is replaced: everybody goes on from here.
-    pub(crate) fn lose_places(&mut self, current: Revision) {
+    /// A deliberate bug for a mutant: skips all watches ahead to `current` when the state is replaced.
+    pub(crate) fn skip_history(&mut self, current: Revision) {
         let keys: Vec<WatchKey> = self.open.keys().copied().collect();
         for key in keys {
-            let Some(Watch { credit, stand }) = self.open.get(&key) else { continue };
-            let place = match stand {
-                IdlePosition::In(cohort) => self.cohorts.place(*cohort),
-                IdlePosition::Apart(filter, next) => Some((Arc::clone(filter), *next)),
+            let Some(Watch { credit, position }) = self.open.get(&key) else { continue };
+            let cursor = match position {
+                WatchPosition::InCohort(cohort) => self.cohorts.cursor(*cohort),
+                WatchPosition::Stalled(filter, next) => Some((Arc::clone(filter), *next)),
             };
-            let (credit, Some((filter, next))) = (*credit, place) else { continue };
+            let (credit, Some((filter, next))) = (*credit, cursor) else { continue };
             self.close(key);
             self.stalled += 1;
-            let stand = IdlePosition::Apart(filter, next.max(current.next()));
-            self.open.insert(key, Watch { credit: 0, stand });
+            let position = WatchPosition::Stalled(filter, next.max(current.next()));
+            self.open.insert(key, Watch { credit: 0, position });
             self.credit(key, credit);
         }
     }
@@ -127,12 +125,12 @@ impl Watches {
         self.progress_requests.push((key, all));
     }
 
-    /// When somebody can be told of history that is there already.
+    /// When pending events can be delivered.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.cohorts.any_due().then(|| self.limiter.ready())
     }
 
-    /// Tells as many watches as a turn allows.
+    /// Notifies as many watches as the turn's budget allows. Returns those that ended.
     pub(crate) fn fill(
         &mut self,
         now: Time,
@@ -145,8 +143,8 @@ impl Watches {
             self.seen = revision;
             self.cohorts.wake(revision);
         }
-        let room = self.limiter.room(now);
-        let mut work = room;
+        let budget = self.limiter.budget(now);
+        let mut work = budget;
         while work > 0
             && let Some(cohort) = self.cohorts.turn()
         {
@@ -155,12 +153,12 @@ impl Watches {
                 None => self.read(cohort, state, term, &mut work, out),
             }
         }
-        self.limiter.spend(now, room - work);
+        self.limiter.spend(now, budget - work);
         self.notify_progress(revision, term, out);
         core::mem::take(&mut self.ended)
     }
 
-    /// What a cohort is to be told, and where it stands then.
+    /// Reads a cohort's next batch, and delivers it or advances the cursor.
     fn read(
         &mut self,
         cohort: CohortId,
@@ -169,21 +167,21 @@ impl Watches {
         work: &mut usize,
         out: &mut Vec<Action>,
     ) {
-        let Some((filter, from)) = self.cohorts.place(cohort) else { return };
+        let Some((filter, from)) = self.cohorts.cursor(cohort) else { return };
         match state.changes(&filter, from, WATCH_BATCH_REVISIONS_MAX) {
             Err(Compacted { oldest }) => {
                 self.end(cohort, &WatchEvent::Compacted { oldest }, term, work, out);
             }
             Ok(state::Page { changes, next }) => {
                 base::invariant!(I72, next > from, "{next:?} after {from:?}");
-                *work = work.saturating_sub(price(next, from));
+                *work = work.saturating_sub(read_cost(next, from));
                 if changes.is_empty() {
                     if let Some((moved, to)) = self.cohorts.advance(cohort, next, self.seen) {
-                        moved.iter().for_each(|key| self.stands(*key, IdlePosition::In(to)));
+                        moved.iter().for_each(|key| self.set_position(*key, WatchPosition::InCohort(to)));
                     }
                 } else {
                     let full = next <= state.revision();
-                    let page = Page { changes, filter, next, full };
+                    let page = CohortBatch { changes, filter, next, full };
                     self.cohorts.keep(cohort, page.clone());
                     self.notify(cohort, &page, term, work, out);
                 }
@@ -191,28 +189,27 @@ impl Watches {
         }
     }
 
-    /// Tells a cohort a page. Those for whom the turn is too short are told the
-    /// same in a later one.
+    /// Delivers a batch to a cohort. Members left over when the budget runs out get it in a later turn.
     fn notify(
         &mut self,
         cohort: CohortId,
-        page: &Page,
+        page: &CohortBatch,
         term: u64,
         work: &mut usize,
         out: &mut Vec<Action>,
     ) {
-        let (Page { changes, filter, next, .. }, revision) = (page, self.seen);
+        let (CohortBatch { changes, filter, next, .. }, revision) = (page, self.seen);
         while let Some(key) = (*work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
             *work -= 1;
             let Some(watch) = self.open.get_mut(&key) else { continue };
             let event = WatchEvent::Changes { revision, changes: changes.clone() };
             out.push(Action::Watch { key, term, event });
             watch.credit -= 1;
-            let place = (Arc::clone(filter), *next);
+            let cursor = (Arc::clone(filter), *next);
             if watch.credit > 0 {
-                watch.stand = IdlePosition::In(self.cohorts.join(place, key, revision));
+                watch.position = WatchPosition::InCohort(self.cohorts.join(cursor, key, revision));
             } else {
-                watch.stand = IdlePosition::Apart(place.0, place.1);
+                watch.position = WatchPosition::Stalled(cursor.0, cursor.1);
                 self.stalled += 1;
                 self.stalls += 1;
             }
@@ -220,13 +217,13 @@ impl Watches {
         self.cohorts.put_back(cohort, revision);
     }
 
-    fn stands(&mut self, key: WatchKey, stand: IdlePosition) {
+    fn set_position(&mut self, key: WatchKey, position: WatchPosition) {
         if let Some(watch) = self.open.get_mut(&key) {
-            watch.stand = stand;
+            watch.position = position;
         }
     }
 
-    /// All of a cohort are told that there is nothing more for them.
+    /// Closes the watches of a cohort with a final event.
     fn end(
         &mut self,
         cohort: CohortId,
@@ -256,17 +253,17 @@ impl Watches {
         }
     }
 
-    /// How far a watch is, if it is open.
+    /// The next revision of an open watch.
     fn next(&self, key: WatchKey) -> Option<Revision> {
-        match &self.open.get(&key)?.stand {
-            IdlePosition::In(cohort) => self.cohorts.next(*cohort),
-            IdlePosition::Apart(_, next) => Some(*next),
+        match &self.open.get(&key)?.position {
+            WatchPosition::InCohort(cohort) => self.cohorts.next(*cohort),
+            WatchPosition::Stalled(_, next) => Some(*next),
         }
     }
 }
 
-/// The work of reading a page.
-fn price(next: Revision, from: Revision) -> usize {
+/// The cost of reading a batch, in work units.
+fn read_cost(next: Revision, from: Revision) -> usize {
     let looked = next.0.saturating_sub(from.0) / REVISIONS_PER_WORK;
     usize::try_from(looked).unwrap_or(usize::MAX).saturating_add(1)
 }

@@ -1,10 +1,8 @@
-//! The writes of one group that somebody waits for: parked, forwarded, or
-//! placed in the log.
+//! Tracks the pending writes of one group: parked, forwarded, or placed in the log.
 //!
-//! A write is proposed again only if it is certain that it was not and never will
-//! be committed: the leader says that it did not propose it, another entry is
-//! committed at its index, or the log has reached the next leadership and does not
-//! hold it. Anything else is an unknown outcome, and the client is told so.
+//! A write is proposed again only if it certainly was not and never will be committed: the leader reports that it did
+//! not propose it, another entry is committed at its index, or the log has reached the next ballot without it. In all
+//! other cases the client gets an unknown outcome.
 
 use crate::event::{RequestError, Response};
 use crate::wire::{CallId, NotProposed};
@@ -16,12 +14,12 @@ use bytes::Bytes;
 use consensus::contract::Lead;
 use consensus::entry::Entry;
 
-/// How many outcomes are kept for forwarded writes whose place is not known yet.
+/// The limit on results cached for forwarded writes whose log position is not known yet.
 const RECENT_MAX: usize = 8192;
 
-/// Who waits for a write.
+/// The origin of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Owner {
+pub(crate) enum WriteOrigin {
     /// A client.
     Client(RequestId),
     /// This node itself.
@@ -30,64 +28,61 @@ pub(crate) enum Owner {
     Service(u64),
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Outcome {
-    /// Who waits.
-    pub(crate) owner: Owner,
+pub(crate) struct WriteOutcome {
+    pub(crate) owner: WriteOrigin,
     /// The state machine's answer, or why there is none.
     pub(crate) result: Result<Option<Response>, RequestError>,
 }
 
-/// A write on its way through another node.
+/// A write that was forwarded to the leader.
 #[derive(Debug)]
 struct Forwarded {
-    owner: Owner,
+    owner: WriteOrigin,
     to: NodeId,
-    /// The leadership it is meant for.
+    /// The target ballot.
     ballot: Ballot,
-    /// For another leader, if this one did not get it committed.
+    /// Kept for a retry with another leader.
     body: Bytes,
-    /// What was applied before it was sent: it can only be committed behind that.
+    /// The applied index when it was sent. It can only be committed after that index.
     since: Index,
-    /// The leadership is over, and the log may hold this write. Only its leader can say
-    /// so, and is waited for until then.
+    /// Set when the ballot has ended and the log may hold this write. Only the former leader knows, and this is the
+    /// deadline for its response.
     until: Option<Time>,
 }
 
 /// A write that has an index in a log.
 #[derive(Debug)]
-struct Placed {
-    owner: Owner,
+struct PlacedWrite {
+    owner: WriteOrigin,
     ballot: Ballot,
-    /// For the next leader, if another entry is committed there.
+    /// Kept for a retry, in case another entry is committed at its index.
     body: Bytes,
 }
 
-/// The writes of one group that somebody waits for.
+/// The pending writes of one group.
 #[derive(Debug)]
 pub(crate) struct Writes {
     /// Never proposed: no leader is known. These can be proposed later.
-    parked: VecDeque<(Owner, Bytes)>,
-    /// Not proposed by the leader that is known: for the next one, or for the
-    /// same one after this time.
-    rejected: VecDeque<(Time, Owner, Bytes)>,
-    /// Sent to a leader that has not said yet where they stand.
+    parked: VecDeque<(WriteOrigin, Bytes)>,
+    /// Rejected by the known leader. Retried after a leader change, or at the given time.
+    rejected: VecDeque<(Time, WriteOrigin, Bytes)>,
+    /// Sent to a leader that has not reported their log position yet.
     forwarded: BTreeMap<CallId, Forwarded>,
-    /// No later than the earliest `until` of these.
+    /// A lower bound on the earliest `until` in `forwarded`.
     unknown_until: Option<Time>,
-    /// In a log, by place: at most one of a place is the one that is chosen.
-    placed: BTreeMap<Index, Vec<Placed>>,
-    /// What was applied while forwarded writes did not know their place: the
-    /// word of the leader may come later than the entry itself.
+    /// Appended writes by index. At most one entry per index is committed.
+    placed: BTreeMap<Index, Vec<PlacedWrite>>,
+    /// The results applied while writes were in `forwarded`. The leader's response may arrive after the entry itself.
     recent: VecDeque<(Index, Ballot, Option<Response>)>,
-    /// The newest leadership of which an entry was applied while it was in force.
+    /// The newest ballot of which an entry was applied while that ballot was current.
     begun: Ballot,
     last: CallId,
 }
 
 impl Writes {
-    /// No writes yet, in a life of the process that this random number names.
+    /// `process` is the random id of this process.
     pub(crate) const fn new(process: u64) -> Self {
         Self {
             parked: VecDeque::new(),
@@ -101,28 +96,28 @@ impl Writes {
         }
     }
 
-    /// How many writes have no leader, are on their way to one, and have a place.
+    /// The numbers of parked, forwarded and placed writes.
     pub(crate) fn waiting(&self) -> (usize, usize, usize) {
         let placed = self.placed.values().map(Vec::len).sum();
         (self.parked.len() + self.rejected.len(), self.forwarded.len(), placed)
     }
 
     /// Keeps a write until a leader is known.
-    pub(crate) fn park(&mut self, owner: Owner, body: Bytes) {
+    pub(crate) fn park(&mut self, owner: WriteOrigin, body: Bytes) {
         sometimes!(AskParked);
         self.parked.push_back((owner, body));
     }
 
     /// Everything that waits for a leader, to be tried again.
-    pub(crate) fn unpark(&mut self) -> VecDeque<(Owner, Bytes)> {
+    pub(crate) fn unpark(&mut self) -> VecDeque<(WriteOrigin, Bytes)> {
         core::mem::take(&mut self.parked)
     }
 
-    /// Notes that a write goes to the leader `to`, who leads under `ballot`, when all up to
-    /// `since` is applied here; returns the name of its answer.
+    /// Records a write forwarded to the leader `to` under `ballot`, and returns its call id. `since` is the local
+    /// applied index.
     pub(crate) fn forward(
         &mut self,
-        owner: Owner,
+        owner: WriteOrigin,
         (to, ballot): (NodeId, Ballot),
         body: Bytes,
         since: Index,
@@ -134,15 +129,15 @@ impl Writes {
         self.last
     }
 
-    /// What went to this node and was not answered.
+    /// The unanswered writes forwarded to `node`.
     pub(crate) fn forwarded_to(&self, node: NodeId) -> Vec<(CallId, Ballot, Bytes)> {
         let sent = self.forwarded.iter();
         let sent = sent.filter(|(_, it)| mutant!(LostWriteNotSentAgain, it.to == node, false));
         sent.map(|(call_id, it)| (*call_id, it.ballot, it.body.clone())).collect()
     }
 
-    /// The leader said where a forwarded write stands, or that it does not know. Says the
-    /// outcome if it is known already. `lead` is who leads as far as is known here.
+    /// Handles the leader's report of a forwarded write's position, which may be unknown. Returns the outcome if it
+    /// is already decided. `lead` is the locally known leader.
     pub(crate) fn on_forwarded(
         &mut self,
         from: NodeId,
@@ -150,15 +145,15 @@ impl Writes {
         place: Option<(Index, Ballot)>,
         applied: Index,
         lead: Lead,
-    ) -> Option<Outcome> {
+    ) -> Option<WriteOutcome> {
         let it = self.answered(from, call_id)?;
         let lasts = lead == Lead { ballot: it.ballot, leader: Some(from) };
         let outcome = match place {
             None if lasts || it.until.is_some() => {
-                Some(Outcome { owner: it.owner, result: Err(RequestError::OutcomeLost) })
+                Some(WriteOutcome { owner: it.owner, result: Err(RequestError::OutcomeLost) })
             }
             None => {
-                // The log will show it when it reaches the next leadership.
+                // The log will show the outcome once it reaches the next ballot.
                 self.forwarded.insert(call_id, it);
                 None
             }
@@ -174,26 +169,25 @@ impl Writes {
         outcome
     }
 
-    /// A forwarded write was not proposed, and never will be by that message. It is
-    /// tried again after this time, or by the next leader, if only the place was
-    /// wrong. Says the outcome otherwise; this node's own writes come again anyway.
+    /// Handles the definite rejection of a forwarded write. A client's write that reached a non-leader is retried at
+    /// `after` or with the next leader. Otherwise returns the outcome; the node regenerates its own writes anyway.
     pub(crate) fn on_not_proposed(
         &mut self,
         from: NodeId,
         call_id: CallId,
         why: NotProposed,
         after: Time,
-    ) -> Option<Outcome> {
+    ) -> Option<WriteOutcome> {
         let Forwarded { owner, body, .. } = self.answered(from, call_id)?;
         self.forget_recent();
         let result = match (why, owner) {
-            (NotProposed::NotLeader, Owner::Client(_)) => {
+            (NotProposed::NotLeader, WriteOrigin::Client(_)) => {
                 self.rejected.push_back((after, owner, body));
                 return None;
             }
             (why, _) => Err(why.into()),
         };
-        Some(Outcome { owner, result })
+        Some(WriteOutcome { owner, result })
     }
 
     fn answered(&mut self, from: NodeId, call_id: CallId) -> Option<Forwarded> {
@@ -201,7 +195,7 @@ impl Writes {
         waits.then(|| self.forwarded.remove(&call_id)).flatten()
     }
 
-    /// Outcomes are kept only for those who do not know their place.
+    /// Cached results are only needed while a forwarded write has no known position.
     fn forget_recent(&mut self) {
         if self.forwarded.is_empty() {
             self.recent.clear();
@@ -212,42 +206,42 @@ impl Writes {
         &mut self,
         index: Index,
         ballot: Ballot,
-        owner: Owner,
+        owner: WriteOrigin,
         body: Bytes,
-    ) -> Option<Outcome> {
+    ) -> Option<WriteOutcome> {
         let here = || self.recent.iter().filter(|(at, ..)| *at == index);
         let found = here().find(|(_, by, _)| *by == ballot);
         let result = match found {
             Some((.., answer)) => Ok(answer.clone()),
-            None if here().next().is_some() => return self.never(owner, body),
+            None if here().next().is_some() => return self.retry_or_fail(owner, body),
             None => Err(RequestError::OutcomeLost),
         };
-        Some(Outcome { owner, result })
+        Some(WriteOutcome { owner, result })
     }
 
-    /// A write was not committed and never will be: it goes to the next leader. This
-    /// node's own writes are made anew when they are still needed.
-    fn never(&mut self, owner: Owner, body: Bytes) -> Option<Outcome> {
-        if let Owner::Client(_) = owner {
+    /// Handles a write that will never be committed. A client's write goes to the next leader; the node regenerates
+    /// its own if it still needs them.
+    fn retry_or_fail(&mut self, owner: WriteOrigin, body: Bytes) -> Option<WriteOutcome> {
+        if let WriteOrigin::Client(_) = owner {
             sometimes!(TriedAgain);
             self.parked.push_back((owner, body));
             return None;
         }
-        Some(Outcome { owner, result: Err(RequestError::LeaderChanged) })
+        Some(WriteOutcome { owner, result: Err(RequestError::LeaderChanged) })
     }
 
-    /// Notes where a write stands.
-    pub(crate) fn place(&mut self, owner: Owner, index: Index, ballot: Ballot, body: Bytes) {
-        self.placed.entry(index).or_default().push(Placed { owner, ballot, body });
+    /// Records a write's log position.
+    pub(crate) fn place(&mut self, owner: WriteOrigin, index: Index, ballot: Ballot, body: Bytes) {
+        self.placed.entry(index).or_default().push(PlacedWrite { owner, ballot, body });
     }
 
-    /// An entry was applied: who waited for this place?
+    /// Resolves the writes that waited for this index.
     pub(crate) fn on_applied(
         &mut self,
         index: Index,
         ballot: Ballot,
         answer: Option<Response>,
-        outcomes: &mut Vec<Outcome>,
+        outcomes: &mut Vec<WriteOutcome>,
     ) {
         if !self.forwarded.is_empty() {
             self.recent.push_back((index, ballot, answer.clone()));
@@ -256,29 +250,28 @@ impl Writes {
             }
         }
         let Some(waiting) = self.placed.remove(&index) else { return };
-        for Placed { owner, ballot: by, body } in waiting {
+        for PlacedWrite { owner, ballot: by, body } in waiting {
             let won = mutant!(AnsweredByPlaceAlone, by == ballot, true);
             if won {
-                outcomes.push(Outcome { owner, result: Ok(answer.clone()) });
+                outcomes.push(WriteOutcome { owner, result: Ok(answer.clone()) });
             } else {
-                outcomes.extend(self.never(owner, body));
+                outcomes.extend(self.retry_or_fail(owner, body));
             }
         }
     }
 
-    /// Everything up to `applied` is applied, and something of the leadership in force is in there.
+    /// Resolves writes forwarded to earlier leaders, once an entry of the current `ballot` is applied.
     ///
-    /// A log holds what an earlier leadership got committed before the first entry of a later
-    /// one. So when that one is applied, all is here that became of writes which went to an
-    /// earlier leader. Entries do not name who asked for them: if one since then has the same
-    /// body, it may be another client's, and only the earlier leader knows.
+    /// Everything committed under earlier ballots precedes the first entry of a later one, so the log up to `applied`
+    /// has every such write that succeeded. But entries do not name their client: an entry with the same body may be
+    /// another client's, and only the earlier leader knows.
     pub(crate) fn on_begun<'a>(
         &mut self,
         ballot: Ballot,
         applied: Index,
         entry: impl Fn(Index) -> Option<&'a Entry>,
         until: Time,
-        outcomes: &mut Vec<Outcome>,
+        outcomes: &mut Vec<WriteOutcome>,
     ) {
         if ballot <= self.begun {
             return;
@@ -309,42 +302,40 @@ impl Writes {
             may_be
         });
         for (owner, body) in never {
-            outcomes.extend(self.never(owner, body));
+            outcomes.extend(self.retry_or_fail(owner, body));
         }
         self.unknown_until = self.forwarded.values().filter_map(|it| it.until).min();
         self.forget_recent();
     }
 
-    /// Everything up to `index` was taken over as a state: what became of a
-    /// write that was placed there is not known here, and never will be.
-    pub(crate) fn on_skipped(&mut self, index: Index, outcomes: &mut Vec<Outcome>) {
+    /// Handles a checkpoint installed at `index`. The outcomes of writes placed up to there are lost.
+    pub(crate) fn on_skipped(&mut self, index: Index, outcomes: &mut Vec<WriteOutcome>) {
         let behind = self.placed.split_off(&index.next());
         for it in core::mem::replace(&mut self.placed, behind).into_values().flatten() {
-            outcomes.push(Outcome { owner: it.owner, result: Err(RequestError::OutcomeLost) });
+            outcomes.push(WriteOutcome { owner: it.owner, result: Err(RequestError::OutcomeLost) });
         }
         self.recent.clear();
     }
 
-    /// The leader changed: what nobody proposed goes to the next one.
+    /// Retries the rejected writes after a leader change.
     pub(crate) fn on_lead(&mut self) {
-        self.again(|_| true);
+        self.retry_rejected(|_| true);
     }
 
-    /// What was sent to this node may be lost, and so may its answer. If the log does not
-    /// tell what became of that, nobody will.
-    pub(crate) fn on_lost(&mut self, peer: NodeId, outcomes: &mut Vec<Outcome>) {
+    /// Handles possible message loss to or from `peer`. Writes that the log could not resolve get an unknown outcome.
+    pub(crate) fn on_lost(&mut self, peer: NodeId, outcomes: &mut Vec<WriteOutcome>) {
         if self.unknown_until.is_some() {
             self.give_up(|it| it.to == peer && it.until.is_some(), outcomes);
         }
     }
 
-    /// The time has come for what it says. `again` is when it is looked once more at those whose
-    /// node is heard.
+    /// Expires unresolved writes and retries rejected ones. The deadline moves to `again` while the former leader is
+    /// still heard.
     pub(crate) fn on_timeout(
         &mut self,
         (now, again): (Time, Time),
         heard: impl Fn(NodeId) -> bool,
-        outcomes: &mut Vec<Outcome>,
+        outcomes: &mut Vec<WriteOutcome>,
     ) {
         if self.unknown_until.is_some_and(|unknown_until| unknown_until <= now) {
             for it in self.forwarded.values_mut().filter(|it| heard(it.to)) {
@@ -352,7 +343,7 @@ impl Writes {
             }
             self.give_up(|it| it.until.is_some_and(|until| until <= now), outcomes);
         }
-        self.again(|after| after <= now);
+        self.retry_rejected(|after| after <= now);
     }
 
     /// When [`Writes::on_timeout`] has something to do.
@@ -360,13 +351,13 @@ impl Writes {
         earliest(self.unknown_until, self.rejected.iter().map(|(after, ..)| *after).min())
     }
 
-    fn give_up(&mut self, gone: impl Fn(&Forwarded) -> bool, outcomes: &mut Vec<Outcome>) {
+    fn give_up(&mut self, gone: impl Fn(&Forwarded) -> bool, outcomes: &mut Vec<WriteOutcome>) {
         let Self { forwarded, parked, .. } = self;
         forwarded.retain(|_, it| {
             let gone = gone(it);
             if gone {
                 sometimes!(OutcomeUnknown);
-                let lost = Outcome { owner: it.owner, result: Err(RequestError::LeaderChanged) };
+                let lost = WriteOutcome { owner: it.owner, result: Err(RequestError::LeaderChanged) };
                 let again = (it.owner, it.body.clone());
                 mutant!(DoubtTriedAgain, outcomes.push(lost), parked.push_back(again));
             }
@@ -376,7 +367,7 @@ impl Writes {
         self.forget_recent();
     }
 
-    fn again(&mut self, due: impl Fn(Time) -> bool) {
+    fn retry_rejected(&mut self, due: impl Fn(Time) -> bool) {
         for (after, owner, body) in core::mem::take(&mut self.rejected) {
             if due(after) {
                 sometimes!(TriedAgain);
@@ -387,12 +378,12 @@ impl Writes {
         }
     }
 
-    /// Nobody waits for these asks any more. Says which of them were never proposed.
-    pub(crate) fn forget(&mut self, asks: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
-        let gone = |owner: &Owner| matches!(owner, Owner::Client(id) if asks.contains(id));
+    /// Drops the writes of these requests. Returns those that were never proposed.
+    pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
+        let gone = |owner: &WriteOrigin| matches!(owner, WriteOrigin::Client(id) if requests.contains(id));
         let mut never = BTreeSet::new();
-        let mut keeps = |owner: &Owner| match owner {
-            Owner::Client(id) if asks.contains(id) => !never.insert(*id),
+        let mut keeps = |owner: &WriteOrigin| match owner {
+            WriteOrigin::Client(id) if requests.contains(id) => !never.insert(*id),
             _ => true,
         };
         self.parked.retain(|(owner, _)| keeps(owner));
@@ -417,20 +408,20 @@ mod tests {
 
     const LEADER: NodeId = NodeId(1);
     const BALLOT: Ballot = Ballot::new(3, LEADER);
-    const CLIENT: Owner = Owner::Client(RequestId(7));
-    /// Now, and when it is looked again.
+    const CLIENT: WriteOrigin = WriteOrigin::Client(RequestId(7));
+    /// The current time and the time of the next check.
     const FOUR: (Time, Time) = (Time(4), Time(9));
     const FIVE: (Time, Time) = (Time(5), Time(9));
     const LATER: (Time, Time) = (Time(9), Time(13));
 
-    fn applied(writes: &mut Writes, index: u64, ballot: Ballot) -> Vec<Outcome> {
+    fn applied(writes: &mut Writes, index: u64, ballot: Ballot) -> Vec<WriteOutcome> {
         let mut outcomes = Vec::new();
         writes.on_applied(Index(index), ballot, None, &mut outcomes);
         outcomes
     }
 
     const BODY: Bytes = Bytes::from_static(b"put");
-    /// The leader, and what leads after it.
+    /// The leader and its successor.
     const LED: (NodeId, Ballot) = (LEADER, BALLOT);
     const LEAD: Lead = Lead { ballot: BALLOT, leader: Some(LEADER) };
     const NEXT: Ballot = Ballot::new(4, NodeId(2));
@@ -439,12 +430,12 @@ mod tests {
     fn a_place_is_won_by_the_ballot_that_is_applied_there() {
         let mut writes = Writes::new(1);
         writes.place(CLIENT, Index(5), BALLOT, BODY);
-        writes.place(Owner::Housekeeping, Index(5), Ballot::new(2, NodeId(2)), BODY);
+        writes.place(WriteOrigin::Housekeeping, Index(5), Ballot::new(2, NodeId(2)), BODY);
         assert_eq!(
             applied(&mut writes, 5, BALLOT),
             [
-                Outcome { owner: CLIENT, result: Ok(None) },
-                Outcome { owner: Owner::Housekeeping, result: Err(RequestError::LeaderChanged) },
+                WriteOutcome { owner: CLIENT, result: Ok(None) },
+                WriteOutcome { owner: WriteOrigin::Housekeeping, result: Err(RequestError::LeaderChanged) },
             ]
         );
         assert_eq!(applied(&mut writes, 5, BALLOT), []);
@@ -457,7 +448,7 @@ mod tests {
         writes.place(CLIENT, Index(5), BALLOT, BODY);
         assert_eq!(applied(&mut writes, 5, NEXT), []);
         assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
-        // The same if its leader says where it stood after that.
+        // Likewise if the leader reports the position afterwards.
         let id = writes.forward(CLIENT, LED, BODY, Index(5));
         assert_eq!(applied(&mut writes, 6, NEXT), []);
         let place = Some((Index(6), BALLOT));
@@ -472,11 +463,11 @@ mod tests {
         assert_eq!(applied(&mut writes, 4, BALLOT), []);
         let place = Some((Index(4), BALLOT));
         let outcome = writes.on_forwarded(LEADER, id, place, Index(4), LEAD);
-        assert_eq!(outcome, Some(Outcome { owner: CLIENT, result: Ok(None) }));
+        assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Ok(None) }));
     }
 
-    /// A log that begins behind `base`, with these bodies; all of it is applied.
-    fn begin(writes: &mut Writes, base: u64, bodies: &[&'static [u8]]) -> Vec<Outcome> {
+    /// A fully applied log with these bodies, starting after `base`.
+    fn begin(writes: &mut Writes, base: u64, bodies: &[&'static [u8]]) -> Vec<WriteOutcome> {
         let entry = |(index, body): (u64, &&'static [u8])| Entry {
             index: Index(index),
             ballot: BALLOT,
@@ -496,17 +487,17 @@ mod tests {
     fn what_the_log_lacks_when_the_next_leadership_begins_was_not_done() {
         let mut writes = Writes::new(1);
         let id = writes.forward(CLIENT, LED, BODY, Index(3));
-        writes.forward(Owner::Housekeeping, LED, BODY, Index(3));
+        writes.forward(WriteOrigin::Housekeeping, LED, BODY, Index(3));
         let mut outcomes = Vec::new();
         writes.on_lost(LEADER, &mut outcomes);
         assert_eq!((outcomes, writes.deadline()), (Vec::new(), None), "it is not known yet");
         let next = Lead { ballot: NEXT, leader: None };
         assert_eq!(writes.on_forwarded(LEADER, id, None, Index(3), next), None, "nor by that");
-        // What was applied before it was sent is another one.
+        // An entry applied before the write was sent belongs to another write.
         let outcomes = begin(&mut writes, 2, &[b"put", b"else", b""]);
         assert_eq!(
             outcomes,
-            [Outcome { owner: Owner::Housekeeping, result: Err(RequestError::LeaderChanged) }]
+            [WriteOutcome { owner: WriteOrigin::Housekeeping, result: Err(RequestError::LeaderChanged) }]
         );
         assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
         let late = writes.on_forwarded(LEADER, id, Some((Index(9), BALLOT)), Index(5), LEAD);
@@ -515,8 +506,8 @@ mod tests {
 
     #[test]
     fn what_the_log_may_hold_is_in_doubt_until_its_leader_says_more() {
-        let lost = [Outcome { owner: CLIENT, result: Err(RequestError::LeaderChanged) }];
-        let outcomes = |base, bodies: &[&'static [u8]], end: fn(&mut Writes, &mut Vec<Outcome>)| {
+        let lost = [WriteOutcome { owner: CLIENT, result: Err(RequestError::LeaderChanged) }];
+        let outcomes = |base, bodies: &[&'static [u8]], end: fn(&mut Writes, &mut Vec<WriteOutcome>)| {
             let mut writes = Writes::new(1);
             let id = writes.forward(CLIENT, LED, BODY, Index(3));
             assert_eq!(begin(&mut writes, base, bodies), []);
@@ -579,7 +570,7 @@ mod tests {
         ] {
             let id = writes.forward(CLIENT, LED, BODY, Index(3));
             let outcome = writes.on_not_proposed(LEADER, id, why, Time(5));
-            assert_eq!(outcome, Some(Outcome { owner: CLIENT, result: Err(rejected) }));
+            assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Err(rejected) }));
         }
         assert_eq!(writes.waiting(), (0, 0, 0));
     }
@@ -588,12 +579,12 @@ mod tests {
     fn what_was_never_proposed_is_told_apart() {
         let mut writes = Writes::new(1);
         writes.park(CLIENT, Bytes::new());
-        writes.place(Owner::Client(RequestId(8)), Index(1), BALLOT, BODY);
-        let id = writes.forward(Owner::Client(RequestId(9)), LED, BODY, Index(3));
+        writes.place(WriteOrigin::Client(RequestId(8)), Index(1), BALLOT, BODY);
+        let id = writes.forward(WriteOrigin::Client(RequestId(9)), LED, BODY, Index(3));
         assert_eq!(writes.on_not_proposed(LEADER, id, NotProposed::NotLeader, Time(5)), None);
-        writes.forward(Owner::Client(RequestId(10)), LED, BODY, Index(3));
-        let asks: BTreeSet<RequestId> = (7..=10).map(RequestId).collect();
-        assert_eq!(writes.forget(&asks), BTreeSet::from([RequestId(7), RequestId(9)]));
+        writes.forward(WriteOrigin::Client(RequestId(10)), LED, BODY, Index(3));
+        let requests: BTreeSet<RequestId> = (7..=10).map(RequestId).collect();
+        assert_eq!(writes.forget(&requests), BTreeSet::from([RequestId(7), RequestId(9)]));
         assert!(!writes.any_parked());
         assert_eq!(writes.deadline(), None);
         assert_eq!(applied(&mut writes, 1, BALLOT), []);

@@ -1,6 +1,6 @@
 //! Decides where shards belong, creates keyspaces and removes members.
 //!
-//! The planner changes nothing itself: it reads a [`View`] of the node and returns [`Step`]s. Its progress is in
+//! The planner changes nothing itself: it reads a [`PlannerView`] of the node and returns [`PlannerStep`]s. Its progress is in
 //! the log of the metadata group, so the next leader of that group continues from there.
 
 pub(crate) mod keyspaces;
@@ -17,7 +17,7 @@ use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
 
 /// What the planner sees of the node.
-pub(crate) struct View<'a> {
+pub(crate) struct PlannerView<'a> {
     pub(crate) now: Time,
     pub(crate) host: &'a ReplicaHost,
     /// The metadata of the cluster, as far as this node has applied it.
@@ -27,36 +27,36 @@ pub(crate) struct View<'a> {
     pub(crate) leaving: bool,
 }
 
-/// What the planner wants done.
+/// An action that the planner requests.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum PlannerStep {
     /// Write this to the log of the metadata group: the request is answered when it is applied.
     Change(RequestId, Change),
-    /// Write these there. Nobody waits for them: what is lost is said again.
+    /// Propose these to the metadata group without waiting. The planner repeats lost proposals.
     Announce(Vec<Change>),
-    /// Find places for shards.
+    /// Compute a shard placement.
     Plan(Planning),
     /// Hand the leadership of a group over.
     HandOver(GroupId, NodeId),
     /// Answer a request.
     Respond(RequestId, Response),
-    /// Something people should know.
+    /// Log an event for operators.
     Note(Note),
 }
 
-/// What the planner has under way.
+/// The planner's work in progress.
 #[derive(Debug)]
 pub(crate) struct Planner {
     placement: placement::Placement,
-    /// New keyspaces that wait for members; each is a request in hand.
+    /// Pending requests for keyspaces that wait for members.
     unplaced: Vec<keyspaces::Unplaced>,
-    /// Members that are to leave; each is a request in hand.
+    /// Pending requests to remove members.
     removals: Vec<removal::Removal>,
 }
 
 /// The duties of the planner, in their order.
-pub(crate) const DUTIES: [fn(&mut Planner, &View<'_>, &mut Vec<Step>); 6] = [
-    Planner::hand_out_leaders,
+pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 6] = [
+    Planner::balance_leaders,
     Planner::announce_settled,
     Planner::confirm_deletion,
     Planner::balance,
@@ -65,21 +65,20 @@ pub(crate) const DUTIES: [fn(&mut Planner, &View<'_>, &mut Vec<Step>); 6] = [
 ];
 
 impl Planner {
-    /// After `replace_after` of silence the shards of a node are held elsewhere; `None`: never.
+    /// The shards of a node move elsewhere after `replace_after` of silence; `None` disables that.
     pub(crate) const fn new(replace_after: Option<Duration>) -> Self {
         let placement = placement::Placement::new(replace_after);
         Self { placement, unplaced: Vec::new(), removals: Vec::new() }
     }
 }
 
-impl View<'_> {
+impl PlannerView<'_> {
     /// Since when this node leads the metadata group, if it does.
     fn leads_since(&self) -> Option<Time> {
         self.host.groups.get(GroupId::METADATA).and_then(|it| it.log.leads_since())
     }
 
-    /// How long a node has been silent, as far as this one can know: it has led the metadata group
-    /// `since` then.
+    /// How long a node has been silent, counted at most from `since`, when this node became the metadata leader.
     fn silence(&self, since: Time, id: NodeId) -> Duration {
         let heard = self.host.connectivity.heard(id).unwrap_or(Time::ZERO).max(since);
         if id == self.host.own.me { Duration::ZERO } else { self.now.since(heard) }
@@ -90,7 +89,7 @@ impl View<'_> {
         self.now + self.host.requests.timeout() / 2
     }
 
-    fn is_there(&self, node: NodeId) -> bool {
+    fn is_reachable(&self, node: NodeId) -> bool {
         node == self.host.own.me || self.host.connectivity.hears(self.now, node)
     }
 }

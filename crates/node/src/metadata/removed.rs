@@ -1,4 +1,4 @@
-//! What becomes of the shards of a node that is removed.
+//! Updates shard placement when a node is removed.
 
 use super::Keyspaces;
 use crate::keyspace::{Holder, Shard};
@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use base::{Index, NodeId};
 
 impl Keyspaces {
-    /// Whether a shard would be nowhere without this node: who is no member may be dead.
-    pub(super) fn need(&self, node: NodeId, is_member: impl Fn(NodeId) -> bool) -> bool {
+    /// Whether `node` has the last replica of a shard. Non-members do not count, because they may be dead.
+    pub(super) fn has_last_replica_on(&self, node: NodeId, is_member: impl Fn(NodeId) -> bool) -> bool {
         self.shards().any(|shard| {
             let whole = shard.holders.iter().filter(|holder| holder.since <= shard.settled);
             let whole = whole.filter(|holder| is_member(holder.node));
@@ -16,11 +16,11 @@ impl Keyspaces {
     }
 
     /// Whether a node may still take part in the group of a shard.
-    pub(crate) fn know(&self, node: NodeId) -> bool {
+    pub(crate) fn has_holder(&self, node: NodeId) -> bool {
         self.shards().any(|shard| shard.since(node).is_some())
     }
 
-    /// A node is to hold nothing any more.
+    /// Unassigns all shards from a node.
     pub(super) fn on_left(&mut self, index: Index, node: NodeId) {
         self.drained.remove(&node);
         self.tombstones.on_cleared(node, Index(u64::MAX));
@@ -35,8 +35,8 @@ impl Keyspaces {
         }
     }
 
-    /// A node was removed. Where it was to take the place of another one, that one stays: it is the copy
-    /// that there is.
+    /// Unassigns a removed node. Where it was about to replace another holder, that holder stays, because it has the
+    /// data.
     pub(super) fn on_removed(
         &mut self,
         index: Index,
@@ -71,11 +71,11 @@ mod tests {
         assign(&mut all, 6, &[1, 4, 5]);
         all.on_left(Index(7), NodeId(2));
         all.on_left(Index(8), NodeId(3));
-        let need = |all: &Keyspaces, id| all.need(NodeId(id), |node| ![2, 3].contains(&node.0));
-        assert!(!need(&all, 4), "it has nothing yet");
-        assert!(need(&all, 1), "two more are to hold it, and do not yet");
+        let has_last_replica_on = |all: &Keyspaces, id| all.has_last_replica_on(NodeId(id), |node| ![2, 3].contains(&node.0));
+        assert!(!has_last_replica_on(&all, 4), "it has nothing yet");
+        assert!(has_last_replica_on(&all, 1), "two more are to hold it, and do not yet");
         all.on_settled(Index(9), GROUP, Index(8));
-        assert!(!need(&all, 1));
+        assert!(!has_last_replica_on(&all, 1));
     }
 
     #[test]

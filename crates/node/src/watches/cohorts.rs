@@ -1,5 +1,5 @@
-//! Watches that want the same and stand at the same place, so that history is
-//! read once for all of them; and whose turn it is.
+//! Groups watches with the same filter and revision into cohorts that share history reads, and schedules the cohorts
+//! round-robin.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -9,92 +9,88 @@ use service::request::{Filter, WatchChanges};
 /// Names a cohort; never used twice.
 pub(super) type CohortId = u64;
 
-/// So many revisions behind a page are worth reading it again.
-const MUCH_MORE: u64 = 64;
+/// A cached batch is read again once this many newer revisions exist.
+const REREAD_REVISIONS: u64 = 64;
 
-/// What watches want, and from where on.
-type Place = (Arc<Filter>, Revision);
+/// A filter and the next revision to deliver.
+type WatchCursor = (Arc<Filter>, Revision);
 
-/// What a cohort is told.
+/// A batch of events for a cohort.
 #[derive(Clone, Debug)]
-pub(super) struct Page {
+pub(super) struct CohortBatch {
     pub(super) changes: WatchChanges,
-    /// Of what its members want.
     pub(super) filter: Arc<Filter>,
-    /// Where they stand then.
+    /// The members' next revision after this batch.
     pub(super) next: Revision,
-    /// More would not fit: whoever reads again finds the same.
+    /// The batch is at its size limit, so reading again would give the same result.
     pub(super) full: bool,
 }
 
-/// One cohort; it has members for as long as it exists.
+/// A cohort, which is never empty.
 #[derive(Debug)]
 struct Cohort {
     filter: Arc<Filter>,
-    /// I72: everything below was told to all members or does not concern them.
+    /// I72: every earlier revision was delivered to all members or does not match the filter.
     next: Revision,
     members: BTreeSet<WatchKey>,
-    /// From `next` on, as some were told already: the others are told the same,
-    /// so that it is made once and all of them stand at one place again.
-    page: Option<Page>,
-    /// There is history for it: its name is in the line.
+    /// The batch from `next` on that some watches already received. The rest get the same one, so it is built once
+    /// and all end up in one cohort again.
+    page: Option<CohortBatch>,
+    /// It has pending history and is in the queue.
     due: bool,
 }
 
-/// All watches that have room.
+/// All watches that have credit.
 #[derive(Debug, Default)]
 pub(super) struct Cohorts {
     all: BTreeMap<CohortId, Cohort>,
-    /// I111: one cohort a place, and each at its place.
-    places: BTreeMap<Place, CohortId>,
-    /// Those for which there is no history yet.
-    resting: BTreeSet<(Revision, CohortId)>,
-    /// Those for which there is, in the order of their turns. Who has gone
-    /// meanwhile is left out when its turn comes.
-    line: VecDeque<CohortId>,
+    /// I111: each cursor has at most one cohort, and each cohort is indexed under its cursor.
+    cursors: BTreeMap<WatchCursor, CohortId>,
+    /// The cohorts that wait for new revisions.
+    parked: BTreeSet<(Revision, CohortId)>,
+    /// The cohorts with pending history, in service order. Removed cohorts are skipped lazily.
+    queue: VecDeque<CohortId>,
     last: CohortId,
 }
 
 impl Cohorts {
-    /// How far a cohort is.
+    /// A cohort's next revision.
     pub(super) fn next(&self, id: CohortId) -> Option<Revision> {
         self.all.get(&id).map(|cohort| cohort.next)
     }
 
-    /// What a cohort wants, and from where on.
-    pub(super) fn place(&self, id: CohortId) -> Option<Place> {
+    pub(super) fn cursor(&self, id: CohortId) -> Option<WatchCursor> {
         self.all.get(&id).map(|cohort| (Arc::clone(&cohort.filter), cohort.next))
     }
 
-    /// What a cohort is being told, unless there is much more by now: whoever is
-    /// behind would stay behind if each that was first left a short page to the
-    /// others.
-    pub(super) fn page(&self, id: CohortId, newest: Revision) -> Option<Page> {
+    /// A cohort's cached batch, unless many newer revisions exist. Lagging watches would never catch up if they
+    /// always reused short batches.
+    pub(super) fn page(&self, id: CohortId, newest: Revision) -> Option<CohortBatch> {
         let cohort = self.all.get(&id)?;
         let page = cohort.page.as_ref()?;
         let more = newest.next().0.saturating_sub(page.next.0);
-        (page.full || more < MUCH_MORE).then(|| page.clone())
+        (page.full || more < REREAD_REVISIONS).then(|| page.clone())
     }
 
-    /// A cohort is told this until all of it were.
-    pub(super) fn keep(&mut self, id: CohortId, page: Page) {
+    /// Caches a batch until all members have received it.
+    pub(super) fn keep(&mut self, id: CohortId, page: CohortBatch) {
         if let Some(cohort) = self.all.get_mut(&id) {
             cohort.page = Some(page);
         }
     }
 
-    /// The filter as others have it already, so that equal ones are kept once.
+    /// Interns a filter, so that equal ones are stored once.
     pub(super) fn shared(&self, filter: Filter) -> Arc<Filter> {
         let from = (Arc::new(filter), Revision::ZERO);
-        let known = self.places.range(&from..).next().map(|((filter, _), _)| filter);
+        let known = self.cursors.range(&from..).next().map(|((filter, _), _)| filter);
         known.filter(|known| **known == from.0).map_or(from.0, Arc::clone)
     }
 
-    /// Adds a watch to the cohort of a place; says which one that is.
-    pub(super) fn join(&mut self, place: Place, key: WatchKey, newest: Revision) -> CohortId {
-        let id = match self.places.get(&place) {
+    /// Adds a watch to the cohort at a cursor and returns that cohort.
+    pub(super) fn join(&mut self, cursor: WatchCursor, key: WatchKey, newest: Revision) -> CohortId {
+        let id = match self.cursors.get(&cursor) {
             Some(id) => *id,
-            None => self.found(place, newest),
+            None => self.create(cursor, newest),
         };
         self.add(id, key);
         id
@@ -107,24 +103,24 @@ impl Cohorts {
         }
     }
 
-    fn found(&mut self, place: Place, newest: Revision) -> CohortId {
+    fn create(&mut self, cursor: WatchCursor, newest: Revision) -> CohortId {
         self.last += 1;
-        let (id, (filter, next)) = (self.last, place.clone());
+        let (id, (filter, next)) = (self.last, cursor.clone());
         let cohort = Cohort { filter, next, members: BTreeSet::new(), page: None, due: false };
         self.all.insert(id, cohort);
-        base::invariant!(I111, self.places.insert(place, id).is_none());
-        self.settle(id, newest);
+        base::invariant!(I111, self.cursors.insert(cursor, id).is_none());
+        self.schedule(id, newest);
         id
     }
 
-    /// Puts a cohort that is not in the line into it, or to rest.
-    fn settle(&mut self, id: CohortId, newest: Revision) {
+    /// Queues an unqueued cohort if it has pending history, and parks it otherwise.
+    fn schedule(&mut self, id: CohortId, newest: Revision) {
         let Some(cohort) = self.all.get_mut(&id) else { return };
         cohort.due = cohort.next <= newest;
         if cohort.due {
-            self.line.push_back(id);
+            self.queue.push_back(id);
         } else {
-            self.resting.insert((cohort.next, id));
+            self.parked.insert((cohort.next, id));
         }
     }
 
@@ -146,28 +142,28 @@ impl Cohorts {
         if self.all.get(&id).is_some_and(|cohort| cohort.members.is_empty())
             && let Some(cohort) = self.all.remove(&id)
         {
-            self.resting.remove(&(cohort.next, id));
-            self.places.remove(&(cohort.filter, cohort.next));
+            self.parked.remove(&(cohort.next, id));
+            self.cursors.remove(&(cohort.filter, cohort.next));
         }
     }
 
-    /// There is history up to here.
+    /// Queues the cohorts that have pending history up to `newest`.
     pub(super) fn wake(&mut self, newest: Revision) {
-        while let Some((next, id)) = self.resting.first().copied().filter(|it| it.0 <= newest) {
-            self.resting.remove(&(next, id));
-            self.settle(id, newest);
+        while let Some((next, id)) = self.parked.first().copied().filter(|it| it.0 <= newest) {
+            self.parked.remove(&(next, id));
+            self.schedule(id, newest);
         }
     }
 
-    /// Whether there is history for somebody.
+    /// Whether any cohort is queued.
     pub(super) fn any_due(&self) -> bool {
-        !self.line.is_empty()
+        !self.queue.is_empty()
     }
 
-    /// Whose turn it is. It must be told, moved or put back.
+    /// Dequeues the next cohort. The caller must notify it, advance it or put it back.
     pub(super) fn turn(&mut self) -> Option<CohortId> {
         loop {
-            let id = self.line.pop_front()?;
+            let id = self.queue.pop_front()?;
             if let Some(cohort) = self.all.get_mut(&id) {
                 cohort.due = false;
                 return Some(id);
@@ -175,14 +171,13 @@ impl Cohorts {
         }
     }
 
-    /// The rest of a cohort, whose turn was too short, goes to the end of the line.
+    /// Queues the remaining members of a partly served cohort again.
     pub(super) fn put_back(&mut self, id: CohortId, newest: Revision) {
-        self.settle(id, newest);
+        self.schedule(id, newest);
     }
 
-    /// A whole cohort, whose turn it is, wants nothing below `next`. Says which
-    /// watches have another cohort by that, and which: the smaller of two that
-    /// meet goes over to the larger.
+    /// Advances a dequeued cohort to `next`. If another cohort is there, the smaller merges into the larger; returns
+    /// the moved watches and their new cohort.
     pub(super) fn advance(
         &mut self,
         id: CohortId,
@@ -192,9 +187,9 @@ impl Cohorts {
         let cohort = self.all.get_mut(&id)?;
         let old = (Arc::clone(&cohort.filter), cohort.next);
         (cohort.next, cohort.page) = (next, None);
-        self.places.remove(&old);
-        let place = (old.0, next);
-        let other = self.places.get(&place).copied();
+        self.cursors.remove(&old);
+        let cursor = (old.0, next);
+        let other = self.cursors.get(&cursor).copied();
         let (stays, goes) = match other.and_then(|other| self.all.get(&other).map(|it| (other, it)))
         {
             None => (id, None),
@@ -203,11 +198,11 @@ impl Cohorts {
         };
         let moved = goes.and_then(|goes| self.all.remove(&goes));
         if let Some(gone) = other.filter(|_| stays == id) {
-            self.resting.remove(&(next, gone));
+            self.parked.remove(&(next, gone));
         }
         if stays == id {
-            self.places.insert(place, id);
-            self.settle(id, newest);
+            self.cursors.insert(cursor, id);
+            self.schedule(id, newest);
         }
         let members = moved?.members;
         members.iter().for_each(|key| self.add(stays, *key));

@@ -1,5 +1,5 @@
-//! Members that are removed. One that lives gives up its shards first, as a drained one does; one that
-//! is dead goes at once, and copies are made of those that are left.
+//! Removes members. A live member is drained first. A dead member is removed at once, and its shards are
+//! re-replicated from the remaining replicas.
 //!
 //! ```text
 //!   holds shards --drain--> others hold them --> leaves
@@ -7,17 +7,16 @@
 //!        +--dead, and each shard has a majority without it--> leaves at once
 //! ```
 //!
-//! What has been done stands in the directory. Whoever asks again, at any node, goes on from there.
+//! Progress is stored in the metadata, so a retry at any node resumes the removal.
 
-use super::{Planner, Step, View};
+use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{MemberError, Note, Response};
 use crate::keyspace::Shard;
 use crate::metadata::Change;
 use alloc::vec::Vec;
 use base::{NodeId, RequestId, Time};
 
-/// After so many election timeouts of silence a member counts as dead here: a process that is started
-/// again is back before.
+/// Election timeouts of silence after which a member counts as dead. A restart takes less.
 const DEAD_AFTER: u32 = 2;
 
 /// A member that is to leave, and the request that waits for that.
@@ -25,17 +24,16 @@ const DEAD_AFTER: u32 = 2;
 pub(super) struct Removal {
     id: RequestId,
     node: NodeId,
-    /// Whoever asks hears by then how it is.
+    /// The deadline for responding to the request.
     until: Time,
-    /// The directory has said that it is to hold no shards.
+    /// The metadata has marked the member as drained.
     drained: bool,
-    /// When the directory may be told so again: who led it may have been replaced.
-    tell_after: Time,
+    /// When to propose the drain again, in case a leader change lost it.
+    retry_after: Time,
 }
 
-/// What comes next.
-enum Next {
-    /// For others to have its shards, if it is drained already; else to know whether it lives.
+enum RemovalStep {
+    /// Wait until the shards have moved if the member is drained, else until its liveness is known.
     Wait {
         drained: bool,
     },
@@ -45,79 +43,79 @@ enum Next {
 }
 
 impl Planner {
-    /// Somebody wants a member to leave, and hears until then how it is.
+    /// Starts removing a member.
     pub(crate) fn remove_member(
         &mut self,
-        view: &View<'_>,
+        view: &PlannerView<'_>,
         (id, node): (RequestId, NodeId),
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<PlannerStep>,
     ) {
         let removal =
-            Removal { id, node, until: view.wait_until(), drained: false, tell_after: view.now };
-        self.go_on_removing(view, removal, steps);
+            Removal { id, node, until: view.wait_until(), drained: false, retry_after: view.now };
+        self.advance_removal(view, removal, steps);
     }
 
-    /// Shards may have got where they should be.
-    pub(super) fn remove_members(&mut self, view: &View<'_>, steps: &mut Vec<Step>) {
+    /// Advances all pending removals.
+    pub(super) fn remove_members(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         for removal in core::mem::take(&mut self.removals) {
-            self.go_on_removing(view, removal, steps);
+            self.advance_removal(view, removal, steps);
         }
     }
 
-    fn go_on_removing(&mut self, view: &View<'_>, mut removal: Removal, steps: &mut Vec<Step>) {
+    fn advance_removal(&mut self, view: &PlannerView<'_>, mut removal: Removal, steps: &mut Vec<PlannerStep>) {
         let Removal { id, node, .. } = removal;
         if !view.host.requests.has(id) {
             return;
         }
         match next(view, &removal) {
-            Next::End(why) => return steps.push(Step::Respond(id, Response::Unchanged(why))),
-            Next::Propose(change) => {
-                if matches!(change, Change::Remove { dead: true, .. }) && !view.is_there(node) {
-                    steps.push(Step::Note(Note::GivenUp { node }));
+            RemovalStep::End(why) => return steps.push(PlannerStep::Respond(id, Response::Unchanged(why))),
+            RemovalStep::Propose(change) => {
+                if matches!(change, Change::Remove { dead: true, .. }) && !view.is_reachable(node) {
+                    steps.push(PlannerStep::Note(Note::GivenUp { node }));
                 } else if removal.drained {
                     base::sometimes!(ShardsGivenUp);
                 }
-                return steps.push(Step::Change(id, change));
+                return steps.push(PlannerStep::Change(id, change));
             }
-            Next::Drain if view.now < removal.tell_after => {}
-            Next::Drain => {
-                removal.tell_after = view.now + view.host.election_timeout() * 2;
-                steps.push(Step::Announce(Vec::from([Change::Drain { node, on: true }])));
+            RemovalStep::Drain if view.now < removal.retry_after => {}
+            RemovalStep::Drain => {
+                removal.retry_after = view.now + view.host.election_timeout() * 2;
+                steps.push(PlannerStep::Announce(Vec::from([Change::Drain { node, on: true }])));
             }
-            Next::Wait { drained } => removal.drained = drained,
+            RemovalStep::Wait { drained } => removal.drained = drained,
         }
         self.removals.push(removal);
     }
 }
 
-fn next(view: &View<'_>, removal: &Removal) -> Next {
+fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     let Removal { node, until, drained, .. } = *removal;
     let (metadata, keyspaces) = (view.metadata, view.metadata.keyspaces());
-    // What is not known here is for the leader of the metadata group to say.
-    if !metadata.has(node) || !keyspaces.know(node) {
-        return Next::Propose(Change::Remove { node, dead: false });
+    // The local metadata may be stale, so the metadata leader decides.
+    if !metadata.has(node) || !keyspaces.has_holder(node) {
+        return RemovalStep::Propose(Change::Remove { node, dead: false });
     }
-    let heard = view.is_there(node);
+    let heard = view.is_reachable(node);
     let silence = view.host.connectivity.silence(view.now, node);
     let dead = !heard && silence >= view.host.election_timeout() * DEAD_AFTER;
     if base::mutant!(CopiesDroppedFirst, dead, true) {
-        let spared = keyspaces.shards().all(|shard| does_without(view, shard, node));
+        let spared = keyspaces.shards().all(|shard| has_majority_without(view, shard, node));
         return match spared {
-            true => Next::Propose(Change::Remove { node, dead: true }),
-            false => Next::End(MemberError::NoMajority),
+            true => RemovalStep::Propose(Change::Remove { node, dead: true }),
+            false => RemovalStep::End(MemberError::NoMajority),
         };
     }
     match keyspaces.is_drained(node) {
-        false if drained => Next::End(MemberError::CalledOff),
-        _ if until <= view.now => Next::End(MemberError::HoldsShards),
-        drained if drained || !heard => Next::Wait { drained },
-        _ if metadata.can_drain(node) => Next::Drain,
-        _ => Next::End(MemberError::TooFewHolders),
+        false if drained => RemovalStep::End(MemberError::CalledOff),
+        _ if until <= view.now => RemovalStep::End(MemberError::HoldsShards),
+        drained if drained || !heard => RemovalStep::Wait { drained },
+        _ if metadata.can_drain(node) => RemovalStep::Drain,
+        _ => RemovalStep::End(MemberError::TooFewHolders),
     }
 }
 
-/// Whether a shard keeps its majority without this node, if it is one of those who hold it.
-fn does_without(view: &View<'_>, shard: &Shard, node: NodeId) -> bool {
-    let there = |holder| holder != node && view.is_there(holder);
+/// Whether a shard keeps its majority without this node.
+fn has_majority_without(view: &PlannerView<'_>, shard: &Shard, node: NodeId) -> bool {
+    let there = |holder| holder != node && view.is_reachable(holder);
     shard.since(node).is_none() || shard.has_majority(there)
 }

@@ -1,7 +1,7 @@
-//! The audit log: who did what to which keys, from where, and what came of it. One line of JSON for each.
+//! The audit log: one JSON line per operation, with the user, source address, keys and result.
 //!
-//! It never has a value, a password or a token. Lines are written by a thread of their own; what it has no room for is
-//! counted, and the next line says how many are missing.
+//! It never contains a value, a password or a token. A dedicated thread writes the lines. Lines that do not fit in
+//! its queue are counted, and the next line reports how many are missing.
 
 use crate::clock;
 use crate::config::AuditConfig;
@@ -23,11 +23,11 @@ use std::thread;
 
 /// Lines that wait to be written.
 const LINES_WAITING: usize = 65_536;
-/// Ranges of keys that one line names, and bytes of each.
+/// Limits on the key ranges listed in one line, and on the bytes of each name.
 const KEYS_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 256;
 
-/// Where lines go, and which.
+/// The audit policy and the queue to the writer thread.
 #[derive(Debug)]
 pub(crate) struct Audit {
     policy: AuditConfig,
@@ -38,26 +38,26 @@ pub(crate) struct Audit {
 /// Lines that could not be written.
 #[derive(Debug)]
 struct Lost {
-    /// Those of which the next line does not tell yet.
-    untold: AtomicU64,
+    /// Lost lines that no later line has reported yet.
+    unreported: AtomicU64,
     all: Counter,
 }
 
 impl Lost {
-    fn add(&self, untold: u64) {
-        self.untold.fetch_add(untold + 1, Ordering::Relaxed);
+    fn add(&self, unreported: u64) {
+        self.unreported.fetch_add(unreported + 1, Ordering::Relaxed);
         self.all.inc();
     }
 }
 
-/// What somebody is about to do.
+/// An operation whose result is not known yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Record {
+pub(crate) struct AuditRecord {
     user: Option<String>,
     from: Option<IpAddr>,
     operation: String,
     keys: Vec<String>,
-    /// Whether it is written down if it goes well.
+    /// Whether it is logged even if it succeeds.
     wanted: bool,
 }
 
@@ -70,7 +70,7 @@ impl Audit {
         });
         let file = file.transpose()?;
         let (lines, written) = sync_channel(LINES_WAITING);
-        let lost = Arc::new(Lost { untold: AtomicU64::new(0), all });
+        let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all });
         let counted = Arc::clone(&lost);
         let write = move || match file {
             Some(file) => write(file, &written, &counted),
@@ -80,8 +80,8 @@ impl Audit {
         Ok(Self { policy, lines, lost })
     }
 
-    /// What a request is, for the time when it is known what came of it.
-    pub(crate) fn record(&self, request: &Request) -> Option<Box<Record>> {
+    /// Describes a request, to be logged once its result is known.
+    pub(crate) fn record(&self, request: &Request) -> Option<Box<AuditRecord>> {
         let caller = (&request.caller, request.from);
         self.begin(caller, operation(&request.body), |need| match &request.body {
             Body::Write(command) => command.each_need(need),
@@ -90,73 +90,73 @@ impl Audit {
         })
     }
 
-    /// The same of a watch that is to be opened.
+    /// Describes a request to open a watch.
     pub(crate) fn record_watch(
         &self,
         open: &WatchOpen,
         from: Option<IpAddr>,
-    ) -> Option<Box<Record>> {
-        let watch = ("Watch".to_owned(), Kind::Read);
+    ) -> Option<Box<AuditRecord>> {
+        let watch = ("Watch".to_owned(), OperationKind::Read);
         self.begin((&open.caller, from), watch, |need| open.filter.each_need(need))
     }
 
     fn begin(
         &self,
         (caller, from): (&Caller, Option<IpAddr>),
-        (operation, kind): (String, Kind),
+        (operation, kind): (String, OperationKind),
         each: impl FnOnce(&mut dyn FnMut(Need)),
-    ) -> Option<Box<Record>> {
+    ) -> Option<Box<AuditRecord>> {
         let user = match caller {
             Caller::Node => return None,
             Caller::Anonymous => None,
             Caller::User { name, .. } => Some(String::from_utf8_lossy(name).into_owned()),
         };
-        let (mut keys, mut is_near) = (Vec::new(), self.policy.prefix.is_empty());
+        let (mut keys, mut matches_prefix) = (Vec::new(), self.policy.prefix.is_empty());
         let mut is_for_root = false;
         each(&mut |need| match need {
             Need::Keys(range, _) => {
-                is_near |= range.start().starts_with(&self.policy.prefix);
+                matches_prefix |= range.start().starts_with(&self.policy.prefix);
                 if keys.len() < KEYS_MAX {
-                    keys.push(shown(&range));
+                    keys.push(format_range(&range));
                 }
             }
             Need::Root => is_for_root = true,
             _ => {}
         });
         let users = &self.policy.users;
-        let is_theirs = users.is_empty() || user.as_ref().is_some_and(|user| users.contains(user));
+        let matches_user = users.is_empty() || user.as_ref().is_some_and(|user| users.contains(user));
         let wanted = match kind {
             _ if is_for_root => true,
-            Kind::Administration => true,
-            Kind::Read => self.policy.reads && is_near && is_theirs,
-            Kind::Write => self.policy.writes && is_near && is_theirs,
+            OperationKind::Administration => true,
+            OperationKind::Read => self.policy.reads && matches_prefix && matches_user,
+            OperationKind::Write => self.policy.writes && matches_prefix && matches_user,
         };
-        Some(Box::new(Record { user, from, operation, keys, wanted }))
+        Some(Box::new(AuditRecord { user, from, operation, keys, wanted }))
     }
 
-    /// Somebody logs in, or shows who it is.
+    /// Logs a login attempt.
     pub(crate) fn login(&self, user: &str, from: IpAddr, result: Result<(), &str>) {
-        let (user, operation) = (Some(cut(user.as_bytes())), "login".to_owned());
-        let record = Record { user, from: Some(from), operation, keys: Vec::new(), wanted: true };
+        let (user, operation) = (Some(truncate(user.as_bytes())), "login".to_owned());
+        let record = AuditRecord { user, from: Some(from), operation, keys: Vec::new(), wanted: true };
         self.end(record, result);
     }
 
     /// A call of this gRPC path was refused before its caller was known.
     pub(crate) fn unauthenticated(&self, path: &str, from: IpAddr, why: &str) {
-        let operation = cut(path.as_bytes());
+        let operation = truncate(path.as_bytes());
         let record =
-            Record { user: None, from: Some(from), operation, keys: Vec::new(), wanted: true };
+            AuditRecord { user: None, from: Some(from), operation, keys: Vec::new(), wanted: true };
         self.end(record, Err(why));
     }
 
-    /// What came of it: nothing was wrong, or this.
-    pub(crate) fn end(&self, record: Record, result: Result<(), &str>) {
+    /// Logs an operation with its result, if the policy selects it or access was denied.
+    pub(crate) fn end(&self, record: AuditRecord, result: Result<(), &str>) {
         let is_refused = result.is_err_and(|why| REFUSALS.iter().any(|text| why.contains(text)));
         if !record.wanted && !is_refused {
             return;
         }
-        let Record { user, from, operation, keys, .. } = record;
-        let missing = self.lost.untold.swap(0, Ordering::Relaxed);
+        let AuditRecord { user, from, operation, keys, .. } = record;
+        let missing = self.lost.unreported.swap(0, Ordering::Relaxed);
         let mut line = json!({
             "ts_ms": clock::wall_ms(),
             "user": user,
@@ -176,7 +176,7 @@ impl Audit {
     }
 }
 
-/// What is always written down, whoever asked for what.
+/// Errors that are logged regardless of the policy.
 const REFUSALS: [&str; 5] = [
     "permission denied",
     "user name is empty",
@@ -185,36 +185,36 @@ const REFUSALS: [&str; 5] = [
     "too many logins",
 ];
 
-enum Kind {
+enum OperationKind {
     Administration,
     Read,
     Write,
 }
 
-/// A request in a few words.
-fn operation(body: &Body) -> (String, Kind) {
+/// The name and kind of a request.
+fn operation(body: &Body) -> (String, OperationKind) {
     match body {
-        Body::Write(command) => (command.name().to_owned(), Kind::Write),
-        Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), Kind::Read),
-        Body::Read(StateQuery::Snapshot { .. }) => ("Snapshot".to_owned(), Kind::Administration),
-        Body::Read(_) | Body::Status | Body::Shards => ("Status".to_owned(), Kind::Read),
-        Body::ChangeUsers(change) => (of_users(change), Kind::Administration),
-        Body::ChangeMembers(change) => (format!("{change:?}"), Kind::Administration),
-        Body::ChangeKeyspaces(change) => (format!("{change:?}"), Kind::Administration),
-        Body::MoveLeader(node) => (format!("MoveLeader {node}"), Kind::Administration),
+        Body::Write(command) => (command.name().to_owned(), OperationKind::Write),
+        Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), OperationKind::Read),
+        Body::Read(StateQuery::Snapshot { .. }) => ("Snapshot".to_owned(), OperationKind::Administration),
+        Body::Read(_) | Body::Status | Body::Shards => ("Status".to_owned(), OperationKind::Read),
+        Body::ChangeUsers(change) => (describe_users_change(change), OperationKind::Administration),
+        Body::ChangeMembers(change) => (format!("{change:?}"), OperationKind::Administration),
+        Body::ChangeKeyspaces(change) => (format!("{change:?}"), OperationKind::Administration),
+        Body::MoveLeader(node) => (format!("MoveLeader {node}"), OperationKind::Administration),
     }
 }
 
-/// The beginning of something that anybody may have sent.
-fn cut(name: &[u8]) -> String {
+/// Escapes and truncates untrusted bytes.
+fn truncate(name: &[u8]) -> String {
     match name.get(..NAME_BYTES_MAX) {
         Some(begin) if name.len() > NAME_BYTES_MAX => format!("{}…", begin.escape_ascii()),
         _ => name.escape_ascii().to_string(),
     }
 }
 
-/// A change of users in words, without what is secret.
-fn of_users(change: &UsersChange) -> String {
+/// Describes a change of users or roles, omitting secrets.
+fn describe_users_change(change: &UsersChange) -> String {
     use UsersChange::*;
     let (verb, names): (&str, &[&Bytes]) = match change {
         Enable { .. } => ("Enable", &[]),
@@ -234,11 +234,11 @@ fn of_users(change: &UsersChange) -> String {
             ("RevokePermission", &[role, &scope.key, &scope.range_end])
         }
     };
-    names.iter().fold(verb.to_owned(), |text, name| text + " " + &cut(name))
+    names.iter().fold(verb.to_owned(), |text, name| text + " " + &truncate(name))
 }
 
-fn shown(range: &KeyRange) -> String {
-    let text = cut;
+fn format_range(range: &KeyRange) -> String {
+    let text = truncate;
     match range {
         KeyRange::One(key) => text(key),
         KeyRange::Span { start, end } => format!("{}..{}", text(start), text(end)),
@@ -246,21 +246,21 @@ fn shown(range: &KeyRange) -> String {
     }
 }
 
-/// A file that is opened again once somebody has moved it away.
+/// A file that is reopened after it has been rotated.
 struct LogFile {
     path: PathBuf,
     file: File,
 }
 
 impl LogFile {
-    /// It says who reads what: that is not for everybody.
+    /// Creates the file readable by its owner only, because it reveals who reads which keys.
     fn open(path: PathBuf) -> io::Result<Self> {
         let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
         Ok(Self { path, file })
     }
 
     fn is_moved(&self) -> bool {
-        let which = |about: std::fs::Metadata| (about.dev(), about.ino());
+        let which = |metadata: std::fs::Metadata| (metadata.dev(), metadata.ino());
         let (there, own) = (std::fs::metadata(&self.path), self.file.metadata());
         there.map(which).ok() != own.map(which).ok()
     }
@@ -282,7 +282,7 @@ impl Write for LogFile {
 fn write(mut to: impl Write, lines: &Receiver<String>, lost: &Lost) {
     let mut begin = "";
     while let Ok(line) = lines.recv() {
-        // Behind the part of a line that found no space, the next one begins anew.
+        // After a partial write, start the next record on a new line.
         let line = format!("{begin}{line}\n");
         begin = match to.write_all(line.as_bytes()) {
             Ok(()) => "",
@@ -301,7 +301,7 @@ mod tests {
     use kv::watch::WatchFilter;
     use node::event::Filter;
 
-    /// A disk with room for one and a half lines, and then for all.
+    /// A disk that fills up after one and a half lines, and then has space again.
     #[derive(Default)]
     struct Disk {
         writes: usize,
@@ -331,11 +331,11 @@ mod tests {
             lines.send(line.to_owned()).unwrap();
         }
         drop(lines);
-        let lost = Lost { untold: AtomicU64::new(0), all: Counter::default() };
+        let lost = Lost { unreported: AtomicU64::new(0), all: Counter::default() };
         let mut disk = Disk::default();
         write(&mut disk, &written, &lost);
         assert_eq!(disk.has, b"one\nla\nmore\n");
-        assert_eq!((lost.untold.into_inner(), lost.all.get()), (1, 1));
+        assert_eq!((lost.unreported.into_inner(), lost.all.get()), (1, 1));
     }
 
     #[test]

@@ -1,9 +1,8 @@
-//! Reads the file of a backup, and makes a new member's data directory from it. No server has to
-//! run for that.
+//! Reads a backup file and restores a new member's data directory from it. Needs no running server.
 
 use crate::clock;
 use crate::config::ServerConfig;
-use crate::directory::{beside, remove_unfinished};
+use crate::directory::{staging_path, remove_unfinished};
 use crate::disk::RealDisk;
 use crate::error::ServerError;
 use base::{ClusterId, KeyspaceId};
@@ -16,18 +15,18 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-/// What the backup of the directory is of.
+/// The keyspace id under which the metadata group is backed up.
 pub const DIRECTORY: KeyspaceId = KeyspaceId(0);
 
 /// The keyspace that every cluster has.
 pub const DEFAULT: &str = "default";
 
-/// What a file holds.
+/// A summary of a backup file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Backup {
     /// The state of `default`, and of each shard of the other keyspaces, in the order of the file.
-    pub parts: Vec<Part>,
-    /// No majority has confirmed of some of it that there was nothing newer.
+    pub parts: Vec<BackupPart>,
+    /// For some of the data, no majority confirmed that it was the latest.
     pub partial: bool,
     /// Bytes of the file.
     pub size: u64,
@@ -35,21 +34,21 @@ pub struct Backup {
 
 /// The state of one shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Part {
-    /// The keyspace that it is of.
+pub struct BackupPart {
+    /// The keyspace it belongs to.
     pub keyspace: String,
-    /// Which of its shards it is, from 0 on.
+    /// The shard's number in the keyspace, from 0.
     pub number: usize,
-    /// Whose state it is, and of when.
+    /// The origin and position of the state.
     pub head: Head,
-    /// What its chunks come to.
+    /// Totals over its chunks.
     pub totals: Totals,
 }
 
 /// A data directory that was made from a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Restored {
-    /// What it was made from.
+    /// The source backup.
     pub backup: Backup,
     /// The new cluster.
     pub cluster: ClusterId,
@@ -57,24 +56,24 @@ pub struct Restored {
     pub lost_users: bool,
 }
 
-/// Why a file is of no use, or a directory was not made. Nothing is left behind.
+/// Why reading or restoring a backup failed. Nothing is left on disk.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupFault {
     /// The file cannot be read.
     #[error("{}: {why}", path.display())]
     File {
-        /// Which one.
+        /// The path.
         path: PathBuf,
-        /// The system's reason.
+        /// The OS error.
         why: io::Error,
     },
-    /// The file is no backup that can be used.
+    /// The file is not a usable backup.
     #[error("{}: {why}", path.display())]
     Unfit {
-        /// Which one.
+        /// The path.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         why: BackupError,
     },
     /// There is a data directory already.
@@ -83,28 +82,28 @@ pub enum BackupFault {
         .0.display()
     )]
     Exists(PathBuf),
-    /// The system does not let a directory be made.
+    /// The directory cannot be created.
     #[error("the data directory {}: {why}", path.display())]
     Directory {
-        /// Which one.
+        /// The path.
         path: PathBuf,
-        /// The system's reason.
+        /// The OS error.
         why: io::Error,
     },
     /// The new directory cannot be used.
     #[error("{0}")]
     Server(ServerError),
-    /// The file makes no member of the cluster that was asked for.
+    /// The requested cluster member cannot be bootstrapped from the file.
     #[error("cannot restore: {0}")]
     Found(FoundError),
 }
 
-/// Reads the whole file and says what it holds, if nothing is wrong with it.
+/// Verifies the whole file and returns its summary.
 pub fn look(path: &Path) -> Result<Backup, BackupFault> {
     read(path, |_| Ok(()))
 }
 
-/// What a file begins with that is being received, if it is a backup of ours.
+/// Parses the header from the first bytes of a download. `None` if it is not a Trimaran backup.
 #[must_use]
 pub fn head(begin: &Bytes) -> Option<Head> {
     let mut reading = Reading::new();
@@ -114,10 +113,10 @@ pub fn head(begin: &Bytes) -> Option<Head> {
     }
 }
 
-/// The shards of all keyspaces beside `default`, and whether there are users, as a file says that begins with the
-/// backup of the directory.
+/// Reads the shards of all keyspaces other than `default`, and whether there are users, from a file that starts with
+/// the backup of the metadata group.
 pub fn shards(path: &Path) -> Result<(Vec<ShardOf>, bool), BackupFault> {
-    let mut file = Opened::open(path)?;
+    let mut file = BackupFile::open(path)?;
     file.head()?;
     match file.next()? {
         Found::Chunk(chunk) => node::backup::shards(&chunk).map_err(|why| file.unfit(why)),
@@ -125,44 +124,43 @@ pub fn shards(path: &Path) -> Result<(Vec<ShardOf>, bool), BackupFault> {
     }
 }
 
-/// Makes the data directory of a member of a new cluster, which begins with what the backup has,
-/// or with one `keyspace` of it, with its `users` if they are wanted. It gets its name when all is on disk.
+/// Creates the data directory of a member of a new cluster from a backup, optionally restricted to one `keyspace`,
+/// with or without its `users`. The directory is renamed into place once everything is durable.
 pub fn restore(
     path: &Path,
     (keyspace, users): (Option<&str>, bool),
     config: &ServerConfig,
 ) -> Result<Restored, BackupFault> {
     let target = &config.data_dir;
-    let beside = beside(target);
-    if let Some(there) = in_the_way(target, &beside) {
+    let staging_path = staging_path(target);
+    if let Some(there) = conflicting_path(target, &staging_path) {
         return Err(BackupFault::Exists(there));
     }
     let keyspace = keyspace.map(str::to_owned);
     let options = FoundOptions { keyspace, users, ..found_options(config) };
-    let restored = fill(path, &beside, &options).and_then(|restored| {
-        give_name(&beside, target)
+    let restored = fill(path, &staging_path, &options).and_then(|restored| {
+        rename_into_place(&staging_path, target)
             .map(|()| restored)
             .map_err(|why| BackupFault::Directory { path: target.clone(), why })
     });
     if restored.is_err() {
-        // It was made here; what is wrong was said.
-        let _ = fs::remove_dir_all(&beside);
+        // Best-effort cleanup; the original error is returned.
+        let _ = fs::remove_dir_all(&staging_path);
     }
     restored
 }
 
-/// What stands where a new data directory is to be, or where it is made. What an interrupted
-/// process left there does not count, and goes.
-pub(crate) fn in_the_way(target: &Path, beside: &Path) -> Option<PathBuf> {
+/// Returns the target or staging path if it is occupied. Leftovers of an interrupted process are removed instead.
+pub(crate) fn conflicting_path(target: &Path, staging_path: &Path) -> Option<PathBuf> {
     let there = |path: &Path| fs::symlink_metadata(path).is_ok();
     if there(target) {
         return Some(target.into());
     }
-    (there(beside) && !remove_unfinished(beside)).then(|| beside.into())
+    (there(staging_path) && !remove_unfinished(staging_path)).then(|| staging_path.into())
 }
 
-pub(crate) fn give_name(beside: &Path, target: &Path) -> io::Result<()> {
-    fs::rename(beside, target)?;
+pub(crate) fn rename_into_place(staging_path: &Path, target: &Path) -> io::Result<()> {
+    fs::rename(staging_path, target)?;
     let parent = target.canonicalize()?.parent().map(File::open).transpose()?;
     parent.map_or(Ok(()), |parent| parent.sync_all())
 }
@@ -172,7 +170,7 @@ fn fill(path: &Path, directory: &Path, options: &FoundOptions) -> Result<Restore
     let mut making: Option<(RealDisk, Founding)> = None;
     let backup = read(path, |next| {
         if making.is_none() {
-            // The head was read: what is no backup makes no directory.
+            // Create the directory only after a valid header has been read.
             let mut disk = RealDisk::open(directory).map_err(BackupFault::Server)?;
             let founding = Founding::begin(&mut disk, options).map_err(found)?;
             making = Some((disk, founding));
@@ -209,12 +207,12 @@ fn found_options(config: &ServerConfig) -> FoundOptions {
     }
 }
 
-/// Reads all of a file, and shows `each` thing that is found in it.
+/// Reads the whole file and passes every header, chunk and trailer to `each`.
 fn read(
     path: &Path,
     mut each: impl FnMut(&Found) -> Result<(), BackupFault>,
 ) -> Result<Backup, BackupFault> {
-    let mut file = Opened::open(path)?;
+    let mut file = BackupFile::open(path)?;
     let (mut parts, mut partial, mut shards) = (Vec::new(), false, Vec::new());
     while let Some(head) = file.head()? {
         each(&Found::Head(head))?;
@@ -236,40 +234,40 @@ fn read(
                 Some(shard) => (shard.keyspace.clone(), shard.number),
                 None => (DEFAULT.to_owned(), 0),
             };
-            parts.push(Part { keyspace, number, head, totals });
+            parts.push(BackupPart { keyspace, number, head, totals });
         }
     }
     Ok(Backup { parts, partial, size: file.size })
 }
 
-/// A file that is read as a backup, or as a row of them that begins with that of the directory.
-struct Opened {
+/// Reads a single backup, or a sequence of backups that starts with that of the metadata group.
+struct BackupFile {
     path: PathBuf,
     file: BufReader<File>,
     reading: Reading,
     size: u64,
-    /// Whether it is a row.
-    row: bool,
+    /// Whether the file is a sequence of backups.
+    multi_part: bool,
     /// How many backups were begun.
     count: u64,
 }
 
-impl Opened {
+impl BackupFile {
     fn open(path: &Path) -> Result<Self, BackupFault> {
         let fault = |why| BackupFault::File { path: path.into(), why };
         let file = BufReader::with_capacity(1 << 20, File::open(path).map_err(fault)?);
         let reading = Reading::new();
-        Ok(Self { path: path.into(), file, reading, size: 0, row: false, count: 0 })
+        Ok(Self { path: path.into(), file, reading, size: 0, multi_part: false, count: 0 })
     }
 
-    /// What the next backup begins with; nothing at the end, behind which no byte stands.
+    /// Reads the next backup's header. `None` at the end; trailing bytes are an error.
     fn head(&mut self) -> Result<Option<Head>, BackupFault> {
-        if self.count > 0 && !self.row {
+        if self.count > 0 && !self.multi_part {
             return self.end();
         }
         self.reading = Reading::new();
         let bytes = self.take(self.reading.wants())?;
-        if self.row
+        if self.multi_part
             && let Some(count) = read_end(&bytes).map_err(|why| self.unfit(why))?
         {
             let whole = count == self.count;
@@ -278,7 +276,7 @@ impl Opened {
         }
         match self.reading.take(&bytes).map_err(|why| self.unfit(why))? {
             Some(Found::Head(head)) => {
-                self.row |= head.keyspace == DIRECTORY;
+                self.multi_part |= head.keyspace == DIRECTORY;
                 self.count += 1;
                 Ok(Some(head))
             }
@@ -291,7 +289,7 @@ impl Opened {
         if more.is_empty() { Ok(None) } else { Err(self.unfit(BackupError::Long)) }
     }
 
-    /// What is found next of the backup.
+    /// Reads the next element of the current backup.
     fn next(&mut self) -> Result<Found, BackupFault> {
         loop {
             let bytes = self.take(self.reading.wants())?;

@@ -5,8 +5,7 @@ use rustix::time::{ClockId, clock_gettime};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Goes on while the machine sleeps: a lane that slept with its machine must
-/// know how long, or it would believe that it still leads.
+/// Keeps running while the machine is suspended. Otherwise a resumed leader would assume that it still leads.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
@@ -20,14 +19,13 @@ pub(crate) fn now() -> Time {
     Time(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
 }
 
-/// Milliseconds since 1970, for people only: it may jump.
+/// Milliseconds since 1970. Not monotonic.
 pub(crate) fn wall_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A number that nobody can foresee: what std seeds its maps with, which is
-/// what the system's generator gave.
+/// An unpredictable number, derived from the OS-provided seed of std's hash maps.
 pub(crate) fn random() -> u64 {
     RandomState::new().build_hasher().finish()
 }

@@ -1,4 +1,4 @@
-//! The configuration of a node. Resolved values only; flags are the caller's matter.
+//! The resolved configuration of a node. Parsing flags is left to the caller.
 
 use crate::error::ServerError;
 use crate::logins::PASSWORD_BYTES_MAX;
@@ -11,100 +11,96 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Everything a node must be told.
+/// The configuration of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerConfig {
     /// Its name, unique in the cluster.
     pub name: String,
-    /// Where its data lives; made if it is not there.
+    /// The data directory; created if missing.
     pub data_dir: PathBuf,
     /// Where it listens for clients.
     pub listen_client: Vec<Listen>,
     /// Where it listens for other nodes.
     pub listen_peer: Vec<Listen>,
-    /// Where it listens for those who ask for health and metrics alone, and show no certificate.
+    /// Where it serves only health and metrics, without requiring client certificates.
     pub listen_metrics: Vec<Listen>,
-    /// The certificates that clients see, and must show, where TLS is spoken.
+    /// TLS settings for client connections.
     pub client_tls: Option<tls::Options>,
-    /// The certificates of nodes among each other.
+    /// TLS settings for peer connections.
     pub peer_tls: Option<tls::Options>,
-    /// Which of them nodes may show.
+    /// The names allowed in peer certificates.
     pub peer_names: PeerNames,
-    /// Where clients are told to find it.
+    /// The URLs advertised to clients.
     pub advertise_client_urls: Vec<String>,
-    /// Where other nodes are told to find it.
+    /// The URLs advertised to other nodes.
     pub initial_advertise_peer_urls: Vec<String>,
-    /// The members of a new cluster: names and where other nodes reach them. Not looked at if this
-    /// node has data.
+    /// Names and peer URLs of the members of a new cluster. Ignored if this node has data.
     pub initial_cluster: Vec<(String, Vec<String>)>,
-    /// What the cluster said that this node is to join, if it has no data yet.
+    /// The existing cluster that this node joins, if it has no data yet.
     pub joining: Option<Joining>,
-    /// Sets apart clusters that have the same members. Not looked at if this node has data.
+    /// Distinguishes clusters that have the same members. Ignored if this node has data.
     pub token: String,
-    /// The protocol of the groups. `None`: the one that the data has, and Raft if
-    /// there is none yet.
+    /// The consensus protocol. `None`: the stored one, or Raft for a new node.
     pub protocol: Option<ProtocolKind>,
-    /// How much is enough to elect and to commit. `None`: what the data has, and
-    /// majorities if there is none yet.
+    /// The election and commit quorums. `None`: the stored ones, or majorities for a new node.
     pub quorums: Option<QuorumSpec>,
-    /// How often a leader says that it is there.
+    /// The leader's heartbeat interval.
     pub heartbeat: Duration,
-    /// How long a follower hears nothing before it stands for leader, at the least.
+    /// The minimum election timeout.
     pub election: Duration,
-    /// How long a client waits for a decision, at the most, beside two election timeouts: in that time somebody
-    /// else may have to be elected.
+    /// The request timeout. Two election timeouts are added to it to allow for a leader change.
     pub request_timeout: Duration,
     /// Bytes of data and history that the keyspace may hold; `None` is no limit.
     pub quota: Option<u64>,
-    /// How long history is kept; `None`: until somebody compacts it.
+    /// How long history is kept; `None`: until it is compacted explicitly.
     pub keep_history: Option<Duration>,
-    /// How often watches that want it hear how far they are, a little more at random.
+    /// The interval between watch progress notifications, before jitter is added.
     pub progress_notices: Duration,
-    /// After so much silence the shards of a node are held elsewhere; `None`: never.
+    /// How long a node may be silent before its shards are reassigned; `None`: for ever.
     pub replace_after: Option<Duration>,
     /// The size of one file of the log.
     pub segment_bytes: u64,
-    /// Bytes of the log behind a checkpoint that make another one due, if that is
-    /// more than half of what that checkpoint takes.
+    /// Log bytes since the last checkpoint that trigger the next one, provided that they exceed half the size of the
+    /// last one.
     pub checkpoint_bytes: u64,
-    /// How often clients and this node ask each other whether they are there.
+    /// HTTP/2 keepalive settings for client connections.
     pub keepalive: Keepalive,
-    /// What a client gets that has logged in, to show with each call.
+    /// The kind of token issued at login.
     pub token_kind: TokenKind,
-    /// How much work it is to check a password: each step doubles it.
+    /// The bcrypt cost: each step doubles the work of checking a password.
     pub password_cost: u32,
-    /// What is written down of what callers do.
+    /// The audit log policy.
     pub audit: Option<AuditConfig>,
     /// A file with the password of the user `root` that a cluster without users gets.
     pub root_password: Option<PathBuf>,
 }
 
-/// What a client gets that has logged in.
+/// The kind of token issued at login.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TokenKind {
-    /// A token that the cluster makes and reads. At each node it holds for so long after it was used there last.
+    /// A token that only the cluster issues and verifies. It expires on each node this long after its last use there.
     Simple(Duration),
-    /// A JSON Web Token (RFC 7519), which others can make and read as well.
+    /// A JSON Web Token (RFC 7519), which other services can also issue and verify.
     Jwt {
         /// Its algorithm, as in `RS256`.
         method: String,
-        /// A file with the key that signs; without it this node reads tokens and makes none.
+        /// The signing key file. Without it this node only verifies tokens.
         private_key: Option<PathBuf>,
-        /// A file with the key that verifies, where it is another one.
+        /// The verification key file, if it differs from the signing key.
         public_key: Option<PathBuf>,
-        /// How long it holds.
+        /// The token's lifetime.
         ttl: Duration,
     },
 }
 
 impl Default for TokenKind {
-    /// etcd's.
+    /// etcd's default.
     fn default() -> Self {
         Self::Simple(Duration::from_secs(300))
     }
 }
 
-/// What is written down of what callers do: logins, administration and what is refused in any case.
+/// The audit log policy. Logins, administration and denied requests are always logged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AuditConfig {
     /// Where: a file to which lines are appended. `None` is standard error.
@@ -113,18 +109,18 @@ pub struct AuditConfig {
     pub reads: bool,
     /// Also all writes.
     pub writes: bool,
-    /// Of reads and writes only those of keys that begin so.
+    /// Log only reads and writes of keys with this prefix.
     pub prefix: Vec<u8>,
-    /// Of reads and writes only those of these users; empty is all.
+    /// Log only reads and writes by these users; empty means all.
     pub users: Vec<String>,
 }
 
 /// Where a node listens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Listen {
-    /// At this address.
+    /// The socket address.
     pub address: SocketAddr,
-    /// With TLS, and not without.
+    /// Whether TLS is required.
     pub secure: bool,
 }
 
@@ -135,29 +131,28 @@ impl From<SocketAddr> for Listen {
     }
 }
 
-/// Names in the certificates of nodes. If there are none here, a certificate must be for the host at which the
-/// cluster reaches the node.
+/// Names allowed in peer certificates. If empty, a certificate must cover a host in the node's peer URLs.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct PeerNames {
-    /// Common names, one of which it must have.
+    /// Allowed common names.
     pub common_names: Vec<String>,
-    /// Hosts, for one of which it must be.
+    /// Allowed hosts.
     pub hosts: Vec<String>,
 }
 
-/// How often clients and a node ask each other, with pings of HTTP/2, whether they are there.
+/// HTTP/2 keepalive settings for client connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Keepalive {
-    /// A client that asks more often, or without a call under way, is sent away.
+    /// A client that pings more often, or without an active call, is disconnected.
     pub min_time: Duration,
-    /// How often the node asks; zero: never.
+    /// How often the node pings; zero: never.
     pub interval: Duration,
     /// How long a client may take to answer.
     pub timeout: Duration,
 }
 
 impl Default for Keepalive {
-    /// etcd's.
+    /// etcd's defaults.
     fn default() -> Self {
         Self {
             min_time: Duration::from_secs(5),
@@ -167,32 +162,30 @@ impl Default for Keepalive {
     }
 }
 
-/// Whether a data directory has a node already: then it goes on as that, whatever it is
-/// told of the beginning.
+/// Whether a data directory is already initialized. If so, the bootstrap settings are ignored.
 #[must_use]
 pub fn has_node(data_dir: &Path) -> bool {
     data_dir.join(node::boot::IDENTITY_FILE).exists()
 }
 
-/// What the node in a data directory was called when it began. Nothing if there is none, or if its
-/// name cannot be read: the start says why.
+/// The node name stored in a data directory. `None` if it is missing or unreadable; startup reports the cause.
 #[must_use]
 pub fn name_in(data_dir: &Path) -> Option<String> {
     let identity = std::fs::read(data_dir.join(node::boot::IDENTITY_FILE)).ok()?;
     node::boot::name_in(&identity.into())
 }
 
-/// Which process has this data directory, if one does: `process 4711`.
+/// The process that has locked this data directory, if any: `process 4711`.
 #[must_use]
 pub fn holder(data_dir: &Path) -> Option<String> {
     crate::directory::holder(data_dir)
 }
 
-/// A node that was away for so long will not be back soon, as a rule.
+/// A node that has been down this long is unlikely to return soon.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
 impl ServerConfig {
-    /// The password of the user `root`, if a file is named that has it: its first line.
+    /// The password of the user `root`: the first line of the configured file, if any.
     pub fn root_password(&self) -> Result<Option<String>, ServerError> {
         let Some(path) = &self.root_password else { return Ok(None) };
         let wrong = |why| ServerError::RootPassword { path: path.clone(), why };
@@ -207,7 +200,7 @@ impl ServerConfig {
         }
     }
 
-    /// A node with these names, etcd's times, and nothing to listen on yet.
+    /// A configuration with etcd's default timeouts and no listen addresses.
     #[must_use]
     pub fn new(name: &str, data_dir: impl Into<PathBuf>) -> Self {
         Self {

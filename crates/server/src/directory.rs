@@ -1,4 +1,4 @@
-//! The data directory: made, locked, and on stable storage before it is read.
+//! Creates, locks and syncs the data directory, and changes its files atomically.
 
 use crate::error::ServerError;
 use node::boot::IDENTITY_FILE;
@@ -9,39 +9,37 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Names that begin so are this room's own: the lock, and files half made.
+/// Prefix of this module's internal files: the lock and temporary files.
 const HIDDEN: &str = ".";
 const LOCK: &str = ".lock";
 
-/// Who has this data directory, for people: `process 4711`, as far as that can be seen.
-/// Looks, and keeps nobody out.
+/// Describes the process that has locked this data directory, as in `process 4711`. Does not keep the lock.
 pub(crate) fn holder(path: &Path) -> Option<String> {
     let lock = File::open(path.join(LOCK)).ok()?;
     let taken = flock(&lock, FlockOperation::NonBlockingLockShared);
     if taken != Err(rustix::io::Errno::WOULDBLOCK) {
         return None;
     }
-    let place = format!(":{}", lock.metadata().ok()?.ino());
+    let inode_suffix = format!(":{}", lock.metadata().ok()?.ino());
     let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
     // 1: FLOCK  ADVISORY  WRITE 4711 fe:00:5554183 0 EOF
     let process = locks.lines().find_map(|line| {
         let mut words = line.split_whitespace().skip(4);
         let (process, file) = (words.next()?, words.next()?);
-        file.ends_with(&place).then(|| format!("process {process}"))
+        file.ends_with(&inode_suffix).then(|| format!("process {process}"))
     });
     Some(process.unwrap_or_else(|| "another process".into()))
 }
 
-/// Where a data directory is made before it gets its name.
-pub(crate) fn beside(target: &Path) -> PathBuf {
+/// The path at which a data directory is built before it is renamed into place.
+pub(crate) fn staging_path(target: &Path) -> PathBuf {
     let mut name = target.file_name().map_or_else(OsString::new, OsString::from);
     name.push(".part");
     target.with_file_name(name)
 }
 
-/// Removes what is left of a new data directory that an interrupted process was making; says
-/// whether it did. Not while another process makes it, and not if it has an identity, which is
-/// written last: then it may be somebody's data.
+/// Removes a data directory left unfinished by an interrupted process, and returns whether it did. Keeps it if it is
+/// locked, or if it has an identity file: that is written last, so the directory may hold real data.
 pub(crate) fn remove_unfinished(path: &Path) -> bool {
     let begun = path.join(LOCK).is_file() || fs::read_dir(path).is_ok_and(|it| it.count() == 0);
     if !begun || path.join(IDENTITY_FILE).exists() {
@@ -59,14 +57,13 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Makes the directory if it is not there, takes its lock, and syncs what is
-    /// in it: the page cache may hold what the last process wrote and never
-    /// synced, and whoever reads that believes it durable.
+    /// Creates the directory if missing, locks it and syncs its files. The page cache may hold unsynced writes of the
+    /// previous process, which recovery would take for durable.
     pub(crate) fn open(path: &Path) -> Result<Self, ServerError> {
         let fault = |why| ServerError::Directory { path: path.into(), why };
-        // A new directory would be empty, and its server would hide that the restore did not end.
-        if !path.exists() && beside(path).join(LOCK).exists() {
-            let part = beside(path);
+        // Starting with an empty directory would hide that the restore did not finish.
+        if !path.exists() && staging_path(path).join(LOCK).exists() {
+            let part = staging_path(path);
             return Err(fault(io::Error::other(format!(
                 "it was never finished: a restore into it was interrupted. Restore again, or delete {} to begin \
                  with nothing",
@@ -81,12 +78,12 @@ impl Directory {
         }
         let handle = File::open(path).map_err(fault)?;
         let directory = Self { path: path.into(), handle, _lock: lock };
-        directory.settle().map_err(fault)?;
+        directory.clean_and_sync().map_err(fault)?;
         Ok(directory)
     }
 
-    /// Removes files half made, and syncs every other one.
-    fn settle(&self) -> io::Result<()> {
+    /// Removes temporary files and syncs all others.
+    fn clean_and_sync(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
             let name = entry.file_name();
@@ -103,8 +100,8 @@ impl Directory {
         parent.map_or(Ok(()), |parent| parent.sync_all())
     }
 
-    /// The names and sizes of its files whose names begin so, in the order of their names. The
-    /// others cost next to nothing: hundreds of shards have thousands of files.
+    /// The sorted names and sizes of the files with this prefix. Other files are skipped without a `stat`: hundreds
+    /// of shards have thousands of files.
     pub(crate) fn list(&self, begins: &str) -> io::Result<Vec<(String, u64)>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.path)? {
@@ -114,9 +111,9 @@ impl Directory {
             if name.starts_with(HIDDEN) || !name.starts_with(begins) {
                 continue;
             }
-            let about = entry.metadata()?;
-            if about.is_file() {
-                files.push((name, about.len()));
+            let metadata = entry.metadata()?;
+            if metadata.is_file() {
+                files.push((name, metadata.len()));
             }
         }
         files.sort();
@@ -125,23 +122,23 @@ impl Directory {
 
     /// Opens a file for reading and writing.
     pub(crate) fn open_file(&self, name: &str) -> io::Result<File> {
-        File::options().read(true).write(true).open(self.path.join(plain(name)?))
+        File::options().read(true).write(true).open(self.path.join(validate_name(name)?))
     }
 
-    /// A whole new file under this name at once: `fill` writes it under another
-    /// name, and only what is synced gets the name. What cannot be finished goes.
-    pub(crate) fn place(
+    /// Creates or replaces a file atomically: `fill` writes a temporary file, which is synced and renamed, or removed
+    /// on failure.
+    pub(crate) fn create_atomically(
         &self,
         name: &str,
         fill: impl FnOnce(&File) -> io::Result<()>,
     ) -> io::Result<()> {
-        let target = self.path.join(plain(name)?);
-        let beside = self.path.join(format!("{HIDDEN}{name}.new"));
-        match make(&beside, fill).and_then(|()| fs::rename(&beside, &target)) {
+        let target = self.path.join(validate_name(name)?);
+        let staging_path = self.path.join(format!("{HIDDEN}{name}.new"));
+        match make(&staging_path, fill).and_then(|()| fs::rename(&staging_path, &target)) {
             Ok(()) => self.sync_names(),
             Err(why) => {
-                // It may not even be there; what matters is why.
-                let _ = fs::remove_file(&beside);
+                // The file may not exist; the original error is what matters.
+                let _ = fs::remove_file(&staging_path);
                 Err(why)
             }
         }
@@ -150,7 +147,7 @@ impl Directory {
     /// Removes those of these files that are there, with one sync for all.
     pub(crate) fn remove(&self, names: &[String]) -> io::Result<()> {
         for name in names {
-            match fs::remove_file(self.path.join(plain(name)?)) {
+            match fs::remove_file(self.path.join(validate_name(name)?)) {
                 Err(why) if why.kind() == io::ErrorKind::NotFound => {}
                 other => other?,
             }
@@ -158,14 +155,14 @@ impl Directory {
         self.sync()
     }
 
-    /// Gives a file another name, whatever had that name before.
+    /// Renames a file, replacing any existing target.
     pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.path.join(plain(from)?), self.path.join(plain(to)?))?;
+        fs::rename(self.path.join(validate_name(from)?), self.path.join(validate_name(to)?))?;
         self.sync_names()
     }
 
-    /// Makes new names durable. When that fails nobody knows which ones are, so the
-    /// error is not told as the system's own: whatever it says, this is not undone.
+    /// Makes new names durable. After a failure it is unknown which ones are, so the OS error is wrapped: it must
+    /// never be treated as recoverable.
     fn sync_names(&self) -> io::Result<()> {
         self.sync().map_err(|why| io::Error::other(format!("sync of the directory: {why}")))
     }
@@ -186,8 +183,8 @@ fn new_file(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)
 }
 
-/// Only plain names: nothing outside the directory, nothing of this room's own.
-fn plain(name: &str) -> io::Result<&str> {
+/// Rejects paths outside the directory and this module's internal names.
+fn validate_name(name: &str) -> io::Result<&str> {
     let bad = name.is_empty() || name.starts_with(HIDDEN) || name.contains(['/', '\0']);
     if bad { Err(io::ErrorKind::InvalidFilename.into()) } else { Ok(name) }
 }

@@ -12,20 +12,19 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Parts given to the system at once; Linux takes no more.
+/// Linux's limit on the slices in one vectored write.
 const PARTS_MAX: usize = 1024;
 
-/// A data directory on a real disk. One process at a time has it.
+/// A data directory on a real disk, locked by this process.
 #[derive(Debug)]
 pub struct RealDisk {
     directory: Arc<Directory>,
-    /// The file that was written last stays open, because the log writes the same one for long. No
-    /// other does: a removed file keeps its space on the disk until nobody has it open.
+    /// The last file written stays open, because the log appends to one file for a long time. No other does: a
+    /// removed file occupies space until it is closed.
     written: Option<(String, File)>,
-    /// The first failure of a write. After it nothing is tried: the kernel may have
-    /// thrown away what it could not write, and a second sync would call that a
-    /// success. A new file for which there was no room is none, it is gone; and what
-    /// cannot be read has changed nothing.
+    /// The first write failure, which fails all later operations: the kernel may have discarded the dirty pages, and
+    /// a second sync would report success. Read errors and a lack of space for a new file do not count, because they
+    /// change nothing.
     failed: Option<DiskError>,
 }
 
@@ -36,8 +35,8 @@ impl RealDisk {
         Ok(Self { directory, written: None, failed: None })
     }
 
-    /// The same data directory, for a thread of its own.
-    pub(crate) fn beside(&self) -> Self {
+    /// Another handle to the same data directory, for another thread.
+    pub(crate) fn new_handle(&self) -> Self {
         Self { directory: Arc::clone(&self.directory), written: None, failed: None }
     }
 
@@ -51,9 +50,9 @@ impl RealDisk {
                 }
                 Err(why) => Err(why),
             },
-            DiskOp::Create { file, size } => self.place(file, |new| write_zeros(new, *size)),
+            DiskOp::Create { file, size } => self.create_atomically(file, |new| write_zeros(new, *size)),
             DiskOp::Write { file, offset, parts } => self.write(file, *offset, parts),
-            DiskOp::Replace { file, content } => self.place(file, |mut new| new.write_all(content)),
+            DiskOp::Replace { file, content } => self.create_atomically(file, |mut new| new.write_all(content)),
             DiskOp::Remove { files } => {
                 files.iter().for_each(|file| self.close(file));
                 self.directory.remove(files).map(|()| DiskDone::Synced)
@@ -66,7 +65,7 @@ impl RealDisk {
         }
     }
 
-    /// The name belongs to another file from now on, or to none.
+    /// Closes the cached file if it has this name, which is about to be replaced or removed.
     fn close(&mut self, name: &str) {
         self.written.take_if(|(written, _)| written == name);
     }
@@ -85,13 +84,13 @@ impl RealDisk {
         Ok(DiskDone::Synced)
     }
 
-    fn place(
+    fn create_atomically(
         &mut self,
         name: &str,
         fill: impl FnOnce(&File) -> io::Result<()>,
     ) -> io::Result<DiskDone> {
         self.close(name);
-        self.directory.place(name, fill)?;
+        self.directory.create_atomically(name, fill)?;
         Ok(DiskDone::Synced)
     }
 }
@@ -112,8 +111,8 @@ impl Disk for RealDisk {
     }
 }
 
-/// Whether an operation that failed before its last sync has changed nothing. An
-/// error of that sync itself never says that there is no room.
+/// Whether the operation has no effect if it fails before its final sync. An error from that sync is never reported
+/// as a full disk.
 const fn makes_names(op: &DiskOp) -> bool {
     matches!(op, DiskOp::Create { .. } | DiskOp::Replace { .. } | DiskOp::Rename { .. })
 }
@@ -137,7 +136,7 @@ fn read(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// All parts, one behind the other, however little the system takes at once.
+/// Writes all parts in order, continuing after short writes.
 fn write_all_at(file: &File, mut at: u64, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
     IoSlice::advance_slices(&mut parts, 0);
     while !parts.is_empty() {

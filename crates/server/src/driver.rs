@@ -1,16 +1,16 @@
-//! One turn of a lane: everything that waits goes in, the turn ends, and what the lane wants done
-//! is done. It decides nothing.
+//! Runs one turn of a lane: feeds it all queued events, ends the turn and performs the resulting actions. Makes no
+//! decisions of its own.
 
-use crate::callers::Callers;
+use crate::authenticator::Authenticator;
 use crate::clock;
 use crate::error::ServerError;
-use crate::event_loop::{EventLoop, Hand, Next};
-use crate::item::{Item, News, WatchUpdate};
+use crate::event_loop::{EventLoop, Execution, LoopControl};
+use crate::item::{InboxItem, WatchPayload, WatchUpdate};
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
-use crate::page::Newest;
-use crate::peer::Peers;
-use crate::replies::{Addressee, Answered, Replies};
+use crate::event_batch::LastBatch;
+use crate::peer::PeerConnections;
+use crate::replies::{Responder, LaneResponse, Replies};
 use base::{GroupId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
 use node::event::{Action, Event, Note, Response, WatchChanges, WatchEvent};
@@ -23,13 +23,12 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, info, warn};
 
-/// With more than this under way, what comes next has company.
-const ALONE_ASKS_MAX: usize = 4;
-const ALONE_WRITE_BYTES_MAX: usize = 1 << 10;
-/// For so long after company was seen it is expected again: under load there are
-/// moments in which little is under way, and a turn for that little makes the next
-/// write, and all after it, smaller and dearer for each put.
-const COMPANY_STAYS: Duration = Duration::from_millis(10);
+/// With more than this in flight, the lane counts as under load.
+const IDLE_REQUESTS_MAX: usize = 4;
+const IDLE_WRITE_BYTES_MAX: usize = 1 << 10;
+/// How long the lane still counts as under load afterwards. Load has brief lulls, and an inline turn during one makes
+/// all following writes smaller and more expensive per put.
+const LOAD_HOLD_TIME: Duration = Duration::from_millis(10);
 
 /// A lane and everything that its actions need.
 #[derive(Debug)]
@@ -37,39 +36,37 @@ pub(crate) struct Driver {
     pub(crate) lane: Lane,
     pub(crate) log: SyncSender<DiskOp>,
     pub(crate) work: Sender<Job>,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) peers: Arc<PeerConnections>,
     pub(crate) node_view: Arc<NodeView>,
-    pub(crate) callers: Arc<Callers>,
+    pub(crate) authenticator: Arc<Authenticator>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) ready: watch::Sender<bool>,
     pub(crate) left: watch::Sender<bool>,
-    pub(crate) waiting: Waiting,
+    pub(crate) waiting: Waiters,
     /// Bytes of the write that is under way.
     pub(crate) writing: usize,
-    /// Until then what comes is not expected to come alone.
-    pub(crate) company: Time,
-    /// When it was turned last.
-    pub(crate) turned: Time,
-    /// What a turn wants done; kept for its memory.
+    pub(crate) under_load_until: Time,
+    pub(crate) last_turn: Time,
+    /// The actions of a turn; kept to reuse the allocation.
     pub(crate) out: Vec<Action>,
 }
 
-/// Who waits for the lane.
+/// The requests and watches that await output from the lane.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
-    asks: HashMap<RequestId, Addressee>,
-    /// Queues that were answered to in this turn and not rung yet.
-    bells: Vec<Arc<Replies>>,
+pub(crate) struct Waiters {
+    requests: HashMap<RequestId, Responder>,
+    /// Queues that received a response in this turn and have not been woken yet.
+    to_wake: Vec<Arc<Replies>>,
     watches: HashMap<WatchKey, mpsc::UnboundedSender<WatchUpdate>>,
-    /// What watches were told last in this turn.
-    page: Newest,
+    /// The last batch sent to a watch in this turn.
+    event_batch: LastBatch,
 }
 
 impl EventLoop for Driver {
-    fn turn(&mut self, batch: &mut VecDeque<Item>) -> Result<Next, ServerError> {
+    fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
         let now = clock::now();
         for item in batch.drain(..) {
-            let Some(event) = self.waiting.admit(item) else { return Ok(Next::Stop) };
+            let Some(event) = self.waiting.admit(item) else { return Ok(LoopControl::Stop) };
             if let Event::Disk(_) = event {
                 self.writing = 0;
             }
@@ -83,63 +80,63 @@ impl EventLoop for Driver {
         for (peer, took) in self.lane.take_round_trips() {
             self.metrics.counted.round_trip(peer, took);
         }
-        self.turned = now;
-        if self.waiting.asks.len() > ALONE_ASKS_MAX || self.writing > ALONE_WRITE_BYTES_MAX {
-            self.company = now + COMPANY_STAYS;
+        self.last_turn = now;
+        if self.waiting.requests.len() > IDLE_REQUESTS_MAX || self.writing > IDLE_WRITE_BYTES_MAX {
+            self.under_load_until = now + LOAD_HOLD_TIME;
         }
-        Ok(Next::Turn)
+        Ok(LoopControl::Turn)
     }
 
     fn deadline(&self) -> Option<Time> {
         self.lane.deadline()
     }
 
-    fn is_crowded(&self) -> bool {
-        self.company > self.turned
+    fn is_under_load(&self) -> bool {
+        self.under_load_until > self.last_turn
     }
 }
 
 impl Driver {
-    /// Everything of the turn, and then the end if the lane has halted.
+    /// Performs all actions of the turn, then returns an error if the lane has halted.
     fn perform(&mut self) -> Result<(), ServerError> {
         let mut halted = Ok(());
-        self.node_view.reached(self.lane.revision());
-        // Under load the lane has better to do than to write to sockets.
-        let hand = if self.is_crowded() { Hand::Busy } else { Hand::Free };
+        self.node_view.observe_revision(self.lane.revision());
+        // Under load, socket writes are left to other threads.
+        let execution = if self.is_under_load() { Execution::Deferred } else { Execution::Inline };
         let mut out = std::mem::take(&mut self.out);
         for action in out.drain(..) {
             match action {
-                // There is never a second one under way, so this never waits. It
-                // fails only when the log's thread broke down, which that tells.
+                // Only one operation is in flight, so this never blocks. It fails only if the log thread panicked,
+                // which that thread reports.
                 Action::Disk(op) => {
                     self.writing = written_by(&op);
                     drop(self.log.send(op));
                 }
                 Action::Job(work) => drop(self.work.send(work)),
-                Action::Send { to, class, frame } => self.peers.send(hand, to, class, frame),
-                Action::Identity(identity) => self.callers.set(identity),
+                Action::Send { to, class, frame } => self.peers.send(execution, to, class, frame),
+                Action::Identity(identity) => self.authenticator.set(identity),
                 Action::Peers(peers) => self.peers.replace(peers),
                 Action::Connect { peer, connections } => self.peers.connect(peer, connections),
                 Action::Reply { id, term, answer } => {
-                    self.node_view.heard(term);
+                    self.node_view.observe_term(term);
                     if let Response::Error(why) = answer {
                         self.metrics.counted.refused(why);
                     }
-                    self.waiting.answer(id, Answered { term, answer });
+                    self.waiting.answer(id, LaneResponse { term, answer });
                 }
                 Action::Watch { key, term, event } => {
-                    // Whoever was answered need not wait for many watches.
-                    self.waiting.ring();
-                    self.node_view.heard(term);
-                    self.waiting.tell(key, term, event);
+                    // Wake first, so that responses do not wait behind many watch events.
+                    self.waiting.wake();
+                    self.node_view.observe_term(term);
+                    self.waiting.notify_watch(key, term, event);
                 }
                 Action::Note(note) => self.note(&note),
                 Action::Halt(halt) => halted = Err(halt.into()),
             }
         }
         self.out = out;
-        self.waiting.ring();
-        self.waiting.page.end();
+        self.waiting.wake();
+        self.waiting.event_batch.end();
         halted
     }
 
@@ -209,51 +206,51 @@ impl Driver {
     }
 }
 
-impl Waiting {
-    /// The event in an item, after whoever waits for its answer is noted.
-    pub(crate) fn admit(&mut self, item: Item) -> Option<Event> {
+impl Waiters {
+    /// Converts an item to an event and registers the receiver of its response.
+    pub(crate) fn admit(&mut self, item: InboxItem) -> Option<Event> {
         Some(match item {
-            Item::Event(event) => event,
-            Item::Request { id, request, answer, .. } => {
-                self.asks.insert(id, answer);
+            InboxItem::Event(event) => event,
+            InboxItem::Request { id, request, answer, .. } => {
+                self.requests.insert(id, answer);
                 Event::Request { id, request }
             }
-            Item::Forget(id) => {
-                self.asks.remove(&id);
+            InboxItem::Forget(id) => {
+                self.requests.remove(&id);
                 Event::Forget { id }
             }
-            Item::Watch { key, open, events } => {
+            InboxItem::Watch { key, open, events } => {
                 self.watches.insert(key, events);
                 Event::Watch { key, open }
             }
-            Item::Unwatch(key) => {
+            InboxItem::Unwatch(key) => {
                 self.watches.remove(&key);
                 Event::Unwatch { key }
             }
-            Item::Stop => return None,
+            InboxItem::Stop => return None,
         })
     }
 
-    /// What is said to a connection is taken when it is rung, once a turn.
-    pub(crate) fn answer(&mut self, id: RequestId, answered: Answered) {
-        let addressee = self.asks.remove(&id);
-        self.bells.extend(addressee.and_then(|addressee| addressee.say(answered)));
+    /// Queues a response. The connection is woken later, once per turn.
+    pub(crate) fn answer(&mut self, id: RequestId, answered: LaneResponse) {
+        let responder = self.requests.remove(&id);
+        self.to_wake.extend(responder.and_then(|responder| responder.respond(answered)));
     }
 
-    pub(crate) fn ring(&mut self) {
-        self.bells.drain(..).for_each(|waker| waker.ring());
+    pub(crate) fn wake(&mut self) {
+        self.to_wake.drain(..).for_each(|waker| waker.wake());
     }
 
-    fn tell(&mut self, key: WatchKey, term: u64, event: WatchEvent) {
+    fn notify_watch(&mut self, key: WatchKey, term: u64, event: WatchEvent) {
         let last = matches!(event, WatchEvent::Compacted { .. } | WatchEvent::Error(_));
         if let Some(stream) = self.watches.get(&key) {
-            let news = match event {
+            let payload = match event {
                 WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
-                    News::Page(revision, self.page.of(batches))
+                    WatchPayload::Changes(revision, self.event_batch.of(batches))
                 }
-                event => News::Event(event),
+                event => WatchPayload::Event(event),
             };
-            let _ = stream.send(WatchUpdate { key, term, news });
+            let _ = stream.send(WatchUpdate { key, term, payload });
         }
         if last {
             self.watches.remove(&key);

@@ -1,4 +1,4 @@
-//! Why a server does not start, or does not go on.
+//! Errors that prevent a server from starting or force it to stop.
 
 use journal::disk::DiskError;
 use node::boot::BootError;
@@ -7,17 +7,16 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Why a server does not start, or does not go on. What was acknowledged is on
-/// the disks of a majority in every case.
+/// Why a server failed to start or had to stop. In every case, acknowledged writes are durable on a majority.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServerError {
     /// The data directory cannot be used. Nothing was changed.
     #[error("the data directory {}: {why}", path.display())]
     Directory {
-        /// Which one.
+        /// The path.
         path: PathBuf,
-        /// The system's reason.
+        /// The OS error.
         why: io::Error,
     },
     /// Another process serves from the data directory. Nothing was changed.
@@ -26,17 +25,17 @@ pub enum ServerError {
     /// An address cannot be listened on. Nothing was changed.
     #[error("cannot listen on {address}: {why}")]
     Listen {
-        /// Which one.
+        /// The address.
         address: SocketAddr,
-        /// The system's reason.
+        /// The OS error.
         why: io::Error,
     },
     /// Certificates or keys cannot be used. Nothing was changed.
     #[error("TLS for {whom}: {why}")]
     Tls {
-        /// For whom they are: clients or peers.
+        /// Which connections they are for: clients or peers.
         whom: &'static str,
-        /// What is wrong with them.
+        /// The cause.
         why: tls::Error,
     },
     /// Tokens cannot be made or read. Nothing was changed.
@@ -47,7 +46,7 @@ pub enum ServerError {
     RootPassword {
         /// Its file.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         why: io::Error,
     },
     /// The audit log cannot be written. Nothing was changed.
@@ -55,16 +54,16 @@ pub enum ServerError {
     Audit {
         /// Its file.
         path: PathBuf,
-        /// The system's reason.
+        /// The OS error.
         why: io::Error,
     },
-    /// The system gives no threads.
+    /// A thread cannot be spawned.
     #[error("cannot start: {0}")]
     Threads(io::Error),
-    /// What is in the data directory, or what the node was told, makes no node.
+    /// The node cannot boot from this data directory and configuration.
     #[error("cannot start: {0}")]
     Boot(BootError),
-    /// The disk failed while the node served. It is never asked again.
+    /// The disk failed while the node was serving. The operation is never retried.
     #[error("the disk failed, nothing more is acknowledged: {0}")]
     Disk(DiskError),
     /// The log holds a command of a newer version.
@@ -78,13 +77,13 @@ pub enum ServerError {
         /// Where.
         index: base::Index,
     },
-    /// The cluster goes on without this node.
+    /// This node was removed from the cluster.
     #[error(
         "this node was removed from its cluster: its data directory is of no use any more; to \
          come back, join with an empty one"
     )]
     Removed,
-    /// A thread ended by a broken invariant; what it said is in the log.
+    /// A thread panicked on a broken invariant; the message is in the log.
     #[error("the {0} thread broke down; this is a bug")]
     BrokeDown(&'static str),
 }

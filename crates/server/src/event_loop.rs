@@ -1,36 +1,36 @@
-//! The lane with all that it needs to be stepped, by whichever thread does it.
+//! The interface through which any thread can run a turn of the lane.
 
 use crate::error::ServerError;
-use crate::item::Item;
+use crate::item::InboxItem;
 use base::Time;
 use std::collections::VecDeque;
 use std::fmt::Debug;
 
-/// A lane and its driver, as whoever turns them sees them.
+/// A lane and its driver, as seen by the thread that runs them.
 pub(crate) trait EventLoop: Debug + Send {
-    /// One turn with everything in `batch`, and all that it wants done.
-    fn turn(&mut self, batch: &mut VecDeque<Item>) -> Result<Next, ServerError>;
+    /// Runs one turn with all items in `batch` and performs its actions.
+    fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError>;
 
-    /// Turn again no later than this, whatever comes.
+    /// The latest time at which the next turn must run.
     fn deadline(&self) -> Option<Time>;
 
-    /// Whether much is under way, so that what comes next will not come alone.
-    fn is_crowded(&self) -> bool;
+    /// Whether enough is in flight that further items can be expected to batch.
+    fn is_under_load(&self) -> bool;
 }
 
-/// Whether the wheel goes on.
+/// Whether the event loop continues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Next {
+pub(crate) enum LoopControl {
     Turn,
     Stop,
 }
 
-/// Whether who brings something turns the wheel too, if nobody else does. It
-/// saves waking the lane's thread, and costs whoever does it the time of a turn.
+/// Whether the thread that submits work may also run it if the event loop is idle. That saves waking the lane's
+/// thread, but costs the caller the time of a turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Hand {
-    /// Nothing more urgent waits for this thread.
-    Free,
-    /// It holds a lock, has a lower rank than the lane, or much to do.
-    Busy,
+pub(crate) enum Execution {
+    /// The calling thread has nothing more urgent to do.
+    Inline,
+    /// The calling thread holds a lock, has a lower priority than the lane, or is busy.
+    Deferred,
 }

@@ -1,17 +1,16 @@
-//! What happened on this node that people ask about afterwards: the newest of it, with a code for
-//! each kind, so that a script can look for it.
+//! Keeps this node's recent events for operators. Each kind has a code that scripts can match.
 
 use crate::clock;
 use node::event::{Note, Reason};
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-/// So many are kept; older ones are in the log.
+/// How many events are kept; older ones are in the log.
 const KEPT: usize = 1024;
 
-/// Something that happened. Nodes and groups stand in the text by their numbers.
+/// One event. The text refers to nodes and groups by id.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Happened {
+pub(crate) struct RecordedEvent {
     pub(crate) at_ms: u64,
     pub(crate) code: &'static str,
     pub(crate) text: String,
@@ -19,26 +18,26 @@ pub(crate) struct Happened {
 
 /// The newest events, in their order.
 #[derive(Debug, Default)]
-pub(crate) struct Events(Mutex<VecDeque<Happened>>);
+pub(crate) struct Events(Mutex<VecDeque<RecordedEvent>>);
 
 impl Events {
-    /// Keeps a note, if people ask about what it says.
+    /// Records a note if it is of interest to operators.
     pub(crate) fn note(&self, note: &Note) {
-        let Some((code, text)) = words(note) else { return };
+        let Some((code, text)) = describe(note) else { return };
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if kept.len() == KEPT {
             kept.pop_front();
         }
-        kept.push_back(Happened { at_ms: clock::wall_ms(), code, text });
+        kept.push_back(RecordedEvent { at_ms: clock::wall_ms(), code, text });
     }
 
     /// All that are kept.
-    pub(crate) fn all(&self) -> Vec<Happened> {
+    pub(crate) fn all(&self) -> Vec<RecordedEvent> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 }
 
-fn words(note: &Note) -> Option<(&'static str, String)> {
+fn describe(note: &Note) -> Option<(&'static str, String)> {
     Some(match note {
         Note::Lead { group, term, leader: Some(leader) } => {
             ("leader", format!("{leader} leads {group} in term {term}"))
@@ -60,9 +59,9 @@ fn words(note: &Note) -> Option<(&'static str, String)> {
                 nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
             };
             let text = if from == to {
-                format!("{group} is to be led by {leader}: {}", because(*why))
+                format!("{group} is to be led by {leader}: {}", describe_reason(*why))
             } else {
-                format!("{group} goes from {} to {}: {}", list(from), list(to), because(*why))
+                format!("{group} goes from {} to {}: {}", list(from), list(to), describe_reason(*why))
             };
             ("assigned", text)
         }
@@ -94,7 +93,7 @@ fn words(note: &Note) -> Option<(&'static str, String)> {
     })
 }
 
-fn because(why: Reason) -> String {
+fn describe_reason(why: Reason) -> String {
     match why {
         Reason::Away { node, silent_ms } => format!("{node} has been silent for {silent_ms} ms"),
         Reason::Drained { node } => format!("{node} is drained"),

@@ -1,5 +1,5 @@
-//! Bounds how much runs at one time: when there is too much, the oldest ends. Of connections
-//! that anybody may open this keeps a place for the next one, however many stay silent.
+//! Limits concurrent tasks by cancelling the oldest, so that idle unauthenticated connections cannot lock out new
+//! ones.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,16 +7,15 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-/// At most so many at one time.
+/// Runs at most `max` tasks at a time.
 #[derive(Debug)]
 pub(crate) struct EvictOldest {
     max: usize,
-    /// What is younger than this is not evicted: the next one waits.
+    /// Tasks younger than this are not evicted; the new task waits instead.
     grace: Duration,
-    /// So many may wait.
     waiting_max: usize,
     running: Mutex<Running>,
-    /// One has ended.
+    /// Notified when a task ends.
     left: Notify,
 }
 
@@ -24,7 +23,7 @@ pub(crate) struct EvictOldest {
 struct Running {
     last: u64,
     waiting: usize,
-    /// By age, with the time when it began; what is dropped here ends.
+    /// Tasks with their start times, oldest first. Dropping an entry cancels its task.
     all: BTreeMap<u64, (Instant, oneshot::Sender<()>)>,
 }
 
@@ -34,34 +33,34 @@ impl EvictOldest {
         Self { max, grace, waiting_max, running: Mutex::default(), left: Notify::new() }
     }
 
-    /// The same, but that each has some time before it is evicted, and up to `waiting_max` wait for their turn
-    /// meanwhile. So a burst is served, and those that do nothing still make room.
+    /// Protects each task from eviction for `grace`, while up to `waiting_max` others wait. A burst is then served,
+    /// and idle tasks are still evicted.
     pub(crate) fn with_grace(self, grace: Duration, waiting_max: usize) -> Self {
         Self { grace, waiting_max, ..self }
     }
 
-    /// Runs `work` to its end; nothing if it had to make room.
+    /// Runs `work` to completion. `None` if it was evicted or too many were waiting.
     pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         self.run_numbered(async |_| work.await).await
     }
 
-    /// The same with a number that is higher than those of all before it.
+    /// Like [`Self::run`], and passes `work` an increasing sequence number.
     pub(crate) async fn run_numbered<T>(&self, work: impl AsyncFnOnce(u64) -> T) -> Option<T> {
         let (number, out) = self.enter().await?;
-        let _place = Place { number, of: self };
+        let _guard = RunGuard { number, of: self };
         tokio::select! {
             done = work(number) => Some(done),
             _ = out => None,
         }
     }
 
-    /// Ends all with lower numbers.
+    /// Cancels all tasks with lower numbers.
     pub(crate) fn evict_before(&self, number: u64) {
         let mut running = self.lock();
         running.all = running.all.split_off(&number);
     }
 
-    /// Takes a place, after a wait if need be; nothing if too many wait.
+    /// Acquires a slot, waiting if necessary. `None` if too many are waiting.
     async fn enter(&self) -> Option<(u64, oneshot::Receiver<()>)> {
         let mut waits = None;
         loop {
@@ -77,7 +76,7 @@ impl EvictOldest {
                                 return None;
                             }
                             running.waiting += 1;
-                            waits = Some(Waiting(self));
+                            waits = Some(WaitGuard(self));
                         }
                         due
                     }
@@ -110,22 +109,22 @@ impl Running {
     }
 }
 
-/// Waits for a place until it is dropped.
-struct Waiting<'a>(&'a EvictOldest);
+/// Counts a task as waiting until dropped.
+struct WaitGuard<'a>(&'a EvictOldest);
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().waiting -= 1;
     }
 }
 
-/// Leaves when it is dropped.
-struct Place<'a> {
+/// Releases a slot when dropped.
+struct RunGuard<'a> {
     number: u64,
     of: &'a EvictOldest,
 }
 
-impl Drop for Place<'_> {
+impl Drop for RunGuard<'_> {
     fn drop(&mut self) {
         self.of.lock().all.remove(&self.number);
         self.of.left.notify_one();

@@ -1,13 +1,12 @@
-//! The bounded queue before the lane, which is drained whole. A thread that brings little to an
-//! idle lane steps it itself, so that no other thread must wake up; everything else is left to the
-//! lane's own thread.
+//! The lane's bounded input queue, drained completely in each turn. A thread that submits little work to an idle lane
+//! runs the turn itself, which saves a wake-up. All other turns run on the lane's thread.
 
 pub(crate) mod turns;
 
 use crate::bounds::INBOX_FRAME_BYTES_MAX;
 use crate::error::ServerError;
-use crate::event_loop::{EventLoop, Hand};
-use crate::item::Item;
+use crate::event_loop::{EventLoop, Execution};
+use crate::item::InboxItem;
 use base::limits::{ASK_BYTES_MAX, ASKS_MAX};
 use base::{NodeId, Time};
 use bytes::Bytes;
@@ -16,145 +15,141 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 
-/// So much is turned by whoever brings it. With more, or when more is under way, the
-/// lane's thread is called: it takes a moment to come, and what comes within it is
-/// written, synced and sent together.
-const TURNED_ITEMS_MAX: usize = 4;
-const TURNED_BYTES_MAX: usize = 1 << 10;
+/// Limits for an inline turn. Above them, or under load, the lane's thread is woken, and everything that arrives
+/// until it runs is written, synced and sent as one batch.
+const INLINE_ITEMS_MAX: usize = 4;
+const INLINE_BYTES_MAX: usize = 1 << 10;
 
-/// Why an ask was not taken: too many wait already. Nothing was done.
+/// The request was rejected because the queue is full. It had no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Full;
 
-/// What waits for the lane right now.
+/// The current queue depth.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Waits {
-    pub(crate) asks: usize,
-    pub(crate) ask_bytes: usize,
+pub(crate) struct InboxDepth {
+    pub(crate) requests: usize,
+    pub(crate) request_bytes: usize,
     /// By [`Class`].
     pub(crate) frame_bytes: [usize; Class::COUNT],
 }
 
-/// The queue in front of the lane, and whose turn it is.
+/// The lane's input queue, which also decides which thread runs the event loop.
 #[derive(Debug)]
 pub(crate) struct Inbox {
-    queue: Mutex<Queue>,
+    queue: Mutex<InboxState>,
     waker: Condvar,
-    /// Room for frames, one for each [`Class`]: bulk never keeps votes out.
-    room: [Semaphore; Class::COUNT],
-    /// Locked by whoever turns, and by nobody else: there is never a wait for it.
+    /// One byte budget per [`Class`], so that bulk traffic never blocks votes.
+    frame_capacity: [Semaphore; Class::COUNT],
+    /// Locked only by the thread that runs the turn, so never contended.
     event_loop: Mutex<Option<Driven>>,
 }
 
-/// The event loop and the batch of its turn, kept for its memory.
+/// The event loop and its batch buffer, which is reused across turns.
 #[derive(Debug)]
 struct Driven {
     event_loop: Box<dyn EventLoop>,
-    batch: VecDeque<Item>,
+    batch: VecDeque<InboxItem>,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
-    items: VecDeque<Item>,
-    asks: usize,
-    ask_bytes: usize,
+struct InboxState {
+    items: VecDeque<InboxItem>,
+    requests: usize,
+    request_bytes: usize,
     frame_bytes: [usize; Class::COUNT],
-    /// A thread runs the event loop, and looks at the end what came meanwhile.
-    turned: bool,
-    /// The lane's thread, if it must be called. Otherwise it looks before it sleeps.
+    /// A thread is running a turn and will check for new items afterwards.
+    running: bool,
+    /// Set if the lane's thread must be woken. Otherwise it checks the queue before it sleeps.
     asleep: Option<Sleep>,
     /// When the event loop is to run if nothing comes.
     deadline: Option<Time>,
-    /// Whether much was under way when it was turned last.
-    crowded: bool,
-    /// How the event loop ended, until the lane's thread hears of it.
-    over: Option<Result<(), ServerError>>,
-    /// The lane has ended: what comes now is dropped, and whoever waits for an
-    /// answer learns by that that there will be none.
+    /// Whether the lane was under load in the last turn.
+    under_load: bool,
+    /// The event loop's result, until the lane's thread takes it.
+    exit: Option<Result<(), ServerError>>,
+    /// The lane has stopped. New items are dropped, which signals to their callers that no response will come.
     closed: bool,
 }
 
 /// The lane's thread sleeps.
 #[derive(Clone, Copy, Debug)]
 struct Sleep {
-    /// Until then, or until it is called.
+    /// When it wakes up by itself.
     until: Option<Time>,
 }
 
-impl Queue {
-    /// Counts an ask, if there is room for it.
-    fn admit(&mut self, item: &Item) -> Result<(), Full> {
-        let bytes = if let Item::Request { bytes, .. } = item { *bytes } else { 0 };
-        let bytes_after = self.ask_bytes.saturating_add(bytes);
-        if self.asks >= ASKS_MAX || bytes_after > ASK_BYTES_MAX {
+impl InboxState {
+    /// Counts a request against the limits, or rejects it.
+    fn admit(&mut self, item: &InboxItem) -> Result<(), Full> {
+        let bytes = if let InboxItem::Request { bytes, .. } = item { *bytes } else { 0 };
+        let bytes_after = self.request_bytes.saturating_add(bytes);
+        if self.requests >= ASKS_MAX || bytes_after > ASK_BYTES_MAX {
             return Err(Full);
         }
-        self.asks += 1;
-        self.ask_bytes = bytes_after;
+        self.requests += 1;
+        self.request_bytes = bytes_after;
         Ok(())
     }
 
-    /// Whether a turn with what waits is a matter of microseconds, and company for
-    /// it is not to be expected.
-    fn is_little(&self) -> bool {
-        let bytes = self.ask_bytes + self.frame_bytes.iter().sum::<usize>();
-        self.items.len() <= TURNED_ITEMS_MAX && bytes <= TURNED_BYTES_MAX && !self.crowded
+    /// Whether a turn would take only microseconds and no further items are expected to batch with it.
+    fn can_run_inline(&self) -> bool {
+        let bytes = self.request_bytes + self.frame_bytes.iter().sum::<usize>();
+        self.items.len() <= INLINE_ITEMS_MAX && bytes <= INLINE_BYTES_MAX && !self.under_load
     }
 }
 
 impl Inbox {
     pub(crate) fn new() -> Self {
-        let room = [(); Class::COUNT].map(|()| Semaphore::new(INBOX_FRAME_BYTES_MAX));
-        Self { queue: Mutex::default(), waker: Condvar::new(), room, event_loop: Mutex::default() }
+        let frame_capacity = [(); Class::COUNT].map(|()| Semaphore::new(INBOX_FRAME_BYTES_MAX));
+        Self { queue: Mutex::default(), waker: Condvar::new(), frame_capacity, event_loop: Mutex::default() }
     }
 
-    /// Something that is bounded by what came before it: ends of operations,
-    /// of links, of asks and of watches.
-    pub(crate) fn push(&self, item: Item) {
-        self.push_with(Hand::Busy, item);
+    /// Queues an item that needs no limit because earlier work bounds it: the end of an operation, link, request or
+    /// watch.
+    pub(crate) fn push(&self, item: InboxItem) {
+        self.push_with(Execution::Deferred, item);
     }
 
-    /// The same by a thread that may turn the wheel.
-    pub(crate) fn push_with(&self, hand: Hand, item: Item) {
+    /// Like [`Self::push`], but may run the turn inline.
+    pub(crate) fn push_with(&self, execution: Execution, item: InboxItem) {
         let mut queue = self.lock();
         if !queue.closed {
             queue.items.push_back(item);
-            self.added(queue, hand);
+            self.added(queue, execution);
         }
     }
 
-    /// An ask, if it finds room.
-    pub(crate) fn push_ask(&self, item: Item) -> Result<(), Full> {
+    /// Queues a request unless the queue is full.
+    pub(crate) fn push_request(&self, item: InboxItem) -> Result<(), Full> {
         let mut queue = self.lock();
         queue.admit(&item)?;
         if !queue.closed {
             queue.items.push_back(item);
-            self.added(queue, Hand::Busy);
+            self.added(queue, Execution::Deferred);
         }
         Ok(())
     }
 
-    /// Asks that came together; those that find no room stay.
-    pub(crate) fn push_asks(&self, hand: Hand, asks: &mut Vec<Item>) {
+    /// Queues a batch of requests. Those that do not fit remain in `requests`.
+    pub(crate) fn push_requests(&self, execution: Execution, requests: &mut Vec<InboxItem>) {
         let mut queue = self.lock();
         let mut taken = 0;
-        while asks.get(taken).is_some_and(|ask| queue.admit(ask).is_ok()) {
+        while requests.get(taken).is_some_and(|request| queue.admit(request).is_ok()) {
             taken += 1;
         }
-        // What is dropped is answered by that, outside the lock's reach or in it:
-        // answering takes no lock of this queue.
-        let taken = asks.drain(..taken);
+        // Dropping a request responds to it. That is safe under the lock, because responding never takes it.
+        let taken = requests.drain(..taken);
         if !queue.closed {
             queue.items.extend(taken);
-            self.added(queue, hand);
+            self.added(queue, execution);
         }
     }
 
-    /// A frame; waits for room, and so lets its socket fill up.
+    /// Queues a frame. Waits for capacity, which applies backpressure to the socket.
     pub(crate) async fn push_frame(&self, from: NodeId, class: Class, frame: Bytes) {
         let bytes = u32::try_from(frame.len()).unwrap_or(u32::MAX);
-        if let Some(room) = self.room.get(class as usize)
-            && let Ok(permit) = room.acquire_many(bytes).await
+        if let Some(frame_capacity) = self.frame_capacity.get(class as usize)
+            && let Ok(permit) = frame_capacity.acquire_many(bytes).await
         {
             permit.forget();
         }
@@ -163,31 +158,31 @@ impl Inbox {
             *waiting += frame.len();
         }
         if !queue.closed {
-            queue.items.push_back(Item::Event(Event::Frame { from, frame }));
-            self.added(queue, Hand::Free);
+            queue.items.push_back(InboxItem::Event(Event::Frame { from, frame }));
+            self.added(queue, Execution::Inline);
         }
     }
 
-    /// What waits, for whoever wants to see it.
-    pub(crate) fn waits(&self) -> Waits {
+    /// The queue depth, for metrics.
+    pub(crate) fn waits(&self) -> InboxDepth {
         let queue = self.lock();
-        let Queue { asks, ask_bytes, frame_bytes, .. } = *queue;
-        Waits { asks, ask_bytes, frame_bytes }
+        let InboxState { requests, request_bytes, frame_bytes, .. } = *queue;
+        InboxDepth { requests, request_bytes, frame_bytes }
     }
 
     /// Moves everything that waits into `batch`.
-    pub(crate) fn take(&self, batch: &mut VecDeque<Item>) {
+    pub(crate) fn take(&self, batch: &mut VecDeque<InboxItem>) {
         let mut queue = self.lock();
         std::mem::swap(&mut queue.items, batch);
-        (queue.asks, queue.ask_bytes) = (0, 0);
+        (queue.requests, queue.request_bytes) = (0, 0);
         let taken = std::mem::take(&mut queue.frame_bytes);
         drop(queue);
-        for (room, bytes) in self.room.iter().zip(taken) {
-            room.add_permits(bytes);
+        for (frame_capacity, bytes) in self.frame_capacity.iter().zip(taken) {
+            frame_capacity.add_permits(bytes);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Queue> {
+    fn lock(&self) -> MutexGuard<'_, InboxState> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -195,41 +190,41 @@ impl Inbox {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::replies::Addressee;
+    use crate::replies::Responder;
     use base::KeyspaceId;
     use base::RequestId;
     use base::limits::FRAME_BYTES_MAX;
     use node::event::{Body, Caller, Request};
     use tokio::sync::oneshot;
 
-    pub(super) fn ask(bytes: usize) -> Item {
+    pub(super) fn request(bytes: usize) -> InboxItem {
         let (answer, _) = oneshot::channel();
         let request = Request::new(Caller::Node, KeyspaceId::DEFAULT, Body::Status).into();
-        Item::Request { id: RequestId(1), request, bytes, answer: Addressee::Caller(answer) }
+        InboxItem::Request { id: RequestId(1), request, bytes, answer: Responder::Caller(answer) }
     }
 
     #[test]
     fn of_asks_that_come_together_those_that_find_no_room_stay() {
         let inbox = Inbox::new();
-        let mut asks = vec![ask(ASK_BYTES_MAX - 1), ask(1), ask(1)];
-        inbox.push_asks(Hand::Busy, &mut asks);
+        let mut requests = vec![request(ASK_BYTES_MAX - 1), request(1), request(1)];
+        inbox.push_requests(Execution::Deferred, &mut requests);
         let mut batch = VecDeque::new();
         inbox.take(&mut batch);
-        assert_eq!((batch.len(), asks.len()), (2, 1));
-        inbox.push_asks(Hand::Busy, &mut asks);
-        assert!(asks.is_empty());
+        assert_eq!((batch.len(), requests.len()), (2, 1));
+        inbox.push_requests(Execution::Deferred, &mut requests);
+        assert!(requests.is_empty());
     }
 
     #[test]
     fn asks_beyond_the_bound_are_refused_until_the_lane_takes_them() {
         let inbox = Inbox::new();
-        assert_eq!(inbox.push_ask(ask(ASK_BYTES_MAX)), Ok(()));
-        assert_eq!(inbox.push_ask(ask(1)), Err(Full));
-        inbox.push(Item::Stop);
+        assert_eq!(inbox.push_request(request(ASK_BYTES_MAX)), Ok(()));
+        assert_eq!(inbox.push_request(request(1)), Err(Full));
+        inbox.push(InboxItem::Stop);
         let mut batch = VecDeque::new();
         inbox.take(&mut batch);
         assert_eq!(batch.len(), 2);
-        assert_eq!(inbox.push_ask(ask(1)), Ok(()));
+        assert_eq!(inbox.push_request(request(1)), Ok(()));
     }
 
     #[tokio::test]

@@ -1,22 +1,22 @@
-//! What may wait for the lane.
+//! The items queued for the lane, and the updates that it sends to watches.
 
-use crate::page::Page;
-use crate::replies::Addressee;
+use crate::event_batch::EventBatch;
+use crate::replies::Responder;
 use base::{RequestId, Revision, WatchKey};
 use node::event::{Event, Request, WatchEvent, WatchOpen};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Something for the lane.
+/// An input for the lane.
 #[derive(Debug)]
-pub(crate) enum Item {
-    /// An event that nobody waits for.
+pub(crate) enum InboxItem {
+    /// An event that needs no response.
     Event(Event),
-    /// A client asks and waits.
-    Request { id: RequestId, request: Box<Request>, bytes: usize, answer: Addressee },
-    /// The client of an ask has gone.
+    /// A client request.
+    Request { id: RequestId, request: Box<Request>, bytes: usize, answer: Responder },
+    /// The client no longer waits for this request.
     Forget(RequestId),
-    /// A stream opens a watch. What it is told is bounded by its credit.
+    /// A stream opens a watch. Its credit bounds the channel.
     Watch { key: WatchKey, open: WatchOpen, events: mpsc::UnboundedSender<WatchUpdate> },
     /// A stream closes a watch.
     Unwatch(WatchKey),
@@ -24,19 +24,19 @@ pub(crate) enum Item {
     Stop,
 }
 
-/// What the lane tells a watch, and the term it was told in.
+/// An update from the lane to a watch, with the term in which it was sent.
 #[derive(Debug)]
 pub(crate) struct WatchUpdate {
     pub(crate) key: WatchKey,
     pub(crate) term: u64,
-    pub(crate) news: News,
+    pub(crate) payload: WatchPayload,
 }
 
-/// What a watch is told.
+/// The content of a watch update.
 #[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum WatchPayload {
     /// Changes, when the keyspace was at this revision.
-    Page(Revision, Arc<Page>),
+    Changes(Revision, Arc<EventBatch>),
     /// Anything else.
     Event(WatchEvent),
 }

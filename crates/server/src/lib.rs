@@ -1,14 +1,13 @@
-//! What drives a node on a real machine: sockets, disk,
-//! clock and threads.
+//! Runs a node on a real machine: sockets, disk, clock and threads.
 //!
-//! It decides nothing. Every event goes to the lane, every action comes from
-//! it; the same lane runs in a world made from a seed. Two plain threads do the
-//! work (the lane's and the log's); tokio only moves sockets.
+//! This crate makes no decisions. Every event goes to the lane and every action comes from it; the same lane runs in
+//! the deterministic simulator. The lane, the log and background jobs each have an OS thread; tokio serves the
+//! sockets.
 
 mod audit;
 pub mod backup;
 mod bounds;
-mod callers;
+mod authenticator;
 mod clock;
 pub mod config;
 mod directory;
@@ -25,7 +24,7 @@ mod log_thread;
 mod logins;
 mod metrics;
 mod node_view;
-mod page;
+mod event_batch;
 mod peer;
 mod process;
 mod replies;

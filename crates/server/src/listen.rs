@@ -1,4 +1,4 @@
-//! Listening sockets: bound once and accepted from for ever.
+//! Binds the listening sockets and accepts connections.
 
 use crate::config::{Listen, ServerConfig};
 use crate::error::ServerError;
@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 use tracing::warn;
 
-/// After an error that time may heal, such as too many open files.
+/// Back-off after a transient error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The sockets of a node, bound before anything else is done.
@@ -24,7 +24,7 @@ pub struct Listeners {
 #[derive(Debug)]
 pub(crate) struct Bound {
     pub(crate) socket: net::TcpListener,
-    /// Whether TLS is spoken there.
+    /// Whether it uses TLS.
     pub(crate) secure: bool,
 }
 
@@ -38,13 +38,13 @@ impl Listeners {
         })
     }
 
-    /// Where clients are listened for; a port that was given as 0 has its number.
+    /// The bound client addresses, with port 0 resolved to the actual port.
     #[must_use]
     pub fn client_addresses(&self) -> Vec<Listen> {
         addresses(&self.client)
     }
 
-    /// Where peers are listened for.
+    /// The bound peer addresses.
     #[must_use]
     pub fn peer_addresses(&self) -> Vec<Listen> {
         addresses(&self.peer)
@@ -69,22 +69,21 @@ fn bind_all(addresses: &[Listen]) -> Result<Vec<Bound>, ServerError> {
     addresses.iter().map(bind).collect()
 }
 
-/// Hands every connection to `take`. No error ends it: a node that stops
-/// accepting because of one bad moment is as good as dead.
+/// Passes every connection to `take`. Retries on all errors, because a node that stops accepting is effectively down.
 pub(crate) async fn accept(listener: TcpListener, take: impl Fn(TcpStream, SocketAddr)) {
-    let mut ill = false;
+    let mut failing = false;
     loop {
         match listener.accept().await {
-            Ok((line, from)) => {
-                ill = false;
-                take(line, from);
+            Ok((connection, from)) => {
+                failing = false;
+                take(connection, from);
             }
             Err(why) if concerns_one_connection(&why) => {}
             Err(why) => {
-                if !ill {
+                if !failing {
                     warn!(%why, "cannot accept connections, trying on");
                 }
-                ill = true;
+                failing = true;
                 sleep(PAUSE).await;
             }
         }

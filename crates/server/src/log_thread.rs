@@ -1,10 +1,9 @@
-//! The thread that writes the log: one operation after another, each with its one sync, while the
-//! lane goes on.
+//! The thread that writes the log concurrently with the lane, one operation and one sync at a time.
 
 use crate::disk::RealDisk;
-use crate::event_loop::Hand;
+use crate::event_loop::Execution;
 use crate::inbox::Inbox;
-use crate::item::Item;
+use crate::item::InboxItem;
 use crate::metrics::Metrics;
 use crate::threads::{self, Breakdown, Handle};
 use journal::disk::{Disk, DiskOp};
@@ -14,8 +13,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Instant;
 
-/// The lane's way to the disk. It ends when this is dropped, after the
-/// operation it is at.
+/// Starts the thread. When the sender is dropped, it finishes the current operation and exits.
 pub(crate) fn start(
     disk: RealDisk,
     inbox: Arc<Inbox>,
@@ -35,7 +33,7 @@ fn serve(mut disk: RealDisk, waiting: &Receiver<DiskOp>, inbox: &Inbox, metrics:
         if appends {
             metrics.appended(begun.elapsed());
         }
-        // The next operation comes from the turn that this begins.
-        inbox.push_with(Hand::Free, Item::Event(Event::Disk(done)));
+        // This thread is idle until the turn issues the next operation, so it can run the turn.
+        inbox.push_with(Execution::Inline, InboxItem::Event(Event::Disk(done)));
     }
 }

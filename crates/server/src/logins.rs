@@ -1,7 +1,7 @@
-//! Passwords: hashed and checked beside everything else, a few at a time.
+//! Hashes and verifies passwords in the background, with rate limits.
 //!
-//! A check takes a core some 50 ms, on purpose: whoever steals the hashes is to try few passwords. So nobody may
-//! have many made at once, and whoever names a wrong one waits before the next is looked at.
+//! A check deliberately takes about 50 ms of CPU, to slow down attacks on stolen hashes. Concurrent checks are
+//! therefore limited, and repeated failures delay the next attempt.
 
 use api::etcd::error::{Code, Status};
 use base::limits::USER_NAME_BYTES_MAX;
@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until};
 
-/// Passwords that are hashed at one time, those that wait for it, and those of them from one address.
+/// Limits on running hashes, on waiting logins, and on waiting logins per address.
 const HASHES_AT_ONCE: usize = 1;
 const WAITING_MAX: usize = 1024;
 const WAITING_FROM_ONE_MAX: usize = 256;
@@ -22,36 +22,36 @@ const WAITING_FROM_ONE_MAX: usize = 256;
 /// After so many wrong passwords for a user from one address there is one attempt in this time.
 const FREE_FAILURES: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(1);
-/// So long an attempt waits for its turn among others for the same user.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Users and addresses that are remembered for it.
+/// How long an attempt may wait behind others for the same user.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+/// How many pairs of user and address have their failures tracked.
 const FAILURES_MAX: usize = 16_384;
 
-/// bcrypt looks at no more.
+/// bcrypt ignores any further bytes.
 pub(crate) const PASSWORD_BYTES_MAX: usize = 72;
 
 /// Hashes and checks passwords.
 #[derive(Debug)]
 pub(crate) struct Logins {
     cost: u32,
-    /// Its threads give way to all others.
+    /// A low-priority runtime.
     threads: Handle,
     running: Arc<Semaphore>,
     waiting: Semaphore,
-    /// Each address has one turn at a time, so that many from one keep nobody else waiting.
-    lines: Mutex<HashMap<IpAddr, Line>>,
+    /// Each address runs one check at a time, so that it cannot starve the others.
+    queues: Mutex<HashMap<IpAddr, AddressQueue>>,
     failures: Mutex<HashMap<(String, IpAddr), Failures>>,
 }
 
-/// Those who log in from one address.
+/// The pending logins from one address.
 #[derive(Debug)]
-struct Line {
+struct AddressQueue {
     turn: Arc<Semaphore>,
     waiting: usize,
 }
 
-/// A place in such a line.
-struct Place<'a> {
+/// One login's position in an [`AddressQueue`].
+struct QueueSlot<'a> {
     logins: &'a Logins,
     from: IpAddr,
     turn: Arc<Semaphore>,
@@ -61,7 +61,7 @@ struct Place<'a> {
 #[derive(Clone, Copy, Debug)]
 struct Failures {
     count: u32,
-    /// No password is looked at before.
+    /// The earliest time of the next attempt.
     until: Instant,
 }
 
@@ -69,21 +69,21 @@ impl Logins {
     pub(crate) fn new(cost: u32, threads: Handle) -> Self {
         let running = Arc::new(Semaphore::new(HASHES_AT_ONCE));
         let waiting = Semaphore::new(WAITING_MAX);
-        let (lines, failures) = Default::default();
-        Self { cost, threads, running, waiting, lines, failures }
+        let (queues, failures) = Default::default();
+        Self { cost, threads, running, waiting, queues, failures }
     }
 
-    /// The hash of a password, for users that are to have it. Only for whoever may make some.
+    /// Hashes a new password. The caller must already be authorized.
     pub(crate) async fn hash(&self, password: String) -> Result<Bytes, Status> {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(Status::PASSWORD_TOO_LONG);
         }
         let (cost, runs) = (self.cost, self.run().await?);
-        let hash = self.beside(runs, move || bcrypt::hash(password, cost)).await?;
+        let hash = self.run_blocking(runs, move || bcrypt::hash(password, cost)).await?;
         hash.map(Bytes::from).map_err(|why| broken(&why))
     }
 
-    /// Whether this is the password of a user, whose hash is this if it is one.
+    /// Verifies a password. `hash` is `None` if the user does not exist.
     pub(crate) async fn check(
         &self,
         (name, from): (&str, IpAddr),
@@ -94,15 +94,15 @@ impl Logins {
             return Err(Status::AUTH_FAILED);
         }
         let who = (name.to_owned(), from);
-        let place = self.line_up(from)?;
-        let end = Instant::now() + PATIENCE;
+        let slot = self.enqueue(from)?;
+        let end = Instant::now() + WAIT_MAX;
         let (_turn, runs) = loop {
             let until = self.pause(&who);
             if until > end {
                 return Err(Status::TOO_MANY_LOGINS);
             }
             sleep_until(until).await;
-            let turn = place.turn.acquire().await.map_err(|_| Status::STOPPED)?;
+            let turn = slot.turn.acquire().await.map_err(|_| Status::STOPPED)?;
             let runs = self.run().await?;
             // Others may have failed since.
             if self.pause(&who) <= Instant::now() {
@@ -112,10 +112,10 @@ impl Logins {
         let cost = self.cost;
         let same = move || match hash {
             Some(hash) => bcrypt::verify(password, &String::from_utf8_lossy(&hash)),
-            // It takes as long, so that nobody learns which users there are.
+            // Spend the same time, so that timing does not reveal which users exist.
             None => bcrypt::hash(password, cost).map(|_| false),
         };
-        if self.beside(runs, same).await?.map_err(|why| broken(&why))? {
+        if self.run_blocking(runs, same).await?.map_err(|why| broken(&why))? {
             self.failures().remove(&who);
             return Ok(());
         }
@@ -123,7 +123,7 @@ impl Logins {
         Err(Status::AUTH_FAILED)
     }
 
-    /// Until when no password is looked at for a user from an address.
+    /// The earliest time of the next attempt for this user and address.
     fn pause(&self, who: &(String, IpAddr)) -> Instant {
         self.failures().get(who).map_or_else(Instant::now, |failures| failures.until)
     }
@@ -145,30 +145,30 @@ impl Logins {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn lines(&self) -> MutexGuard<'_, HashMap<IpAddr, Line>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queues(&self) -> MutexGuard<'_, HashMap<IpAddr, AddressQueue>> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place among those from the same address, unless there are too many.
-    fn line_up(&self, from: IpAddr) -> Result<Place<'_>, Status> {
+    /// Joins the queue of this address, unless it is full.
+    fn enqueue(&self, from: IpAddr) -> Result<QueueSlot<'_>, Status> {
         let waits = self.waiting.try_acquire().map_err(|_| Status::TOO_MANY_LOGINS)?;
-        let mut lines = self.lines();
-        let new = || Line { turn: Arc::new(Semaphore::new(1)), waiting: 0 };
-        let line = lines.entry(from).or_insert_with(new);
-        if line.waiting >= WAITING_FROM_ONE_MAX {
+        let mut queues = self.queues();
+        let new = || AddressQueue { turn: Arc::new(Semaphore::new(1)), waiting: 0 };
+        let queue = queues.entry(from).or_insert_with(new);
+        if queue.waiting >= WAITING_FROM_ONE_MAX {
             return Err(Status::TOO_MANY_LOGINS);
         }
-        line.waiting += 1;
-        Ok(Place { logins: self, from, turn: Arc::clone(&line.turn), _waits: waits })
+        queue.waiting += 1;
+        Ok(QueueSlot { logins: self, from, turn: Arc::clone(&queue.turn), _waits: waits })
     }
 
-    /// The right to use a core, in the order of those who want it.
+    /// Acquires a permit to hash, in FIFO order.
     async fn run(&self) -> Result<OwnedSemaphorePermit, Status> {
         Arc::clone(&self.running).acquire_owned().await.map_err(|_| Status::STOPPED)
     }
 
-    /// The right ends with the work, also if nobody waits for that any more.
-    async fn beside<T: Send + 'static>(
+    /// Holds the permit until the work ends, even if the caller is cancelled.
+    async fn run_blocking<T: Send + 'static>(
         &self,
         runs: OwnedSemaphorePermit,
         work: impl FnOnce() -> T + Send + 'static,
@@ -181,13 +181,13 @@ impl Logins {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
-        let mut lines = self.logins.lines();
-        if let Some(line) = lines.get_mut(&self.from) {
-            line.waiting -= 1;
-            if line.waiting == 0 {
-                lines.remove(&self.from);
+        let mut queues = self.logins.queues();
+        if let Some(queue) = queues.get_mut(&self.from) {
+            queue.waiting -= 1;
+            if queue.waiting == 0 {
+                queues.remove(&self.from);
             }
         }
     }
@@ -220,7 +220,7 @@ mod tests {
         for _ in 0..FREE_FAILURES {
             assert_eq!(check("ann", "secret", Some(&hash)).await, Err(Status::AUTH_FAILED));
         }
-        // Whoever has the right one waits for a moment, behind those who guess: one of these is looked at meanwhile.
+        // The correct password waits briefly behind the guesses, one of which is checked meanwhile.
         let guesses = (0..100).map(|_| check("ann", "guess", Some(&hash)));
         let mut refused = join_all(guesses).await;
         refused.retain(|it| *it == Err(Status::TOO_MANY_LOGINS));

@@ -1,10 +1,9 @@
-//! Metrics: the numbers that dashboards of etcd ask for, under its names, as far as they can be
-//! told honestly.
+//! Prometheus metrics. They use etcd's names where the meaning matches, so that its dashboards work.
 
 mod queues;
 
-use crate::inbox::Waits;
-use crate::process::{Process, process};
+use crate::inbox::InboxDepth;
+use crate::process::{ProcessStats, process};
 use base::NodeId;
 use node::event::Status;
 use prometheus_client::encoding::{EncodeLabelSet, text};
@@ -13,16 +12,15 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use queues::SeenQueues;
-pub(crate) use queues::{Counted, PeerMeter};
+use queues::QueueGauges;
+pub(crate) use queues::{LiveMetrics, PeerMeter};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tls::Security;
 
-/// One kind of call that ended in one way. Every label is one of those that this program
-/// has: what a client or a peer chooses is never one.
+/// Labels of a completed call. All values are constants, never chosen by a client or peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
 pub(crate) struct Handled {
     pub(crate) grpc_type: &'static str,
@@ -31,32 +29,31 @@ pub(crate) struct Handled {
     pub(crate) grpc_code: &'static str,
 }
 
-/// What the groups speak.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
-struct Spoken {
+struct ProtocolLabel {
     protocol: &'static str,
 }
 
-/// Which trimaran this is: to etcd's clients all say the same.
+/// The Trimaran version label. The etcd API reports the same version for all releases.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
 struct Release {
     version: &'static str,
 }
 
-/// Whom a certificate is shown to.
+/// Label for whether a certificate is presented to clients or peers.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
 struct ShownTo {
     shown_to: &'static str,
 }
 
-/// What this process counts.
+/// All metrics of this process.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     me: NodeId,
     data_dir: PathBuf,
     certificates: Vec<(&'static str, Arc<Security>)>,
     registry: Registry,
-    seen: Seen,
+    gauges: ScrapeGauges,
     leader: Mutex<Option<NodeId>>,
     leader_changes: Counter,
     appends: Histogram,
@@ -64,15 +61,15 @@ pub(crate) struct Metrics {
     received: Counter,
     sent: Counter,
     health: [Gauge<u64, AtomicU64>; 2],
-    queues: SeenQueues,
-    /// What is counted where it waits or is lost.
-    pub(crate) counted: Counted,
+    queues: QueueGauges,
+    /// Metrics that queues and connections update directly.
+    pub(crate) counted: LiveMetrics,
 }
 
-/// What a scrape sets before it reads.
+/// Gauges that are refreshed on each scrape.
 #[derive(Debug, Default)]
-struct Seen {
-    protocol: Family<Spoken, Gauge>,
+struct ScrapeGauges {
+    protocol: Family<ProtocolLabel, Gauge>,
     release: Family<Release, Gauge>,
     has_leader: Gauge,
     is_leader: Gauge,
@@ -98,7 +95,7 @@ struct Seen {
 }
 
 impl Metrics {
-    /// `certificates`: those that this node shows, and to whom.
+    /// `certificates` are those that this node presents, each with its label.
     pub(crate) fn new(
         me: NodeId,
         data_dir: &Path,
@@ -109,7 +106,7 @@ impl Metrics {
             data_dir: data_dir.to_owned(),
             certificates,
             registry: Registry::default(),
-            seen: Seen::default(),
+            gauges: ScrapeGauges::default(),
             leader: Mutex::default(),
             leader_changes: Counter::default(),
             // etcd's buckets: 1 ms, doubled 13 times.
@@ -118,63 +115,63 @@ impl Metrics {
             received: Counter::default(),
             sent: Counter::default(),
             health: Default::default(),
-            queues: SeenQueues::default(),
-            counted: Counted::default(),
+            queues: QueueGauges::default(),
+            counted: LiveMetrics::default(),
         };
-        metrics.register_seen();
+        metrics.register_gauges();
         metrics.register_counted();
         metrics.queues.register(&mut metrics.registry);
         metrics.counted.register(&mut metrics.registry);
         metrics
     }
 
-    fn register_seen(&mut self) {
-        let (seen, to) = (&self.seen, &mut self.registry);
+    fn register_gauges(&mut self) {
+        let (gauges, to) = (&self.gauges, &mut self.registry);
         let leads = "Whether this member leads";
-        to.register("trimaran_protocol", "What its groups speak: 1", seen.protocol.clone());
+        to.register("trimaran_protocol", "What its groups speak: 1", gauges.protocol.clone());
         let release = "Which trimaran this is: 1";
-        to.register("trimaran_version", release, seen.release.clone());
-        to.register("etcd_server_has_leader", "Whether a leader is known", seen.has_leader.clone());
-        to.register("etcd_server_is_leader", leads, seen.is_leader.clone());
+        to.register("trimaran_version", release, gauges.release.clone());
+        to.register("etcd_server_has_leader", "Whether a leader is known", gauges.has_leader.clone());
+        to.register("etcd_server_is_leader", leads, gauges.is_leader.clone());
         let heals = "Whether part of the log was lost and is not here again: no vote until then";
-        to.register("trimaran_healing", heals, seen.healing.clone());
+        to.register("trimaran_healing", heals, gauges.healing.clone());
         let numbers = [
             (
                 "etcd_server_proposals_committed_total",
                 "Last index known as chosen",
-                &seen.committed,
+                &gauges.committed,
             ),
-            ("etcd_server_proposals_applied_total", "Last index applied", &seen.applied),
-            ("etcd_mvcc_db_total_size_in_bytes", "Bytes of the state", &seen.bytes),
-            ("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use", &seen.bytes_in_use),
-            ("trimaran_history_bytes", "Bytes that a compaction would free", &seen.history),
+            ("etcd_server_proposals_applied_total", "Last index applied", &gauges.applied),
+            ("etcd_mvcc_db_total_size_in_bytes", "Bytes of the state", &gauges.bytes),
+            ("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use", &gauges.bytes_in_use),
+            ("trimaran_history_bytes", "Bytes that a compaction would free", &gauges.history),
             (
                 "trimaran_history_kept_seconds",
                 "How long history is kept; 0: until somebody compacts it",
-                &seen.history_kept,
+                &gauges.history_kept,
             ),
-            ("etcd_debugging_mvcc_current_revision", "Revision of the state", &seen.revision),
-            ("etcd_server_quota_backend_bytes", "Bytes the state may take; 0: any", &seen.quota),
-            ("process_resident_memory_bytes", "Memory of the process", &seen.memory),
-            ("process_open_fds", "Open descriptors", &seen.descriptors),
-            ("process_max_fds", "Descriptors allowed", &seen.descriptors_max),
-            ("trimaran_disk_bytes", "Bytes of the disk that has the data", &seen.disk),
-            ("trimaran_disk_free_bytes", "Free bytes of that disk", &seen.disk_free),
+            ("etcd_debugging_mvcc_current_revision", "Revision of the state", &gauges.revision),
+            ("etcd_server_quota_backend_bytes", "Bytes the state may take; 0: any", &gauges.quota),
+            ("process_resident_memory_bytes", "Memory of the process", &gauges.memory),
+            ("process_open_fds", "Open descriptors", &gauges.descriptors),
+            ("process_max_fds", "Descriptors allowed", &gauges.descriptors_max),
+            ("trimaran_disk_bytes", "Bytes of the disk that has the data", &gauges.disk),
+            ("trimaran_disk_free_bytes", "Free bytes of that disk", &gauges.disk_free),
         ];
         for (name, help, gauge) in numbers {
             to.register(name, help, gauge.clone());
         }
         let since = "Start of the process, in seconds since 1970";
-        to.register("process_start_time_seconds", since, seen.started.clone());
+        to.register("process_start_time_seconds", since, gauges.started.clone());
         let clock = "What time it is here, in seconds since 1970";
-        to.register("trimaran_clock_seconds", clock, seen.clock.clone());
+        to.register("trimaran_clock_seconds", clock, gauges.clock.clone());
         let wait = "How long the write to the log that is under way has lasted, in seconds";
-        to.register("trimaran_disk_wait_seconds", wait, seen.disk_wait.clone());
+        to.register("trimaran_disk_wait_seconds", wait, gauges.disk_wait.clone());
         let lagging = "Reachable followers that need more than 5 s for the entries of this leader";
-        to.register("trimaran_followers_lagging", lagging, seen.lagging.clone());
+        to.register("trimaran_followers_lagging", lagging, gauges.lagging.clone());
         let expiry =
             "When the certificate expires that is shown to clients or peers, in seconds since 1970";
-        to.register("trimaran_certificate_expiry_seconds", expiry, seen.expiry.clone());
+        to.register("trimaran_certificate_expiry_seconds", expiry, gauges.expiry.clone());
     }
 
     /// The names of counters are registered without the `_total` that they end in.
@@ -188,18 +185,18 @@ impl Metrics {
         let received = "Bytes from clients";
         to.register("etcd_network_client_grpc_received_bytes", received, self.received.clone());
         to.register("etcd_network_client_grpc_sent_bytes", "Bytes to clients", self.sent.clone());
-        // Counters to etcd too, but their names do not end as those of counters must.
-        let [well, ill] = self.health.clone();
-        to.register("etcd_server_health_success", "Health checks that were passed", well);
-        to.register("etcd_server_health_failures", "Health checks that were failed", ill);
+        // These are counters in etcd, but their names lack the `_total` suffix that counters must have.
+        let [healthy, unhealthy] = self.health.clone();
+        to.register("etcd_server_health_success", "Health checks that were passed", healthy);
+        to.register("etcd_server_health_failures", "Health checks that were failed", unhealthy);
     }
 
-    /// How long history is kept; `None`: until somebody compacts it.
+    /// Records the history retention; `None`: until it is compacted explicitly.
     pub(crate) fn keeps(&self, history: Option<Duration>) {
-        self.seen.history_kept.set(history.map_or(0, |period| period.as_secs().max(1)));
+        self.gauges.history_kept.set(history.map_or(0, |period| period.as_secs().max(1)));
     }
 
-    /// Somebody is known to lead.
+    /// Records the current leader and counts changes.
     pub(crate) fn leads(&self, leader: NodeId) {
         let mut known = self.leader.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if known.replace(leader) != Some(leader) {
@@ -207,71 +204,71 @@ impl Metrics {
         }
     }
 
-    /// A write to the log took so long.
+    /// Records the duration of a log write.
     pub(crate) fn appended(&self, took: Duration) {
         self.appends.observe(took.as_secs_f64());
     }
 
-    /// So many bytes came from clients.
+    /// Counts bytes received from clients.
     pub(crate) fn received(&self, bytes: usize) {
         self.received.inc_by(bytes as u64);
     }
 
-    /// So many bytes went to clients.
+    /// Counts bytes sent to clients.
     pub(crate) fn sent(&self, bytes: usize) {
         self.sent.inc_by(bytes as u64);
     }
 
-    /// A health check was passed or not.
-    pub(crate) fn checked(&self, well: bool) {
+    /// Counts the result of a health check.
+    pub(crate) fn checked(&self, healthy: bool) {
         let [passed, failed] = &self.health;
-        let counter = if well { passed } else { failed };
+        let counter = if healthy { passed } else { failed };
         counter.inc();
     }
 
-    /// The counter of such calls, to be kept by whoever counts often.
+    /// The counter for these labels. Hot paths should cache it.
     pub(crate) fn handled(&self, handled: &Handled) -> Counter {
         self.handled.get_or_create(handled).clone()
     }
 
-    /// Everything, in the text that Prometheus reads.
-    pub(crate) fn text(&self, status: &Status, waits: Waits) -> String {
-        self.see(status, process(&self.data_dir));
-        self.queues.see(&status.queues, waits);
+    /// Renders all metrics in the Prometheus text format.
+    pub(crate) fn text(&self, status: &Status, waits: InboxDepth) -> String {
+        self.update(status, process(&self.data_dir));
+        self.queues.update(&status.queues, waits);
         let mut text = String::new();
-        // A string takes everything, so this never fails.
+        // Writing to a string never fails.
         let _ = text::encode(&mut text, &self.registry);
         text
     }
 
-    fn see(&self, status: &Status, process: Process) {
-        let seen = &self.seen;
+    fn update(&self, status: &Status, process: ProcessStats) {
+        let gauges = &self.gauges;
         let protocol = status.protocol.name();
-        seen.protocol.get_or_create(&Spoken { protocol }).set(1);
+        gauges.protocol.get_or_create(&ProtocolLabel { protocol }).set(1);
         let version = env!("CARGO_PKG_VERSION");
-        seen.release.get_or_create(&Release { version }).set(1);
-        seen.has_leader.set(status.leader.is_some().into());
-        seen.is_leader.set((status.leader == Some(self.me)).into());
-        seen.healing.set(status.healing.is_some().into());
-        seen.committed.set(status.commit.0);
-        seen.applied.set(status.applied.0);
-        seen.bytes.set(status.state.bytes);
-        seen.bytes_in_use.set(status.state.bytes);
-        seen.history.set(status.state.history);
-        seen.revision.set(status.state.revision.0);
-        seen.quota.set(status.quota.unwrap_or(0));
-        seen.memory.set(process.memory);
-        seen.descriptors.set(process.descriptors);
-        seen.descriptors_max.set(process.descriptors_max);
-        seen.disk.set(process.disk);
-        seen.disk_free.set(process.disk_free);
-        seen.started.set(process.started);
-        seen.clock.set(process.clock);
-        seen.disk_wait.set(status.disk_wait.as_secs_f64());
-        seen.lagging.set(status.lagging as u64);
+        gauges.release.get_or_create(&Release { version }).set(1);
+        gauges.has_leader.set(status.leader.is_some().into());
+        gauges.is_leader.set((status.leader == Some(self.me)).into());
+        gauges.healing.set(status.healing.is_some().into());
+        gauges.committed.set(status.commit.0);
+        gauges.applied.set(status.applied.0);
+        gauges.bytes.set(status.state.bytes);
+        gauges.bytes_in_use.set(status.state.bytes);
+        gauges.history.set(status.state.history);
+        gauges.revision.set(status.state.revision.0);
+        gauges.quota.set(status.quota.unwrap_or(0));
+        gauges.memory.set(process.memory);
+        gauges.descriptors.set(process.descriptors);
+        gauges.descriptors_max.set(process.descriptors_max);
+        gauges.disk.set(process.disk);
+        gauges.disk_free.set(process.disk_free);
+        gauges.started.set(process.started);
+        gauges.clock.set(process.clock);
+        gauges.disk_wait.set(status.disk_wait.as_secs_f64());
+        gauges.lagging.set(status.lagging as u64);
         for (shown_to, security) in &self.certificates {
             if let Some(expires) = security.expires() {
-                seen.expiry.get_or_create(&ShownTo { shown_to }).set(expires);
+                gauges.expiry.get_or_create(&ShownTo { shown_to }).set(expires);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What every answer begins with: who answers, and the newest revision and term it has heard of.
+//! Tracks the data for response headers: cluster and member ids, and the latest term and revision.
 
 use crate::events::Events;
 use api::etcd::header::Header;
@@ -7,23 +7,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// This node as clients see it. The numbers only grow, each for itself. The
-/// revision is that of `default`; an answer that has its own shows that one.
+/// This node as clients see it. Term and revision increase independently. The revision is that of `default`; a
+/// response with its own revision overrides it.
 #[derive(Debug)]
 pub(crate) struct NodeView {
     cluster: ClusterId,
     me: NodeId,
     term: AtomicU64,
     revision: AtomicU64,
-    /// Since when no leader is known; nothing while one is.
+    /// Since when no leader has been known; `None` while there is one.
     leaderless: watch::Sender<Option<Instant>>,
-    /// What happened here lately.
+    /// Recent events on this node.
     pub(crate) events: Events,
 }
 
 impl NodeView {
     pub(crate) fn new(cluster: ClusterId, me: NodeId) -> Self {
-        // A term of 0 would tell clients that a member does not know itself.
+        // Clients take term 0 to mean an uninitialized member.
         let (term, revision) = (AtomicU64::new(1), AtomicU64::new(0));
         Self {
             cluster,
@@ -35,7 +35,7 @@ impl NodeView {
         }
     }
 
-    /// A leader is known, or none is any more.
+    /// Records whether a leader is known.
     pub(crate) fn leads(&self, known: bool) {
         self.leaderless.send_if_modified(|since| {
             let changes = since.is_none() != known;
@@ -46,27 +46,27 @@ impl NodeView {
         });
     }
 
-    /// Since when no leader is known, if none is, now and from now on.
+    /// Subscribes to the time since which no leader has been known.
     pub(crate) fn leaderless(&self) -> watch::Receiver<Option<Instant>> {
         self.leaderless.subscribe()
     }
 
-    /// The lane said something in this term.
-    pub(crate) fn heard(&self, term: u64) {
+    /// Records a term reported by the lane.
+    pub(crate) fn observe_term(&self, term: u64) {
         self.term.fetch_max(term, Ordering::Relaxed);
     }
 
-    /// The keyspace `default` is at this revision here.
-    pub(crate) fn reached(&self, revision: Revision) {
+    /// Records the local revision of the keyspace `default`.
+    pub(crate) fn observe_revision(&self, revision: Revision) {
         self.revision.fetch_max(revision.0, Ordering::Relaxed);
     }
 
-    /// A header in the newest term that was heard.
+    /// A header with the latest known term.
     pub(crate) fn header(&self) -> Header {
         self.header_in(self.term.load(Ordering::Relaxed))
     }
 
-    /// A header in the term of an answer.
+    /// A header with the given term.
     pub(crate) fn header_in(&self, term: u64) -> Header {
         Header {
             cluster_id: self.cluster,

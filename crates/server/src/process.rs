@@ -1,4 +1,4 @@
-//! This process as the system sees it: memory, files, CPU. What cannot be learnt is 0.
+//! Reads process statistics from the operating system. Unavailable values are 0.
 
 use crate::clock;
 use rustix::fs::statvfs;
@@ -7,14 +7,14 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs;
 use std::path::Path;
 
-/// The place of a process's start in its line, counted behind its name, and
-/// that of its resident pages in the other file.
+/// Field positions: the start time in `/proc/self/stat`, counted after the name, and the resident pages in
+/// `/proc/self/statm`.
 const STARTED: usize = 19;
 const RESIDENT: usize = 1;
 
-/// How the process is, as the system sees it.
+/// Resource usage of this process.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Process {
+pub(crate) struct ProcessStats {
     pub(crate) memory: u64,
     pub(crate) descriptors: u64,
     pub(crate) descriptors_max: u64,
@@ -25,12 +25,12 @@ pub(crate) struct Process {
     pub(crate) disk_free: u64,
 }
 
-/// Asks the system; `data_dir` is on the disk that is meant.
-pub(crate) fn process(data_dir: &Path) -> Process {
+/// Collects the statistics; `data_dir` selects the disk.
+pub(crate) fn process(data_dir: &Path) -> ProcessStats {
     let disk = statvfs(data_dir).map_or((0, 0), |it| {
         (it.f_blocks.saturating_mul(it.f_frsize), it.f_bavail.saturating_mul(it.f_frsize))
     });
-    Process {
+    ProcessStats {
         disk: disk.0,
         disk_free: disk.1,
         memory: memory().unwrap_or(0),
@@ -46,11 +46,11 @@ pub(crate) fn files_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Lets the process open as many files as the system allows it at all: each connection is one,
-/// and the limit that a shell starts with is small for the sake of old programs.
+/// Raises the soft limit on open files to the hard limit. Each connection needs a descriptor, and the default is low
+/// for compatibility with old programs.
 pub(crate) fn raise_file_limit() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    // If the system refuses, the limit that there is holds.
+    // On failure the current limit remains.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
@@ -60,12 +60,12 @@ fn memory() -> Option<u64> {
     Some(pages.saturating_mul(page_size() as u64))
 }
 
-/// The system's start, and the process's after it.
+/// The process start time, in seconds since 1970.
 fn started() -> Option<f64> {
     let stat = fs::read_to_string("/proc/stat").ok()?;
     let booted: f64 = stat.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
     let own = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name stands in brackets and may hold anything.
+    // The name is in parentheses and may contain any character.
     let (_, behind) = own.rsplit_once(") ")?;
     let ticks: f64 = behind.split(' ').nth(STARTED)?.parse().ok()?;
     Some(booted + ticks / clock_ticks_per_second() as f64)

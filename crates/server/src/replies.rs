@@ -1,5 +1,4 @@
-//! The queue of answers of one connection: the lane adds to it and wakes the connection once for
-//! everything that one turn has answered.
+//! The response queue of one connection. The lane appends to it and wakes the connection once per turn.
 
 use base::RequestId;
 use futures_util::task::AtomicWaker;
@@ -10,32 +9,30 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use tokio::sync::oneshot;
 
-/// An answer of the lane and the term it was given in.
+/// A response from the lane and the term in which it was produced.
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct LaneResponse {
     pub(crate) term: u64,
     pub(crate) answer: Response,
 }
 
-/// Answers that wait for their connection. Each belongs to an ask that the
-/// connection has handed in, so there are never more than it has streams.
+/// Responses queued for a connection. Each belongs to one of its requests, so its stream limit bounds the queue.
 #[derive(Debug, Default)]
 pub(crate) struct Replies {
-    queue: Mutex<Vec<(RequestId, Answered)>>,
+    queue: Mutex<Vec<(RequestId, LaneResponse)>>,
     waker: AtomicWaker,
-    /// How many wait in all such queues.
+    /// The total length of all such queues.
     count: Gauge,
 }
 
 impl Replies {
-    /// A queue that is counted with others.
+    /// Creates a queue whose length is included in `count`.
     pub(crate) fn counted(count: Gauge) -> Self {
         Self { queue: Mutex::default(), waker: AtomicWaker::new(), count }
     }
 
-    /// Moves everything that waits into `taken`, which is empty; what comes
-    /// later wakes `waker`.
-    pub(crate) fn take(&self, taken: &mut Vec<(RequestId, Answered)>, waker: &Waker) {
+    /// Moves all responses into `taken`, which must be empty. Later responses wake `waker`.
+    pub(crate) fn take(&self, taken: &mut Vec<(RequestId, LaneResponse)>, waker: &Waker) {
         self.waker.register(waker);
         mem::swap(&mut *self.lock(), taken);
         if !taken.is_empty() {
@@ -43,19 +40,19 @@ impl Replies {
         }
     }
 
-    /// True if it is the first that waits: somebody must ring.
-    fn add(&self, id: RequestId, answered: Answered) -> bool {
+    /// Returns true if the queue was empty, in which case the caller must wake the connection.
+    fn add(&self, id: RequestId, answered: LaneResponse) -> bool {
         let mut queue = self.lock();
         queue.push((id, answered));
         self.count.inc();
         queue.len() == 1
     }
 
-    pub(crate) fn ring(&self) {
+    pub(crate) fn wake(&self) {
         self.waker.wake();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<(RequestId, Answered)>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<(RequestId, LaneResponse)>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -66,58 +63,57 @@ impl Drop for Replies {
     }
 }
 
-fn length(queue: &[(RequestId, Answered)]) -> i64 {
+fn length(queue: &[(RequestId, LaneResponse)]) -> i64 {
     i64::try_from(queue.len()).unwrap_or(i64::MAX)
 }
 
-/// Where one answer goes.
+/// The destination of one response.
 #[derive(Debug)]
-pub(crate) enum Addressee {
-    /// To one caller who waits for nothing else.
-    Caller(oneshot::Sender<Answered>),
+pub(crate) enum Responder {
+    /// A task that awaits only this response.
+    Caller(oneshot::Sender<LaneResponse>),
     /// Into the queue of a connection.
-    Connection(Place),
+    Connection(ReplySlot),
 }
 
-impl Addressee {
-    /// Says it. A queue that must be rung when the turn is over is given back.
-    pub(crate) fn say(self, answered: Answered) -> Option<Arc<Replies>> {
+impl Responder {
+    /// Delivers the response. Returns the queue if it must be woken at the end of the turn.
+    pub(crate) fn respond(self, answered: LaneResponse) -> Option<Arc<Replies>> {
         match self {
             Self::Caller(caller) => {
-                // A caller that has gone meanwhile hears nothing.
+                // The caller may have been cancelled.
                 let _ = caller.send(answered);
                 None
             }
-            Self::Connection(place) => place.say(answered),
+            Self::Connection(slot) => slot.respond(answered),
         }
     }
 }
 
-/// A place in the queue of a connection. One that nothing was said at says, when
-/// it is dropped, that nothing will be: the lane has gone.
+/// The right to add one response to a connection's queue. If dropped unused, it responds that the lane has stopped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct ReplySlot {
     id: RequestId,
     replies: Option<Arc<Replies>>,
 }
 
-impl Place {
+impl ReplySlot {
     pub(crate) fn new(id: RequestId, replies: &Arc<Replies>) -> Self {
         Self { id, replies: Some(Arc::clone(replies)) }
     }
 
-    fn say(mut self, answered: Answered) -> Option<Arc<Replies>> {
+    fn respond(mut self, answered: LaneResponse) -> Option<Arc<Replies>> {
         self.replies.take().filter(|replies| replies.add(self.id, answered))
     }
 }
 
-impl Drop for Place {
+impl Drop for ReplySlot {
     fn drop(&mut self) {
-        let stopped = Answered { term: 0, answer: Response::Error(RequestError::Stopped) };
+        let stopped = LaneResponse { term: 0, answer: Response::Error(RequestError::Stopped) };
         if let Some(replies) = self.replies.take()
             && replies.add(self.id, stopped)
         {
-            replies.ring();
+            replies.wake();
         }
     }
 }
@@ -126,29 +122,29 @@ impl Drop for Place {
 mod tests {
     use super::*;
 
-    fn said(term: u64) -> Answered {
-        Answered { term, answer: Response::Error(RequestError::NoLeader) }
+    fn response(term: u64) -> LaneResponse {
+        LaneResponse { term, answer: Response::Error(RequestError::NoLeader) }
     }
 
     #[test]
     fn only_the_first_answer_of_a_turn_rings() {
         let replies = Arc::new(Replies::default());
-        let places: Vec<_> = (0..3).map(|id| Place::new(RequestId(id), &replies)).collect();
-        let rings: Vec<_> = places.into_iter().map(|it| it.say(said(5)).is_some()).collect();
-        assert_eq!(rings, [true, false, false]);
+        let slots: Vec<_> = (0..3).map(|id| ReplySlot::new(RequestId(id), &replies)).collect();
+        let wakes: Vec<_> = slots.into_iter().map(|it| it.respond(response(5)).is_some()).collect();
+        assert_eq!(wakes, [true, false, false]);
         let mut taken = Vec::new();
         replies.take(&mut taken, Waker::noop());
         assert_eq!(taken.iter().map(|(id, _)| id.0).collect::<Vec<_>>(), [0, 1, 2]);
-        assert!(Place::new(RequestId(3), &replies).say(said(5)).is_some());
+        assert!(ReplySlot::new(RequestId(3), &replies).respond(response(5)).is_some());
     }
 
     #[test]
     fn a_place_that_is_dropped_says_that_nobody_will_answer() {
         let replies = Arc::new(Replies::default());
-        drop(Place::new(RequestId(7), &replies));
+        drop(ReplySlot::new(RequestId(7), &replies));
         let mut taken = Vec::new();
         replies.take(&mut taken, Waker::noop());
-        let [(RequestId(7), Answered { answer, .. })] = taken.as_slice() else {
+        let [(RequestId(7), LaneResponse { answer, .. })] = taken.as_slice() else {
             panic!("{taken:?}")
         };
         assert_eq!(*answer, Response::Error(RequestError::Stopped));

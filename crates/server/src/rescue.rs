@@ -1,9 +1,9 @@
-//! Looks at the data directories of a cluster that has lost its majority, and makes a new one of
-//! them. No server has to run for that.
+//! Inspects the data directories of a cluster that has lost its majority and builds a new cluster from them. Needs no
+//! running server.
 
-use crate::backup::{give_name, in_the_way};
+use crate::backup::{rename_into_place, conflicting_path};
 use crate::clock;
-use crate::directory::beside;
+use crate::directory::staging_path;
 use crate::disk::RealDisk;
 use crate::error::ServerError;
 use node::bootstrap::MemberSpec;
@@ -13,7 +13,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why nothing can be said, or was made. What is there stays as it is.
+/// Why an inspection or rescue failed. Existing data is unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RescueFault {
@@ -23,31 +23,31 @@ pub enum RescueFault {
     /// A directory cannot be opened, perhaps because its node runs.
     #[error("{0}")]
     Server(ServerError),
-    /// A directory is of no use.
+    /// A directory is unusable.
     #[error("{}: {why}", path.display())]
     Unfit {
-        /// Which one.
+        /// The path.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         why: RescueError,
     },
-    /// Together they are of no use.
+    /// The directories cannot be combined into a new cluster.
     #[error("{0}")]
     Rescue(RescueError),
     /// The new directory is there already.
     #[error("{} is there already: name a new data directory", .0.display())]
     Exists(PathBuf),
-    /// The system does not let it be made.
+    /// The new directory cannot be created.
     #[error("the data directory {}: {why}", path.display())]
     Directory {
-        /// Which one.
+        /// The path.
         path: PathBuf,
-        /// The system's reason.
+        /// The OS error.
         why: io::Error,
     },
 }
 
-/// What these data directories hold, whose nodes must not run.
+/// Inspects these data directories. Their nodes must be stopped.
 pub fn look(directories: &[PathBuf]) -> Result<Vec<Survivor>, RescueFault> {
     let look = |path: &PathBuf| {
         if !path.is_dir() {
@@ -60,21 +60,21 @@ pub fn look(directories: &[PathBuf]) -> Result<Vec<Survivor>, RescueFault> {
     directories.iter().map(look).collect()
 }
 
-/// Of each keyspace and shard the best that they hold.
+/// Selects the best surviving copy of each keyspace and shard.
 pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueFault> {
     rescue::choose(survivors).map_err(RescueFault::Rescue)
 }
 
-/// Makes the data directory of a new cluster of one member, which goes on with that, at revisions
-/// that are higher by `raise`. It gets its name when all is on disk.
+/// Creates the data directory of a new single-member cluster from the best copies, with revisions raised by `raise`.
+/// The directory is renamed into place once everything is durable.
 pub fn make(
     survivors: &[Survivor],
     into: &Path,
     member: (String, Vec<String>),
     raise: u64,
 ) -> Result<Rescued, RescueFault> {
-    let part = beside(into);
-    if let Some(there) = in_the_way(into, &part) {
+    let part = staging_path(into);
+    if let Some(there) = conflicting_path(into, &part) {
         return Err(RescueFault::Exists(there));
     }
     let (name, peer_urls) = member;
@@ -89,12 +89,12 @@ pub fn make(
         rescue::make(&mut disk, survivors, &options).map_err(RescueFault::Rescue)
     };
     let made = fill().and_then(|rescued| {
-        give_name(&part, into)
+        rename_into_place(&part, into)
             .map(|()| rescued)
             .map_err(|why| RescueFault::Directory { path: into.into(), why })
     });
     if made.is_err() {
-        // It was made here; what is wrong was said.
+        // Best-effort cleanup; the original error is returned.
         let _ = fs::remove_dir_all(&part);
     }
     made

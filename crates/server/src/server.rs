@@ -1,26 +1,26 @@
-//! The order in which a server starts, and the order in which it stops.
+//! Starts and stops the components of a server in the right order.
 
 use crate::audit::Audit;
-use crate::callers::Callers;
+use crate::authenticator::Authenticator;
 use crate::clock;
 use crate::config::ServerConfig;
 use crate::disk::RealDisk;
-use crate::driver::{Driver, Waiting};
+use crate::driver::{Driver, Waiters};
 use crate::error::ServerError;
 use crate::inbox::Inbox;
 use crate::inbox::turns::LaneEnd;
-use crate::item::Item;
+use crate::item::InboxItem;
 use crate::listen::{self, Bound, Listeners};
 use crate::log_thread;
 use crate::logins::Logins;
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
-use crate::peer::{Calls, Fresh, Identity, PeerManner, Peers, dial};
+use crate::peer::{PeerAcceptor, NewPeers, LocalIdentity, PeerOptions, PeerConnections, dial};
 use crate::process::raise_file_limit;
-use crate::service::{self, Dispatcher, Door, Manner};
+use crate::service::{self, Dispatcher, Endpoint, ServeOptions};
 use crate::socket;
 use crate::threads::{self, Breakdown, Handle};
-use crate::transport::Transport;
+use crate::transport::TlsContexts;
 use crate::watch_runtime::watch_runtime;
 use crate::work_thread;
 use base::Time;
@@ -39,8 +39,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-/// So many election timeouts a stream that wants a leader does without one, as
-/// in etcd.
+/// Election timeouts after which a stream that requires a leader fails without one, as in etcd.
 const ELECTIONS_WITHOUT_LEADER: u32 = 3;
 
 /// How long requests that are under way may take to end when the server stops.
@@ -49,8 +48,8 @@ const GRACE: Duration = Duration::from_secs(2);
 /// How long the sockets may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node that runs, with threads and sockets of its own. Dropping it ends it
-/// as a crash would, except that the disk operation under way is finished.
+/// A running node with its threads and sockets. Dropping it stops it like a crash, except that the current disk
+/// operation finishes.
 #[derive(Debug)]
 pub struct Server {
     inbox: Arc<Inbox>,
@@ -58,7 +57,7 @@ pub struct Server {
     ready: watch::Receiver<bool>,
     left: watch::Receiver<bool>,
     ended: mpsc::UnboundedReceiver<ServerError>,
-    /// The lane's first: it holds the queues of the others, which end with them.
+    /// The lane's thread comes first: the others exit when it drops their queues.
     threads: Vec<Handle>,
     services: Option<JoinHandle<()>>,
     runtime: Option<Runtime>,
@@ -66,10 +65,10 @@ pub struct Server {
 }
 
 /// What the lane's thread and the sockets share.
-type Shared<'a> = (&'a Arc<Peers>, &'a Arc<NodeView>, &'a Arc<Callers>, &'a Arc<Metrics>);
+type Shared<'a> = (&'a Arc<PeerConnections>, &'a Arc<NodeView>, &'a Arc<Authenticator>, &'a Arc<Metrics>);
 
-/// Runs a node until `stop`, then ends it in good order: what it leads is handed
-/// over, nothing is accepted any more, what is under way may end, the last disk operation is finished.
+/// Runs a node until `stop`, then shuts it down gracefully: transfers leadership, stops accepting, drains requests
+/// and finishes the last disk operation.
 pub async fn run(config: ServerConfig, stop: impl Future<Output = ()>) -> Result<(), ServerError> {
     raise_file_limit();
     let starting = tokio::task::spawn_blocking(move || Server::start(&config));
@@ -92,43 +91,43 @@ impl Server {
 
     /// Starts a node on sockets that are bound already.
     pub fn start_on(config: &ServerConfig, listeners: Listeners) -> Result<Self, ServerError> {
-        let transport = Transport::load(config)?;
+        let transport = TlsContexts::load(config)?;
         let root_password = config.root_password()?;
         let (disk, booted) = open(config)?;
         let Booted { lane, cluster, me, incarnation, peers, .. } = booted;
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(cluster, me));
-        let identity = Identity { cluster, me, incarnation };
+        let identity = LocalIdentity { cluster, me, incarnation };
         let metrics = Arc::new(Metrics::new(me, &config.data_dir, transport.shown()));
         metrics.keeps(config.keep_history);
         let silence = socket::peer_silence(config.election);
-        let manner = PeerManner { silence, tls: transport.peer.clone() };
-        let (peers, fresh) = Peers::new(identity, manner, peers, &inbox, &metrics.counted);
+        let options = PeerOptions { silence, tls: transport.peer.clone() };
+        let (peers, new_peers) = PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
         let peers = Arc::new(peers);
 
-        let callers = Arc::new(Callers::new(cluster, &config.token_kind)?);
-        let shared = (&peers, &node_view, &callers, &metrics);
+        let authenticator = Arc::new(Authenticator::new(cluster, &config.token_kind)?);
+        let shared = (&peers, &node_view, &authenticator, &metrics);
         let mut server = Self::start_threads(disk, lane, &inbox, shared)?;
         let watch_runtime = watch_runtime().map_err(ServerError::Threads)?;
         let logins = Logins::new(config.password_cost, watch_runtime.handle().clone());
-        let users = (callers, Arc::new(logins));
+        let users = (authenticator, Arc::new(logins));
         let lost = metrics.counted.audit_lost.clone();
         let audit = config.audit.clone().map(|policy| Audit::open(policy, lost)).transpose()?;
         let dispatcher =
             Dispatcher::new(inbox, node_view, metrics, server.closing.subscribe(), users)
-                .noticing(config.progress_notices)
-                .patient(config.election * ELECTIONS_WITHOUT_LEADER)
-                .audited(audit);
+                .with_notice_interval(config.progress_notices)
+                .with_leaderless_timeout(config.election * ELECTIONS_WITHOUT_LEADER)
+                .with_audit(audit);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .thread_name("sockets")
             .enable_all()
             .build()
             .map_err(ServerError::Threads)?;
         let (watch_handle, keepalive) = (watch_runtime.handle().clone(), config.keepalive);
-        let manner = Manner { watch_runtime: watch_handle, keepalive, root_password };
+        let options = ServeOptions { watch_runtime: watch_handle, keepalive, root_password };
         let inside = runtime.enter();
         transport.keep_fresh();
-        let services = open_sockets(listeners, &transport, (&peers, fresh), dispatcher, manner);
+        let services = open_sockets(listeners, &transport, (&peers, new_peers), dispatcher, options);
         drop(inside);
         server.watch_runtime = Some(watch_runtime);
         server.runtime = Some(runtime);
@@ -136,12 +135,12 @@ impl Server {
         Ok(server)
     }
 
-    /// The log's thread, the worker's and the lane's, with no socket open yet.
+    /// Starts the log, worker and lane threads, before any socket is served.
     fn start_threads(
         disk: RealDisk,
         lane: Lane,
         inbox: &Arc<Inbox>,
-        (peers, node_view, callers, metrics): Shared<'_>,
+        (peers, node_view, authenticator, metrics): Shared<'_>,
     ) -> Result<Self, ServerError> {
         let (ready, is_ready) = watch::channel(false);
         let (left, has_left) = watch::channel(false);
@@ -150,7 +149,7 @@ impl Server {
             (Arc::clone(inbox), Arc::clone(peers), Arc::clone(node_view));
         let metrics = Arc::clone(metrics);
         let (work, work_thread) =
-            work_thread::start(disk.beside(), Arc::clone(&inbox), breakdown.clone())
+            work_thread::start(disk.new_handle(), Arc::clone(&inbox), breakdown.clone())
                 .map_err(ServerError::Threads)?;
         let (log, log_thread) =
             log_thread::start(disk, Arc::clone(&inbox), Arc::clone(&metrics), breakdown.clone())
@@ -161,14 +160,14 @@ impl Server {
             work,
             peers,
             node_view,
-            callers: Arc::clone(callers),
+            authenticator: Arc::clone(authenticator),
             metrics,
             ready,
             left,
-            waiting: Waiting::default(),
+            waiting: Waiters::default(),
             writing: 0,
-            company: Time::ZERO,
-            turned: Time::ZERO,
+            under_load_until: Time::ZERO,
+            last_turn: Time::ZERO,
             out: Vec::new(),
         };
         let end = LaneEnd::new(&inbox, driver);
@@ -192,22 +191,21 @@ impl Server {
         self.ready.clone().wait_for(|ready| *ready).await.is_ok()
     }
 
-    /// Waits until the node cannot go on, and says why.
+    /// Waits for a fatal error and returns it.
     pub async fn ended(&mut self) -> ServerError {
         self.ended.recv().await.unwrap_or(ServerError::BrokeDown("lane"))
     }
 
-    /// Ends in good order: what it leads is handed over, what is under way may
-    /// end; blocks until nothing of it is left.
+    /// Shuts down gracefully: transfers leadership and drains requests. Blocks until the node has stopped.
     pub fn stop(mut self) {
-        self.inbox.push(Item::Event(Event::Leave));
+        self.inbox.push(InboxItem::Event(Event::Leave));
         if let Some(runtime) = &self.runtime {
-            // The lane says when it has waited long enough; it cannot if it is gone.
+            // The lane applies its own timeout. This fails if the lane has already stopped.
             let _ = runtime.block_on(self.left.clone().wait_for(|left| *left));
         }
         self.closing.send_replace(true);
         if let (Some(runtime), Some(services)) = (&self.runtime, self.services.take()) {
-            // Whoever is still there after the grace is cut off.
+            // Clients that remain after the grace period are disconnected.
             let _ = runtime.block_on(async { tokio::time::timeout(GRACE, services).await });
         }
     }
@@ -216,20 +214,20 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.closing.send_replace(true);
-        self.inbox.push(Item::Stop);
+        self.inbox.push(InboxItem::Stop);
         for handle in self.threads.drain(..) {
-            // A panic in it was told by its sentinel.
+            // The thread's sentinel has already reported any panic.
             let _ = handle.join();
         }
         for runtime in self.runtime.take().into_iter().chain(self.watch_runtime.take()) {
-            // From a thread of its own, for whoever drops this may be a task.
+            // Use a separate thread, because `drop` may run inside an async task.
             let close = move || runtime.shutdown_timeout(CLOSE_TIMEOUT);
             let _ = thread::spawn(close).join();
         }
     }
 }
 
-/// The data directory and the node that it holds.
+/// Opens the data directory and boots the node from it.
 fn open(config: &ServerConfig) -> Result<(RealDisk, Booted), ServerError> {
     let mut disk = RealDisk::open(&config.data_dir)?;
     let booted = boot(&mut disk, &boot_options(config), clock::now());
@@ -285,26 +283,26 @@ fn start_lane(lane: LaneEnd, breakdown: Breakdown) -> io::Result<Handle> {
 /// Peers first: a cluster that has no leader cannot serve its clients.
 fn open_sockets(
     listeners: Listeners,
-    transport: &Transport,
-    (peers, fresh): (&Arc<Peers>, Fresh),
+    transport: &TlsContexts,
+    (peers, new_peers): (&Arc<PeerConnections>, NewPeers),
     dispatcher: Dispatcher,
-    manner: Manner,
+    options: ServeOptions,
 ) -> io::Result<JoinHandle<()>> {
-    let calls = Arc::new(Calls::new(Arc::clone(peers)));
+    let calls = Arc::new(PeerAcceptor::new(Arc::clone(peers)));
     for Bound { socket, secure } in listeners.peer {
         let calls = Arc::clone(&calls);
-        tokio::spawn(listen::accept(TcpListener::from_std(socket)?, move |line, from| {
+        tokio::spawn(listen::accept(TcpListener::from_std(socket)?, move |connection, from| {
             let calls = Arc::clone(&calls);
-            tokio::spawn(async move { calls.serve(line, secure, from).await });
+            tokio::spawn(async move { calls.serve(connection, secure, from).await });
         }));
     }
-    tokio::spawn(dial(Arc::clone(peers), fresh, clock::random()));
+    tokio::spawn(dial(Arc::clone(peers), new_peers, clock::random()));
     let clients = listeners.client.into_iter().map(|bound| (bound, &transport.client, false));
     let metrics = listeners.metrics.into_iter().map(|bound| (bound, &transport.metrics, true));
-    let door = |(Bound { socket, secure }, security, pages_only): (Bound, &Option<_>, bool)| {
+    let endpoint = |(Bound { socket, secure }, security, metrics_only): (Bound, &Option<_>, bool)| {
         let security = security.clone().filter(|_| secure);
-        Ok((TcpListener::from_std(socket)?, Door { security, pages_only }))
+        Ok((TcpListener::from_std(socket)?, Endpoint { security, metrics_only }))
     };
-    let doors = clients.chain(metrics).map(door).collect::<io::Result<Vec<_>>>()?;
-    Ok(tokio::spawn(service::serve(doors, dispatcher, manner)))
+    let endpoints = clients.chain(metrics).map(endpoint).collect::<io::Result<Vec<_>>>()?;
+    Ok(tokio::spawn(service::serve(endpoints, dispatcher, options)))
 }

@@ -1,27 +1,25 @@
-//! Options of sockets: after how much silence the kernel gives up a connection, and how much it
-//! keeps unsent.
+//! Sets socket options: TCP timeouts and the limit on unsent data in the kernel.
 
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// A client that is gone without a word has its watches and streams for so long. One that does not read
-/// what it is sent is not told from it.
+/// How long an unreachable client keeps its watches and streams. A client that stops reading is treated the same way.
 const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(120);
 
-/// What comes from a peer over a connection that is dead in one direction alone, or carries little, is
-/// missed for this long at the least. Shorter than that are also the pauses of busy machines.
+/// The minimum time before a half-dead or very slow peer connection is closed. It exceeds the pauses of busy
+/// machines.
 const PEER_SILENCE_MIN: Duration = Duration::from_secs(4);
 const PEER_SILENCE_ELECTIONS: u32 = 4;
 
-/// An idle connection is tried so many times before it is given up.
+/// Keepalive probes before an idle connection is closed.
 const PROBES: u32 = 4;
 
-/// So much that is not sent yet is kept by the kernel: what waits in our own queue can be counted.
+/// Limit on unsent data in the kernel. The rest stays in our own queue, where it can be measured.
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
-/// How long a connection to or from a peer may be silent though something was sent.
+/// How long data on a peer connection may remain unacknowledged.
 pub(crate) fn peer_silence(election: Duration) -> Duration {
     PEER_SILENCE_MIN.max(election * PEER_SILENCE_ELECTIONS)
 }
@@ -39,9 +37,9 @@ pub(crate) fn tune_client(socket: &TcpStream) -> io::Result<()> {
     give_up_after(socket, CLIENT_SILENCE_MAX)
 }
 
-/// Closes a connection without sending what waits for it.
+/// Makes closing the socket discard unsent data.
 pub(crate) fn abort(socket: &impl std::os::fd::AsFd) {
-    // It closes in any case; the other way takes longer.
+    // On failure the socket still closes, only more slowly.
     let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
 }
 

@@ -1,14 +1,13 @@
-//! The three plain threads. Each has a name, and none dies in silence.
+//! Spawns named OS threads and reports their panics.
 
 use crate::error::ServerError;
 use std::io;
 use std::thread::{self, JoinHandle};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// A thread that runs.
 pub(crate) type Handle = JoinHandle<()>;
 
-/// Where the end of a server is told.
+/// The channel for fatal server errors.
 pub(crate) type Breakdown = UnboundedSender<ServerError>;
 
 /// Runs `work` on a thread of its own; a panic in it ends the server.
@@ -31,7 +30,7 @@ struct Sentinel {
 impl Drop for Sentinel {
     fn drop(&mut self) {
         if thread::panicking() {
-            // Nobody listens any more only when the server has ended already.
+            // Fails only if the server has already stopped.
             let _ = self.breakdown.send(ServerError::BrokeDown(self.name));
         }
     }

@@ -1,28 +1,28 @@
-//! The certificates that a node uses: for clients, for those who ask for metrics, and for peers.
+//! Loads and reloads a node's TLS certificates for clients, metrics and peers.
 
 use crate::config::{Listen, PeerNames, ServerConfig};
 use crate::error::ServerError;
 use std::sync::Arc;
 use tls::{Options, Role, Security};
 
-/// What every listener and every connection of a node is secured with.
+/// The TLS settings of all listeners and connections of a node.
 #[derive(Debug)]
-pub(crate) struct Transport {
+pub(crate) struct TlsContexts {
     pub(crate) client: Option<Arc<Security>>,
-    /// The same certificate, and none is asked for.
+    /// The same certificate, without client authentication.
     pub(crate) metrics: Option<Arc<Security>>,
     pub(crate) peer: PeerTls,
 }
 
-/// The certificates of nodes among each other.
+/// TLS settings for peer connections.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerTls {
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) names: PeerNames,
 }
 
-impl Transport {
-    /// Reads all files. What is wrong with them ends the start before anything else is done.
+impl TlsContexts {
+    /// Reads all certificate files, so that an error aborts startup early.
     pub(crate) fn load(config: &ServerConfig) -> Result<Self, ServerError> {
         let read = |whom, options: Option<Options>| {
             let security = options.map(Security::new).transpose();
@@ -39,13 +39,13 @@ impl Transport {
         })
     }
 
-    /// The certificates that are shown, and to whom.
+    /// The certificates that this node presents, each with its metric label.
     pub(crate) fn shown(&self) -> Vec<(&'static str, Arc<Security>)> {
         let both = [("clients", &self.client), ("peers", &self.peer.security)];
         both.into_iter().filter_map(|(whom, it)| Some((whom, it.clone()?))).collect()
     }
 
-    /// Reads files again when they change, for as long as the runtime lives that this is called in.
+    /// Spawns tasks on the current runtime that reload the files when they change.
     pub(crate) fn keep_fresh(&self) {
         let all = [&self.client, &self.metrics, &self.peer.security];
         for security in all.into_iter().flatten() {

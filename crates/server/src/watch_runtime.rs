@@ -1,6 +1,5 @@
-//! Watches are served by threads of their own, not all that there are, which step back before those
-//! that write: ten thousand watchers can use up a machine, and a put must not stand in line behind
-//! them.
+//! A low-priority runtime for connections with watches, limited to half of the cores. Ten thousand watchers can
+//! saturate a machine, and must not delay a put.
 
 use rustix::process::{getpriority_process, setpriority_process};
 use std::cell::Cell;
@@ -9,9 +8,7 @@ use std::num::NonZeroUsize;
 use std::thread::{self, available_parallelism};
 use tokio::runtime::{Builder, Runtime};
 
-/// How much nicer these threads are than the others, who get nine times as much
-/// when there is too little for all; these get everything when nobody else wants
-/// it.
+/// The nice increment. Under contention other threads get nine times as much CPU; otherwise these are not limited.
 const NICER: i32 = 10;
 
 thread_local! {
@@ -26,7 +23,7 @@ pub(crate) fn watch_runtime() -> io::Result<Runtime> {
         .worker_threads((cores / 2).max(1))
         .on_thread_start(|| {
             HERE.set(true);
-            // Of this thread alone, on Linux. Without it all is well but less fair.
+            // On Linux this affects only the calling thread. A failure costs only fairness.
             let nice = getpriority_process(None);
             let _ = nice.and_then(|nice| setpriority_process(None, nice + NICER));
         })
@@ -34,12 +31,10 @@ pub(crate) fn watch_runtime() -> io::Result<Runtime> {
         .build()
 }
 
-/// Lets others go first who wait for a processor, if this is a thread of the
-/// runtime for watches. Being nice is not enough: the kernel lets a thread that runs go on
-/// for a while though a less nice one has woken, and a put is passed on by many
-/// threads. Called behind each write to a socket, which is as long as a put may
-/// have to wait then.
-pub(crate) fn step_back() {
+/// Yields the CPU if this is a thread of the watch runtime. The nice value is not enough: the kernel does not preempt
+/// at once when a higher-priority thread wakes, and a put passes through many threads. Called after each socket
+/// write, so a put waits for at most one.
+pub(crate) fn yield_if_low_priority() {
     if HERE.get() {
         thread::yield_now();
     }

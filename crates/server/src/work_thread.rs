@@ -1,9 +1,8 @@
-//! The thread for the lane's long jobs: one disk operation after another, the jobs in turns, while
-//! log and lane go on.
+//! The thread that runs the lane's background jobs round-robin, one disk operation at a time.
 
 use crate::disk::RealDisk;
 use crate::inbox::Inbox;
-use crate::item::Item;
+use crate::item::InboxItem;
 use crate::threads::{self, Breakdown, Handle};
 use journal::disk::Disk;
 use node::event::Event;
@@ -13,8 +12,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// The lane's way to its worker. It ends when this is dropped, after the
-/// operation it is at. How many jobs wait is bounded by the lane.
+/// Starts the thread. When the sender is dropped, it finishes the current operation and exits. The lane bounds the
+/// number of queued jobs.
 pub(crate) fn start(
     disk: RealDisk,
     inbox: Arc<Inbox>,
@@ -34,13 +33,13 @@ fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox) {
                     job.on_done(disk.perform(op));
                     jobs.push_back(job);
                 }
-                None => inbox.push(Item::Event(Event::JobDone(job.finish()))),
+                None => inbox.push(InboxItem::Event(Event::JobDone(job.finish()))),
             }
             loop {
                 match waiting.try_recv() {
                     Ok(next) => jobs.push_back(next),
                     Err(std::sync::mpsc::TryRecvError::Empty) => break,
-                    // Nobody waits for what is not done yet.
+                    // The lane has stopped, so unfinished jobs are abandoned.
                     Err(std::sync::mpsc::TryRecvError::Disconnected) => return,
                 }
             }

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::note::note;
 use crate::print::{self, SnapshotStatus};
 use crate::server as node;
-use server::backup::{self, BackupFault, Part};
+use server::backup::{self, BackupFault, BackupPart};
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::Path;
@@ -64,7 +64,7 @@ fn status(
 }
 
 /// The hash is the beginning of the sum that the file, or the part of it, ends with.
-fn told(part: &Part) -> SnapshotStatus {
+fn told(part: &BackupPart) -> SnapshotStatus {
     let [a, b, c, d, ..] = part.totals.sum;
     SnapshotStatus {
         keyspace: part.keyspace.clone(),

@@ -1,10 +1,10 @@
-//! Which thread runs the event loop: the one that brings a request, if the loop is idle and the request is
-//! small, or else the loop's own thread, which sleeps until it is woken.
+//! Decides which thread runs the event loop: the calling thread if the loop is idle and the request is small,
+//! otherwise the lane's own thread.
 
-use super::{Driven, Inbox, Queue, Sleep};
+use super::{Driven, Inbox, InboxState, Sleep};
 use crate::clock;
 use crate::error::ServerError;
-use crate::event_loop::{EventLoop, Hand, Next};
+use crate::event_loop::{EventLoop, Execution, LoopControl};
 use base::Time;
 use std::collections::VecDeque;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -13,23 +13,22 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 impl Inbox {
-    /// Something was added. If nobody has the wheel, it is turned here, or the
-    /// lane's thread is called. Only the first of a batch does either.
-    pub(super) fn added(&self, mut queue: MutexGuard<'_, Queue>, hand: Hand) {
-        if queue.turned || queue.asleep.is_none() || queue.items.is_empty() {
+    /// Handles a new item: if the loop is idle, runs a turn inline or wakes the lane's thread. Only the first item of
+    /// a batch does either.
+    pub(super) fn added(&self, mut queue: MutexGuard<'_, InboxState>, execution: Execution) {
+        if queue.running || queue.asleep.is_none() || queue.items.is_empty() {
             return;
         }
-        if hand == Hand::Free && queue.is_little() {
-            queue.turned = true;
+        if execution == Execution::Inline && queue.can_run_inline() {
+            queue.running = true;
             drop(queue);
             self.turn();
         } else {
-            self.call(queue);
+            self.wake_lane_thread(queue);
         }
     }
 
-    /// Calls the lane's thread, if it sleeps.
-    fn call(&self, mut queue: MutexGuard<'_, Queue>) {
+    fn wake_lane_thread(&self, mut queue: MutexGuard<'_, InboxState>) {
         let sleeps = queue.asleep.take().is_some();
         drop(queue);
         if sleeps {
@@ -37,48 +36,48 @@ impl Inbox {
         }
     }
 
-    /// One turn by whoever has the wheel. What came meanwhile is left to the
-    /// lane's thread, so that nobody else turns for long.
+    /// Runs one turn. Items that arrive meanwhile are left to the lane's thread, so that no other thread runs the
+    /// loop for long.
     fn turn(&self) {
-        let breakdown = Breakdown(self);
+        let panic_guard = PanicGuard(self);
         let mut driven = self.event_loop.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(Driven { event_loop, batch }) = &mut *driven else { return };
         self.take(batch);
         let outcome = event_loop.turn(batch);
-        let (deadline, crowded) = (event_loop.deadline(), event_loop.is_crowded());
+        let (deadline, under_load) = (event_loop.deadline(), event_loop.is_under_load());
         drop(driven);
-        drop(breakdown);
-        self.let_go(outcome, deadline, crowded);
+        drop(panic_guard);
+        self.release_loop(outcome, deadline, under_load);
     }
 
-    fn let_go(&self, outcome: Result<Next, ServerError>, deadline: Option<Time>, crowded: bool) {
+    fn release_loop(&self, outcome: Result<LoopControl, ServerError>, deadline: Option<Time>, under_load: bool) {
         let mut queue = self.lock();
-        queue.turned = false;
-        (queue.deadline, queue.crowded) = (deadline, crowded);
-        queue.over = match outcome {
-            Ok(Next::Turn) => None,
-            Ok(Next::Stop) => Some(Ok(())),
+        queue.running = false;
+        (queue.deadline, queue.under_load) = (deadline, under_load);
+        queue.exit = match outcome {
+            Ok(LoopControl::Turn) => None,
+            Ok(LoopControl::Stop) => Some(Ok(())),
             Err(why) => Some(Err(why)),
         };
         let sooner =
             |sleep: Sleep| deadline.is_some_and(|due| sleep.until.is_none_or(|it| due < it));
-        if !queue.items.is_empty() || queue.over.is_some() || queue.asleep.is_some_and(sooner) {
-            self.call(queue);
+        if !queue.items.is_empty() || queue.exit.is_some() || queue.asleep.is_some_and(sooner) {
+            self.wake_lane_thread(queue);
         }
     }
 
-    /// Takes the wheel as soon as something waits or its time has come; tells the
-    /// end if there is nothing to turn any more.
+    /// Blocks until an item is queued or the deadline passes, then claims the loop. Returns the loop's result if it
+    /// has ended.
     fn wait(&self) -> Option<Result<(), ServerError>> {
         let mut queue = self.lock();
         loop {
-            if let Some(over) = queue.over.take() {
-                return Some(over);
+            if let Some(exit) = queue.exit.take() {
+                return Some(exit);
             }
-            let until = queue.deadline.filter(|_| !queue.turned);
+            let until = queue.deadline.filter(|_| !queue.running);
             let longest = until.map(|due| due.since(clock::now()));
-            if !queue.turned && (!queue.items.is_empty() || longest == Some(Duration::ZERO)) {
-                queue.turned = true;
+            if !queue.running && (!queue.items.is_empty() || longest == Some(Duration::ZERO)) {
+                queue.running = true;
                 return None;
             }
             queue.asleep = Some(Sleep { until });
@@ -93,34 +92,34 @@ impl Inbox {
         }
     }
 
-    /// Nobody takes anything any more.
+    /// Closes the queue and drops the event loop.
     fn close(&self) {
-        *self.lock() = Queue { closed: true, ..Queue::default() };
-        self.room.iter().for_each(Semaphore::close);
-        // Whoever waits for an answer of the lane learns that there will be none.
+        *self.lock() = InboxState { closed: true, ..InboxState::default() };
+        self.frame_capacity.iter().for_each(Semaphore::close);
+        // Dropping the event loop fails all pending requests.
         let driven = self.event_loop.lock().unwrap_or_else(PoisonError::into_inner).take();
         drop(driven);
     }
 }
 
-/// A turn that does not come to its end: the lane's thread tells the process.
-struct Breakdown<'a>(&'a Inbox);
+/// Passes a panic during a turn to the lane's thread, which reports it.
+struct PanicGuard<'a>(&'a Inbox);
 
-impl Drop for Breakdown<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if panicking() {
-            self.0.let_go(Err(ServerError::BrokeDown("lane")), None, false);
+            self.0.release_loop(Err(ServerError::BrokeDown("lane")), None, false);
         }
     }
 }
 
-/// The lane's end of the queue. However the lane's thread ends, dropping this
-/// closes the queue, so that nobody waits for a lane that is gone.
+/// The lane's end of the queue. Dropping it closes the queue, however the lane's thread ends, so that no caller waits
+/// for a stopped lane.
 #[derive(Debug)]
 pub(crate) struct LaneEnd(Arc<Inbox>);
 
 impl LaneEnd {
-    /// From now on there is something to turn.
+    /// Installs the event loop in the inbox.
     pub(crate) fn new(inbox: &Arc<Inbox>, event_loop: impl EventLoop + 'static) -> Self {
         inbox.lock().deadline = event_loop.deadline();
         let driven = Driven { event_loop: Box::new(event_loop), batch: VecDeque::new() };
@@ -128,11 +127,11 @@ impl LaneEnd {
         Self(Arc::clone(inbox))
     }
 
-    /// What the lane's thread does: it turns what nobody else has, until the end.
+    /// The body of the lane's thread: runs all turns that are not run inline, until the loop ends.
     pub(crate) fn serve(self) -> Result<(), ServerError> {
         loop {
-            if let Some(over) = self.0.wait() {
-                return over;
+            if let Some(exit) = self.0.wait() {
+                return exit;
             }
             self.0.turn();
         }
@@ -148,10 +147,10 @@ impl Drop for LaneEnd {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inbox::tests::ask;
-    use crate::inbox::{TURNED_BYTES_MAX, TURNED_ITEMS_MAX};
-    use crate::item::Item;
-    use crate::replies::{Addressee, Answered};
+    use crate::inbox::tests::request;
+    use crate::inbox::{INLINE_BYTES_MAX, INLINE_ITEMS_MAX};
+    use crate::item::InboxItem;
+    use crate::replies::{Responder, LaneResponse};
     use base::KeyspaceId;
     use base::limits::FRAME_BYTES_MAX;
     use base::{NodeId, RequestId};
@@ -165,13 +164,13 @@ mod tests {
     #[tokio::test]
     async fn nobody_waits_for_a_lane_that_is_gone() {
         let inbox = Arc::new(Inbox::new());
-        let asks: Vec<_> = (0..2).map(|_| oneshot::channel::<Answered>()).collect();
+        let requests: Vec<_> = (0..2).map(|_| oneshot::channel::<LaneResponse>()).collect();
         let mut end = Some(LaneEnd::new(&inbox, script([]).0));
-        for (answer, answered) in asks {
-            let answer = Addressee::Caller(answer);
+        for (answer, answered) in requests {
+            let answer = Responder::Caller(answer);
             let request = Request::new(Caller::Node, KeyspaceId::DEFAULT, Body::Status).into();
-            let item = Item::Request { id: RequestId(1), request, bytes: 1, answer };
-            assert_eq!(inbox.push_ask(item), Ok(()));
+            let item = InboxItem::Request { id: RequestId(1), request, bytes: 1, answer };
+            assert_eq!(inbox.push_request(item), Ok(()));
             drop(end.take());
             assert!(answered.await.is_err());
         }
@@ -191,45 +190,45 @@ mod tests {
         Panic,
     }
 
-    /// Tells who turned it and with how much.
+    /// Reports the thread and batch size of each turn.
     #[derive(Debug)]
     struct Script {
         then: VecDeque<Then>,
-        told: Sender<(ThreadId, usize)>,
+        reports: Sender<(ThreadId, usize)>,
         deadline: Option<Time>,
-        crowded: bool,
+        under_load: bool,
     }
 
     impl EventLoop for Script {
-        fn turn(&mut self, batch: &mut VecDeque<Item>) -> Result<Next, ServerError> {
-            let _ = self.told.send((current().id(), batch.drain(..).count()));
+        fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
+            let _ = self.reports.send((current().id(), batch.drain(..).count()));
             self.deadline = None;
             match self.then.pop_front() {
                 Some(Then::Due(due)) => self.deadline = Some(due),
-                Some(Then::Crowd(crowded)) => self.crowded = crowded,
-                Some(Then::Bring(inbox)) => inbox.push_with(Hand::Free, Item::Forget(RequestId(2))),
-                Some(Then::Stop) => return Ok(Next::Stop),
+                Some(Then::Crowd(under_load)) => self.under_load = under_load,
+                Some(Then::Bring(inbox)) => inbox.push_with(Execution::Inline, InboxItem::Forget(RequestId(2))),
+                Some(Then::Stop) => return Ok(LoopControl::Stop),
                 Some(Then::Panic) => panic!("as the script says"),
                 None => {}
             }
-            Ok(Next::Turn)
+            Ok(LoopControl::Turn)
         }
 
         fn deadline(&self) -> Option<Time> {
             self.deadline
         }
 
-        fn is_crowded(&self) -> bool {
-            self.crowded
+        fn is_under_load(&self) -> bool {
+            self.under_load
         }
     }
 
     fn script(then: impl IntoIterator<Item = Then>) -> (Script, Receiver<(ThreadId, usize)>) {
-        let (told, turns) = channel();
-        (Script { then: then.into_iter().collect(), told, deadline: None, crowded: false }, turns)
+        let (reports, turns) = channel();
+        (Script { then: then.into_iter().collect(), reports, deadline: None, under_load: false }, turns)
     }
 
-    /// A lane whose thread sleeps, and what the wheel tells.
+    /// A lane whose thread sleeps, and the reports of its turns.
     struct Sleeping {
         inbox: Arc<Inbox>,
         turns: Receiver<(ThreadId, usize)>,
@@ -252,55 +251,55 @@ mod tests {
             }
         }
 
-        /// Who turned next, and with how much.
+        /// The thread and batch size of the next turn.
         fn next(&self) -> (bool, usize) {
             let (who, count) = self.turns.recv().unwrap();
             (who == self.lane.thread().id(), count)
         }
 
-        fn bring(&self, hand: Hand) {
-            self.inbox.push_with(hand, Item::Forget(RequestId(1)));
+        fn bring(&self, execution: Execution) {
+            self.inbox.push_with(execution, InboxItem::Forget(RequestId(1)));
         }
     }
 
     #[test]
     fn who_brings_little_turns_and_who_brings_much_or_has_no_time_calls_the_lane() {
         let lane = Sleeping::with(|_| Vec::new());
-        lane.bring(Hand::Free);
+        lane.bring(Execution::Inline);
         assert_eq!(lane.turns.try_recv(), Ok((current().id(), 1)), "before it comes back");
-        lane.bring(Hand::Busy);
+        lane.bring(Execution::Deferred);
         assert_eq!(lane.next(), (true, 1));
         lane.settle();
-        let mut asks: Vec<_> = (0..=TURNED_ITEMS_MAX).map(|_| ask(1)).collect();
-        lane.inbox.push_asks(Hand::Free, &mut asks);
-        assert_eq!(lane.next(), (true, TURNED_ITEMS_MAX + 1));
+        let mut requests: Vec<_> = (0..=INLINE_ITEMS_MAX).map(|_| request(1)).collect();
+        lane.inbox.push_requests(Execution::Inline, &mut requests);
+        assert_eq!(lane.next(), (true, INLINE_ITEMS_MAX + 1));
         lane.settle();
-        lane.inbox.push_asks(Hand::Free, &mut vec![ask(TURNED_BYTES_MAX + 1)]);
+        lane.inbox.push_requests(Execution::Inline, &mut vec![request(INLINE_BYTES_MAX + 1)]);
         assert_eq!(lane.next(), (true, 1));
     }
 
     #[test]
     fn when_much_is_under_way_the_lane_is_called() {
         let lane = Sleeping::with(|_| vec![Then::Crowd(true), Then::Crowd(false)]);
-        lane.bring(Hand::Free);
-        lane.bring(Hand::Free);
+        lane.bring(Execution::Inline);
+        lane.bring(Execution::Inline);
         assert_eq!([lane.next(), lane.next()], [(false, 1), (true, 1)]);
         lane.settle();
-        lane.bring(Hand::Free);
+        lane.bring(Execution::Inline);
         assert_eq!(lane.next(), (false, 1));
     }
 
     #[test]
     fn what_comes_while_somebody_turns_is_left_to_the_lane() {
         let lane = Sleeping::with(|inbox| vec![Then::Bring(Arc::clone(inbox))]);
-        lane.bring(Hand::Free);
+        lane.bring(Execution::Inline);
         assert_eq!([lane.next(), lane.next()], [(false, 1), (true, 1)]);
     }
 
     #[test]
     fn a_deadline_that_comes_nearer_by_a_turn_is_kept_by_the_lane() {
         let lane = Sleeping::with(|_| vec![Then::Due(Time::ZERO)]);
-        lane.bring(Hand::Free);
+        lane.bring(Execution::Inline);
         assert_eq!([lane.next(), lane.next()], [(false, 1), (true, 0)]);
         let (mut event_loop, turns) = script([]);
         event_loop.deadline = Some(Time::ZERO);
@@ -313,13 +312,13 @@ mod tests {
     #[test]
     fn the_end_is_told_to_the_lane_whoever_turned() {
         let lane = Sleeping::with(|_| vec![Then::Stop]);
-        lane.bring(Hand::Free);
+        lane.bring(Execution::Inline);
         assert!(lane.lane.join().unwrap().is_ok());
         assert!(lane.inbox.event_loop.lock().unwrap().is_none());
         let lane = Sleeping::with(|_| vec![Then::Panic]);
-        let broken = catch_unwind(AssertUnwindSafe(|| lane.bring(Hand::Free)));
+        let broken = catch_unwind(AssertUnwindSafe(|| lane.bring(Execution::Inline)));
         assert!(broken.is_err());
-        let told = lane.lane.join().unwrap();
-        assert!(matches!(told, Err(ServerError::BrokeDown("lane"))), "{told:?}");
+        let result = lane.lane.join().unwrap();
+        assert!(matches!(result, Err(ServerError::BrokeDown("lane"))), "{result:?}");
     }
 }

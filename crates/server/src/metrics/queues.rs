@@ -1,8 +1,7 @@
-//! Metrics of every queue: what waits, how much may, and what was lost for want of room, under
-//! etcd's name where it has one, else ours.
+//! Metrics for the depth, limit and drops of every queue, under etcd's names where they exist.
 
-use crate::bounds::{ANSWER_BYTES_MAX, INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
-use crate::inbox::Waits;
+use crate::bounds::{RESPONSE_BYTES_MAX, INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
+use crate::inbox::InboxDepth;
 use base::NodeId;
 use base::limits::{ASK_BYTES_MAX, ASKS_MAX, WATCHES_MAX};
 use node::event::{Class, Queues, RequestError};
@@ -22,14 +21,14 @@ type Labels<const N: usize> = [(&'static str, String); N];
 /// Names of [`Class::ALL`].
 const CLASSES: [&str; Class::COUNT] = ["urgent", "bulk", "freight"];
 
-/// What a scrape asks of the lane and of the queue before it.
+/// Gauges of the lane and its inbox, refreshed on each scrape.
 #[derive(Debug, Default)]
-pub(super) struct SeenQueues {
-    inbox_asks: Number,
-    inbox_ask_bytes: Number,
+pub(super) struct QueueGauges {
+    inbox_requests: Number,
+    inbox_request_bytes: Number,
     inbox_frame_bytes: Family<Labels<1>, Number>,
-    asks: Number,
-    ask_bytes: Number,
+    requests: Number,
+    request_bytes: Number,
     writes_parked: Number,
     writes_forwarded: Number,
     writes_pending: Number,
@@ -40,13 +39,13 @@ pub(super) struct SeenQueues {
     watch_stalls: Number,
 }
 
-impl SeenQueues {
+impl QueueGauges {
     pub(super) fn register(&self, to: &mut Registry) {
         let numbers = [
-            ("trimaran_inbox_asks", "Asks that wait for the lane", &self.inbox_asks),
-            ("trimaran_inbox_ask_bytes", "Their bytes", &self.inbox_ask_bytes),
-            ("trimaran_asks_in_hand", "Asks without an answer", &self.asks),
-            ("trimaran_ask_bytes_in_hand", "Their bytes", &self.ask_bytes),
+            ("trimaran_inbox_asks", "Asks that wait for the lane", &self.inbox_requests),
+            ("trimaran_inbox_ask_bytes", "Their bytes", &self.inbox_request_bytes),
+            ("trimaran_asks_in_hand", "Asks without an answer", &self.requests),
+            ("trimaran_ask_bytes_in_hand", "Their bytes", &self.request_bytes),
             ("trimaran_writes_parked", "Writes that wait for a leader", &self.writes_parked),
             (
                 "trimaran_writes_forwarded",
@@ -76,18 +75,18 @@ impl SeenQueues {
         register_bounds(to);
     }
 
-    pub(super) fn see(&self, lane: &Queues, waits: Waits) {
+    pub(super) fn update(&self, lane: &Queues, waits: InboxDepth) {
         let set = |gauge: &Number, value: usize| {
             gauge.set(value as u64);
         };
-        set(&self.inbox_asks, waits.asks);
-        set(&self.inbox_ask_bytes, waits.ask_bytes);
+        set(&self.inbox_requests, waits.requests);
+        set(&self.inbox_request_bytes, waits.request_bytes);
         for (class, bytes) in CLASSES.iter().zip(waits.frame_bytes) {
             let labels = [("class", (*class).to_owned())];
             set(&self.inbox_frame_bytes.get_or_create(&labels), bytes);
         }
-        set(&self.asks, lane.asks);
-        set(&self.ask_bytes, lane.ask_bytes);
+        set(&self.requests, lane.asks);
+        set(&self.request_bytes, lane.ask_bytes);
         set(&self.writes_parked, lane.writes_parked);
         set(&self.writes_forwarded, lane.writes_forwarded);
         let pending = lane.writes_parked + lane.writes_forwarded + lane.writes_placed;
@@ -100,12 +99,12 @@ impl SeenQueues {
     }
 }
 
-/// What the bounded ones may grow to, so that an alert can say "nearly full".
+/// Exports the queue limits, so that alerts can detect a nearly full queue.
 fn register_bounds(to: &mut Registry) {
     let bounds = [
         ("trimaran_asks_in_hand_max", "Bound of trimaran_asks_in_hand", ASKS_MAX),
         ("trimaran_ask_bytes_in_hand_max", "Bound of trimaran_ask_bytes_in_hand", ASK_BYTES_MAX),
-        ("trimaran_answer_bytes_max", "Bound of trimaran_answer_bytes", ANSWER_BYTES_MAX),
+        ("trimaran_answer_bytes_max", "Bound of trimaran_answer_bytes", RESPONSE_BYTES_MAX),
         (
             "trimaran_inbox_frame_bytes_max",
             "Bound of trimaran_inbox_frame_bytes",
@@ -125,16 +124,16 @@ fn register_bounds(to: &mut Registry) {
     }
 }
 
-/// What is counted where it happens.
+/// Metrics that are updated as events occur.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Counted {
+pub(crate) struct LiveMetrics {
     /// Answers that wait for their connections.
     pub(crate) replies: Gauge,
     /// Bytes of answers that wait for their clients.
     pub(crate) answer_bytes: Gauge,
     /// Watch streams that are open.
     pub(crate) streams: Gauge,
-    /// Connections of clients, of how many, and those that found no place.
+    /// Client connections: open, allowed and rejected.
     pub(crate) connections: Gauge,
     pub(crate) connections_max: Number,
     pub(crate) connections_refused: Counter,
@@ -147,14 +146,14 @@ pub(crate) struct Counted {
     peer_failures: Family<Labels<1>, Counter>,
     peer_sent: Family<Labels<1>, Counter>,
     peer_received: Family<Labels<1>, Counter>,
-    round_trips: RoundTrips,
+    round_trips: RoundTripHistograms,
 }
 
-/// How long messages took to each peer and back.
+/// Round-trip times per peer.
 #[derive(Clone, Debug)]
-struct RoundTrips(Family<Labels<1>, Histogram>);
+struct RoundTripHistograms(Family<Labels<1>, Histogram>);
 
-impl Default for RoundTrips {
+impl Default for RoundTripHistograms {
     fn default() -> Self {
         // etcd's buckets: 0.1 ms, doubled 15 times.
         let new = || Histogram::new(exponential_buckets(0.0001, 2.0, 16));
@@ -162,7 +161,7 @@ impl Default for RoundTrips {
     }
 }
 
-impl Counted {
+impl LiveMetrics {
     /// The names of counters are registered without the `_total` that they end in.
     pub(super) fn register(&self, to: &mut Registry) {
         let replies = "Answers that wait for their connections";
@@ -203,12 +202,12 @@ impl Counted {
         self.dropped.get_or_create(&[("reason", why.to_owned())]).inc();
     }
 
-    /// An ask was refused by the node.
+    /// Counts a request that the node rejected.
     pub(crate) fn refused(&self, why: RequestError) {
         self.refused.get_or_create(&[("reason", format!("{why:?}"))]).inc();
     }
 
-    /// What is counted of one connection to a peer.
+    /// The metrics of one peer connection.
     pub(crate) fn peer(&self, to: NodeId, class: Class) -> PeerMeter {
         let name = CLASSES.get(class as usize).copied().unwrap_or_default().to_owned();
         let both = [("To", to.to_string()), ("class", name)];
@@ -221,7 +220,7 @@ impl Counted {
         }
     }
 
-    /// Ends the series of a node that is no peer any more.
+    /// Removes the series of a former peer.
     pub(crate) fn forget(&self, peer: NodeId) {
         let to = [("To", peer.to_string())];
         for class in CLASSES {
@@ -235,19 +234,19 @@ impl Counted {
         self.peer_received.remove(&[("From", peer.to_string())]);
     }
 
-    /// A message took so long to a peer and back.
+    /// Records a round-trip time.
     pub(crate) fn round_trip(&self, peer: NodeId, took: Duration) {
         let to = [("To", peer.to_string())];
         self.round_trips.0.get_or_create(&to).observe(took.as_secs_f64());
     }
 
-    /// Bytes that come from a peer.
-    pub(crate) fn heard_from(&self, from: NodeId) -> Counter {
+    /// The counter of bytes received from a peer.
+    pub(crate) fn received_from(&self, from: NodeId) -> Counter {
         self.peer_received.get_or_create(&[("From", from.to_string())]).clone()
     }
 }
 
-/// What is counted of one connection to a peer.
+/// The metrics of one peer connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerMeter {
     queued: Gauge,
@@ -257,7 +256,7 @@ pub(crate) struct PeerMeter {
 }
 
 impl PeerMeter {
-    /// So many bytes wait now.
+    /// Sets the number of queued bytes.
     pub(crate) fn waits(&self, bytes: usize) {
         self.queued.set(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
@@ -268,7 +267,7 @@ impl PeerMeter {
         self.failures.inc_by(frames);
     }
 
-    /// So many bytes were handed to the connection.
+    /// Counts bytes written to the connection.
     pub(crate) fn sent(&self, bytes: usize) {
         self.sent.inc_by(bytes as u64);
     }

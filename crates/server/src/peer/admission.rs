@@ -1,22 +1,22 @@
-//! Who may speak as a node: on a port with TLS, only who shows a certificate that was made for a node. Clients
-//! may have certificates of the same authority.
+//! Checks that a peer's TLS certificate was issued for a node. A valid signature is not enough, because clients may
+//! use the same certificate authority.
 
 use crate::config::PeerNames;
 use tls::Peer;
 
-/// Whether the certificate of the other side is one of a node that the cluster reaches at `urls`.
+/// Checks the certificate against `names` or, if there are none, against the hosts in `urls`.
 pub(super) fn check<'a>(
     peer: Option<&Peer>,
     names: &PeerNames,
     mut urls: impl Iterator<Item = &'a str>,
 ) -> Result<(), String> {
-    // Without TLS nobody shows anything.
+    // Without TLS there is no certificate.
     let Some(peer) = peer else { return Ok(()) };
     let PeerNames { common_names, hosts } = names;
     if common_names.is_empty() && hosts.is_empty() {
         return match urls.any(|url| peer.covers(host_of(url))) {
             true => Ok(()),
-            false => Err(said(peer) + ", and for no host at which the cluster reaches that node"),
+            false => Err(describe_certificate(peer) + ", and for no host at which the cluster reaches that node"),
         };
     }
     let own = peer.certificate().and_then(|certificate| certificate.common_name);
@@ -24,10 +24,10 @@ pub(super) fn check<'a>(
     if named || hosts.iter().any(|host| peer.covers(host)) {
         return Ok(());
     }
-    Err(said(peer) + ", which is none of the names that peers may have")
+    Err(describe_certificate(peer) + ", which is none of the names that peers may have")
 }
 
-fn said(peer: &Peer) -> String {
+fn describe_certificate(peer: &Peer) -> String {
     let certificate = peer.certificate();
     let (name, hosts) = certificate.map(|it| (it.common_name, it.hosts)).unwrap_or_default();
     let hosts = if hosts.is_empty() { "no host".into() } else { hosts.join(", ") };

@@ -1,9 +1,9 @@
-//! Keeps an outgoing connection open: dial, greet, send until it breaks, again. Beside one that may
-//! be dead another is dialled when the node wants it.
+//! Maintains outgoing peer connections: dials, performs the handshake, sends and reconnects. At the node's request,
+//! dials a standby for a connection that may be dead.
 
 use super::admission;
-use super::greet::{self, GreetError};
-use super::peers::{Fresh, Other, PeerManner, Peers, revoked};
+use super::handshake::{self, HandshakeError};
+use super::peers::{NewPeers, RemoteNode, PeerOptions, PeerConnections, revoked};
 use crate::socket;
 use base::NodeId;
 use base::prng::Prng;
@@ -21,27 +21,27 @@ use tracing::info;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// A connection that held so long was a good one; after it the pauses begin anew.
+/// A connection that lasts this long resets the back-off.
 const GOOD_AFTER: Duration = Duration::from_secs(1);
 
-/// The kernel repeats the first packet of a connection after ever longer pauses. So that one is sent soon after
-/// an outage has ended, further attempts begin beside the first.
+/// The kernel retransmits a SYN with growing back-off. Parallel attempts ensure that one is sent soon after an outage
+/// ends.
 const ATTEMPTS_MAX: usize = 4;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 
 /// How long an attempt may take: some round trips through full queues.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Keeps every outgoing connection open, whoever comes.
-pub(crate) async fn dial(peers: Arc<Peers>, mut fresh: Fresh, seed: u64) {
+/// Starts one connection task per class for every new peer.
+pub(crate) async fn dial(peers: Arc<PeerConnections>, mut new_peers: NewPeers, seed: u64) {
     let mut prng = Prng::new(seed);
-    while let Some(other) = fresh.recv().await {
+    while let Some(remote) = new_peers.recv().await {
         for class in Class::ALL {
-            let (peers, other, prng) = (Arc::clone(&peers), Arc::clone(&other), prng.fork());
+            let (peers, remote, prng) = (Arc::clone(&peers), Arc::clone(&remote), prng.fork());
             tokio::spawn(async move {
                 tokio::select! {
-                    () = keep(&peers, class, &other, prng) => {}
-                    () = other.retired() => {}
+                    () = maintain_connection(&peers, class, &remote, prng) => {}
+                    () = remote.retired() => {}
                 }
             });
         }
@@ -49,59 +49,59 @@ pub(crate) async fn dial(peers: Arc<Peers>, mut fresh: Fresh, seed: u64) {
 }
 
 /// Never ends by itself.
-async fn keep(peers: &Peers, class: Class, other: &Other, mut prng: Prng) {
-    let (mut pause, mut complaint) = (PAUSE_MIN, String::new());
+async fn maintain_connection(peers: &PeerConnections, class: Class, remote: &RemoteNode, mut prng: Prng) {
+    let (mut pause, mut last_failure) = (PAUSE_MIN, String::new());
     loop {
         let began = Instant::now();
-        match open(peers, class, other).await {
-            Ok(line) => {
-                complaint.clear();
-                let mut next = Some(line);
-                while let Some(line) = next {
-                    next = carry(line, peers, class, other).await;
+        match open(peers, class, remote).await {
+            Ok(connection) => {
+                last_failure.clear();
+                let mut next = Some(connection);
+                while let Some(connection) = next {
+                    next = send_loop(connection, peers, class, remote).await;
                 }
             }
             Err(why) => {
-                tell_closed(class, other);
-                complain(&mut complaint, why.to_string(), class, other);
+                report_closed(class, remote);
+                log_failure(&mut last_failure, why.to_string(), class, remote);
             }
         }
         pause = if began.elapsed() > GOOD_AFTER { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
         tokio::select! {
             () = sleep(prng.span(pause / 2, pause)) => {}
-            () = other.line(class).redial.notified() => pause = PAUSE_MIN,
+            () = remote.connection(class).redial.notified() => pause = PAUSE_MIN,
         }
     }
 }
 
-/// The outcome of the first attempt that has one. Further ones begin while none has.
-async fn open(peers: &Peers, class: Class, other: &Other) -> Result<Stream, GreetError> {
+/// Starts staggered attempts and returns the result of the first that finishes.
+async fn open(peers: &PeerConnections, class: Class, remote: &RemoteNode) -> Result<Stream, HandshakeError> {
     let (mut attempts, mut begun) = (FuturesUnordered::new(), 0);
     loop {
         if attempts.len() < ATTEMPTS_MAX {
-            attempts.push(attempt(peers, class, other, begun));
+            attempts.push(attempt(peers, class, remote, begun));
             begun += 1;
         }
         tokio::select! {
             Some(outcome) = attempts.next() => return outcome,
             () = sleep(ATTEMPT_PAUSE) => {}
-            () = other.line(class).redial.notified() => {}
+            () = remote.connection(class).redial.notified() => {}
         }
     }
 }
 
-/// The first of the peer's addresses that answers as the peer. Each attempt begins with another one.
+/// Tries the peer's addresses until a handshake succeeds. Each attempt starts with a different address.
 async fn attempt(
-    peers: &Peers,
+    peers: &PeerConnections,
     class: Class,
-    other: &Other,
+    remote: &RemoteNode,
     number: usize,
-) -> Result<Stream, GreetError> {
-    let mut outcome = Err(GreetError::NoAddress);
-    let count = other.urls.len();
-    for url in other.urls.iter().cycle().skip(number % count.max(1)).take(count) {
-        let call = timeout(ATTEMPT_TIMEOUT, call(peers, other.id, class, url));
-        outcome = call.await.unwrap_or(Err(GreetError::Slow));
+) -> Result<Stream, HandshakeError> {
+    let mut outcome = Err(HandshakeError::NoAddress);
+    let count = remote.urls.len();
+    for url in remote.urls.iter().cycle().skip(number % count.max(1)).take(count) {
+        let call = timeout(ATTEMPT_TIMEOUT, call(peers, remote.id, class, url));
+        outcome = call.await.unwrap_or(Err(HandshakeError::Slow));
         if outcome.is_ok() {
             break;
         }
@@ -109,104 +109,103 @@ async fn attempt(
     outcome
 }
 
-async fn call(peers: &Peers, to: NodeId, class: Class, url: &str) -> Result<Stream, GreetError> {
-    let PeerManner { silence, tls } = &peers.manner;
-    let mut line = tls::dial(tls.security.as_deref(), url).await?;
-    socket::tune_peer(line.socket(), *silence)?;
-    // Its host is in its certificate, or it would not have been dialled to the end.
-    admission::check(line.peer(), &tls.names, iter::once(url)).map_err(GreetError::Certificate)?;
-    greet::as_caller(&mut line, peers.identity, to, class).await?;
-    Ok(line)
+async fn call(peers: &PeerConnections, to: NodeId, class: Class, url: &str) -> Result<Stream, HandshakeError> {
+    let PeerOptions { silence, tls } = &peers.options;
+    let mut connection = tls::dial(tls.security.as_deref(), url).await?;
+    socket::tune_peer(connection.socket(), *silence)?;
+    // The TLS handshake has already verified that the certificate covers the host.
+    admission::check(connection.peer(), &tls.names, iter::once(url)).map_err(HandshakeError::Certificate)?;
+    handshake::as_caller(&mut connection, peers.identity, to, class).await?;
+    Ok(connection)
 }
 
-/// Says why a peer is not reached once, not twice in a second for hours.
-fn complain(last: &mut String, why: String, class: Class, other: &Other) {
+/// Logs a failure only if it differs from the previous one.
+fn log_failure(last: &mut String, why: String, class: Class, remote: &RemoteNode) {
     if *last != why {
-        info!(peer = other.name, ?class, why, "cannot reach a peer, trying on");
+        info!(peer = remote.name, ?class, why, "cannot reach a peer, trying on");
         *last = why;
     }
 }
 
-/// Sends over a connection until it breaks, or until the node wants another one in its place, which is
-/// returned.
-async fn carry(line: Stream, peers: &Peers, class: Class, other: &Other) -> Option<Stream> {
-    let outbox = &other.line(class).outbox;
-    let revoked = revoked(line.peer());
-    let (mut reading, writing) = line.one_way();
+/// Sends until the connection breaks or the node replaces it. Returns the replacement.
+async fn send_loop(connection: Stream, peers: &PeerConnections, class: Class, remote: &RemoteNode) -> Option<Stream> {
+    let send_queue = &remote.connection(class).send_queue;
+    let revoked = revoked(connection.peer());
+    let (mut reading, writing) = connection.one_way();
     let writing = Arc::new(writing);
-    let orders = other.orders();
-    outbox.open(&writing);
+    let orders = remote.orders();
+    send_queue.open(&writing);
     if class == Class::Urgent {
-        other.link.outgoing_opened();
+        remote.link.outgoing_opened();
     }
     let why = tokio::select! {
-        why = outbox.carry(&writing) => why,
+        why = send_queue.send_loop(&writing) => why,
         why = reading.end() => why,
         () = revoked => io::Error::other("its certificate was revoked"),
-        next = successor(orders, peers, class, other) => {
-            let lost = outbox.close();
+        next = successor(orders, peers, class, remote) => {
+            let lost = send_queue.close();
             socket::abort(writing.socket());
-            info!(peer = other.name, ?class, lost, "a silent connection to a peer was replaced");
+            info!(peer = remote.name, ?class, lost, "a silent connection to a peer was replaced");
             return Some(next);
         }
     };
-    let lost = outbox.close();
-    tell_closed(class, other);
-    info!(peer = other.name, ?class, %why, lost, "a connection to a peer closed");
+    let lost = send_queue.close();
+    report_closed(class, remote);
+    info!(peer = remote.name, ?class, %why, lost, "a connection to a peer closed");
     None
 }
 
-/// A new connection that is to take the place of the open one. Nothing is dialled until the node wants it.
+/// Returns a replacement for the open connection. Dials only when the node requests it.
 async fn successor(
     mut orders: watch::Receiver<Connections>,
-    peers: &Peers,
+    peers: &PeerConnections,
     class: Class,
-    other: &Other,
+    remote: &RemoteNode,
 ) -> Stream {
     let mut kept = orders.clone();
-    // What was wanted of the connection before this one is over.
+    // Ignore the order that applied to the previous connection.
     let _ = orders.changed().await;
     loop {
         let _ = orders.wait_for(|wanted| *wanted != Connections::Keep).await;
         tokio::select! {
-            line = beside(&mut orders, peers, class, other) => return line,
+            connection = dial_standby(&mut orders, peers, class, remote) => return connection,
             _ = kept.wait_for(|wanted| *wanted == Connections::Keep) => {}
         }
     }
 }
 
-/// Dials until a connection is greeted and holds until it is to replace the open one.
-async fn beside(
+/// Keeps a standby connection established, and returns it when the node orders the replacement.
+async fn dial_standby(
     orders: &mut watch::Receiver<Connections>,
-    peers: &Peers,
+    peers: &PeerConnections,
     class: Class,
-    other: &Other,
+    remote: &RemoteNode,
 ) -> Stream {
     'dial: loop {
-        let Ok(mut line) = open(peers, class, other).await else {
+        let Ok(mut connection) = open(peers, class, remote).await else {
             sleep(PAUSE_MAX).await;
             continue;
         };
         while *orders.borrow_and_update() != Connections::Replace {
-            other.link.greeted();
+            remote.link.greeted();
             tokio::select! {
                 _ = orders.changed() => {}
-                _ = end_of(&mut line) => continue 'dial,
+                _ = end_of(&mut connection) => continue 'dial,
             }
         }
-        return line;
+        return connection;
     }
 }
 
-fn tell_closed(class: Class, other: &Other) {
+fn report_closed(class: Class, remote: &RemoteNode) {
     if class == Class::Urgent {
-        other.link.outgoing_closed();
+        remote.link.outgoing_closed();
     }
 }
 
-/// The other side says nothing after its handshake: whatever can be read here is the end.
-async fn end_of(line: &mut (impl AsyncRead + Unpin)) -> io::Error {
-    match line.read(&mut [0]).await {
+/// Waits for the connection to end. The peer sends nothing after the handshake, so any data is an error.
+async fn end_of(connection: &mut (impl AsyncRead + Unpin)) -> io::Error {
+    match connection.read(&mut [0]).await {
         Ok(0) => io::ErrorKind::UnexpectedEof.into(),
         Ok(_) => io::Error::new(io::ErrorKind::InvalidData, "the peer talks on a one-way line"),
         Err(why) => why,
@@ -216,12 +215,12 @@ async fn end_of(line: &mut (impl AsyncRead + Unpin)) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::super::frame;
-    use super::super::peers::Identity;
+    use super::super::peers::LocalIdentity;
     use super::*;
-    use crate::event_loop::Hand;
+    use crate::event_loop::Execution;
     use crate::inbox::Inbox;
-    use crate::item::Item;
-    use crate::metrics::Counted;
+    use crate::item::InboxItem;
+    use crate::metrics::LiveMetrics;
     use crate::transport::PeerTls;
     use base::{ClusterId, Incarnation};
     use bytes::Bytes;
@@ -235,7 +234,7 @@ mod tests {
 
     /// A node that dials, and the peer that it dials.
     struct Pair {
-        peers: Arc<Peers>,
+        peers: Arc<PeerConnections>,
         inbox: Arc<Inbox>,
         far: TcpListener,
     }
@@ -246,33 +245,33 @@ mod tests {
             let urls = vec![format!("http://{}", far.local_addr().unwrap())];
             let known = vec![Peer { id: PEER, name: "far".into(), urls }];
             let inbox = Arc::new(Inbox::new());
-            let manner = PeerManner { silence: Duration::from_secs(60), tls: PeerTls::default() };
-            let (peers, fresh) =
-                Peers::new(identity(NodeId(1)), manner, known, &inbox, &Counted::default());
+            let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
+            let (peers, new_peers) =
+                PeerConnections::new(identity(NodeId(1)), options, known, &inbox, &LiveMetrics::default());
             let peers = Arc::new(peers);
-            tokio::spawn(dial(Arc::clone(&peers), fresh, 7));
+            tokio::spawn(dial(Arc::clone(&peers), new_peers, 7));
             Self { peers, inbox, far }
         }
 
         /// The next connection for bulk.
-        async fn greet(&self) -> Stream {
+        async fn handshake(&self) -> Stream {
             loop {
-                let mut line = Stream::Plain(self.far.accept().await.unwrap().0);
-                let hello = greet::as_callee(&mut line, identity(PEER), |_, _| Ok(())).await;
+                let mut connection = Stream::Plain(self.far.accept().await.unwrap().0);
+                let hello = handshake::as_callee(&mut connection, identity(PEER), |_, _| Ok(())).await;
                 match hello.map(|hello| hello.class) {
-                    Ok(Class::Bulk) => return line,
+                    Ok(Class::Bulk) => return connection,
                     // The others stay open.
-                    _ => drop(tokio::spawn(async move { end_of(&mut line).await })),
+                    _ => drop(tokio::spawn(async move { end_of(&mut connection).await })),
                 }
             }
         }
 
-        /// Waits until the node hears such a thing.
+        /// Waits until the node receives a matching event.
         async fn hears(&self, wanted: impl Fn(&Event) -> bool) {
             let mut batch = VecDeque::new();
             loop {
                 self.inbox.take(&mut batch);
-                let found = |item| matches!(item, Item::Event(event) if wanted(&event));
+                let found = |item| matches!(item, InboxItem::Event(event) if wanted(&event));
                 if batch.drain(..).any(found) {
                     return;
                 }
@@ -285,22 +284,22 @@ mod tests {
         }
 
         fn send(&self, frame: &'static str) {
-            self.peers.send(Hand::Free, PEER, Class::Bulk, Bytes::from_static(frame.as_bytes()));
+            self.peers.send(Execution::Inline, PEER, Class::Bulk, Bytes::from_static(frame.as_bytes()));
         }
     }
 
-    fn identity(me: NodeId) -> Identity {
-        Identity { cluster: ClusterId(7), me, incarnation: Incarnation(1) }
+    fn identity(me: NodeId) -> LocalIdentity {
+        LocalIdentity { cluster: ClusterId(7), me, incarnation: Incarnation(1) }
     }
 
     #[tokio::test]
     async fn a_new_connection_takes_over_or_goes_as_the_node_wants_it() {
         let pair = Pair::new().await;
-        let mut old = pair.greet().await;
+        let mut old = pair.handshake().await;
         pair.is_open().await;
         for wanted in [Connections::Keep, Connections::Replace] {
             pair.peers.connect(PEER, Connections::DialBeside);
-            let mut new = pair.greet().await;
+            let mut new = pair.handshake().await;
             pair.hears(|event| matches!(event, Event::Greeted { peer: PEER })).await;
             pair.send("over the old one");
             assert_eq!(frame::read(&mut old).await.unwrap(), "over the old one");
@@ -316,19 +315,19 @@ mod tests {
         }
     }
 
-    /// The first packet of a connection may be lost, and the kernel is in no hurry to repeat it.
+    /// A SYN may be lost, and the kernel is slow to retransmit it.
     #[tokio::test]
     async fn an_attempt_that_is_not_answered_does_not_hold_up_the_next_one() {
         let pair = Pair::new().await;
         let mut attempts = Vec::new();
         for _ in 0..=Class::COUNT {
-            let (mut line, _) = pair.far.accept().await.unwrap();
-            line.read_exact(&mut [0; Hello::BYTES]).await.unwrap();
-            attempts.push(line);
+            let (mut connection, _) = pair.far.accept().await.unwrap();
+            connection.read_exact(&mut [0; Hello::BYTES]).await.unwrap();
+            attempts.push(connection);
         }
         // Two of these are for the same class, and none has been given up.
-        for line in attempts {
-            assert_eq!(line.try_read(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        for connection in attempts {
+            assert_eq!(connection.try_read(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Frames on a connection: length, checksum, frame. Drawn in docs/formats.md, "On the wire".
+//! Reads and writes peer frames: length, checksum, payload. See docs/formats.md, "On the wire".
 
 use base::checksum::crc32c;
 use base::limits::FRAME_BYTES_MAX;
@@ -9,20 +9,20 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 const HEADER_BYTES: usize = 8;
 
-/// Slices given to the system at once; Linux takes no more.
+/// Linux's limit on the slices in one vectored write.
 const SLICES_MAX: usize = 1024;
 
-/// Frames on their way into a connection, in their order.
+/// Frames to be written to a connection, in order.
 #[derive(Debug, Default)]
-pub(super) struct Train {
+pub(super) struct FrameQueue {
     frames: VecDeque<([u8; HEADER_BYTES], Bytes)>,
-    /// So many bytes of the first are written already.
+    /// Bytes of the first frame that are already written.
     begun: usize,
-    /// What is still to be written.
+    /// Bytes still to be written.
     bytes: usize,
 }
 
-impl Train {
+impl FrameQueue {
     pub(super) fn push(&mut self, frame: Bytes) {
         self.bytes += HEADER_BYTES + frame.len();
         self.frames.push_back((header(&frame), frame));
@@ -37,7 +37,7 @@ impl Train {
         self.frames.is_empty()
     }
 
-    /// Frames that are not written to their ends.
+    /// The number of frames not yet fully written.
     pub(super) fn len(&self) -> usize {
         self.frames.len()
     }
@@ -84,15 +84,15 @@ impl Train {
 }
 
 /// The next frame; an error is the end of the connection.
-pub(super) async fn read(line: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
-    let length = line.read_u32_le().await? as usize;
-    let crc = line.read_u32_le().await?;
+pub(super) async fn read(connection: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+    let length = connection.read_u32_le().await? as usize;
+    let crc = connection.read_u32_le().await?;
     if length > FRAME_BYTES_MAX {
         return Err(damaged("a frame longer than allowed"));
     }
-    // The buffer grows with what really comes: a lying length costs nothing.
+    // The buffer grows only as data arrives, so a forged length allocates nothing.
     let mut frame = Vec::new();
-    let count = line.take(length as u64).read_to_end(&mut frame).await?;
+    let count = connection.take(length as u64).read_to_end(&mut frame).await?;
     if count < length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
@@ -118,19 +118,18 @@ mod tests {
     use super::*;
     use std::io::ErrorKind;
 
-    /// What a line that takes `room` bytes at a time, and every second time none,
-    /// has been given in the end.
-    fn written(frames: &[Bytes], room: usize) -> Vec<u8> {
-        let (mut train, mut bytes) = (Train::default(), Vec::new());
-        frames.iter().cloned().for_each(|frame| train.push(frame));
+    /// The bytes written to a connection that accepts `capacity` bytes per call and blocks on every second call.
+    fn written(frames: &[Bytes], capacity: usize) -> Vec<u8> {
+        let (mut queue, mut bytes) = (FrameQueue::default(), Vec::new());
+        frames.iter().cloned().for_each(|frame| queue.push(frame));
         loop {
             let mut full = false;
-            let outcome = train.write(|slices| {
+            let outcome = queue.write(|slices| {
                 if std::mem::replace(&mut full, true) {
                     return Err(ErrorKind::WouldBlock.into());
                 }
                 let all: Vec<u8> = slices.iter().flat_map(|slice| slice.to_vec()).collect();
-                let count = all.len().min(room);
+                let count = all.len().min(capacity);
                 bytes.extend(&all[..count]);
                 Ok(count)
             });
@@ -144,23 +143,23 @@ mod tests {
     #[tokio::test]
     async fn frames_are_read_back_one_by_one_however_little_was_taken_at_once() {
         let frames: Vec<_> = (0..600).map(|n| Bytes::from(vec![n as u8; n % 7])).collect();
-        for room in [1, 7, 9, 1000, usize::MAX] {
-            let bytes = written(&frames, room);
-            let mut line = bytes.as_slice();
+        for capacity in [1, 7, 9, 1000, usize::MAX] {
+            let bytes = written(&frames, capacity);
+            let mut connection = bytes.as_slice();
             for frame in &frames {
-                assert_eq!(read(&mut line).await.unwrap(), frame);
+                assert_eq!(read(&mut connection).await.unwrap(), frame);
             }
-            let end = read(&mut line).await.unwrap_err();
+            let end = read(&mut connection).await.unwrap_err();
             assert_eq!(end.kind(), ErrorKind::UnexpectedEof);
         }
     }
 
     #[test]
     fn a_line_that_takes_nothing_is_broken() {
-        let mut train = Train::default();
-        train.push(Bytes::from_static(b"letter"));
-        assert_eq!(train.write(|_| Ok(0)).unwrap_err().kind(), ErrorKind::WriteZero);
-        assert_eq!(train.len(), 1);
+        let mut queue = FrameQueue::default();
+        queue.push(Bytes::from_static(b"letter"));
+        assert_eq!(queue.write(|_| Ok(0)).unwrap_err().kind(), ErrorKind::WriteZero);
+        assert_eq!(queue.len(), 1);
     }
 
     #[tokio::test]

@@ -1,29 +1,29 @@
-//! Whether a peer's process is there, as its connections show: up when both ways are open, down at
-//! once when one closes or a call is refused, and down again when the last that it speaks on has
-//! closed: what was still on its way from a process that died may have sounded as if it lived.
+//! Derives a peer's liveness from its connections. The link is up when both directions are open, and down as soon as
+//! one closes or a dial fails. Down is reported again when the last incoming connection closes, because in-flight
+//! frames from a dead process may have made it look alive.
 
 use crate::inbox::Inbox;
-use crate::item::Item;
+use crate::item::InboxItem;
 use base::NodeId;
 use node::event::{Class, Event};
 use std::sync::{Arc, Mutex, PoisonError};
 
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct LinkMonitor {
     peer: NodeId,
     inbox: Arc<Inbox>,
-    state: Mutex<State>,
+    state: Mutex<LinkState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct LinkState {
     outgoing: bool,
-    /// By [`Class`]. A peer that has come back may be here twice for a moment.
+    /// By [`Class`]. A peer that reconnects may briefly have two connections.
     incoming: [usize; Class::COUNT],
-    said: Option<bool>,
+    reported: Option<bool>,
 }
 
-impl State {
+impl LinkState {
     /// The connections that bring votes and heartbeats.
     const fn urgent(&mut self) -> &mut usize {
         self.of(Class::Urgent)
@@ -39,7 +39,7 @@ impl State {
     }
 }
 
-impl Link {
+impl LinkMonitor {
     pub(super) fn new(peer: NodeId, inbox: Arc<Inbox>) -> Self {
         Self { peer, inbox, state: Mutex::default() }
     }
@@ -51,22 +51,22 @@ impl Link {
         });
     }
 
-    /// Something that was sent over this connection did not arrive, or may not have.
+    /// Reports that frames of this class may have been lost.
     pub(super) fn lost(&self, class: Class) {
-        self.inbox.push(Item::Event(Event::Lost { peer: self.peer, class }));
+        self.inbox.push(InboxItem::Event(Event::Lost { peer: self.peer, class }));
     }
 
-    /// Whether this connection takes more.
-    pub(super) fn room(&self, class: Class, free: bool) {
-        self.inbox.push(Item::Event(Event::Capacity { peer: self.peer, class, free }));
+    /// Reports whether the send queue accepts more frames.
+    pub(super) fn report_capacity(&self, class: Class, free: bool) {
+        self.inbox.push(InboxItem::Event(Event::Capacity { peer: self.peer, class, free }));
     }
 
-    /// A connection beside one that is open waits for the node's word.
+    /// Reports that a standby connection is ready.
     pub(super) fn greeted(&self) {
-        self.inbox.push(Item::Event(Event::Greeted { peer: self.peer }));
+        self.inbox.push(InboxItem::Event(Event::Greeted { peer: self.peer }));
     }
 
-    /// Closed, refused, or not to be reached.
+    /// The outgoing connection closed or could not be established.
     pub(super) fn outgoing_closed(&self) {
         self.change(|state| {
             state.outgoing = false;
@@ -81,26 +81,26 @@ impl Link {
         });
     }
 
-    /// Everything that came over it is with the lane by now.
+    /// Called after all frames from the connection have been queued for the lane.
     pub(super) fn incoming_closed(&self, class: Class) {
         self.change(|state| {
             let count = state.of(class);
             *count = count.saturating_sub(1);
             if state.incoming == [0; Class::COUNT] {
-                state.said = None;
+                state.reported = None;
             }
             (*state.urgent() == 0).then_some(false)
         });
     }
 
-    /// Tells the lane what is new, in the order in which it happened.
-    fn change(&self, change: impl FnOnce(&mut State) -> Option<bool>) {
+    /// Applies a change and notifies the lane under the lock, which keeps notifications in order.
+    fn change(&self, change: impl FnOnce(&mut LinkState) -> Option<bool>) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(up) = change(&mut state)
-            && state.said != Some(up)
+            && state.reported != Some(up)
         {
-            state.said = Some(up);
-            self.inbox.push(Item::Event(Event::Link { peer: self.peer, up }));
+            state.reported = Some(up);
+            self.inbox.push(InboxItem::Event(Event::Link { peer: self.peer, up }));
         }
     }
 }
@@ -113,46 +113,46 @@ mod tests {
     #[test]
     fn a_link_is_up_when_both_ways_are_and_down_when_one_is_not() {
         let inbox = Arc::new(Inbox::new());
-        let link = Link::new(NodeId(7), Arc::clone(&inbox));
+        let link = LinkMonitor::new(NodeId(7), Arc::clone(&inbox));
         link.outgoing_closed();
         link.outgoing_closed();
-        assert_eq!(said(&inbox), [false]);
+        assert_eq!(reported(&inbox), [false]);
         link.incoming_opened(Class::Urgent);
-        assert_eq!(said(&inbox), Vec::<bool>::new());
+        assert_eq!(reported(&inbox), Vec::<bool>::new());
         link.outgoing_opened();
-        assert_eq!(said(&inbox), [true]);
+        assert_eq!(reported(&inbox), [true]);
         link.incoming_opened(Class::Urgent);
         link.incoming_opened(Class::Bulk);
         link.incoming_closed(Class::Urgent);
-        assert_eq!(said(&inbox), Vec::<bool>::new());
+        assert_eq!(reported(&inbox), Vec::<bool>::new());
         link.incoming_closed(Class::Urgent);
-        assert_eq!(said(&inbox), [false]);
+        assert_eq!(reported(&inbox), [false]);
         link.outgoing_closed();
-        assert_eq!(said(&inbox), Vec::<bool>::new());
+        assert_eq!(reported(&inbox), Vec::<bool>::new());
     }
 
     #[test]
     fn a_link_is_down_again_when_nothing_can_come_any_more() {
         let inbox = Arc::new(Inbox::new());
-        let link = Link::new(NodeId(7), Arc::clone(&inbox));
+        let link = LinkMonitor::new(NodeId(7), Arc::clone(&inbox));
         link.outgoing_opened();
         Class::ALL.into_iter().for_each(|class| link.incoming_opened(class));
         link.outgoing_closed();
-        assert_eq!(said(&inbox), [true, false]);
+        assert_eq!(reported(&inbox), [true, false]);
         link.incoming_closed(Class::Urgent);
-        assert_eq!(said(&inbox), Vec::<bool>::new());
+        assert_eq!(reported(&inbox), Vec::<bool>::new());
         link.incoming_closed(Class::Checkpoints);
         link.incoming_closed(Class::Bulk);
-        assert_eq!(said(&inbox), [false]);
+        assert_eq!(reported(&inbox), [false]);
         link.outgoing_closed();
-        assert_eq!(said(&inbox), Vec::<bool>::new());
+        assert_eq!(reported(&inbox), Vec::<bool>::new());
     }
 
-    fn said(inbox: &Inbox) -> Vec<bool> {
+    fn reported(inbox: &Inbox) -> Vec<bool> {
         let mut batch = VecDeque::new();
         inbox.take(&mut batch);
         let up = |item| match item {
-            Item::Event(Event::Link { peer: NodeId(7), up }) => up,
+            InboxItem::Event(Event::Link { peer: NodeId(7), up }) => up,
             other => panic!("{other:?}"),
         };
         batch.into_iter().map(up).collect()

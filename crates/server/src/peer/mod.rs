@@ -1,15 +1,15 @@
-//! Connections between nodes. Each dials every other one twice, so that bulk never delays a vote;
-//! who dials sends, who is dialled receives.
+//! Connections between nodes. Each node dials every other one once per traffic class, so that bulk traffic never
+//! delays a vote. Connections are one-way: the dialling side sends.
 
 mod admission;
-mod call;
+mod accept;
 mod dial;
 mod frame;
-mod greet;
+mod handshake;
 mod link;
-mod outbox;
+mod send_queue;
 mod peers;
 
-pub(crate) use call::Calls;
+pub(crate) use accept::PeerAcceptor;
 pub(crate) use dial::dial;
-pub(crate) use peers::{Fresh, Identity, PeerManner, Peers};
+pub(crate) use peers::{NewPeers, LocalIdentity, PeerOptions, PeerConnections};

@@ -1,11 +1,11 @@
-//! The other nodes, and what waits for each of them.
+//! Tracks the other nodes and their send queues.
 
 use super::admission;
-use super::link::Link;
-use super::outbox::Outbox;
-use crate::event_loop::Hand;
+use super::link::LinkMonitor;
+use super::send_queue::SendQueue;
+use crate::event_loop::Execution;
 use crate::inbox::Inbox;
-use crate::metrics::{Counted, PeerMeter};
+use crate::metrics::{LiveMetrics, PeerMeter};
 use crate::transport::PeerTls;
 use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
@@ -18,30 +18,30 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
 
-/// How long who calls may take for its part of the handshake.
+/// How long the dialling side may take for its part of the handshake.
 pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Nodes that are not known and may speak nevertheless.
-const STRANGERS_MAX: usize = 8;
+/// How many unknown nodes may connect.
+const UNKNOWN_NODES_MAX: usize = 8;
 
-/// Who this node is, to its peers.
+/// The identity that this node presents to its peers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Identity {
+pub(crate) struct LocalIdentity {
     pub(crate) cluster: ClusterId,
     pub(crate) me: NodeId,
     pub(crate) incarnation: Incarnation,
 }
 
-impl Identity {
+impl LocalIdentity {
     pub(super) fn hello(self, to: NodeId, class: Class) -> Hello {
         Hello { cluster: self.cluster, node: self.me, incarnation: self.incarnation, to, class }
     }
 }
 
-/// How nodes keep their connections.
+/// Settings for peer connections.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerManner {
-    /// How long a connection may bring no acknowledgement of what was sent.
+pub(crate) struct PeerOptions {
+    /// How long sent data may remain unacknowledged.
     pub(crate) silence: Duration,
     pub(crate) tls: PeerTls,
 }
@@ -57,75 +57,75 @@ pub(super) fn revoked(peer: Option<&tls::Peer>) -> impl Future<Output = ()> + Se
     }
 }
 
-/// All other nodes. They come and go while this one runs.
+/// The connections to all other nodes. The set changes with membership.
 #[derive(Debug)]
-pub(crate) struct Peers {
-    pub(super) identity: Identity,
-    pub(super) manner: PeerManner,
+pub(crate) struct PeerConnections {
+    pub(super) identity: LocalIdentity,
+    pub(super) options: PeerOptions,
     pub(super) inbox: Arc<Inbox>,
-    counted: Counted,
-    others: RwLock<BTreeMap<NodeId, Arc<Other>>>,
-    /// Those who are still to be dialled; never more than there are others.
-    fresh: mpsc::UnboundedSender<Arc<Other>>,
+    counted: LiveMetrics,
+    remotes: RwLock<BTreeMap<NodeId, Arc<RemoteNode>>>,
+    /// Peers still to be dialled; bounded by the number of peers.
+    new_peers: mpsc::UnboundedSender<Arc<RemoteNode>>,
 }
 
-/// The nodes that are to be dialled, each told once.
-pub(crate) type Fresh = mpsc::UnboundedReceiver<Arc<Other>>;
+/// Yields each new peer once, to be dialled.
+pub(crate) type NewPeers = mpsc::UnboundedReceiver<Arc<RemoteNode>>;
 
 /// One other node.
 #[derive(Debug)]
-pub(crate) struct Other {
+pub(crate) struct RemoteNode {
     pub(super) id: NodeId,
     pub(super) name: String,
     pub(super) urls: Vec<String>,
-    pub(super) link: Arc<Link>,
-    pub(super) lines: [Line; Class::COUNT],
+    pub(super) link: Arc<LinkMonitor>,
+    pub(super) outbound: [OutboundConnection; Class::COUNT],
     /// Bytes that came from it.
     pub(super) received: Counter,
-    /// What the node wanted last to be done with the connections.
+    /// The lane's latest order for the connections.
     orders: watch::Sender<Connections>,
-    /// It is no peer any more, or is reached elsewhere: its connections end.
+    /// Set to close its connections when it is removed or its URLs change.
     retired: watch::Sender<bool>,
 }
 
 /// One of the connections that this node dials.
 #[derive(Debug)]
-pub(super) struct Line {
-    pub(super) outbox: Outbox,
-    /// The other node is there: no use in waiting before the next call.
+pub(super) struct OutboundConnection {
+    pub(super) send_queue: SendQueue,
+    /// Notified when the peer is known to be up, to skip the back-off.
     pub(super) redial: Notify,
 }
 
-impl Other {
-    fn new(peer: Peer, inbox: &Arc<Inbox>, counted: &Counted) -> Self {
-        let link = Arc::new(Link::new(peer.id, Arc::clone(inbox)));
-        // A node that is not known chose its id: no metric is named after it.
+impl RemoteNode {
+    fn new(peer: Peer, inbox: &Arc<Inbox>, counted: &LiveMetrics) -> Self {
+        let link = Arc::new(LinkMonitor::new(peer.id, Arc::clone(inbox)));
+        // An unknown node's id is untrusted and must not become a metric label.
         let member = !peer.urls.is_empty();
         let meter =
             |class| if member { counted.peer(peer.id, class) } else { PeerMeter::default() };
-        let lines = Class::ALL.map(|class| {
-            let outbox = Outbox::new(class, Arc::clone(&link), meter(class));
-            Line { outbox, redial: Notify::new() }
+        let outbound = Class::ALL.map(|class| {
+            let send_queue = SendQueue::new(class, Arc::clone(&link), meter(class));
+            OutboundConnection { send_queue, redial: Notify::new() }
         });
-        let received = if member { counted.heard_from(peer.id) } else { Counter::default() };
+        let received = if member { counted.received_from(peer.id) } else { Counter::default() };
         let Peer { id, name, urls } = peer;
         let (orders, retired) = (watch::Sender::new(Connections::Keep), watch::Sender::new(false));
-        Self { id, name, urls, link, lines, received, orders, retired }
+        Self { id, name, urls, link, outbound, received, orders, retired }
     }
 
-    /// What the node wants to be done with the connections from now on.
+    /// Subscribes to the lane's orders for the connections.
     pub(super) fn orders(&self) -> watch::Receiver<Connections> {
         self.orders.subscribe()
     }
 
     /// Waits until its connections are to end.
     pub(super) async fn retired(&self) {
-        // The sender is here, so it does not go before.
+        // Cannot fail: `self` holds the sender.
         let _ = self.retired.subscribe().wait_for(|retired| *retired).await;
     }
 
-    pub(super) fn line(&self, class: Class) -> &Line {
-        let [urgent, bulk, checkpoints] = &self.lines;
+    pub(super) fn connection(&self, class: Class) -> &OutboundConnection {
+        let [urgent, bulk, checkpoints] = &self.outbound;
         match class {
             Class::Urgent => urgent,
             Class::Bulk => bulk,
@@ -134,86 +134,85 @@ impl Other {
     }
 }
 
-impl Peers {
+impl PeerConnections {
     pub(crate) fn new(
-        identity: Identity,
-        manner: PeerManner,
+        identity: LocalIdentity,
+        options: PeerOptions,
         peers: Vec<Peer>,
         inbox: &Arc<Inbox>,
-        counted: &Counted,
-    ) -> (Self, Fresh) {
-        let (fresh, dialled) = mpsc::unbounded_channel();
-        let (inbox, counted, others) = (Arc::clone(inbox), counted.clone(), RwLock::default());
-        let all = Self { identity, manner, inbox, counted, others, fresh };
+        counted: &LiveMetrics,
+    ) -> (Self, NewPeers) {
+        let (new_peers, dialled) = mpsc::unbounded_channel();
+        let (inbox, counted, remotes) = (Arc::clone(inbox), counted.clone(), RwLock::default());
+        let all = Self { identity, options, inbox, counted, remotes, new_peers };
         all.replace(peers);
         (all, dialled)
     }
 
-    /// These are the others from now on. Whoever is reached where it was keeps its
-    /// connections.
+    /// Replaces the set of peers. Those with unchanged URLs keep their connections.
     pub(crate) fn replace(&self, peers: Vec<Peer>) {
-        let mut others = self.others.write().unwrap_or_else(PoisonError::into_inner);
-        let mut before = std::mem::take(&mut *others);
+        let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
+        let mut before = std::mem::take(&mut *remotes);
         for peer in peers {
-            let same = before.remove(&peer.id).filter(|other| other.urls == peer.urls);
-            let other = same.unwrap_or_else(|| {
-                let other = Arc::new(Other::new(peer, &self.inbox, &self.counted));
-                // Nobody dials once the sockets are closed.
-                let _ = self.fresh.send(Arc::clone(&other));
-                other
+            let same = before.remove(&peer.id).filter(|remote| remote.urls == peer.urls);
+            let remote = same.unwrap_or_else(|| {
+                let remote = Arc::new(RemoteNode::new(peer, &self.inbox, &self.counted));
+                // Fails only during shutdown.
+                let _ = self.new_peers.send(Arc::clone(&remote));
+                remote
             });
-            others.insert(other.id, other);
+            remotes.insert(remote.id, remote);
         }
-        for other in before.into_values() {
-            other.retired.send_replace(true);
-            if !others.contains_key(&other.id) {
-                self.counted.forget(other.id);
+        for remote in before.into_values() {
+            remote.retired.send_replace(true);
+            if !remotes.contains_key(&remote.id) {
+                self.counted.forget(remote.id);
             }
         }
     }
 
     /// The peer with this id.
-    pub(super) fn get(&self, id: NodeId) -> Option<Arc<Other>> {
-        self.others.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+    pub(super) fn get(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
+        self.remotes.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
     }
 
-    /// Whether who is at the other end of a connection may speak as this node. One that is not known here shows the
-    /// certificate of a host where another one is.
+    /// Checks that the certificate is valid for node `id`. An unknown node is checked against the hosts of all known
+    /// peers.
     pub(super) fn admit(&self, id: NodeId, peer: Option<&tls::Peer>) -> Result<(), String> {
-        let others = self.others.read().unwrap_or_else(PoisonError::into_inner);
-        let known = others.get(&id).filter(|other| !other.urls.is_empty());
-        let candidates = known.map_or_else(|| others.values().collect(), |other| vec![other]);
-        let urls = candidates.into_iter().flat_map(|other| &other.urls).map(String::as_str);
-        admission::check(peer, &self.manner.tls.names, urls)
+        let remotes = self.remotes.read().unwrap_or_else(PoisonError::into_inner);
+        let known = remotes.get(&id).filter(|remote| !remote.urls.is_empty());
+        let candidates = known.map_or_else(|| remotes.values().collect(), |remote| vec![remote]);
+        let urls = candidates.into_iter().flat_map(|remote| &remote.urls).map(String::as_str);
+        admission::check(peer, &self.options.tls.names, urls)
     }
 
-    /// The same, or a node that is not known: it may have come while this one was away,
-    /// and can say so. A few at a time.
-    pub(super) fn get_or_meet(&self, id: NodeId) -> Option<Arc<Other>> {
-        if let Some(other) = self.get(id) {
-            return Some(other);
+    /// Returns the peer, or registers an unknown node, up to a small limit: it may have joined while this node was
+    /// down.
+    pub(super) fn get_or_add_unknown(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
+        if let Some(remote) = self.get(id) {
+            return Some(remote);
         }
-        let mut others = self.others.write().unwrap_or_else(PoisonError::into_inner);
-        let strangers = others.values().filter(|other| other.urls.is_empty()).count();
-        (strangers < STRANGERS_MAX).then(|| {
+        let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
+        let unknown = remotes.values().filter(|remote| remote.urls.is_empty()).count();
+        (unknown < UNKNOWN_NODES_MAX).then(|| {
             let peer = Peer { id, name: String::new(), urls: Vec::new() };
-            let other = Arc::new(Other::new(peer, &self.inbox, &self.counted));
-            Arc::clone(others.entry(id).or_insert(other))
+            let remote = Arc::new(RemoteNode::new(peer, &self.inbox, &self.counted));
+            Arc::clone(remotes.entry(id).or_insert(remote))
         })
     }
 
-    /// What the node wants to be done with the connections to a peer.
+    /// Passes on the lane's order for the connections to a peer.
     pub(crate) fn connect(&self, peer: NodeId, connections: Connections) {
-        if let Some(other) = self.get(peer) {
-            other.orders.send_replace(connections);
+        if let Some(remote) = self.get(peer) {
+            remote.orders.send_replace(connections);
         }
     }
 
     /// Hands a frame to the connection of its class; it is lost if that is not
     /// open or too much waits for it already.
-    pub(crate) fn send(&self, hand: Hand, to: NodeId, class: Class, frame: Bytes) {
-        if let Some(other) = self.get(to) {
-            other.line(class).outbox.push(hand, frame);
+    pub(crate) fn send(&self, execution: Execution, to: NodeId, class: Class, frame: Bytes) {
+        if let Some(remote) = self.get(to) {
+            remote.connection(class).send_queue.push(execution, frame);
         }
     }
 }

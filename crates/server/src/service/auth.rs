@@ -1,9 +1,9 @@
-//! The Auth service: users, roles, and tokens for those who log in.
+//! The Auth service: users, roles and login.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
-use super::words::stub::auth_server::Auth;
-use super::words::{mismatch, refusal};
+use super::grpc::stub::auth_server::Auth;
+use super::grpc::{mismatch, refusal};
 use api::etcd::error;
 use api::etcd::header::Header;
 use api::etcd::wire::authpb::{self, permission::Type};
@@ -22,17 +22,16 @@ pub(super) struct AuthService {
     pub(super) dispatcher: Dispatcher,
 }
 
-/// How long is waited until users can be asked for again.
+/// The pause between retries.
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSES_MAX: u32 = 30;
 
-/// Ends when the cluster has users, or had some once: a new one gets the user `root` with this
-/// password.
+/// Creates the user `root` with this password in a new cluster. Returns once the cluster has, or ever had, users.
 pub(super) async fn begin(dispatcher: &Dispatcher, password: String) {
     let (mut hash, mut waited) = (None, false);
     loop {
         let status = Body::Read(StateQuery::Users(UsersQuery::Status));
-        let known = ask_as_node(dispatcher, status, Level::Serializable).await;
+        let known = request_as_node(dispatcher, status, Level::Serializable).await;
         if matches!(known, Some(UsersAnswer::Status { revision: 2.., .. })) {
             return;
         }
@@ -41,7 +40,7 @@ pub(super) async fn begin(dispatcher: &Dispatcher, password: String) {
         }
         if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
             let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
-            if ask_as_node(dispatcher, change, Level::Linearizable).await.is_some() {
+            if request_as_node(dispatcher, change, Level::Linearizable).await.is_some() {
                 info!("authentication is enabled; there is a user root");
                 return;
             }
@@ -53,23 +52,23 @@ pub(super) async fn begin(dispatcher: &Dispatcher, password: String) {
     }
 }
 
-async fn ask_as_node(dispatcher: &Dispatcher, body: Body, level: Level) -> Option<UsersAnswer> {
-    match dispatcher.ask(About::of_node().request(body).with(level), 0).await {
+async fn request_as_node(dispatcher: &Dispatcher, body: Body, level: Level) -> Option<UsersAnswer> {
+    match dispatcher.request(CallMetadata::of_node().request(body).with(level), 0).await {
         Ok((event::Response::Users(answer), _)) => answer.ok(),
         _ => None,
     }
 }
 
 impl AuthService {
-    /// The first login after a restore gives the cluster what tokens are signed with.
+    /// Ensures that the cluster has a signing secret. The first login after a restore creates it.
     async fn have_secret(&self) -> Result<(), Status> {
         for _ in 0..PAUSES_MAX {
-            if !self.dispatcher.callers().lacks_secret() {
+            if !self.dispatcher.authenticator().lacks_secret() {
                 break;
             }
             let change = Body::ChangeUsers(UsersChange::Enable { secret: secret()? });
-            ask_as_node(&self.dispatcher, change, Level::Linearizable).await;
-            // This node hears of it like all others.
+            request_as_node(&self.dispatcher, change, Level::Linearizable).await;
+            // Wait for this node to apply the change.
             sleep(PAUSE).await;
         }
         Ok(())
@@ -84,7 +83,7 @@ fn secret() -> Result<Bytes, Status> {
 
 type Done<T> = Result<Response<T>, Status>;
 
-/// The answer to a call, which has nothing but a header.
+/// Builds a response that has only a header.
 macro_rules! done {
     ($name:ident, $header:expr) => {
         Ok(Response::new(wire::$name { header: Some($header.wire()) }))
@@ -112,7 +111,7 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthStatusRequest>,
     ) -> Done<wire::AuthStatusResponse> {
-        let (answer, header) = self.ask(&About::of_call(&request), UsersQuery::Status).await?;
+        let (answer, header) = self.ask(&CallMetadata::of_call(&request), UsersQuery::Status).await?;
         let UsersAnswer::Status { enabled, revision: auth_revision } = answer else {
             return Err(mismatch());
         };
@@ -126,7 +125,7 @@ impl Auth for AuthService {
     ) -> Done<wire::AuthenticateResponse> {
         let from = request.extensions().get().copied().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let wire::AuthenticateRequest { name, password } = request.into_inner();
-        let node = About::of_node();
+        let node = CallMetadata::of_node();
         let asked = self.ask(&node, UsersQuery::Login(name.clone().into())).await;
         let header = self.dispatcher.header();
         let (hash, revision) = match asked {
@@ -150,7 +149,7 @@ impl Auth for AuthService {
         }
         checked.map_err(refusal)?;
         self.have_secret().await?;
-        let token = self.dispatcher.callers().token(&name, revision).map_err(refusal)?;
+        let token = self.dispatcher.authenticator().token(&name, revision).map_err(refusal)?;
         Ok(Response::new(wire::AuthenticateResponse { header: Some(header.wire()), token }))
     }
 
@@ -158,8 +157,8 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthUserAddRequest>,
     ) -> Done<wire::AuthUserAddResponse> {
-        // To hash a password takes long: only for whoever may have it.
-        self.dispatcher.permit(&About::of_call(&request), Need::Root).await?;
+        // Authorize first, because hashing is expensive.
+        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
         let wire::AuthUserAddRequest { name, password, options, .. } = request.get_ref().clone();
         let has_password = !options.is_some_and(|options| options.no_password);
         let password = match has_password && !name.is_empty() {
@@ -199,7 +198,7 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthUserChangePasswordRequest>,
     ) -> Done<wire::AuthUserChangePasswordResponse> {
-        self.dispatcher.permit(&About::of_call(&request), Need::Root).await?;
+        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
         let wire::AuthUserChangePasswordRequest { name, password, .. } = request.get_ref().clone();
         let password = self.dispatcher.logins().hash(password).await.map_err(refusal)?;
         let change = UsersChange::ChangePassword { name: name.into(), password };
@@ -236,9 +235,9 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthRoleGetRequest>,
     ) -> Done<wire::AuthRoleGetResponse> {
-        let about = About::of_call(&request);
-        let query = UsersQuery::Role(request.get_ref().role.clone().into(), about.keyspace);
-        let (UsersAnswer::Permissions(all), header) = self.ask(&about, query).await? else {
+        let metadata = CallMetadata::of_call(&request);
+        let query = UsersQuery::Role(request.get_ref().role.clone().into(), metadata.keyspace);
+        let (UsersAnswer::Permissions(all), header) = self.ask(&metadata, query).await? else {
             return Err(mismatch());
         };
         let perm = all.into_iter().map(to_wire).collect();
@@ -267,7 +266,7 @@ impl Auth for AuthService {
     ) -> Done<wire::AuthRoleGrantPermissionResponse> {
         let wire::AuthRoleGrantPermissionRequest { name, perm } = request.get_ref().clone();
         let permission = perm.ok_or_else(|| refusal(error::Status::PERMISSION_NOT_GIVEN))?;
-        let permission = from_wire(About::of_call(&request).keyspace, permission);
+        let permission = from_wire(CallMetadata::of_call(&request).keyspace, permission);
         let permission =
             permission.ok_or_else(|| refusal(error::Status::INVALID_AUTH_MANAGEMENT))?;
         let change = UsersChange::GrantPermission { role: name.into(), permission };
@@ -280,7 +279,7 @@ impl Auth for AuthService {
     ) -> Done<wire::AuthRoleRevokePermissionResponse> {
         let wire::AuthRoleRevokePermissionRequest { role, key, range_end } =
             request.get_ref().clone();
-        let keyspace = About::of_call(&request).keyspace;
+        let keyspace = CallMetadata::of_call(&request).keyspace;
         let scope = Scope { keyspace, key, range_end };
         let change = UsersChange::RevokePermission { role: role.into(), scope };
         done!(AuthRoleRevokePermissionResponse, self.change(&request, change).await?)
@@ -289,7 +288,7 @@ impl Auth for AuthService {
 
 impl AuthService {
     async fn change<T>(&self, call: &Request<T>, change: UsersChange) -> Result<Header, Status> {
-        let request = About::of_call(call).request(Body::ChangeUsers(change));
+        let request = CallMetadata::of_call(call).request(Body::ChangeUsers(change));
         self.dispatched(request).await.map(|(_, header)| header)
     }
 
@@ -298,7 +297,7 @@ impl AuthService {
         call: &Request<T>,
         query: UsersQuery,
     ) -> Result<(Vec<String>, Header), Status> {
-        match self.ask(&About::of_call(call), query).await? {
+        match self.ask(&CallMetadata::of_call(call), query).await? {
             (UsersAnswer::Names(names), header) => {
                 let text = |name: Bytes| String::from_utf8_lossy(&name).into_owned();
                 Ok((names.into_iter().map(text).collect(), header))
@@ -307,12 +306,12 @@ impl AuthService {
         }
     }
 
-    async fn ask(&self, about: &About, query: UsersQuery) -> Result<(UsersAnswer, Header), Status> {
-        self.dispatched(about.request(Body::Read(StateQuery::Users(query)))).await
+    async fn ask(&self, metadata: &CallMetadata, query: UsersQuery) -> Result<(UsersAnswer, Header), Status> {
+        self.dispatched(metadata.request(Body::Read(StateQuery::Users(query)))).await
     }
 
     async fn dispatched(&self, request: event::Request) -> Result<(UsersAnswer, Header), Status> {
-        match self.dispatcher.ask(request, 0).await? {
+        match self.dispatcher.request(request, 0).await? {
             (event::Response::Users(answer), header) => {
                 Ok((answer.map_err(|why| refusal(status_of(why)))?, header))
             }

@@ -1,16 +1,16 @@
 //! Overwrites the `:authority` of every request before the HTTP/2 library reads it.
 //!
-//! The library resets a call whose `:authority` is no valid host. etcd ignores the value, so its clients
-//! send what they like: a URL, an endpoint with a trailing slash, a list of addresses. Nothing here uses the
-//! value either. It is overwritten with as many messages, so that no length changes and nothing is copied.
+//! The library resets a call whose `:authority` is not a valid host. etcd ignores the value, so its clients send
+//! anything: a URL, an endpoint with a trailing slash, a list of addresses. This server ignores it too. It is
+//! overwritten in place with filler bytes, so that no length changes and nothing is copied.
 //!
-//! All header blocks are looked at, not only the first one: a client sends the value again when its table
-//! of known headers (RFC 7541 section 2.3) has no place for it any more.
+//! Every header block is scanned, because a client resends the value once it has been evicted from the dynamic table
+//! (RFC 7541 section 2.3).
 
-/// What a connection begins with (RFC 9113 section 3.4).
+/// Length of the connection preface (RFC 9113 section 3.4).
 const PREFACE_BYTES: usize = 24;
 
-/// Length, kind, flags and stream of a frame, and those that matter here (RFC 9113 section 4.1).
+/// The frame header size, and the relevant frame types and flags (RFC 9113 section 4.1).
 const HEAD_BYTES: usize = 9;
 const HEADERS: u8 = 1;
 const PING: u8 = 6;
@@ -20,52 +20,50 @@ const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 const PRIORITY_BYTES: usize = 5;
 
-/// The name by its number in the table that every connection begins with, as text, and as text in the
-/// Huffman code (RFC 7541 appendices A and B).
+/// The header name as a static table index, as text and Huffman-coded (RFC 7541 appendices A and B).
 const NUMBER: u8 = 1;
 const NAME: &[u8] = b":authority";
 const NAME_CODED: &[u8] = b"\xb8\x3b\x53\x39\xec\x32\x7d\x7f";
 
-/// The message that takes the place of each byte: `X` has eight bits in the Huffman code as well. A client uses
-/// the code only where it saves bytes, so the new value is no longer than the old one, and the library's
-/// table has room for all that the client's has.
-const MESSAGE: u8 = b'X';
-const MESSAGE_CODED: u8 = 0xfc;
+/// The replacement for each byte: `X` also has eight bits in the Huffman code. A client uses that code only where it
+/// saves bytes, so the new value is no longer than the old one, and the library's table can hold everything that the
+/// client's holds.
+const FILLER: u8 = b'X';
+const FILLER_CODED: u8 = 0xfc;
 
-/// Finds the values in the bytes of one connection.
+/// Scans the bytes of one connection for `:authority` values, and counts pings.
 #[derive(Debug)]
-pub(super) struct Authority {
-    /// So many bytes pass unread: of the preface, or of a frame.
+pub(super) struct AuthorityRewriter {
+    /// Bytes of the preface or a frame still to skip.
     unread: usize,
-    /// So many bytes behind them are of a header block.
+    /// Bytes of a header block that follow them.
     block: usize,
-    /// What came of the head of the next frame.
+    /// The partially received header of the next frame.
     head: [u8; HEAD_BYTES],
     filled: usize,
-    next: Next,
-    /// So many pings came that are no answers.
+    next: HpackState,
+    /// Pings received, excluding acknowledgements.
     pings: u32,
 }
 
-impl Authority {
-    /// For a new connection.
+impl AuthorityRewriter {
     pub(super) fn new() -> Self {
         Self {
             unread: PREFACE_BYTES,
             block: 0,
             head: [0; HEAD_BYTES],
             filled: 0,
-            next: Next::Field,
+            next: HpackState::Field,
             pings: 0,
         }
     }
 
-    /// How many times the client asked whether anybody is there, since this was asked last.
+    /// The number of pings since the last call.
     pub(super) const fn take_pings(&mut self) -> u32 {
         std::mem::replace(&mut self.pings, 0)
     }
 
-    /// Overwrites the values in what the connection brought next.
+    /// Overwrites the values in the next bytes received.
     pub(super) fn overwrite(&mut self, mut bytes: &mut [u8]) {
         while !bytes.is_empty() {
             let (unread, rest) = bytes.split_at_mut(self.unread.min(bytes.len()));
@@ -92,9 +90,9 @@ impl Authority {
         self.pings += u32::from(kind == PING && flags & ACK == 0);
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
         self.unread = match kind {
-            // Padding is of zeros, which read as fields without a name and a value.
+            // Padding consists of zeros, which parse as fields with an empty name and value.
             HEADERS => {
-                self.next = Next::Field;
+                self.next = HpackState::Field;
                 let padded = usize::from(flags & PADDED != 0);
                 padded + if flags & PRIORITY == 0 { 0 } else { PRIORITY_BYTES }
             }
@@ -108,29 +106,29 @@ impl Authority {
 
 /// What the next byte of a header block is.
 #[derive(Clone, Copy, Debug)]
-enum Next {
-    /// The first of a field.
+enum HpackState {
+    /// The first byte of a field.
     Field,
-    /// One more of a number, which is a whole field or the name of a value.
+    /// A continuation byte of an integer: a whole field, or the index of a name.
     Number { name: bool },
-    /// The first of the length of a text.
+    /// The first byte of a string length.
     Length(Text),
-    /// One more of a length.
+    /// A continuation byte of a string length.
     More { text: Text, coded: bool, length: usize, shift: u32 },
-    /// One of a text.
+    /// A byte of a string.
     Text { text: Text, coded: bool, left: usize },
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Text {
-    /// A name; whether it may be the one that is looked for.
+    /// A name; whether it can still match `:authority`.
     Name(bool),
     /// A value; whether it is to be overwritten.
     Value(bool),
 }
 
-impl Next {
-    /// Reads a byte, and overwrites it if it is of the value. What is malformed is for the library to refuse.
+impl HpackState {
+    /// Consumes a byte and overwrites it if it belongs to the value. The library rejects malformed input.
     fn step(self, byte: &mut u8) -> Self {
         match self {
             Self::Field => Self::field(*byte),
@@ -159,7 +157,7 @@ impl Next {
                         Text::Name(same && expected == Some(byte))
                     }
                     Text::Value(true) => {
-                        *byte = if coded { MESSAGE_CODED } else { MESSAGE };
+                        *byte = if coded { FILLER_CODED } else { FILLER };
                         text
                     }
                     Text::Value(false) => text,
@@ -169,7 +167,7 @@ impl Next {
         }
     }
 
-    /// The first byte of a field: a known field, a new size of the table, or a name and a value.
+    /// Parses the first byte of a field: an indexed field, a table size update or a literal.
     fn field(byte: u8) -> Self {
         let number_max = match byte {
             0x80.. => 0x7f,
@@ -186,7 +184,7 @@ impl Next {
         }
     }
 
-    /// The first byte of a text.
+    /// The state at the start of a string.
     fn text(text: Text, coded: bool, length: usize) -> Self {
         let name = if coded { NAME_CODED } else { NAME };
         let text = match text {
@@ -234,7 +232,7 @@ mod tests {
     #[test]
     fn every_authority_is_overwritten_and_nothing_else_whatever_the_pieces() {
         let long = [b"\x41\x7f\x03", &[b'/'; 130][..]].concat();
-        let long_after = [b"\x41\x7f\x03", &[MESSAGE; 130][..]].concat();
+        let long_after = [b"\x41\x7f\x03", &[FILLER; 130][..]].concat();
         let table: [(&[u8], &[u8]); 7] = [
             (b"\x41\x03a:1", b"\x41\x03XXX"),
             (b"\x01\x03a:1", b"\x01\x03XXX"),
@@ -254,7 +252,7 @@ mod tests {
                 connection(&[&others[..], it, b"\x41\x00\x86"].concat())
             };
             for piece in [1, 7, 1000] {
-                let (mut authority, mut bytes) = (Authority::new(), all(before));
+                let (mut authority, mut bytes) = (AuthorityRewriter::new(), all(before));
                 bytes.chunks_mut(piece).for_each(|read| authority.overwrite(read));
                 assert_eq!(bytes, all(after), "{piece}");
             }

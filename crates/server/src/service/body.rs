@@ -1,4 +1,4 @@
-//! A stream of HTTP/2 as the body of a request, as the gRPC library takes it.
+//! Adapts an HTTP/2 stream to the request body that tonic expects.
 
 use bytes::Bytes;
 use h2::RecvStream;
@@ -6,11 +6,11 @@ use http_body::{Body, Frame};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-/// What a client sends in one call.
+/// The request body of one call.
 #[derive(Debug)]
-pub(super) struct Incoming(pub(super) RecvStream);
+pub(super) struct RequestBody(pub(super) RecvStream);
 
-impl Body for Incoming {
+impl Body for RequestBody {
     type Data = Bytes;
     type Error = h2::Error;
 

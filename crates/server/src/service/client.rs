@@ -1,21 +1,20 @@
-//! Who is at the other end of a client's connection, as its certificate says.
+//! Identifies the client of a connection by its address and certificate.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use tls::{Peer, Stream};
 use tracing::{debug, info};
 
-/// A client, if it has shown a certificate; else nobody in particular.
+/// A client's address and its certificate, if it presented one.
 #[derive(Clone, Debug)]
-pub(super) struct Client {
+pub(super) struct ClientIdentity {
     peer: Option<Peer>,
-    /// Where it calls from.
     pub(super) from: IpAddr,
-    /// The common name in its certificate, by which users are known.
+    /// The common name in its certificate, used as the user name.
     pub(super) common_name: Option<Arc<str>>,
 }
 
-impl Client {
+impl ClientIdentity {
     pub(super) fn of(stream: &Stream, from: IpAddr) -> Self {
         let peer = stream.peer().cloned();
         let certificate = peer.as_ref().and_then(Peer::certificate);

@@ -1,9 +1,9 @@
 //! The Cluster service.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
-use super::words::stub::cluster_server::Cluster;
-use super::words::{mismatch, refusal};
+use super::grpc::stub::cluster_server::Cluster;
+use super::grpc::{mismatch, refusal};
 use api::etcd::cluster::{self as words, Member};
 use api::etcd::error;
 use api::etcd::header::Header;
@@ -22,11 +22,11 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberAddRequest>,
     ) -> Result<Response<wire::MemberAddResponse>, Status> {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let wire::MemberAddRequest { peer_urls, is_learner: learner } = request.into_inner();
         let peer_urls = words::peer_urls(peer_urls).map_err(refusal)?;
         let (node, members, header) =
-            self.change(&about, MemberChange::Add { peer_urls, learner }).await?;
+            self.change(&metadata, MemberChange::Add { peer_urls, learner }).await?;
         let node = node.ok_or_else(mismatch)?;
         Ok(Response::new(words::member_added(node, members, header)))
     }
@@ -35,9 +35,9 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberRemoveRequest>,
     ) -> Result<Response<wire::MemberRemoveResponse>, Status> {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let change = MemberChange::Remove(NodeId(request.get_ref().id));
-        let (_, members, header) = self.change(&about, change).await?;
+        let (_, members, header) = self.change(&metadata, change).await?;
         Ok(Response::new(words::member_removed(members, header)))
     }
 
@@ -45,11 +45,11 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberUpdateRequest>,
     ) -> Result<Response<wire::MemberUpdateResponse>, Status> {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let wire::MemberUpdateRequest { id, peer_urls } = request.into_inner();
         let peer_urls = words::peer_urls(peer_urls).map_err(refusal)?;
         let change = MemberChange::Update { node: NodeId(id), peer_urls };
-        let (_, members, header) = self.change(&about, change).await?;
+        let (_, members, header) = self.change(&metadata, change).await?;
         Ok(Response::new(words::member_updated(members, header)))
     }
 
@@ -59,9 +59,9 @@ impl Cluster for ClusterService {
     ) -> Result<Response<wire::MemberListResponse>, Status> {
         let linearizable = request.get_ref().linearizable;
         let level = if linearizable { Level::Linearizable } else { Level::Serializable };
-        let about = About::of_call(&request);
-        let members = about.request(Body::Read(StateQuery::Members)).with(level);
-        let (answer, header) = self.dispatcher.ask(members, 0).await?;
+        let metadata = CallMetadata::of_call(&request);
+        let members = metadata.request(Body::Read(StateQuery::Members)).with(level);
+        let (answer, header) = self.dispatcher.request(members, 0).await?;
         let event::Response::Members(members) = answer else { return Err(mismatch()) };
         let members = members.into_iter().map(to_api).collect();
         Ok(Response::new(words::member_list(members, header)))
@@ -71,22 +71,22 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberPromoteRequest>,
     ) -> Result<Response<wire::MemberPromoteResponse>, Status> {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let change = MemberChange::Promote(NodeId(request.get_ref().id));
-        let (_, members, header) = self.change(&about, change).await?;
+        let (_, members, header) = self.change(&metadata, change).await?;
         Ok(Response::new(words::member_promoted(members, header)))
     }
 }
 
 impl ClusterService {
-    /// Who came, if somebody did, and all members.
+    /// Applies a membership change. Returns the added node, if any, and all members.
     async fn change(
         &self,
-        about: &About,
+        metadata: &CallMetadata,
         change: MemberChange,
     ) -> Result<(Option<NodeId>, Vec<Member>, Header), Status> {
         let (answer, header) =
-            self.dispatcher.ask(about.request(Body::ChangeMembers(change)), 0).await?;
+            self.dispatcher.request(metadata.request(Body::ChangeMembers(change)), 0).await?;
         let (node, members) = match answer {
             event::Response::Joined { node, members } => (Some(node), members),
             event::Response::Members(members) => (None, members),

@@ -1,26 +1,26 @@
-//! One HTTP/2 connection, served by one task: it takes calls in, passes the frequent ones to the
-//! lane together, and sends answers as they come.
+//! Serves one HTTP/2 connection in one task: accepts calls, submits the hot ones to the lane in batches and sends the
+//! responses.
 
-use super::about::About;
-use super::budget::Budget;
-use super::client::Client;
+use super::metadata::CallMetadata;
+use super::budget::ResponseBudget;
+use super::client::ClientIdentity;
 use super::content;
-use super::count::{Count, WATCH};
+use super::count::{CallCounter, WATCH};
 use super::deadline;
 use super::dispatcher::Dispatcher;
 use super::keepalives::Keepalives;
 use super::kv::leases;
 use super::leader;
-use super::lease::{At, stray};
-use super::line::Line;
+use super::lease::{LeaseScope, wrong_keyspace_error};
+use super::client_socket::ClientSocket;
 use super::relay::relay;
-use super::reply::{Reply, in_time};
+use super::reply::{UnaryReply, in_time};
 use super::trailers;
-use super::unary::{Call, Method, Read, Reading};
+use super::unary::{UnaryCall, Method, Read, MessageReader};
 use crate::config::Keepalive;
-use crate::event_loop::Hand;
-use crate::item::Item;
-use crate::replies::{Answered, Replies};
+use crate::event_loop::Execution;
+use crate::item::InboxItem;
+use crate::replies::{LaneResponse, Replies};
 use api::etcd::error::{Code, Status};
 use base::RequestId;
 use bytes::{Bytes, BytesMut};
@@ -41,170 +41,166 @@ use tokio::task::unconstrained;
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 use tonic::service::Routes;
 
-/// How often a connection with calls under way looks for clients that gave one
-/// up. Deadlines have their own time.
+/// How often to check for cancelled calls. Deadlines are timed separately.
 const SWEEP: Duration = Duration::from_millis(100);
 
-/// Memory for answers, cut into them.
-const ROOM_BYTES: usize = 16 << 10;
+/// Size of the buffer from which small responses are split off.
+const BUFFER_BYTES: usize = 16 << 10;
 
-/// What is larger is sent no faster than the client takes it.
+/// Larger responses are sent with flow control.
 const SMALL_BYTES: usize = 4 << 10;
 
 /// Calls that need no authentication.
-const FOR_ALL: [&str; 2] = ["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/"];
+const UNAUTHENTICATED_PATHS: [&str; 2] = ["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/"];
 
-/// What all connections share.
+/// State shared by all connections.
 #[derive(Clone, Debug)]
-pub(super) struct House {
+pub(super) struct ServiceContext {
     pub(super) dispatcher: Dispatcher,
     pub(super) routes: Routes,
-    pub(super) count: Count,
-    /// What answers may take that wait for their clients.
-    pub(super) budget: Budget,
-    /// Where connections with watches are.
+    pub(super) count: CallCounter,
+    pub(super) budget: ResponseBudget,
+    /// The runtime for connections with watches.
     pub(super) watch_runtime: Handle,
     pub(super) keepalive: Keepalive,
 }
 
-/// What needs more than one turn and no lane.
+/// The result of work that spans several turns of the connection.
 enum Slow {
     /// A call was read, or its client has gone.
-    Read(Call, Read),
-    /// There is room for the answer to a call, which may be large; or there is none.
-    Admitted(Call, Result<(Box<node::event::Request>, usize), Status>),
-    /// An answer that was not small was sent to its end, or to the client's.
+    Read(UnaryCall, Read),
+    /// A call with a possibly large response was admitted or rejected.
+    Admitted(UnaryCall, Result<(Box<node::event::Request>, usize), Status>),
+    /// A response that took several turns was sent or cancelled.
     Answered(Method, Code),
     /// A call was served by the routes.
     Relayed,
-    /// All that came before these has begun.
-    Next(Vec<Item>),
+    /// These requests may be submitted, because all earlier calls have started.
+    Next(Vec<InboxItem>),
 }
 
-type Slowly = Pin<Box<dyn Future<Output = Slow> + Send>>;
+type SlowFuture = Pin<Box<dyn Future<Output = Slow> + Send>>;
 
-/// A connection.
+/// One HTTP/2 client connection.
 pub(super) struct Connection {
-    house: House,
-    /// Who is at the other end.
-    client: Client,
-    line: h2::server::Connection<Line, Bytes>,
+    shared: ServiceContext,
+    client: ClientIdentity,
+    http2: h2::server::Connection<ClientSocket, Bytes>,
     keepalives: Keepalives,
     /// Whether any calls are under way.
     calls: Arc<AtomicBool>,
-    slow: FuturesUnordered<Slowly>,
-    /// Asks of this turn, which go to the lane together.
-    asks: Vec<Item>,
-    waiting: HashMap<RequestId, Call>,
+    slow: FuturesUnordered<SlowFuture>,
+    /// Requests of this turn, submitted to the lane as one batch.
+    requests: Vec<InboxItem>,
+    waiting: HashMap<RequestId, UnaryCall>,
     replies: Arc<Replies>,
-    /// Answers of this turn; kept for its memory.
-    answered: Vec<(RequestId, Answered)>,
-    room: BytesMut,
+    /// Responses of this turn; kept to reuse the allocation.
+    answered: Vec<(RequestId, LaneResponse)>,
+    buffer: BytesMut,
     sweep: Pin<Box<Sleep>>,
     swept: bool,
-    watches: Watches,
+    watches: WatchPresence,
 }
 
 /// Whether there are watches on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Watches {
+enum WatchPresence {
     /// None so far.
     None,
-    /// The first came just now: the connection is to move.
-    Came,
-    /// There are, and it has moved.
+    /// The first watch has arrived: the connection must move to the watch runtime.
+    Arrived,
+    /// The connection runs on the watch runtime.
     Served,
 }
 
-/// How serving ends, here.
-enum Ending {
+/// Why serving on the current runtime ended.
+enum ServeOutcome {
     Over,
     Moves,
 }
 
 impl Connection {
-    /// Notes in `calls` whether any are under way.
+    /// The connection records in `calls` whether any call is active.
     pub(super) fn new(
-        house: House,
-        client: Client,
-        mut line: h2::server::Connection<Line, Bytes>,
+        shared: ServiceContext,
+        client: ClientIdentity,
+        mut http2: h2::server::Connection<ClientSocket, Bytes>,
         calls: Arc<AtomicBool>,
     ) -> Self {
-        let waiting = house.dispatcher.metrics().counted.replies.clone();
-        let budget = house.budget.of_connection();
+        let waiting = shared.dispatcher.metrics().counted.replies.clone();
+        let budget = shared.budget.of_connection();
         Self {
-            keepalives: Keepalives::new(line.ping_pong(), house.keepalive),
-            house: House { budget, ..house },
+            keepalives: Keepalives::new(http2.ping_pong(), shared.keepalive),
+            shared: ServiceContext { budget, ..shared },
             client,
             calls,
-            line,
+            http2,
             slow: FuturesUnordered::new(),
-            asks: Vec::new(),
+            requests: Vec::new(),
             waiting: HashMap::new(),
             replies: Arc::new(Replies::counted(waiting)),
             answered: Vec::new(),
-            room: BytesMut::new(),
+            buffer: BytesMut::new(),
             sweep: Box::pin(sleep_until(Instant::now())),
             swept: true,
-            watches: Watches::None,
+            watches: WatchPresence::None,
         }
     }
 
-    /// Serves until the client or the library has closed it, or, once it is
-    /// `closing`, until what is under way has ended. Comes back when the first
-    /// watch came, to be served on in another place.
+    /// Serves until the connection closes or, after `closing`, until active calls finish. Returns the connection when
+    /// its first watch arrives, so that it can move to the watch runtime.
     pub(super) async fn serve(mut self, closing: impl Future<Output = ()>) -> Option<Self> {
         let revoked = self.client.revoked();
         let ending = tokio::select! {
             biased;
             ending = poll_fn(|context| self.turn(context)) => ending,
-            () = revoked => Ending::Over,
+            () = revoked => ServeOutcome::Over,
             () = closing => {
-                self.line.graceful_shutdown();
+                self.http2.graceful_shutdown();
                 poll_fn(|context| self.turn(context)).await
             }
         };
         match ending {
-            Ending::Over => None,
-            Ending::Moves => {
-                self.watches = Watches::Served;
+            ServeOutcome::Over => None,
+            ServeOutcome::Moves => {
+                self.watches = WatchPresence::Served;
                 Some(self)
             }
         }
     }
 
-    /// Everything that can be done now. What is sent after the library was
-    /// polled wakes this task again, so nothing is left behind.
-    fn turn(&mut self, context: &mut Context<'_>) -> Poll<Ending> {
+    /// Does all work that is ready. Sending after the library was polled wakes this task again, so no output is
+    /// stranded.
+    fn turn(&mut self, context: &mut Context<'_>) -> Poll<ServeOutcome> {
         self.take_answers(context);
         loop {
-            match self.line.poll_accept(context) {
+            match self.http2.poll_accept(context) {
                 Poll::Ready(Some(Ok((request, respond)))) => self.begin(request, respond, context),
-                Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(Ending::Over),
+                Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(ServeOutcome::Over),
                 Poll::Pending => break,
             }
         }
-        self.calls.store(self.line.has_streams(), Ordering::Relaxed);
+        self.calls.store(self.http2.has_streams(), Ordering::Relaxed);
         self.queue();
-        if self.watches == Watches::Came {
-            return Poll::Ready(Ending::Moves);
+        if self.watches == WatchPresence::Arrived {
+            return Poll::Ready(ServeOutcome::Moves);
         }
         while let Poll::Ready(Some(done)) = Pin::new(&mut self.slow).poll_next(context) {
             match done {
                 Slow::Read(call, read) => self.on_read(call, read),
-                Slow::Admitted(call, Ok((ask, bytes))) => self.ask(call, *ask, bytes),
+                Slow::Admitted(call, Ok((request, bytes))) => self.enqueue(call, *request, bytes),
                 Slow::Admitted(call, Err(why)) => self.refuse(call, &why),
-                Slow::Answered(method, code) => self.house.count.hot(method, code),
+                Slow::Answered(method, code) => self.shared.count.hot(method, code),
                 Slow::Relayed => {}
-                Slow::Next(asks) => {
-                    self.asks.extend(asks);
-                    self.hand_in();
+                Slow::Next(requests) => {
+                    self.requests.extend(requests);
+                    self.submit();
                 }
             }
         }
-        self.hand_in();
+        self.submit();
         self.poll_sweep(context);
-        self.keepalives.poll_gone(context).map(|()| Ending::Over)
+        self.keepalives.poll_gone(context).map(|()| ServeOutcome::Over)
     }
 
     fn begin(
@@ -216,37 +212,37 @@ impl Connection {
         let (parts, body) = request.into_parts();
         if let Err((http, why)) = content::check(&parts) {
             let _ = respond.send_response(trailers::not_grpc(http, &why), true);
-            return self.house.count.other("", why.code as i32);
+            return self.shared.count.other("", why.code as i32);
         }
         let common_name = self.client.common_name.as_deref();
-        let caller = self.house.dispatcher.callers().caller(&parts.headers, common_name);
+        let caller = self.shared.dispatcher.authenticator().caller(&parts.headers, common_name);
         let hot = Method::of(parts.uri.path()).filter(|_| self.is_direct(&parts.headers));
         let Some(method) = hot else {
             return self.relay(caller, Request::from_parts(parts, body), respond);
         };
         match caller
-            .and_then(|caller| About::of((caller, Some(self.client.from)), &parts.headers))
-            .and_then(|about| Ok((about, deadline::deadline(&parts.headers)?)))
+            .and_then(|caller| CallMetadata::of((caller, Some(self.client.from)), &parts.headers))
+            .and_then(|metadata| Ok((metadata, deadline::deadline(&parts.headers)?)))
         {
             Err(why) => {
-                let about = About::of_node();
+                let metadata = CallMetadata::of_node();
                 let (deadline, leases, large, record) = (None, Vec::new(), None, None);
-                self.refuse_stranger(parts.uri.path(), &why);
-                let call = Call { method, about, deadline, respond, leases, large, record };
+                self.audit_invalid_token(parts.uri.path(), &why);
+                let call = UnaryCall { method, metadata, deadline, respond, leases, large, record };
                 self.refuse(call, &why);
             }
-            Ok((about, deadline)) => {
+            Ok((metadata, deadline)) => {
                 let (leases, large, record) = (Vec::new(), None, None);
-                let call = Call { method, about, deadline, respond, leases, large, record };
-                self.read(call, Reading::new(body), context);
+                let call = UnaryCall { method, metadata, deadline, respond, leases, large, record };
+                self.read(call, MessageReader::new(body), context);
             }
         }
     }
 
-    /// Whether a hot call goes straight to the lane: one that is compressed, or waits for a leader,
-    /// takes the routes.
+    /// Whether a hot call can go straight to the lane. Calls that are compressed or must wait for a leader go through
+    /// tonic.
     fn is_direct(&self, headers: &HeaderMap) -> bool {
-        let waits = || leader::is_wanted(headers) && !self.house.dispatcher.is_led();
+        let waits = || leader::is_wanted(headers) && !self.shared.dispatcher.has_leader();
         !content::is_compressed(headers) && !waits()
     }
 
@@ -258,31 +254,31 @@ impl Connection {
     ) {
         match caller {
             Ok(caller) => drop(request.extensions_mut().insert(caller)),
-            // Whoever needs another token gets it whatever became of the old one.
-            Err(_) if FOR_ALL.iter().any(|path| request.uri().path().starts_with(path)) => {}
+            // An invalid token must not prevent a client from getting a new one.
+            Err(_) if UNAUTHENTICATED_PATHS.iter().any(|path| request.uri().path().starts_with(path)) => {}
             Err(why) => {
-                self.refuse_stranger(request.uri().path(), &why);
+                self.audit_invalid_token(request.uri().path(), &why);
                 let _ = respond.send_response(trailers::refusal(&why), true);
-                return self.house.count.other(request.uri().path(), why.code as i32);
+                return self.shared.count.other(request.uri().path(), why.code as i32);
             }
         }
         request.extensions_mut().insert(self.client.from);
-        if self.watches == Watches::None && request.uri().path() == WATCH {
-            self.watches = Watches::Came;
+        if self.watches == WatchPresence::None && request.uri().path() == WATCH {
+            self.watches = WatchPresence::Arrived;
         }
         self.queue();
-        let house = self.house.clone();
+        let shared = self.shared.clone();
         self.slow.push(Box::pin(unconstrained(async move {
             let path = request.uri().path().to_owned();
             let code =
-                relay(house.routes, &house.dispatcher, &house.budget, request, respond).await;
-            house.count.other(&path, code);
+                relay(shared.routes, &shared.dispatcher, &shared.budget, request, respond).await;
+            shared.count.other(&path, code);
             Slow::Relayed
         })));
     }
 
-    /// Nearly always the message has come with the headers.
-    fn read(&mut self, call: Call, mut reading: Reading, context: &mut Context<'_>) {
+    /// Reads the request message, which nearly always arrives with the headers.
+    fn read(&mut self, call: UnaryCall, mut reading: MessageReader, context: &mut Context<'_>) {
         match reading.poll(context) {
             Poll::Ready(read) => self.on_read(call, read),
             Poll::Pending => self.slow.push(Box::pin(async move {
@@ -292,69 +288,67 @@ impl Connection {
         }
     }
 
-    fn on_read(&mut self, call: Call, read: Read) {
+    fn on_read(&mut self, call: UnaryCall, read: Read) {
         let Some(message) = read else {
-            return self.house.count.hot(call.method, Code::Canceled);
+            return self.shared.count.hot(call.method, Code::Canceled);
         };
-        let asked = message.and_then(|message| {
+        let request = message.and_then(|message| {
             let bytes = message.len();
-            Ok((call.method.ask(&call.about, message)?, bytes))
+            Ok((call.method.decode_request(&call.metadata, message)?, bytes))
         });
-        match asked {
+        match request {
             Err(why) => self.refuse(call, &why),
-            Ok((asked, bytes)) if asked.answers_much() => self.admit(call, asked, bytes),
-            Ok((asked, bytes)) => self.ask(call, asked, bytes),
+            Ok((request, bytes)) if request.answers_much() => self.admit(call, request, bytes),
+            Ok((request, bytes)) => self.enqueue(call, request, bytes),
         }
     }
 
-    /// What may be answered with a whole keyspace waits for its turn, if too much of that is
-    /// under way.
-    fn admit(&mut self, mut call: Call, request: node::event::Request, bytes: usize) {
-        let budget = self.house.budget.clone();
+    /// Admission control for requests whose response may be as large as a keyspace.
+    fn admit(&mut self, mut call: UnaryCall, request: node::event::Request, bytes: usize) {
+        let budget = self.shared.budget.clone();
         call.large = budget.try_take_large();
         if call.large.is_some() {
-            return self.ask(call, request, bytes);
+            return self.enqueue(call, request, bytes);
         }
         self.slow.push(Box::pin(async move {
-            let room = in_time(budget.take_large(), call.deadline, true).await;
-            let admitted = room.map(|room| {
-                call.large = Some(room);
+            let permit = in_time(budget.take_large(), call.deadline, true).await;
+            let admitted = permit.map(|permit| {
+                call.large = Some(permit);
                 (Box::new(request), bytes)
             });
             Slow::Admitted(call, admitted)
         }));
     }
 
-    fn ask(&mut self, mut call: Call, request: node::event::Request, bytes: usize) {
+    fn enqueue(&mut self, mut call: UnaryCall, request: node::event::Request, bytes: usize) {
         call.leases = leases(&request);
-        call.record = self.house.dispatcher.audit().and_then(|audit| audit.record(&request));
-        let (id, item) = self.house.dispatcher.prepare(request, bytes, &self.replies);
-        self.asks.push(item);
+        call.record = self.shared.dispatcher.audit().and_then(|audit| audit.record(&request));
+        let (id, item) = self.shared.dispatcher.prepare(request, bytes, &self.replies);
+        self.requests.push(item);
         self.wait(id, call);
     }
 
-    /// What a client sends in order begins in order: a put sees to it that a watch which was asked for
-    /// before is told of it. What is slow begins in the order in which it was woken, so asks stand in
-    /// the same queue behind it.
+    /// Starts calls in the order in which the client sent them, so that a watch sees a put that was sent after it.
+    /// Slow futures are polled in wake order, so requests queue behind them.
     fn queue(&mut self) {
         if self.slow.is_empty() {
-            self.hand_in();
-        } else if !self.asks.is_empty() {
-            let asks = std::mem::take(&mut self.asks);
-            self.slow.push(Box::pin(ready(Slow::Next(asks))));
+            self.submit();
+        } else if !self.requests.is_empty() {
+            let requests = std::mem::take(&mut self.requests);
+            self.slow.push(Box::pin(ready(Slow::Next(requests))));
         }
     }
 
-    /// All asks of the turn at once, so that the lane wakes once.
-    fn hand_in(&mut self) {
-        if self.asks.is_empty() {
+    /// Submits all requests of the turn at once, so that the lane wakes once.
+    fn submit(&mut self) {
+        if self.requests.is_empty() {
             return;
         }
-        // Threads of connections with watches have a lower rank than the lane.
-        let hand = if self.watches == Watches::Served { Hand::Busy } else { Hand::Free };
-        self.house.dispatcher.hand_in(hand, &mut self.asks);
-        for refused in std::mem::take(&mut self.asks) {
-            if let Item::Request { id, .. } = refused
+        // Threads of the watch runtime have a lower priority than the lane.
+        let execution = if self.watches == WatchPresence::Served { Execution::Deferred } else { Execution::Inline };
+        self.shared.dispatcher.submit(execution, &mut self.requests);
+        for refused in std::mem::take(&mut self.requests) {
+            if let InboxItem::Request { id, .. } = refused
                 && let Some(call) = self.waiting.remove(&id)
             {
                 self.refuse(call, &Status::TOO_MANY_REQUESTS);
@@ -366,7 +360,7 @@ impl Connection {
         let mut answered = std::mem::take(&mut self.answered);
         self.replies.take(&mut answered, context.waker());
         for (id, answered) in answered.drain(..) {
-            // Nobody waits for what was forgotten.
+            // The call may have been cancelled.
             if let Some(call) = self.waiting.remove(&id) {
                 self.answer(call, answered);
             }
@@ -374,25 +368,25 @@ impl Connection {
         self.answered = answered;
     }
 
-    fn answer(&mut self, mut call: Call, answered: Answered) {
-        let Answered { term, answer } = answered;
-        let header = self.house.dispatcher.header_in(term);
-        if self.room.capacity() == 0 {
-            self.room.reserve(ROOM_BYTES);
+    fn answer(&mut self, mut call: UnaryCall, answered: LaneResponse) {
+        let LaneResponse { term, answer } = answered;
+        let header = self.shared.dispatcher.header_in(term);
+        if self.buffer.capacity() == 0 {
+            self.buffer.reserve(BUFFER_BYTES);
         }
-        let reply = match Reply::new(call.method, answer, header) {
+        let reply = match UnaryReply::new(call.method, answer, header) {
             Ok(reply) if reply.bytes() > SMALL_BYTES => {
-                let (method, budget) = (call.method, self.house.budget.clone());
+                let (method, budget) = (call.method, self.shared.budget.clone());
                 let sent = async move { Slow::Answered(method, reply.deliver(call, budget).await) };
                 return self.slow.push(Box::pin(sent));
             }
             reply => reply,
         };
-        match reply.and_then(|reply| reply.frame(&mut self.room)) {
+        match reply.and_then(|reply| reply.frame(&mut self.buffer)) {
             Ok(frame) => {
-                self.house.count.hot(call.method, Code::Ok);
+                self.shared.count.hot(call.method, Code::Ok);
                 if let Some(record) = call.record.take() {
-                    self.house.dispatcher.ended(*record, Ok(()));
+                    self.shared.dispatcher.ended(*record, Ok(()));
                 }
                 call.reply(frame);
             }
@@ -401,34 +395,33 @@ impl Connection {
         }
     }
 
-    /// A write names a lease that is not there: another keyspace may have it.
-    fn look_for_leases(&mut self, call: Call) {
-        let at = At { dispatcher: self.house.dispatcher.clone(), about: call.about.clone() };
+    /// Rejects a write with an unknown lease, after checking whether another keyspace has it.
+    fn look_for_leases(&mut self, call: UnaryCall) {
+        let scope = LeaseScope { dispatcher: self.shared.dispatcher.clone(), metadata: call.metadata.clone() };
         self.slow.push(Box::pin(async move {
-            let why = stray(&at, &call.leases).await.unwrap_or(Status::LEASE_NOT_FOUND);
+            let why = wrong_keyspace_error(&scope, &call.leases).await.unwrap_or(Status::LEASE_NOT_FOUND);
             let answered = Slow::Answered(call.method, why.code);
             call.refuse(&why);
             answered
         }));
     }
 
-    /// Somebody shows a token that does not hold.
-    fn refuse_stranger(&self, path: &str, why: &Status) {
-        if let Some(audit) = self.house.dispatcher.audit().filter(|_| *why == Status::INVALID_TOKEN)
+    fn audit_invalid_token(&self, path: &str, why: &Status) {
+        if let Some(audit) = self.shared.dispatcher.audit().filter(|_| *why == Status::INVALID_TOKEN)
         {
             audit.unauthenticated(path, self.client.from, &why.text);
         }
     }
 
-    fn refuse(&self, mut call: Call, why: &Status) {
+    fn refuse(&self, mut call: UnaryCall, why: &Status) {
         if let Some(record) = call.record.take() {
-            self.house.dispatcher.ended(*record, Err(&why.text));
+            self.shared.dispatcher.ended(*record, Err(&why.text));
         }
-        self.house.count.hot(call.method, why.code);
+        self.shared.count.hot(call.method, why.code);
         call.refuse(why);
     }
 
-    fn wait(&mut self, id: RequestId, call: Call) {
+    fn wait(&mut self, id: RequestId, call: UnaryCall) {
         let now = self.swept.then(Instant::now);
         let due = now.map_or_else(|| self.sweep.deadline(), |now| now + SWEEP);
         let earlier = call.deadline.filter(|deadline| *deadline < due);
@@ -439,7 +432,7 @@ impl Connection {
         self.waiting.insert(id, call);
     }
 
-    /// Looks for clients that gave up, now and then while any wait.
+    /// Periodically removes cancelled and expired calls while any are pending.
     fn poll_sweep(&mut self, context: &mut Context<'_>) {
         while !self.swept && self.sweep.as_mut().poll(context).is_ready() {
             self.swept = true;
@@ -447,18 +440,18 @@ impl Connection {
             let ended = self.waiting.extract_if(|_, call| call.ended(now, context));
             let ended: Vec<_> = ended.collect();
             for (id, call) in ended {
-                self.house.dispatcher.forget(id);
+                self.shared.dispatcher.forget(id);
                 self.give_up(call, now);
             }
             self.rearm(now);
         }
     }
 
-    fn give_up(&self, call: Call, now: Instant) {
+    fn give_up(&self, call: UnaryCall, now: Instant) {
         if call.deadline.is_some_and(|deadline| deadline <= now) {
             self.refuse(call, &deadline::exceeded());
         } else {
-            self.house.count.hot(call.method, Code::Canceled);
+            self.shared.count.hot(call.method, Code::Canceled);
         }
     }
 
@@ -472,7 +465,7 @@ impl Connection {
     }
 }
 
-async fn read_on(mut reading: Reading, deadline: Option<Instant>) -> Read {
+async fn read_on(mut reading: MessageReader, deadline: Option<Instant>) -> Read {
     let read = poll_fn(|context| reading.poll(context));
     match deadline {
         None => read.await,
@@ -485,6 +478,6 @@ async fn read_on(mut reading: Reading, deadline: Option<Instant>) -> Read {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.waiting.keys().for_each(|id| self.house.dispatcher.forget(*id));
+        self.waiting.keys().for_each(|id| self.shared.dispatcher.forget(*id));
     }
 }

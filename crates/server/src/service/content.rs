@@ -1,11 +1,11 @@
-//! Whether a call is gRPC at all, and whether it is compressed, by its headers.
+//! Checks from the headers whether a request is gRPC and whether it is compressed.
 
 use api::etcd::error::{Code, Status};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 
-/// What is answered over HTTP if it is none.
+/// Returns the HTTP and gRPC status for a request that is not gRPC.
 pub(super) fn check(parts: &Parts) -> Result<(), (StatusCode, Status)> {
     if parts.method != Method::POST {
         let why = format!(

@@ -1,4 +1,4 @@
-//! Counts how calls ended. The frequent ones have their counters at hand.
+//! Counts completed calls by method and status code.
 
 use super::trailers::code_name;
 use super::unary::Method;
@@ -7,39 +7,39 @@ use api::etcd::error::Code;
 use prometheus_client::metrics::counter::Counter;
 use std::sync::Arc;
 
-/// The labels of every call that there is: service, method, kind. A client chooses the path
-/// of its calls, and a label that it chose would be kept for ever.
+/// The labels of all known calls: service, method, kind. Labels are kept for ever, so they must not come from the
+/// client's path.
 const CALLS: &[(&str, &str, &str)] = include!("../../../api/generated/server/calls.rs");
 
-/// What stands for every other call.
+/// The labels of all unknown calls.
 const UNKNOWN: (&str, &str, &str) = ("unknown", "unknown", "unary");
 
-/// The call that has a connection moved.
+/// The call that moves a connection to the watch runtime.
 pub(super) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Counts calls as they end.
 #[derive(Clone, Debug)]
-pub(super) struct Count {
+pub(super) struct CallCounter {
     metrics: Arc<Metrics>,
-    /// The hot calls that went well.
-    well: [Counter; Method::ALL.len()],
+    /// Cached counters for successful hot calls.
+    succeeded: [Counter; Method::ALL.len()],
 }
 
-impl Count {
+impl CallCounter {
     pub(super) fn new(metrics: Arc<Metrics>) -> Self {
-        let well = Method::ALL.map(|method| metrics.handled(&hot(method, Code::Ok)));
-        Self { metrics, well }
+        let succeeded = Method::ALL.map(|method| metrics.handled(&hot(method, Code::Ok)));
+        Self { metrics, succeeded }
     }
 
-    /// A hot call ended.
+    /// Counts a hot call.
     pub(super) fn hot(&self, method: Method, code: Code) {
-        match (code, self.well.get(method as usize)) {
+        match (code, self.succeeded.get(method as usize)) {
             (Code::Ok, Some(counter)) => drop(counter.inc()),
             _ => drop(self.metrics.handled(&hot(method, code)).inc()),
         }
     }
 
-    /// Any other call ended, with a code as it stood on the wire.
+    /// Counts any other call, with its numeric gRPC code.
     pub(super) fn other(&self, path: &str, code: i32) {
         self.metrics.handled(&handled(named(path), code)).inc();
     }

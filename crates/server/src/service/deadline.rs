@@ -1,21 +1,19 @@
-//! How long a caller waits, by a header of its call.
+//! Parses a call's deadline from its `grpc-timeout` header.
 
 use api::etcd::error::{Code, Status};
 use http::HeaderMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The name of that header.
 const GRPC_TIMEOUT: &str = "grpc-timeout";
 
-/// gRPC allows so many digits.
+/// gRPC's limit on the digits of a timeout.
 const DIGITS_MAX: usize = 8;
 
-/// Waiting longer is waiting for ever, and the clock cannot count all hours
-/// that eight digits can.
+/// Timeouts are capped at this, because eight digits of hours could overflow the clock.
 const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// When the caller stops waiting, if it ever does.
+/// The call's deadline, if it has one.
 pub(super) fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
     let Some(timeout) = headers.get(GRPC_TIMEOUT) else { return Ok(None) };
     let wait = timeout.to_str().ok().and_then(wait).ok_or_else(|| {
@@ -25,7 +23,7 @@ pub(super) fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
     Ok(Instant::now().checked_add(wait.min(LONGEST)))
 }
 
-/// What a caller is told that has waited long enough.
+/// The error for an expired deadline.
 pub(super) const fn exceeded() -> Status {
     let text = std::borrow::Cow::Borrowed("context deadline exceeded");
     Status { code: Code::DeadlineExceeded, text }

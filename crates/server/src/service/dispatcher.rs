@@ -1,19 +1,19 @@
-//! Where services hand in what clients want. Every request gets its id, waits for
-//! its one answer, and is forgotten when its client leaves.
+//! Submits requests from the services to the lane. Each request gets an id and one response, and is forgotten if its
+//! client leaves.
 
-use super::about::About;
-use super::words::{mismatch, refused};
-use crate::audit::{Audit, Record};
-use crate::callers::Callers;
+use super::metadata::CallMetadata;
+use super::grpc::{mismatch, refused};
+use crate::audit::{Audit, AuditRecord};
+use crate::authenticator::Authenticator;
 use crate::clock;
-use crate::event_loop::Hand;
-use crate::events::Happened;
-use crate::inbox::{Inbox, Waits};
-use crate::item::{Item, WatchUpdate};
+use crate::event_loop::Execution;
+use crate::events::RecordedEvent;
+use crate::inbox::{Inbox, InboxDepth};
+use crate::item::{InboxItem, WatchUpdate};
 use crate::logins::Logins;
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
-use crate::replies::{Addressee, Place, Replies};
+use crate::replies::{Responder, ReplySlot, Replies};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use base::{RequestId, WatchKey};
@@ -28,13 +28,13 @@ use tokio::time::{Instant, timeout_at};
 /// etcd's time between progress notices.
 const NOTICES: Duration = Duration::from_secs(600);
 
-/// How long etcd's streams do without a leader: three of its elections.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// How long etcd's streams survive without a leader: three election timeouts.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Backups that are streamed at one time.
 const BACKUPS_MAX: usize = 4;
 
-/// What the services of a node share.
+/// The services' shared handle to the node.
 #[derive(Clone, Debug)]
 pub(crate) struct Dispatcher {
     inbox: Arc<Inbox>,
@@ -42,16 +42,16 @@ pub(crate) struct Dispatcher {
     metrics: Arc<Metrics>,
     next: Arc<AtomicU64>,
     closing: watch::Receiver<bool>,
-    /// How often watches that want it hear how far they are.
+    /// The interval between watch progress notifications.
     notices: Duration,
-    /// Since when no leader is known, and how long whoever wants one does without.
+    /// Since when no leader has been known, and how long calls that require one tolerate that.
     leaderless: watch::Receiver<Option<Instant>>,
-    patience: Duration,
-    /// For so many more backups there is room.
+    leaderless_timeout: Duration,
+    /// Limits concurrent backups.
     backups: Arc<Semaphore>,
-    /// Held by whoever looks for a lease in all keyspaces.
+    /// Held during a search for a lease in all keyspaces.
     searches: Arc<Semaphore>,
-    callers: Arc<Callers>,
+    authenticator: Arc<Authenticator>,
     logins: Arc<Logins>,
     audit: Option<Arc<Audit>>,
 }
@@ -62,12 +62,12 @@ impl Dispatcher {
         node_view: Arc<NodeView>,
         metrics: Arc<Metrics>,
         closing: watch::Receiver<bool>,
-        (callers, logins): (Arc<Callers>, Arc<Logins>),
+        (authenticator, logins): (Arc<Authenticator>, Arc<Logins>),
     ) -> Self {
-        // Another start in each life, so that no name of an older one comes again.
+        // Start at a random value, so that ids from an earlier incarnation are not reused.
         let next = Arc::new(AtomicU64::new(clock::random() >> 2));
         let leaderless = node_view.leaderless();
-        let (notices, patience) = (NOTICES, PATIENCE);
+        let (notices, leaderless_timeout) = (NOTICES, LEADERLESS_TIMEOUT);
         let backups = Arc::new(Semaphore::new(BACKUPS_MAX));
         let searches = Arc::new(Semaphore::new(1));
         Self {
@@ -78,65 +78,65 @@ impl Dispatcher {
             closing,
             notices,
             leaderless,
-            patience,
+            leaderless_timeout,
             backups,
             searches,
-            callers,
+            authenticator,
             logins,
             audit: None,
         }
     }
 
-    /// The same with another time between progress notices.
-    pub(crate) fn noticing(self, notices: Duration) -> Self {
+    /// Sets the interval between watch progress notifications.
+    pub(crate) fn with_notice_interval(self, notices: Duration) -> Self {
         Self { notices, ..self }
     }
 
-    /// The same with another patience of streams without a leader.
-    pub(crate) fn patient(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    /// Sets how long streams survive without a leader.
+    pub(crate) fn with_leaderless_timeout(self, leaderless_timeout: Duration) -> Self {
+        Self { leaderless_timeout, ..self }
     }
 
-    /// The same, and what callers do is written down there.
-    pub(crate) fn audited(self, audit: Option<Audit>) -> Self {
+    /// Sets the audit log.
+    pub(crate) fn with_audit(self, audit: Option<Audit>) -> Self {
         Self { audit: audit.map(Arc::new), ..self }
     }
 
-    /// Where it is written down what callers do.
+    /// The audit log, if enabled.
     pub(crate) fn audit(&self) -> Option<&Audit> {
         self.audit.as_deref()
     }
 
-    /// What came of a request.
-    pub(super) fn ended(&self, record: Record, result: Result<(), &str>) {
+    /// Writes a request's result to the audit log.
+    pub(super) fn ended(&self, record: AuditRecord, result: Result<(), &str>) {
         if let Some(audit) = self.audit() {
             audit.end(record, result);
         }
     }
 
     /// Whether a leader is known.
-    pub(crate) fn is_led(&self) -> bool {
+    pub(crate) fn has_leader(&self) -> bool {
         self.leaderless.borrow().is_none()
     }
 
-    /// Ends as soon as a leader is known.
-    pub(crate) fn led(&self) -> impl Future<Output = ()> + Send + use<> {
+    /// Completes once a leader is known.
+    pub(crate) fn leader_known(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut leaderless = self.leaderless.clone();
-        // No sender any more is the end of the server, which others tell.
+        // A closed channel means shutdown, which is reported elsewhere.
         async move { drop(leaderless.wait_for(Option::is_none).await) }
     }
 
-    /// Ends when no leader has been known for longer than callers do without. Whoever has `begun` to
-    /// wait then, as a watch does that is to miss nothing, waits as long as those who were there before.
-    pub(crate) fn forsaken(
+    /// Completes once no leader has been known for the leaderless timeout. With `begun`, the timeout starts no
+    /// earlier than that, so that a new watch waits as long as existing ones did.
+    pub(crate) fn leader_lost(
         &self,
         begun: Option<Instant>,
     ) -> impl Future<Output = ()> + Send + use<> {
-        let (mut leaderless, patience) = (self.leaderless.clone(), self.patience);
+        let (mut leaderless, leaderless_timeout) = (self.leaderless.clone(), self.leaderless_timeout);
         async move {
-            // No sender any more is the end of the server, which others tell.
+            // A closed channel means shutdown, which is reported elsewhere.
             while let Ok(since) = leaderless.wait_for(Option::is_some).await.map(|since| *since) {
-                let until = since.max(begun).unwrap_or_else(Instant::now) + patience;
+                let until = since.max(begun).unwrap_or_else(Instant::now) + leaderless_timeout;
                 if timeout_at(until, leaderless.wait_for(Option::is_none)).await.is_err() {
                     return;
                 }
@@ -145,32 +145,32 @@ impl Dispatcher {
         }
     }
 
-    /// Room for a backup as long as it is held, if there is any.
-    pub(crate) fn room_for_backup(&self) -> Option<OwnedSemaphorePermit> {
+    /// A permit to stream a backup, if one is free.
+    pub(crate) fn try_backup_permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.backups).try_acquire_owned().ok()
     }
 
-    /// Room for a search through all keyspaces as long as it is held, if there is any.
-    pub(crate) fn room_for_search(&self) -> Option<OwnedSemaphorePermit> {
+    /// The permit to search all keyspaces, if it is free.
+    pub(crate) fn try_search_permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.searches).try_acquire_owned().ok()
     }
 
-    /// How often watches that want it hear how far they are.
+    /// The interval between watch progress notifications.
     pub(crate) const fn notice_interval(&self) -> Duration {
         self.notices
     }
 
-    /// Asks the lane and waits. A caller that is dropped meanwhile is forgotten.
-    pub(crate) async fn ask(
+    /// Sends a request to the lane and awaits the response. If the future is dropped, the lane forgets the request.
+    pub(crate) async fn request(
         &self,
         request: Request,
         bytes: usize,
     ) -> Result<(Response, Header), tonic::Status> {
-        self.try_ask(request, bytes).await.map_err(refused)
+        self.try_request(request, bytes).await.map_err(refused)
     }
 
-    /// The same for whoever wants to know why there is no answer.
-    pub(crate) async fn try_ask(
+    /// Like [`Self::request`], but returns the node's own error type.
+    pub(crate) async fn try_request(
         &self,
         request: Request,
         bytes: usize,
@@ -178,100 +178,98 @@ impl Dispatcher {
         let record = self.audit().and_then(|audit| audit.record(&request));
         let id = RequestId(self.number());
         let (answer, answered) = oneshot::channel();
-        let (request, answer) = (request.into(), Addressee::Caller(answer));
-        let item = Item::Request { id, request, bytes, answer };
-        self.inbox.push_ask(item).map_err(|_| RequestError::TooManyRequests)?;
-        let mut waiting = Waiting { inbox: &self.inbox, id, answered: false };
-        // Whoever does not wait for the answer may have what was asked for all the same.
-        let mut ending = Ending { dispatcher: self, record };
+        let (request, answer) = (request.into(), Responder::Caller(answer));
+        let item = InboxItem::Request { id, request, bytes, answer };
+        self.inbox.push_request(item).map_err(|_| RequestError::TooManyRequests)?;
+        let mut waiting = ForgetGuard { inbox: &self.inbox, id, answered: false };
+        // A cancelled request may still take effect, so it is audited too.
+        let mut audit_guard = AuditGuard { dispatcher: self, record };
         let outcome = answered.await;
         waiting.answered = true;
         let outcome = match outcome {
-            Ok(said) => match said.answer {
+            Ok(response) => match response.answer {
                 Response::Error(why) => Err(why),
-                answer => Ok((answer, self.node_view.header_in(said.term))),
+                answer => Ok((answer, self.node_view.header_in(response.term))),
             },
             Err(_) => Err(RequestError::Stopped),
         };
-        if let Some(record) = ending.record.take() {
+        if let Some(record) = audit_guard.record.take() {
             let why = outcome.as_ref().err().map(|why| Status::from(*why).text);
             self.ended(*record, why.as_deref().map_or(Ok(()), Err));
         }
         outcome
     }
 
-    /// An ask whose answer goes to `replies`, not handed in yet.
+    /// Builds a request whose response goes to `replies`, without submitting it.
     pub(crate) fn prepare(
         &self,
         request: Request,
         bytes: usize,
         replies: &Arc<Replies>,
-    ) -> (RequestId, Item) {
+    ) -> (RequestId, InboxItem) {
         let id = RequestId(self.number());
-        let answer = Addressee::Connection(Place::new(id, replies));
-        (id, Item::Request { id, request: request.into(), bytes, answer })
+        let answer = Responder::Connection(ReplySlot::new(id, replies));
+        (id, InboxItem::Request { id, request: request.into(), bytes, answer })
     }
 
-    /// Hands in what was prepared; what finds no room stays.
-    pub(crate) fn hand_in(&self, hand: Hand, asks: &mut Vec<Item>) {
-        self.inbox.push_asks(hand, asks);
+    /// Submits prepared requests. Those that do not fit remain in `requests`.
+    pub(crate) fn submit(&self, execution: Execution, requests: &mut Vec<InboxItem>) {
+        self.inbox.push_requests(execution, requests);
     }
 
-    /// The answer to an ask that was handed in is not wanted any more.
+    /// Discards the response to a submitted request.
     pub(crate) fn forget(&self, id: RequestId) {
-        self.inbox.push(Item::Forget(id));
+        self.inbox.push(InboxItem::Forget(id));
     }
 
-    /// What waits for the lane.
-    pub(crate) fn waits(&self) -> Waits {
+    /// The depth of the lane's inbox.
+    pub(crate) fn waits(&self) -> InboxDepth {
         self.inbox.waits()
     }
 
-    /// How callers are known.
-    pub(crate) fn callers(&self) -> &Callers {
-        &self.callers
+    pub(crate) fn authenticator(&self) -> &Authenticator {
+        &self.authenticator
     }
 
-    /// Where passwords are checked.
+    /// The password checker.
     pub(crate) fn logins(&self) -> &Logins {
         &self.logins
     }
 
-    /// Refuses a caller without this right. For what is done without the lane.
+    /// Checks that the caller has this right, for operations that the lane does not perform.
     pub(super) async fn permit(
         &self,
-        about: &About,
+        metadata: &CallMetadata,
         right: Need<'static>,
     ) -> Result<(), tonic::Status> {
         let query = StateQuery::Users(UsersQuery::Right(right));
-        let asked = about.request(Body::Read(query)).with(Level::Serializable);
-        match self.ask(asked, 0).await? {
+        let request = metadata.request(Body::Read(query)).with(Level::Serializable);
+        match self.request(request, 0).await? {
             (Response::Users(Ok(UsersAnswer::Done)), _) => Ok(()),
             _ => Err(mismatch()),
         }
     }
 
-    /// What is counted.
     pub(crate) fn metrics(&self) -> &Arc<Metrics> {
         &self.metrics
     }
 
-    /// What happened here lately.
-    pub(crate) fn events(&self) -> Vec<Happened> {
+    /// Recent events on this node.
+    pub(crate) fn events(&self) -> Vec<RecordedEvent> {
         self.node_view.events.all()
     }
 
-    /// The header of an answer that needs no lane.
+    /// The header of a response that does not come from the lane.
     pub(crate) fn header(&self) -> Header {
         self.node_view.header()
     }
 
-    /// The header of an answer given in this term.
+    /// The header of a response produced in this term.
     pub(crate) fn header_in(&self, term: u64) -> Header {
         self.node_view.header_in(term)
     }
 
-    /// A name for a watch.
+    /// Allocates a key for a watch.
     pub(crate) fn watch_key(&self) -> WatchKey {
         WatchKey(self.number())
     }
@@ -282,32 +280,32 @@ impl Dispatcher {
         open: WatchOpen,
         events: mpsc::UnboundedSender<WatchUpdate>,
     ) {
-        self.inbox.push(Item::Watch { key, open, events });
+        self.inbox.push(InboxItem::Watch { key, open, events });
     }
 
-    /// Room for one more page, for each of these.
+    /// Grants each of these watches credit for one more batch.
     pub(crate) fn credit(&self, keys: Vec<WatchKey>) {
         if !keys.is_empty() {
-            self.inbox.push(Item::Event(Event::Credit { keys, batches: 1 }));
+            self.inbox.push(InboxItem::Event(Event::Credit { keys, batches: 1 }));
         }
     }
 
-    /// Has the first of these told how far they are, behind their events, if all
-    /// of them are up to date.
+    /// Requests a progress notification for the first of these watches. It is sent after their events, if all of them
+    /// are up to date.
     pub(crate) fn progress(&self, all: Vec<WatchKey>) {
         if let Some(key) = all.first().copied() {
-            self.inbox.push(Item::Event(Event::Progress { key, all }));
+            self.inbox.push(InboxItem::Event(Event::Progress { key, all }));
         }
     }
 
     pub(crate) fn close(&self, key: WatchKey) {
-        self.inbox.push(Item::Unwatch(key));
+        self.inbox.push(InboxItem::Unwatch(key));
     }
 
-    /// Ends when the server stops.
+    /// Completes when the server stops.
     pub(crate) fn closing(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut closing = self.closing.clone();
-        // No sender any more is the end too.
+        // A closed channel also means shutdown.
         async move { drop(closing.wait_for(|closing| *closing).await) }
     }
 
@@ -316,19 +314,19 @@ impl Dispatcher {
     }
 }
 
-struct Waiting<'a> {
+struct ForgetGuard<'a> {
     inbox: &'a Inbox,
     id: RequestId,
     answered: bool,
 }
 
-/// Writes down a request of which nobody waited for the end.
-struct Ending<'a> {
+/// Audits a request that was cancelled before its response.
+struct AuditGuard<'a> {
     dispatcher: &'a Dispatcher,
-    record: Option<Box<Record>>,
+    record: Option<Box<AuditRecord>>,
 }
 
-impl Drop for Ending<'_> {
+impl Drop for AuditGuard<'_> {
     fn drop(&mut self) {
         if let Some(record) = self.record.take() {
             self.dispatcher.ended(*record, Err("unknown: the client did not wait"));
@@ -336,20 +334,20 @@ impl Drop for Ending<'_> {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for ForgetGuard<'_> {
     fn drop(&mut self) {
         if !self.answered {
-            self.inbox.push(Item::Forget(self.id));
+            self.inbox.push(InboxItem::Forget(self.id));
         }
     }
 }
 
-/// Callers while authentication is disabled.
+/// Test components with authentication disabled.
 #[cfg(test)]
-pub(super) fn nobody() -> (Arc<Callers>, Arc<Logins>) {
-    let callers = Callers::new(base::ClusterId(7), &crate::config::TokenKind::default());
+pub(super) fn auth_disabled() -> (Arc<Authenticator>, Arc<Logins>) {
+    let authenticator = Authenticator::new(base::ClusterId(7), &crate::config::TokenKind::default());
     let logins = Logins::new(4, tokio::runtime::Handle::current());
-    (Arc::new(callers.expect("no files")), Arc::new(logins))
+    (Arc::new(authenticator.expect("no files")), Arc::new(logins))
 }
 
 #[cfg(test)]
@@ -364,14 +362,14 @@ mod tests {
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
         let (open, closing) = watch::channel(false);
         let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
-        (Dispatcher::new(Arc::clone(&inbox), node_view, metrics, closing, nobody()), inbox, open)
+        (Dispatcher::new(Arc::clone(&inbox), node_view, metrics, closing, auth_disabled()), inbox, open)
     }
 
     fn status() -> Request {
-        About::of_node().request(Body::Status)
+        CallMetadata::of_node().request(Body::Status)
     }
 
-    fn taken(inbox: &Inbox) -> VecDeque<Item> {
+    fn taken(inbox: &Inbox) -> VecDeque<InboxItem> {
         let mut batch = VecDeque::new();
         inbox.take(&mut batch);
         batch
@@ -380,20 +378,20 @@ mod tests {
     #[tokio::test]
     async fn a_caller_that_leaves_is_forgotten() {
         let (dispatcher, inbox, _open) = dispatcher();
-        let mut asking = Box::pin(dispatcher.ask(status(), 0));
+        let mut asking = Box::pin(dispatcher.request(status(), 0));
         tokio::select! { biased; _ = &mut asking => panic!("nobody answers"), () = async {} => {} }
         drop(asking);
         let items = taken(&inbox);
-        let [Item::Request { id: asked, .. }, Item::Forget(forgotten)] = items.as_slices().0 else {
+        let [InboxItem::Request { id: request, .. }, InboxItem::Forget(forgotten)] = items.as_slices().0 else {
             panic!("{items:?}")
         };
-        assert_eq!(asked, forgotten);
+        assert_eq!(request, forgotten);
     }
 
     #[tokio::test]
     async fn a_lane_that_is_gone_leaves_the_outcome_open() {
         let (dispatcher, inbox, _open) = dispatcher();
-        let asking = tokio::spawn(async move { dispatcher.ask(status(), 0).await });
+        let asking = tokio::spawn(async move { dispatcher.request(status(), 0).await });
         while taken(&inbox).is_empty() {
             tokio::task::yield_now().await;
         }
@@ -407,21 +405,21 @@ mod tests {
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
         let (_open, closing) = watch::channel(false);
         let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
-        let dispatcher = Dispatcher::new(inbox, Arc::clone(&node_view), metrics, closing, nobody())
-            .patient(PATIENCE);
+        let dispatcher = Dispatcher::new(inbox, Arc::clone(&node_view), metrics, closing, auth_disabled())
+            .with_leaderless_timeout(LEADERLESS_TIMEOUT);
         node_view.leads(true);
-        assert!(dispatcher.is_led());
-        let mut forsaken = Box::pin(dispatcher.forsaken(None));
-        assert!(timeout(10 * PATIENCE, &mut forsaken).await.is_err());
+        assert!(dispatcher.has_leader());
+        let mut leader_lost = Box::pin(dispatcher.leader_lost(None));
+        assert!(timeout(10 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_err());
         node_view.leads(false);
-        assert!(!dispatcher.is_led());
-        assert!(timeout(PATIENCE / 2, &mut forsaken).await.is_err());
+        assert!(!dispatcher.has_leader());
+        assert!(timeout(LEADERLESS_TIMEOUT / 2, &mut leader_lost).await.is_err());
         node_view.leads(true);
-        assert!(timeout(10 * PATIENCE, &mut forsaken).await.is_err());
+        assert!(timeout(10 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_err());
         node_view.leads(false);
-        assert!(timeout(2 * PATIENCE, &mut forsaken).await.is_ok());
+        assert!(timeout(2 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_ok());
         assert!(
-            timeout(PATIENCE / 2, dispatcher.forsaken(None)).await.is_ok(),
+            timeout(LEADERLESS_TIMEOUT / 2, dispatcher.leader_lost(None)).await.is_ok(),
             "who comes later waits no more"
         );
     }

@@ -1,9 +1,9 @@
-//! The service that tells what happened here lately.
+//! The Events service, which lists recent events on this node.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
-use super::words::own_stub::events_server::Events;
-use crate::events::Happened;
+use super::grpc::own_stub::events_server::Events;
+use crate::events::RecordedEvent;
 use api::own::wire;
 use node::users::Need;
 use tonic::{Request, Response, Status};
@@ -18,8 +18,8 @@ impl Events for EventsService {
         &self,
         request: Request<wire::RecentEventsRequest>,
     ) -> Result<Response<wire::RecentEventsResponse>, Status> {
-        self.dispatcher.permit(&About::of_call(&request), Need::User).await?;
-        let event = |Happened { at_ms, code, text }| wire::Event { at_ms, code: code.into(), text };
+        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::User).await?;
+        let event = |RecordedEvent { at_ms, code, text }| wire::Event { at_ms, code: code.into(), text };
         let events = self.dispatcher.events().into_iter().map(event).collect();
         Ok(Response::new(wire::RecentEventsResponse { events }))
     }

@@ -1,28 +1,27 @@
-//! gRPC's frames: a flag and a length before each message.
+//! Encodes and decodes gRPC frames: a flag and a length before each message.
 
 use api::etcd::error::{Code, Status};
 use base::limits::{REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES_MAX};
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
-/// What one request may take on the wire.
+/// The maximum size of a request on the wire.
 pub(super) const MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_MAX + REQUEST_OVERHEAD_BYTES_MAX;
 
 /// A flag and a length.
 pub(super) const HEAD_BYTES: usize = 5;
 
-/// The one message of a call that has one, as it comes in.
+/// Reassembles the single message of a unary call.
 #[derive(Debug, Default)]
-pub(super) struct Incoming {
-    /// The first piece: nearly always the whole.
+pub(super) struct MessageBuffer {
+    /// The first piece, which is nearly always the whole message.
     first: Bytes,
     /// All pieces, if there are more.
     all: BytesMut,
 }
 
-impl Incoming {
-    /// A further piece. What can be refused is refused at once, so that no more
-    /// is kept than a message may have.
+impl MessageBuffer {
+    /// Appends a piece. Errors are detected at once, so that the buffer stays within the message limit.
     pub(super) fn push(&mut self, piece: Bytes) -> Result<(), Status> {
         if self.first.is_empty() {
             self.first = piece;
@@ -35,7 +34,7 @@ impl Incoming {
         self.end().map(|_| ())
     }
 
-    /// The client has said everything.
+    /// Returns the message after the client has ended the stream.
     pub(super) fn finish(self) -> Result<Bytes, Status> {
         let end = self.end()?.unwrap_or(usize::MAX);
         let whole = if self.all.is_empty() { self.first } else { self.all.freeze() };
@@ -62,7 +61,7 @@ impl Incoming {
     }
 }
 
-/// Compressed calls take the library's routes: here it is said of none that it is one.
+/// Rejects the compressed flag: calls that declare compression go through tonic.
 fn check_flag(flag: u8) -> Result<(), Status> {
     match flag {
         0 => Ok(()),
@@ -76,12 +75,12 @@ fn too_large(length: usize) -> Status {
     Status { code: Code::ResourceExhausted, text: why.into() }
 }
 
-/// The protocol was not kept to.
+/// The error for a protocol violation.
 pub(super) fn internal(why: String) -> Status {
     Status { code: Code::Internal, text: why.into() }
 }
 
-/// What stands before a message of so many bytes.
+/// The prefix of a message of this length.
 pub(super) fn head(bytes: usize) -> Result<[u8; HEAD_BYTES], Status> {
     let length = u32::try_from(bytes)
         .map_err(|_| internal("the answer is larger than a message can be".into()))?;
@@ -89,14 +88,14 @@ pub(super) fn head(bytes: usize) -> Result<[u8; HEAD_BYTES], Status> {
     Ok([0, a, b, c, d])
 }
 
-/// A message as it goes out, cut from `room`: small ones share its memory.
-pub(super) fn outgoing(message: &impl Message, room: &mut BytesMut) -> Result<Bytes, Status> {
+/// Encodes a message and splits it off `buffer`, so that small messages share an allocation.
+pub(super) fn outgoing(message: &impl Message, buffer: &mut BytesMut) -> Result<Bytes, Status> {
     let bytes = message.encoded_len();
     let head = head(bytes)?;
-    room.reserve(HEAD_BYTES + bytes);
-    room.put_slice(&head);
-    message.encode_raw(room);
-    Ok(room.split().freeze())
+    buffer.reserve(HEAD_BYTES + bytes);
+    buffer.put_slice(&head);
+    message.encode_raw(buffer);
+    Ok(buffer.split().freeze())
 }
 
 #[cfg(test)]
@@ -104,7 +103,7 @@ mod tests {
     use super::*;
 
     fn read(pieces: &[&'static [u8]]) -> Result<Bytes, Status> {
-        let mut incoming = Incoming::default();
+        let mut incoming = MessageBuffer::default();
         for piece in pieces {
             incoming.push(Bytes::from_static(piece))?;
         }
@@ -144,7 +143,7 @@ mod tests {
     fn what_goes_out_can_be_read() {
         let message =
             api::etcd::wire::etcdserverpb::PutRequest { key: "k".into(), ..Default::default() };
-        let mut incoming = Incoming::default();
+        let mut incoming = MessageBuffer::default();
         let frame = outgoing(&message, &mut BytesMut::new()).unwrap();
         incoming.push(frame).unwrap();
         assert_eq!(incoming.finish().unwrap(), message.encode_to_vec());

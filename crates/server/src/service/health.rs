@@ -1,8 +1,8 @@
-//! The health checks that load balancers and kubelets ask for.
+//! Health checks for load balancers and kubelets.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
-use super::page::{Page, json, text};
+use super::http_response::{HttpResponse, json, text};
 use api::etcd::alarm::word;
 use api::etcd::error::Status as Why;
 use api::etcd::kv as words;
@@ -15,38 +15,38 @@ use std::fmt::Write;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Everything that a probe asks has its answer by then: most probes give up after a second, and
-/// a read without a leader waits for one for longer than that.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// The time limit for all checks of a probe. Most probes give up after a second, and a read without a leader would
+/// wait longer.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// One thing that must be as it should.
+/// One check of `/livez` or `/readyz`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Check {
-    /// No member is known to hold what others do not.
+pub(super) enum HealthCheck {
+    /// No corruption alarm is active.
     DataCorruption,
-    /// It answers from what it has.
+    /// The node responds from its local state.
     SerializableRead,
-    /// It answers with the newest.
+    /// A linearizable read succeeds.
     LinearizableRead,
-    /// It has a vote.
+    /// The node is not a learner.
     NonLearner,
-    /// Enough disks have space for what is written.
+    /// Enough disks have space to commit writes.
     DiskSpace,
-    /// The disk answers, and so do enough of the others for what is written.
+    /// The local disk responds, as do enough others to commit writes.
     DiskStall,
 }
 
-const LIVE: [Check; 1] = [Check::SerializableRead];
-const READY: [Check; 6] = [
-    Check::DataCorruption,
-    Check::SerializableRead,
-    Check::LinearizableRead,
-    Check::NonLearner,
-    Check::DiskSpace,
-    Check::DiskStall,
+const LIVE: [HealthCheck; 1] = [HealthCheck::SerializableRead];
+const READY: [HealthCheck; 6] = [
+    HealthCheck::DataCorruption,
+    HealthCheck::SerializableRead,
+    HealthCheck::LinearizableRead,
+    HealthCheck::NonLearner,
+    HealthCheck::DiskSpace,
+    HealthCheck::DiskStall,
 ];
 
-impl Check {
+impl HealthCheck {
     const fn name(self) -> &'static str {
         match self {
             Self::DataCorruption => "data_corruption",
@@ -60,7 +60,7 @@ impl Check {
 
     async fn run(self, dispatcher: &Dispatcher) -> Result<(), String> {
         match self {
-            Self::DataCorruption => sound(dispatcher).await,
+            Self::DataCorruption => check_corruption(dispatcher).await,
             Self::NonLearner => match status(dispatcher).await?.learner {
                 true => Err("this member is a learner".into()),
                 false => Ok(()),
@@ -69,9 +69,9 @@ impl Check {
                 0 => Ok(()),
                 full => Err(format!("the disks of {full} members are full: writes are refused")),
             },
-            Self::DiskStall => answers(&status(dispatcher).await?),
-            // Not by reading a key: right after a start that waits until the state is as new as
-            // what was told before, and may need a leader. A kubelet would end the process for it.
+            Self::DiskStall => check_disk_stall(&status(dispatcher).await?),
+            // Do not read a key: after a restart, a read waits until the state has caught up with earlier responses,
+            // which may need a leader. A kubelet would kill the process meanwhile.
             Self::SerializableRead => status(dispatcher).await.map(drop),
             Self::LinearizableRead => read(dispatcher).await,
         }
@@ -79,7 +79,7 @@ impl Check {
 }
 
 /// The checks that a path asks for.
-pub(super) fn checks(path: &str) -> Option<Vec<Check>> {
+pub(super) fn checks(path: &str) -> Option<Vec<HealthCheck>> {
     let all = |name: &str| match name {
         "livez" => Some(&LIVE[..]),
         "readyz" => Some(&READY[..]),
@@ -87,7 +87,7 @@ pub(super) fn checks(path: &str) -> Option<Vec<Check>> {
     };
     let path = path.strip_prefix('/')?;
     match path.split_once('/') {
-        None => all(path).map(<[Check]>::to_vec),
+        None => all(path).map(<[HealthCheck]>::to_vec),
         Some((kind, name)) => {
             let check = all(kind)?.iter().find(|check| check.name() == name)?;
             Some(vec![*check])
@@ -95,12 +95,12 @@ pub(super) fn checks(path: &str) -> Option<Vec<Check>> {
     }
 }
 
-/// Runs checks and says what came of it.
-pub(super) async fn answer(dispatcher: &Dispatcher, checks: &[Check], query: &str) -> Page {
+/// Runs checks and reports their results.
+pub(super) async fn answer(dispatcher: &Dispatcher, checks: &[HealthCheck], query: &str) -> HttpResponse {
     let excluded: Vec<_> = values(query, "exclude").collect();
-    let (mut report, mut well) = (String::new(), true);
-    // All at once: one that waits for a leader takes no time from the others.
-    let until = Instant::now() + PATIENCE;
+    let (mut report, mut healthy) = (String::new(), true);
+    // Run concurrently, so that a check that waits for a leader does not use up the others' time.
+    let until = Instant::now() + PROBE_TIMEOUT;
     let outcomes =
         join_all(checks.iter().map(|check| in_time(dispatcher, until, check.run(dispatcher))))
             .await;
@@ -113,25 +113,25 @@ pub(super) async fn answer(dispatcher: &Dispatcher, checks: &[Check], query: &st
         match outcome {
             Ok(()) => drop(writeln!(report, "[+]{name} ok")),
             Err(why) => {
-                well = false;
+                healthy = false;
                 let _ = writeln!(report, "[-]{name} failed: {why}");
             }
         }
     }
     let verbose = values(query, "verbose").next().is_some();
-    match (well, verbose) {
+    match (healthy, verbose) {
         (false, _) => text(StatusCode::SERVICE_UNAVAILABLE, report),
         (true, true) => text(StatusCode::OK, report + "ok\n"),
         (true, false) => text(StatusCode::OK, "ok\n"),
     }
 }
 
-/// The older question: does no alarm stand, is there a leader, can be read?
-pub(super) async fn health(dispatcher: &Dispatcher, query: &str) -> Page {
-    let until = Instant::now() + PATIENCE;
-    let unwell = unhealthy(dispatcher, query, until).await.err();
-    dispatcher.metrics().checked(unwell.is_none());
-    match unwell {
+/// The older `/health` endpoint: no alarm is active, a leader is known and a read succeeds.
+pub(super) async fn health(dispatcher: &Dispatcher, query: &str) -> HttpResponse {
+    let until = Instant::now() + PROBE_TIMEOUT;
+    let failure = unhealthy(dispatcher, query, until).await.err();
+    dispatcher.metrics().checked(failure.is_none());
+    match failure {
         None => json(StatusCode::OK, r#"{"health":"true","reason":""}"#.into()),
         Some(why) => {
             let body = format!(r#"{{"health":"false","reason":"{}"}}"#, why.escape_default());
@@ -140,7 +140,7 @@ pub(super) async fn health(dispatcher: &Dispatcher, query: &str) -> Page {
     }
 }
 
-/// In this order, as etcd does: whoever excludes an alarm wants to hear of the rest.
+/// Checks in the same order as etcd. Excluding an alarm does not skip the other checks.
 async fn unhealthy(dispatcher: &Dispatcher, query: &str, until: Instant) -> Result<(), String> {
     let serializable = values(query, "serializable").any(|value| value == "true");
     let status = in_time(dispatcher, until, status(dispatcher)).await?;
@@ -159,19 +159,19 @@ async fn unhealthy(dispatcher: &Dispatcher, query: &str, until: Instant) -> Resu
     in_time(dispatcher, until, read(dispatcher)).await.map_err(|why| format!("RANGE ERROR:{why}"))
 }
 
-/// What comes of a check, or why nothing has come of it by then.
+/// Runs a check with a deadline.
 async fn in_time<T>(
     dispatcher: &Dispatcher,
     until: Instant,
     check: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
     timeout_at(until, check).await.unwrap_or_else(|_| {
-        let why = if dispatcher.is_led() { Why::TIMED_OUT } else { Why::NO_LEADER };
+        let why = if dispatcher.has_leader() { Why::TIMED_OUT } else { Why::NO_LEADER };
         Err(why.text.into_owned())
     })
 }
 
-async fn sound(dispatcher: &Dispatcher) -> Result<(), String> {
+async fn check_corruption(dispatcher: &Dispatcher) -> Result<(), String> {
     let corrupt = |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt;
     match status(dispatcher).await?.state.alarms.iter().any(corrupt) {
         true => Err(format!("alarm activated: {}", word(AlarmKind::Corrupt))),
@@ -179,8 +179,8 @@ async fn sound(dispatcher: &Dispatcher) -> Result<(), String> {
     }
 }
 
-/// Whether the disk of this member answers, and enough others for a write.
-fn answers(status: &Status) -> Result<(), String> {
+/// Checks that this member's disk responds, and enough others for a write.
+fn check_disk_stall(status: &Status) -> Result<(), String> {
     if let Some(silent) = status.disk_stalled {
         return Err(format!("the disk has not answered for {} s", silent.as_secs()));
     }
@@ -192,18 +192,18 @@ fn answers(status: &Status) -> Result<(), String> {
 }
 
 async fn status(dispatcher: &Dispatcher) -> Result<Status, String> {
-    match dispatcher.ask(About::of_node().request(Body::Status), 0).await {
+    match dispatcher.request(CallMetadata::of_node().request(Body::Status), 0).await {
         Ok((Response::Status(status), _)) => Ok(*status),
         Ok(_) => Err("no answer to how this node is".into()),
         Err(why) => Err(why.message().into()),
     }
 }
 
-/// Reads the newest of one key that need not be there.
+/// Performs a linearizable read of a key that need not exist.
 async fn read(dispatcher: &Dispatcher) -> Result<(), String> {
     let request = RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
     let ask = words::range(request).map_err(|why| why.text.into_owned())?;
-    match dispatcher.ask(About::of_node().kv(ask), 0).await {
+    match dispatcher.request(CallMetadata::of_node().kv(ask), 0).await {
         Ok((Response::Service(Answer::Kv(reply)), _)) => {
             reply.result.map(|_| ()).map_err(|why| format!("{why:?}"))
         }
@@ -212,7 +212,7 @@ async fn read(dispatcher: &Dispatcher) -> Result<(), String> {
     }
 }
 
-/// The values of a name in a query, which needs no decoding for what we know.
+/// The values of a query parameter. None of the known values needs percent-decoding.
 fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     query.split('&').filter_map(move |pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -222,7 +222,7 @@ fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::dispatcher::nobody;
+    use super::super::dispatcher::auth_disabled;
     use super::*;
     use crate::inbox::Inbox;
     use crate::metrics::Metrics;
@@ -232,17 +232,17 @@ mod tests {
     use tokio::sync::watch;
     use tokio::time::timeout;
 
-    /// Without a leader the answer took 6.8 s: no probe ever heard it.
+    /// Regression: without a leader the response took 6.8 s, longer than probes wait.
     #[tokio::test(start_paused = true)]
     async fn a_probe_has_its_answer_before_it_gives_up() {
         let (_open, closing) = watch::channel(false);
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
         let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
-        // Nobody serves what waits there.
+        // No lane serves this inbox.
         let dispatcher =
-            Dispatcher::new(Arc::new(Inbox::new()), node_view, metrics, closing, nobody());
+            Dispatcher::new(Arc::new(Inbox::new()), node_view, metrics, closing, auth_disabled());
         let second = Duration::from_secs(1);
-        for checks in [&READY[..], &LIVE, &[Check::LinearizableRead]] {
+        for checks in [&READY[..], &LIVE, &[HealthCheck::LinearizableRead]] {
             let page = timeout(second, answer(&dispatcher, checks, "")).await.unwrap();
             assert_eq!(page.status(), StatusCode::SERVICE_UNAVAILABLE);
         }
@@ -256,7 +256,7 @@ mod tests {
     fn a_path_asks_for_all_checks_or_for_one() {
         assert_eq!(checks("/livez"), Some(LIVE.to_vec()));
         assert_eq!(checks("/readyz"), Some(READY.to_vec()));
-        assert_eq!(checks("/readyz/linearizable_read"), Some(vec![Check::LinearizableRead]));
+        assert_eq!(checks("/readyz/linearizable_read"), Some(vec![HealthCheck::LinearizableRead]));
         for unknown in ["/livez/linearizable_read", "/readyz/", "/", "", "/health/x"] {
             assert_eq!(checks(unknown), None, "{unknown}");
         }

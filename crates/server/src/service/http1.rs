@@ -1,10 +1,10 @@
-//! What is served over HTTP/1: health, versions and metrics, for people, probes and dashboards.
+//! Serves health, version and metrics over HTTP/1.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::health;
-use super::line::Line;
-use super::page::{Page, json, page_of, text};
+use super::client_socket::ClientSocket;
+use super::http_response::{HttpResponse, json, response_of, text};
 use http::header::ALLOW;
 use http::{HeaderValue, Method, Request, StatusCode};
 use hyper::body::Incoming;
@@ -24,7 +24,7 @@ const METRICS: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
 
 /// Serves until the client goes or the dispatcher closes.
-pub(super) async fn serve(line: Line, dispatcher: Dispatcher) {
+pub(super) async fn serve(stream: ClientSocket, dispatcher: Dispatcher) {
     let closing = dispatcher.closing();
     let service = service_fn(|request| {
         let dispatcher = dispatcher.clone();
@@ -33,16 +33,16 @@ pub(super) async fn serve(line: Line, dispatcher: Dispatcher) {
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT);
     builder.max_buf_size(BUFFER_BYTES_MAX);
-    let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(line), service));
+    let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
-        // What a client does wrong ends its own connection and nothing else.
+        // A client error only closes this connection.
         _ = connection.as_mut() => return,
         () = closing => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;
 }
 
-async fn page(request: &Request<Incoming>, dispatcher: &Dispatcher) -> Page {
+async fn page(request: &Request<Incoming>, dispatcher: &Dispatcher) -> HttpResponse {
     if request.method() != Method::GET {
         let mut page = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
         page.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
@@ -68,10 +68,10 @@ fn version() -> String {
     )
 }
 
-async fn metrics(dispatcher: &Dispatcher) -> Page {
-    match dispatcher.ask(About::of_node().request(Body::Status), 0).await {
+async fn metrics(dispatcher: &Dispatcher) -> HttpResponse {
+    match dispatcher.request(CallMetadata::of_node().request(Body::Status), 0).await {
         Ok((Response::Status(status), _)) => {
-            page_of(StatusCode::OK, METRICS, dispatcher.metrics().text(&status, dispatcher.waits()))
+            response_of(StatusCode::OK, METRICS, dispatcher.metrics().text(&status, dispatcher.waits()))
         }
         _ => text(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n"),
     }

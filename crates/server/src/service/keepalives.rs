@@ -1,4 +1,4 @@
-//! Ends connections whose clients are gone without a word: they answer no ping.
+//! Detects dead client connections with HTTP/2 pings.
 
 use crate::config::Keepalive;
 use h2::{Ping, PingPong};
@@ -6,34 +6,34 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Asks a client again and again whether it is there.
+/// Pings a client periodically.
 pub(super) struct Keepalives {
-    line: Option<PingPong>,
+    ping_pong: Option<PingPong>,
     timer: Pin<Box<Sleep>>,
-    asked: bool,
+    ping_sent: bool,
     keepalive: Keepalive,
 }
 
 impl Keepalives {
-    /// Never asks if the interval or the time for an answer is nothing.
-    pub(super) fn new(line: Option<PingPong>, keepalive: Keepalive) -> Self {
-        let line = line.filter(|_| !keepalive.interval.min(keepalive.timeout).is_zero());
-        Self { line, timer: Box::pin(sleep(keepalive.interval)), asked: false, keepalive }
+    /// Pings are disabled if the interval or the timeout is zero.
+    pub(super) fn new(ping_pong: Option<PingPong>, keepalive: Keepalive) -> Self {
+        let ping_pong = ping_pong.filter(|_| !keepalive.interval.min(keepalive.timeout).is_zero());
+        Self { ping_pong, timer: Box::pin(sleep(keepalive.interval)), ping_sent: false, keepalive }
     }
 
     /// Ready when the client has gone.
     pub(super) fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let Some(line) = &mut self.line else { return Poll::Pending };
+        let Some(ping_pong) = &mut self.ping_pong else { return Poll::Pending };
         loop {
-            if self.asked && line.poll_pong(context).is_ready() {
-                self.asked = false;
+            if self.ping_sent && ping_pong.poll_pong(context).is_ready() {
+                self.ping_sent = false;
                 self.timer.as_mut().reset(Instant::now() + self.keepalive.interval);
             }
             std::task::ready!(self.timer.as_mut().poll(context));
-            if self.asked || line.send_ping(Ping::opaque()).is_err() {
+            if self.ping_sent || ping_pong.send_ping(Ping::opaque()).is_err() {
                 return Poll::Ready(());
             }
-            self.asked = true;
+            self.ping_sent = true;
             self.timer.as_mut().reset(Instant::now() + self.keepalive.timeout);
         }
     }
@@ -49,7 +49,7 @@ mod tests {
     const INTERVAL: Duration = Duration::from_secs(60);
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// A client that says hello and, if it `answers`, what HTTP/2 wants to hear.
+    /// A client that completes the handshake and, if it `answers`, acknowledges pings.
     async fn gone_after(answers: bool, interval: Duration) -> Duration {
         let (near, mut far) = duplex(1 << 16);
         let client = tokio::spawn(async move {
@@ -62,11 +62,11 @@ mod tests {
             let _ = far.read_to_end(&mut all).await;
         });
         let keepalive = Keepalive { interval, timeout: TIMEOUT, ..Keepalive::default() };
-        let mut line = h2::server::handshake(near).await.unwrap();
-        let mut keepalives = Keepalives::new(line.ping_pong(), keepalive);
+        let mut ping_pong = h2::server::handshake(near).await.unwrap();
+        let mut keepalives = Keepalives::new(ping_pong.ping_pong(), keepalive);
         let begun = Instant::now();
         let gone = poll_fn(|context| {
-            let _ = line.poll_accept(context);
+            let _ = ping_pong.poll_accept(context);
             keepalives.poll_gone(context)
         });
         let _ = tokio::time::timeout(10 * INTERVAL, gone).await;
@@ -76,7 +76,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_answers_no_ping_is_gone_and_one_that_does_is_not() {
-        // Time is told, not waited for.
+        // Uses simulated time.
         let silent = gone_after(false, INTERVAL).await;
         assert!(silent < INTERVAL + 2 * TIMEOUT, "{silent:?}");
         assert!(gone_after(true, INTERVAL).await >= 10 * INTERVAL);

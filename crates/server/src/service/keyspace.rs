@@ -1,19 +1,18 @@
-//! The keyspace that a call's metadata names; `default` if they name none.
+//! Resolves the keyspace named in a call's metadata, or `default` if none is named.
 
 use api::etcd::header::Header;
 use api::own;
 use base::{KeyspaceId, Revision};
 use http::HeaderMap;
 
-/// The keyspace that a call with these headers is about. That there is none of that name is
-/// for the lane to say.
+/// The keyspace of a call. The lane checks that it exists.
 pub(super) fn of(headers: &HeaderMap) -> KeyspaceId {
     let name = headers.get(own::KEYSPACE).map(|value| String::from_utf8_lossy(value.as_bytes()));
     name.map_or(KeyspaceId::DEFAULT, |name| KeyspaceId::named(&name))
 }
 
-/// The header of an answer that is about a keyspace and has no revision of its own. What is known without
-/// asking is how far `default` is, which says nothing of others.
+/// The header of a response without its own revision. Only the revision of `default` is cached, so other keyspaces
+/// report zero.
 pub(super) fn header(keyspace: KeyspaceId, header: Header) -> Header {
     if keyspace == KeyspaceId::DEFAULT { header } else { header.at(Revision::ZERO) }
 }

@@ -1,9 +1,9 @@
-//! The service for keyspaces: made, listed, deleted.
+//! The Keyspaces service: creates, lists and removes keyspaces, and places their shards.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
-use super::words::own_stub::keyspaces_server::Keyspaces;
-use super::words::{mismatch, refusal};
+use super::grpc::own_stub::keyspaces_server::Keyspaces;
+use super::grpc::{mismatch, refusal};
 use api::etcd::error;
 use api::own::wire;
 use base::{GroupId, KeyspaceId, NodeId};
@@ -23,64 +23,64 @@ type KeyspacesResult = Result<Response<wire::KeyspacesResponse>, Status>;
 #[tonic::async_trait]
 impl Keyspaces for KeyspacesService {
     async fn create(&self, request: Request<wire::CreateKeyspaceRequest>) -> KeyspacesResult {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let wire::CreateKeyspaceRequest { name, shards, replicas, partition, protocol } =
             request.into_inner();
-        let protocol = spoken(&protocol)?;
+        let protocol = parse_protocol(&protocol)?;
         let replicas = Some(replicas as usize).filter(|replicas| *replicas > 0);
         let partition = from_wire(partition.unwrap_or_default())?;
         let (service, shards) = (ServiceKind::Etcd, shards as usize);
         let new = NewKeyspace { name, service, shards, replicas, partition, protocol };
-        self.tell(&about, Body::ChangeKeyspaces(KeyspaceChange::Create(new))).await
+        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Create(new))).await
     }
 
     async fn remove(&self, request: Request<wire::RemoveKeyspaceRequest>) -> KeyspacesResult {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let id = KeyspaceId::named(&request.get_ref().name);
-        self.tell(&about, Body::ChangeKeyspaces(KeyspaceChange::Remove(id))).await
+        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Remove(id))).await
     }
 
     async fn drain(&self, request: Request<wire::DrainRequest>) -> KeyspacesResult {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let wire::DrainRequest { member, on } = request.into_inner();
         let node = NodeId(member);
-        self.tell(&about, Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })).await
+        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })).await
     }
 
     async fn replicate(&self, request: Request<wire::ReplicateRequest>) -> KeyspacesResult {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let wire::ReplicateRequest { name, replicas } = request.into_inner();
         let (keyspace, replicas) = (KeyspaceId::named(&name), replicas as usize);
-        self.tell(&about, Body::ChangeKeyspaces(KeyspaceChange::Replicate { keyspace, replicas }))
+        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Replicate { keyspace, replicas }))
             .await
     }
 
     async fn place(&self, request: Request<wire::PlaceRequest>) -> KeyspacesResult {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let wire::PlaceRequest { group, members } = request.into_inner();
         let (group, nodes) = (GroupId(group), members.into_iter().map(NodeId).collect());
-        self.tell(&about, Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })).await
+        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })).await
     }
 
     async fn list(&self, request: Request<wire::ListKeyspacesRequest>) -> KeyspacesResult {
-        self.tell(&About::of_call(&request), Body::Read(StateQuery::Keyspaces)).await
+        self.execute(&CallMetadata::of_call(&request), Body::Read(StateQuery::Keyspaces)).await
     }
 }
 
 impl KeyspacesService {
-    async fn tell(&self, about: &About, body: Body) -> KeyspacesResult {
-        let ask = |body| self.dispatcher.ask(about.request(body), 0);
-        let keyspaces = match ask(body).await?.0 {
+    async fn execute(&self, metadata: &CallMetadata, body: Body) -> KeyspacesResult {
+        let request = |body| self.dispatcher.request(metadata.request(body), 0);
+        let keyspaces = match request(body).await?.0 {
             event::Response::Keyspaces(all) => all.into_iter().map(to_wire).collect(),
             event::Response::KeyspaceUnchanged(why) => return Err(status_of(why)),
             _ => return Err(mismatch()),
         };
-        let event::Response::Shards(held) = ask(Body::Shards).await?.0 else {
+        let event::Response::Shards(held) = request(Body::Shards).await?.0 else {
             return Err(mismatch());
         };
         // This node has applied the change. If it needed a leader now, a change that is done could look failed.
-        let drained = about.request(Body::Read(StateQuery::Drained)).with(Level::Serializable);
-        let event::Response::Drained(drained) = self.dispatcher.ask(drained, 0).await?.0 else {
+        let drained = metadata.request(Body::Read(StateQuery::Drained)).with(Level::Serializable);
+        let event::Response::Drained(drained) = self.dispatcher.request(drained, 0).await?.0 else {
             return Err(mismatch());
         };
         let held = held.into_iter().map(held_to_wire).collect();
@@ -97,7 +97,7 @@ fn status_of(why: KeyspaceError) -> Status {
         KeyspaceError::Name | KeyspaceError::Shards { .. } | KeyspaceError::Nodes => {
             error::Code::InvalidArgument
         }
-        // Nothing was done: whoever asks need not wonder.
+        // This code guarantees that nothing was changed.
         KeyspaceError::Changed
         | KeyspaceError::Away(_)
         | KeyspaceError::Default
@@ -120,8 +120,8 @@ fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {
     Ok(Partition { delimiter: part(partition.delimiter)?, depth: part(partition.depth)? })
 }
 
-/// The protocol of this name; the empty one leaves it to the cluster.
-fn spoken(name: &str) -> Result<Option<ProtocolKind>, Status> {
+/// Parses a protocol name. An empty name selects the cluster's default.
+fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
     let unknown = || Status::invalid_argument("protocol: there are raft, paxos and zab");
     match name {
         "" => Ok(None),

@@ -1,10 +1,10 @@
 //! The KV service.
 
-use super::about::{About, caller};
+use super::metadata::{CallMetadata, caller};
 use super::dispatcher::Dispatcher;
-use super::lease::{At, stray};
-use super::words::stub::kv_server::Kv;
-use super::words::{mismatch, refusal};
+use super::lease::{LeaseScope, wrong_keyspace_error};
+use super::grpc::stub::kv_server::Kv;
+use super::grpc::{mismatch, refusal};
 use api::etcd::header::Header;
 use api::etcd::wire::etcdserverpb as wire;
 use api::etcd::{answer, kv as words};
@@ -18,22 +18,22 @@ pub(super) struct KvService {
 }
 
 impl KvService {
-    async fn ask(
+    async fn execute(
         &self,
-        about: &About,
-        ask: words::Ask,
+        metadata: &CallMetadata,
+        parsed: words::Ask,
         bytes: usize,
     ) -> Result<(Reply, Header), Status> {
-        let request = about.kv(ask);
+        let request = metadata.kv(parsed);
         let leases = leases(&request);
         let (event::Response::Service(Answer::Kv(reply)), header) =
-            self.dispatcher.ask(request, bytes).await?
+            self.dispatcher.request(request, bytes).await?
         else {
             return Err(mismatch());
         };
         if reply.result == Err(KvError::LeaseNotFound) {
-            let at = At { dispatcher: self.dispatcher.clone(), about: about.clone() };
-            stray(&at, &leases).await.map_or(Ok(()), |why| Err(refusal(why)))?;
+            let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata: metadata.clone() };
+            wrong_keyspace_error(&scope, &leases).await.map_or(Ok(()), |why| Err(refusal(why)))?;
         }
         Ok((reply, header))
     }
@@ -45,63 +45,63 @@ impl Kv for KvService {
         &self,
         request: Request<wire::RangeRequest>,
     ) -> Result<Response<wire::RangeResponse>, Status> {
-        let (about, bytes) = (about(&request)?, request.get_ref().encoded_len());
-        let ask = words::range(request.into_inner()).map_err(refusal)?;
-        let (reply, header) = self.ask(&about, ask, bytes).await?;
-        answered(&about, answer::range(reply, header))
+        let (metadata, bytes) = (metadata(&request)?, request.get_ref().encoded_len());
+        let parsed = words::range(request.into_inner()).map_err(refusal)?;
+        let (reply, header) = self.execute(&metadata, parsed, bytes).await?;
+        answered(&metadata, answer::range(reply, header))
     }
 
     async fn put(
         &self,
         request: Request<wire::PutRequest>,
     ) -> Result<Response<wire::PutResponse>, Status> {
-        let (about, bytes) = (about(&request)?, request.get_ref().encoded_len());
-        let ask = words::put(request.into_inner()).map_err(refusal)?;
-        let (reply, header) = self.ask(&about, ask, bytes).await?;
-        answered(&about, answer::put(reply, header))
+        let (metadata, bytes) = (metadata(&request)?, request.get_ref().encoded_len());
+        let parsed = words::put(request.into_inner()).map_err(refusal)?;
+        let (reply, header) = self.execute(&metadata, parsed, bytes).await?;
+        answered(&metadata, answer::put(reply, header))
     }
 
     async fn delete_range(
         &self,
         request: Request<wire::DeleteRangeRequest>,
     ) -> Result<Response<wire::DeleteRangeResponse>, Status> {
-        let (about, bytes) = (about(&request)?, request.get_ref().encoded_len());
-        let ask = words::delete_range(request.into_inner()).map_err(refusal)?;
-        let (reply, header) = self.ask(&about, ask, bytes).await?;
-        answered(&about, answer::delete_range(reply, header))
+        let (metadata, bytes) = (metadata(&request)?, request.get_ref().encoded_len());
+        let parsed = words::delete_range(request.into_inner()).map_err(refusal)?;
+        let (reply, header) = self.execute(&metadata, parsed, bytes).await?;
+        answered(&metadata, answer::delete_range(reply, header))
     }
 
     async fn txn(
         &self,
         request: Request<wire::TxnRequest>,
     ) -> Result<Response<wire::TxnResponse>, Status> {
-        let (about, bytes) = (about(&request)?, request.get_ref().encoded_len());
-        let ask = words::txn(request.into_inner()).map_err(refusal)?;
-        let (reply, header) = self.ask(&about, ask, bytes).await?;
-        answered(&about, answer::txn(reply, header))
+        let (metadata, bytes) = (metadata(&request)?, request.get_ref().encoded_len());
+        let parsed = words::txn(request.into_inner()).map_err(refusal)?;
+        let (reply, header) = self.execute(&metadata, parsed, bytes).await?;
+        answered(&metadata, answer::txn(reply, header))
     }
 
     async fn compact(
         &self,
         request: Request<wire::CompactionRequest>,
     ) -> Result<Response<wire::CompactionResponse>, Status> {
-        let about = about(&request)?;
-        let ask = words::compact(request.into_inner()).map_err(refusal)?;
-        let (reply, header) = self.ask(&about, ask, 0).await?;
-        answered(&about, answer::compact(reply, header))
+        let metadata = metadata(&request)?;
+        let parsed = words::compact(request.into_inner()).map_err(refusal)?;
+        let (reply, header) = self.execute(&metadata, parsed, 0).await?;
+        answered(&metadata, answer::compact(reply, header))
     }
 }
 
-fn about<T>(request: &Request<T>) -> Result<About, Status> {
-    About::of(caller(request), request.metadata().as_ref()).map_err(refusal)
+fn metadata<T>(request: &Request<T>) -> Result<CallMetadata, Status> {
+    CallMetadata::of(caller(request), request.metadata().as_ref()).map_err(refusal)
 }
 
 fn answered<T>(
-    about: &About,
+    metadata: &CallMetadata,
     answer: Result<T, api::etcd::error::Status>,
 ) -> Result<Response<T>, Status> {
     let mut response = Response::new(answer.map_err(refusal)?);
-    about.answer(response.metadata_mut().as_mut());
+    metadata.answer(response.metadata_mut().as_mut());
     Ok(response)
 }
 

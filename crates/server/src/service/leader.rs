@@ -1,12 +1,11 @@
-//! Calls whose headers demand that there is a leader: they are refused if there is none for longer
-//! than an election takes.
+//! Detects calls that require a leader. They are rejected when there has been none for longer than an election takes.
 
 use http::{HeaderMap, HeaderName};
 
 /// etcd's name of that header.
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
-/// Whether the caller wants one.
+/// Whether the call requires a leader.
 pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
     headers.get(&HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true")
 }

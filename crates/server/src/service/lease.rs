@@ -1,10 +1,10 @@
 //! The Lease service.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::keyspace;
-use super::words::stub::lease_server::Lease;
-use super::words::{mismatch, refusal, refused};
+use super::grpc::stub::lease_server::Lease;
+use super::grpc::{mismatch, refusal, refused};
 use api::etcd::error;
 use api::etcd::header::{Header, signed};
 use api::etcd::kv as service;
@@ -26,16 +26,16 @@ use tonic::{Request, Response, Status, Streaming};
 /// Renewals of one stream that are under way at once.
 const RENEWALS_MAX: usize = 64;
 
-/// Answers that wait for the client of a stream.
+/// Responses buffered per stream.
 const RESPONSES_WAITING: usize = 16;
 
-/// Keyspaces in which a lease is looked for that is not where it should be.
+/// How many other keyspaces are searched for a missing lease.
 const SEARCHED_MAX: usize = 64;
 
-/// For so long, as answers about other leases wait meanwhile: a keyspace may be without a leader.
+/// The time limit for that search. A keyspace may have no leader, and responses for other leases wait meanwhile.
 const SEARCH_TIME: Duration = Duration::from_millis(500);
 
-/// The node raises what is too short: it knows how long an election takes.
+/// No minimum TTL here: the node enforces one based on its election timeout.
 const NO_FLOOR_S: u64 = 0;
 
 pub(super) struct LeaseService {
@@ -52,9 +52,9 @@ impl Lease for LeaseService {
         &self,
         request: Request<wire::LeaseGrantRequest>,
     ) -> Result<Response<wire::LeaseGrantResponse>, Status> {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let ask = words::grant(request.into_inner(), NO_FLOOR_S).map_err(refusal)?;
-        let (reply, header) = self.write(&about, ask).await?;
+        let (reply, header) = self.write(&metadata, ask).await?;
         words::granted(reply, header).map(Response::new).map_err(refusal)
     }
 
@@ -62,13 +62,13 @@ impl Lease for LeaseService {
         &self,
         request: Request<wire::LeaseRevokeRequest>,
     ) -> Result<Response<wire::LeaseRevokeResponse>, Status> {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let request = request.into_inner();
         let (id, ask) = (request.id, words::revoke(request));
-        let (reply, header) = self.write(&about, ask).await?;
+        let (reply, header) = self.write(&metadata, ask).await?;
         if reply.result == Err(KvError::LeaseNotFound) {
-            let at = At { dispatcher: self.dispatcher.clone(), about };
-            is_nowhere(&at, id).await?;
+            let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata };
+            check_not_elsewhere(&scope, id).await?;
         }
         words::revoked(reply, header).map(Response::new).map_err(refusal)
     }
@@ -78,8 +78,8 @@ impl Lease for LeaseService {
         request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (responses, sent) = mpsc::channel(RESPONSES_WAITING);
-        let at = At { dispatcher: self.dispatcher.clone(), about: About::of_call(&request) };
-        tokio::spawn(keep_alive(at, request.into_inner(), responses));
+        let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata: CallMetadata::of_call(&request) };
+        tokio::spawn(keep_alive(scope, request.into_inner(), responses));
         Ok(Response::new(ReceiverStream::new(sent)))
     }
 
@@ -87,10 +87,10 @@ impl Lease for LeaseService {
         &self,
         request: Request<wire::LeaseTimeToLiveRequest>,
     ) -> Result<Response<wire::LeaseTimeToLiveResponse>, Status> {
-        let at = At { dispatcher: self.dispatcher.clone(), about: About::of_call(&request) };
+        let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata: CallMetadata::of_call(&request) };
         let request = request.into_inner();
-        let look = LeaseAsk { id: request.id, renew: false };
-        let (status, keys, header) = ask(&at, look).await?;
+        let query = LeaseAsk { id: request.id, renew: false };
+        let (status, keys, header) = ask(&scope, query).await?;
         Ok(Response::new(words::time_to_live(request, status, keys, header)))
     }
 
@@ -98,14 +98,14 @@ impl Lease for LeaseService {
         &self,
         request: Request<wire::LeaseLeasesRequest>,
     ) -> Result<Response<wire::LeaseLeasesResponse>, Status> {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         match self
             .dispatcher
-            .ask(about.request(Body::Read(StateQuery::Service(Query::Leases))), 0)
+            .request(metadata.request(Body::Read(StateQuery::Service(Query::Leases))), 0)
             .await?
         {
             (event::Response::Service(Answer::Leases(ids)), header) => {
-                Ok(Response::new(words::leases(ids, keyspace::header(about.keyspace, header))))
+                Ok(Response::new(words::leases(ids, keyspace::header(metadata.keyspace, header))))
             }
             _ => Err(mismatch()),
         }
@@ -113,32 +113,31 @@ impl Lease for LeaseService {
 }
 
 impl LeaseService {
-    async fn write(&self, about: &About, ask: service::Ask) -> Result<(Reply, Header), Status> {
-        match self.dispatcher.ask(about.kv(ask), 0).await? {
+    async fn write(&self, metadata: &CallMetadata, ask: service::Ask) -> Result<(Reply, Header), Status> {
+        match self.dispatcher.request(metadata.kv(ask), 0).await? {
             (event::Response::Service(Answer::Kv(reply)), header) => Ok((reply, header)),
             _ => Err(mismatch()),
         }
     }
 }
 
-/// Where leases are asked for.
+/// The dispatcher, caller and keyspace for lease requests.
 #[derive(Clone)]
-pub(super) struct At {
+pub(super) struct LeaseScope {
     pub(super) dispatcher: Dispatcher,
-    pub(super) about: About,
+    pub(super) metadata: CallMetadata,
 }
 
-/// One stream of renewals, until the client has said everything and has heard
-/// the answers, or one of them is a refusal.
+/// Serves a keep-alive stream until the client has ended it and received all responses, or a renewal fails.
 async fn keep_alive(
-    at: At,
+    scope: LeaseScope,
     requests: Streaming<wire::LeaseKeepAliveRequest>,
     responses: mpsc::Sender<Renewed>,
 ) {
     let (renewals, begun) = mpsc::channel(RENEWALS_MAX);
-    let closing = at.dispatcher.closing();
+    let closing = scope.dispatcher.closing();
     let reading = async {
-        begin(&at, requests, renewals).await;
+        begin(&scope, requests, renewals).await;
         pending::<()>().await;
     };
     tokio::select! {
@@ -146,33 +145,33 @@ async fn keep_alive(
         () = reading => {}
         () = responses.closed() => {}
         () = closing => {
-            // No room is no loss: the client sees the end of the stream too.
+            // If the channel is full, the client still sees the stream end.
             let _ = responses.try_send(Err(refused(RequestError::Stopped)));
         }
     }
 }
 
-/// Renews what the client names; several at once, for each takes a round of leadership.
+/// Starts renewals concurrently, because each needs a round to confirm leadership.
 async fn begin(
-    at: &At,
+    scope: &LeaseScope,
     mut requests: Streaming<wire::LeaseKeepAliveRequest>,
     renewals: mpsc::Sender<JoinHandle<Renewed>>,
 ) {
     while let Ok(Some(request)) = requests.message().await {
-        let at = at.clone();
-        let renewal = tokio::spawn(async move { renew(&at, request.id).await });
+        let scope = scope.clone();
+        let renewal = tokio::spawn(async move { renew(&scope, request.id).await });
         if renewals.send(renewal).await.is_err() {
             return;
         }
     }
 }
 
-/// Answers in the order of the requests.
+/// Sends responses in request order.
 async fn finish(mut begun: mpsc::Receiver<JoinHandle<Renewed>>, responses: &mpsc::Sender<Renewed>) {
     while let Some(renewal) = begun.recv().await {
         let renewed = renewal.await.unwrap_or_else(|_| Err(refused(RequestError::Stopped)));
         let last = renewed.is_err();
-        // The refusal of one lease ends the stream: others that were asked for meanwhile are answered before.
+        // An error ends the stream, so first respond to the renewals that have already started.
         while last && let Ok(renewal) = begun.try_recv() {
             if let Ok(Ok(renewed)) = renewal.await {
                 let _ = responses.send(Ok(renewed)).await;
@@ -184,22 +183,22 @@ async fn finish(mut begun: mpsc::Receiver<JoinHandle<Renewed>>, responses: &mpsc
     }
 }
 
-async fn renew(at: &At, id: i64) -> Renewed {
-    let (status, _, header) = ask(at, LeaseAsk { id, renew: true }).await?;
+async fn renew(scope: &LeaseScope, id: i64) -> Renewed {
+    let (status, _, header) = ask(scope, LeaseAsk { id, renew: true }).await?;
     Ok(words::kept_alive(id, signed(status.ttl_s), header))
 }
 
-async fn ask(at: &At, ask: LeaseAsk) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
-    let (status, keys, header) = look(at, ask).await?;
+async fn ask(scope: &LeaseScope, ask: LeaseAsk) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
+    let (status, keys, header) = query(scope, ask).await?;
     if status.ttl_s == 0 {
-        is_nowhere(at, ask.id).await?;
+        check_not_elsewhere(scope, ask.id).await?;
     }
-    Ok((status, keys, keyspace::header(at.about.keyspace, header)))
+    Ok((status, keys, keyspace::header(scope.metadata.keyspace, header)))
 }
 
-async fn look(at: &At, ask: LeaseAsk) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
-    let request = at.about.request(Body::Read(StateQuery::Service(Query::Lease(ask))));
-    match at.dispatcher.ask(request, 0).await? {
+async fn query(scope: &LeaseScope, ask: LeaseAsk) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
+    let request = scope.metadata.request(Body::Read(StateQuery::Service(Query::Lease(ask))));
+    match scope.dispatcher.request(request, 0).await? {
         (event::Response::Service(Answer::Lease { status, keys }), header) => {
             Ok((status, keys, header))
         }
@@ -208,18 +207,18 @@ async fn look(at: &At, ask: LeaseAsk) -> Result<(LeaseStatus, Vec<Bytes>, Header
 }
 
 /// Refuses a lease that is not in this keyspace and is found in another one.
-async fn is_nowhere(at: &At, id: i64) -> Result<(), Status> {
-    stray(at, &[id]).await.map_or(Ok(()), |why| Err(refusal(why)))
+async fn check_not_elsewhere(scope: &LeaseScope, id: i64) -> Result<(), Status> {
+    wrong_keyspace_error(scope, &[id]).await.map_or(Ok(()), |why| Err(refusal(why)))
 }
 
-/// What is said of leases that are not in this keyspace, if another one has one of them. A client that does not
-/// name the keyspace in all of its calls would lose the lease without a word. One search is enough at a time:
-/// when many leases are over at once, few of them are elsewhere.
-pub(super) async fn stray(at: &At, ids: &[i64]) -> Option<error::Status> {
-    let _search = at.dispatcher.room_for_search()?;
+/// Returns an error if another keyspace has one of these missing leases. Otherwise a client that omits the keyspace
+/// from some calls would silently lose its lease. One search at a time is enough: when many leases expire together,
+/// few are in another keyspace.
+pub(super) async fn wrong_keyspace_error(scope: &LeaseScope, ids: &[i64]) -> Option<error::Status> {
+    let _search = scope.dispatcher.try_search_permit()?;
     let search = async {
         for id in ids {
-            if let Some(name) = home_of(at, *id).await {
+            if let Some(name) = keyspace_of(scope, *id).await {
                 return Some(name);
             }
         }
@@ -229,17 +228,17 @@ pub(super) async fn stray(at: &At, ids: &[i64]) -> Option<error::Status> {
 }
 
 /// The name of the other keyspace that has a lease.
-async fn home_of(at: &At, id: i64) -> Option<String> {
-    let all = at.about.request(Body::Read(StateQuery::Keyspaces));
-    let Ok((event::Response::Keyspaces(all), _)) = at.dispatcher.ask(all, 0).await else {
+async fn keyspace_of(scope: &LeaseScope, id: i64) -> Option<String> {
+    let all = scope.metadata.request(Body::Read(StateQuery::Keyspaces));
+    let Ok((event::Response::Keyspaces(all), _)) = scope.dispatcher.request(all, 0).await else {
         return None;
     };
     let default = (KeyspaceId::DEFAULT, "default".to_owned());
     let all = [default].into_iter().chain(all.into_iter().map(|it| (it.id, it.name)));
-    for (keyspace, name) in all.filter(|it| it.0 != at.about.keyspace).take(SEARCHED_MAX) {
-        let about = About { keyspace, ..at.about.clone() };
-        let other = At { about, ..at.clone() };
-        let found = look(&other, LeaseAsk { id, renew: false }).await;
+    for (keyspace, name) in all.filter(|it| it.0 != scope.metadata.keyspace).take(SEARCHED_MAX) {
+        let metadata = CallMetadata { keyspace, ..scope.metadata.clone() };
+        let other = LeaseScope { metadata, ..scope.clone() };
+        let found = query(&other, LeaseAsk { id, renew: false }).await;
         if found.is_ok_and(|(status, ..)| status.ttl_s > 0) {
             return Some(name);
         }

@@ -1,9 +1,9 @@
 //! The Lock service.
 
 use super::dispatcher::Dispatcher;
-use super::recipe::{Courier, ask, claim};
-use super::words::lock_stub::lock_server::Lock;
-use super::words::refusal;
+use super::recipe::{RecipeRunner, ask, claim};
+use super::grpc::lock_stub::lock_server::Lock;
+use super::grpc::refusal;
 use api::etcd::lock as words;
 use api::etcd::wire::v3lockpb as wire;
 use tonic::{Request, Response, Status};
@@ -19,7 +19,7 @@ impl Lock for LockService {
         request: Request<wire::LockRequest>,
     ) -> Result<Response<wire::LockResponse>, Status> {
         let queues = words::lock(request.get_ref()).map_err(refusal)?;
-        let (won, header) = claim(Courier::of(&self.dispatcher, &request), queues).await?;
+        let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request), queues).await?;
         Ok(Response::new(words::locked(won, header)))
     }
 
@@ -27,9 +27,9 @@ impl Lock for LockService {
         &self,
         request: Request<wire::UnlockRequest>,
     ) -> Result<Response<wire::UnlockResponse>, Status> {
-        let courier = Courier::of(&self.dispatcher, &request);
+        let runner = RecipeRunner::of(&self.dispatcher, &request);
         let deletes = words::unlock(request.into_inner()).map_err(refusal)?;
-        let (reply, header) = ask(courier, deletes).await?;
+        let (reply, header) = ask(runner, deletes).await?;
         words::unlocked(reply, header).map(Response::new).map_err(refusal)
     }
 }

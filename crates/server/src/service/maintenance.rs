@@ -1,10 +1,10 @@
 //! The Maintenance service.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::snapshot;
-use super::words::stub::maintenance_server::Maintenance;
-use super::words::{mismatch, refusal};
+use super::grpc::stub::maintenance_server::Maintenance;
+use super::grpc::{mismatch, refusal};
 use api::etcd::alarm::{self, AlarmAsk};
 use api::etcd::downgrade::downgrade;
 use api::etcd::error;
@@ -31,8 +31,8 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusResponse>, Status> {
-        let about = About::of_call(&request);
-        let (answer, header) = self.dispatcher.ask(about.request(Body::Status), 0).await?;
+        let metadata = CallMetadata::of_call(&request);
+        let (answer, header) = self.dispatcher.request(metadata.request(Body::Status), 0).await?;
         let event::Response::Status(status) = answer else { return Err(mismatch()) };
         let header = header.at(status.state.revision);
         let mut response = Response::new(words::status(&to_api(&status), header));
@@ -45,12 +45,12 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::AlarmRequest>,
     ) -> Result<Response<wire::AlarmResponse>, Status> {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         match alarm::alarm(request.into_inner()) {
-            AlarmAsk::List(kind) => self.alarms(&about, kind).await,
-            AlarmAsk::Change(change) => self.change_alarm(&about, change).await,
+            AlarmAsk::List(kind) => self.alarms(&metadata, kind).await,
+            AlarmAsk::Change(change) => self.change_alarm(&metadata, change).await,
             AlarmAsk::Nothing => {
-                self.dispatcher.permit(&about, Need::User).await?;
+                self.dispatcher.permit(&metadata, Need::User).await?;
                 Ok(alarm::listed(&[], None, self.dispatcher.header()))
             }
         }
@@ -61,7 +61,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::DefragmentRequest>,
     ) -> Result<Response<wire::DefragmentResponse>, Status> {
-        self.dispatcher.permit(&About::of_call(&request), Need::Root).await?;
+        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
         info!("defragment: nothing to do, the data is kept without gaps");
         Ok(Response::new(words::defragment()))
     }
@@ -70,7 +70,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::HashRequest>,
     ) -> Result<Response<wire::HashResponse>, Status> {
-        let (of, header) = self.hash_of(&About::of_call(&request), None).await?;
+        let (of, header) = self.hash_of(&CallMetadata::of_call(&request), None).await?;
         Ok(Response::new(words::hash(of.hash, header)))
     }
 
@@ -78,8 +78,8 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::HashKvRequest>,
     ) -> Result<Response<wire::HashKvResponse>, Status> {
-        let about = About::of_call(&request);
-        let (of, header) = self.hash_of(&about, words::hash_kv(request.into_inner())).await?;
+        let metadata = CallMetadata::of_call(&request);
+        let (of, header) = self.hash_of(&metadata, words::hash_kv(request.into_inner())).await?;
         Ok(Response::new(words::hashed_kv(of, header)))
     }
 
@@ -91,23 +91,23 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let partial = request.metadata().contains_key(PARTIAL);
         let group = request.metadata().get(GROUP).map(|it| it.to_str().unwrap_or_default().parse());
-        let mut about = About::of_call(&request);
-        about.keyspace = match group {
+        let mut metadata = CallMetadata::of_call(&request);
+        metadata.keyspace = match group {
             Some(group) => KeyspaceId(group.map_err(|_| refusal(error::Status::NOT_CAPABLE))?),
-            None if about.keyspace == KeyspaceId::DEFAULT => KeyspaceId::DEFAULT,
+            None if metadata.keyspace == KeyspaceId::DEFAULT => KeyspaceId::DEFAULT,
             // Its shards are saved one by one.
             None => return Err(refusal(error::Status::NOT_CAPABLE)),
         };
-        snapshot::begin(&self.dispatcher, &about, partial).await.map(Response::new)
+        snapshot::begin(&self.dispatcher, &metadata, partial).await.map(Response::new)
     }
 
     async fn move_leader(
         &self,
         request: Request<wire::MoveLeaderRequest>,
     ) -> Result<Response<wire::MoveLeaderResponse>, Status> {
-        let about = About::of_call(&request);
+        let metadata = CallMetadata::of_call(&request);
         let to = words::move_leader(request.into_inner());
-        match self.dispatcher.ask(about.request(Body::MoveLeader(to)), 0).await? {
+        match self.dispatcher.request(metadata.request(Body::MoveLeader(to)), 0).await? {
             (event::Response::Moved, _) => Ok(Response::new(words::moved_leader())),
             _ => Err(mismatch()),
         }
@@ -117,7 +117,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::DowngradeRequest>,
     ) -> Result<Response<wire::DowngradeResponse>, Status> {
-        self.dispatcher.permit(&About::of_call(&request), Need::Root).await?;
+        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
         Err(refusal(downgrade(request.get_ref())))
     }
 }
@@ -125,17 +125,17 @@ impl Maintenance for MaintenanceService {
 impl MaintenanceService {
     async fn alarms(
         &self,
-        about: &About,
+        metadata: &CallMetadata,
         kind: Option<AlarmKind>,
     ) -> Result<wire::AlarmResponse, Status> {
-        let alarms = about.request(Body::Read(StateQuery::Service(Query::Alarms)));
+        let alarms = metadata.request(Body::Read(StateQuery::Service(Query::Alarms)));
         let (event::Response::Service(Answer::Alarms(alarms)), header) =
-            self.dispatcher.ask(alarms, 0).await?
+            self.dispatcher.request(alarms, 0).await?
         else {
             return Err(mismatch());
         };
         let (event::Response::Status(status), _) =
-            self.dispatcher.ask(about.request(Body::Status), 0).await?
+            self.dispatcher.request(metadata.request(Body::Status), 0).await?
         else {
             return Err(mismatch());
         };
@@ -145,11 +145,11 @@ impl MaintenanceService {
 
     async fn change_alarm(
         &self,
-        about: &About,
+        metadata: &CallMetadata,
         change: AlarmChange,
     ) -> Result<wire::AlarmResponse, Status> {
-        let change = about.request(Body::Write(Command::Alarm(change).into()));
-        match self.dispatcher.ask(change, 0).await? {
+        let change = metadata.request(Body::Write(Command::Alarm(change).into()));
+        match self.dispatcher.request(change, 0).await? {
             (event::Response::Service(Answer::Kv(reply)), header) => {
                 alarm::changed(reply, header).map_err(refusal)
             }
@@ -159,11 +159,11 @@ impl MaintenanceService {
 
     async fn hash_of(
         &self,
-        about: &About,
+        metadata: &CallMetadata,
         revision: Option<Revision>,
     ) -> Result<(HashOfKv, Header), Status> {
-        let hash = about.request(Body::Read(StateQuery::Service(Query::HashKv(revision))));
-        let (answer, header) = self.dispatcher.ask(hash.with(Level::Serializable), 0).await?;
+        let hash = metadata.request(Body::Read(StateQuery::Service(Query::HashKv(revision))));
+        let (answer, header) = self.dispatcher.request(hash.with(Level::Serializable), 0).await?;
         let event::Response::Service(Answer::HashKv { revision, hash, at, compacted }) = answer
         else {
             return Err(mismatch());
@@ -173,7 +173,7 @@ impl MaintenanceService {
     }
 }
 
-/// A hash of half the length, made of all of it.
+/// Folds a 64-bit hash into 32 bits.
 const fn short(hash: u64) -> u32 {
     (hash >> 32) as u32 ^ hash as u32
 }

@@ -1,6 +1,6 @@
-//! The gRPC services of etcd: the messages are `api`'s, what is done is the lane's.
+//! etcd's gRPC services. The `api` crate defines the messages and the lane executes the requests.
 
-mod about;
+mod metadata;
 mod auth;
 mod authority;
 mod body;
@@ -23,25 +23,25 @@ mod keyspaces;
 mod kv;
 mod leader;
 mod lease;
-mod line;
+mod client_socket;
 mod lock;
 mod maintenance;
 mod outgoing;
-mod page;
+mod http_response;
 mod pings;
-mod places;
+mod slots;
 mod recipe;
 mod relay;
 mod reply;
 mod routes;
 mod serve;
-mod serving;
+mod grpc_health;
 mod snapshot;
 mod sniff;
 mod trailers;
 mod unary;
 mod watch;
-mod words;
+mod grpc;
 
 pub(crate) use dispatcher::Dispatcher;
-pub(crate) use serve::{Door, Manner, serve};
+pub(crate) use serve::{Endpoint, ServeOptions, serve};

@@ -1,5 +1,4 @@
-//! What a watch is sent: the few bytes that are its own, and behind them events in the memory that
-//! all who are told the same share.
+//! Frames watch responses: a small prefix per watch, followed by encoded events that all recipients share.
 
 use api::etcd::sheet::Response;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -10,75 +9,75 @@ use std::convert::Infallible;
 use std::mem;
 use std::task::Poll;
 
-/// Events that take no more than this are copied behind their head: a frame of
-/// their own would cost more. What is small goes out together.
+/// Events up to the first size are copied after their prefix, which is cheaper than a separate frame. Small messages
+/// are batched up to the second.
 const COPIED_BYTES_MAX: usize = 1 << 10;
 const TOGETHER_BYTES: usize = 8 << 10;
 
-/// The messages of one stream that go out next.
+/// The pending output of one watch stream.
 #[derive(Debug, Default)]
-pub(super) struct Outgoing {
-    room: BytesMut,
-    /// Events that go out behind them, as they are.
-    behind: Bytes,
-    end: End,
+pub(super) struct WatchOutput {
+    buffer: BytesMut,
+    /// Events sent after `buffer`, without copying.
+    shared_events: Bytes,
+    end: StreamEnd,
 }
 
-/// How far the end of a stream is.
+/// Progress of closing the stream.
 #[derive(Debug, Default)]
-enum End {
+enum StreamEnd {
     #[default]
     NotYet,
-    /// These are behind everything that was said.
+    /// Trailers to send after the pending output.
     Trailers(HeaderMap),
     Over,
 }
 
-impl Outgoing {
-    /// Whether one more message goes out together with those before it.
-    pub(super) fn has_room(&self) -> bool {
-        matches!(self.end, End::NotYet)
-            && self.behind.is_empty()
-            && self.room.len() < TOGETHER_BYTES
+impl WatchOutput {
+    /// Whether another message can join the current batch.
+    pub(super) fn has_capacity(&self) -> bool {
+        matches!(self.end, StreamEnd::NotYet)
+            && self.shared_events.is_empty()
+            && self.buffer.len() < TOGETHER_BYTES
     }
 
-    /// The stream ends behind what it has.
+    /// Ends the stream after the pending output.
     pub(super) fn end(&mut self, trailers: HeaderMap) {
-        self.end = End::Trailers(trailers);
+        self.end = StreamEnd::Trailers(trailers);
     }
 
-    /// A message: a flag, its length, and the response, whose events come last.
+    /// Appends a message: flag, length and response, with its events last.
     pub(super) fn put(&mut self, response: Response) {
         let Response { head, events } = response;
         let bytes = head.encoded_len();
-        // Larger than that is no page of ours.
+        // No event batch is that large.
         let length = u32::try_from(bytes + events.len()).unwrap_or(u32::MAX);
-        self.room.reserve(5 + bytes);
-        self.room.put_u8(0);
-        self.room.put_u32(length);
-        head.encode_raw(&mut self.room);
+        self.buffer.reserve(5 + bytes);
+        self.buffer.put_u8(0);
+        self.buffer.put_u32(length);
+        head.encode_raw(&mut self.buffer);
         if events.len() <= COPIED_BYTES_MAX {
-            self.room.put_slice(&events);
+            self.buffer.put_slice(&events);
         } else {
-            self.behind = events;
+            self.shared_events = events;
         }
     }
 
-    /// What the body of the answer goes on with.
+    /// The next frame of the response body.
     pub(super) fn next_frame(&mut self) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        if !self.room.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(self.room.split().freeze()))));
+        if !self.buffer.is_empty() {
+            return Poll::Ready(Some(Ok(Frame::data(self.buffer.split().freeze()))));
         }
-        if !self.behind.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(mem::take(&mut self.behind)))));
+        if !self.shared_events.is_empty() {
+            return Poll::Ready(Some(Ok(Frame::data(mem::take(&mut self.shared_events)))));
         }
-        match mem::replace(&mut self.end, End::Over) {
-            End::NotYet => {
-                self.end = End::NotYet;
+        match mem::replace(&mut self.end, StreamEnd::Over) {
+            StreamEnd::NotYet => {
+                self.end = StreamEnd::NotYet;
                 Poll::Pending
             }
-            End::Trailers(trailers) => Poll::Ready(Some(Ok(Frame::trailers(trailers)))),
-            End::Over => Poll::Ready(None),
+            StreamEnd::Trailers(trailers) => Poll::Ready(Some(Ok(Frame::trailers(trailers)))),
+            StreamEnd::Over => Poll::Ready(None),
         }
     }
 }
@@ -102,7 +101,7 @@ mod tests {
     }
 
     /// What comes out by now.
-    fn frames(outgoing: &mut Outgoing) -> Vec<Frame<Bytes>> {
+    fn frames(outgoing: &mut WatchOutput) -> Vec<Frame<Bytes>> {
         let next = || match outgoing.next_frame() {
             Poll::Ready(Some(Ok(frame))) => Some(frame),
             _ => None,
@@ -116,13 +115,13 @@ mod tests {
 
     #[test]
     fn small_messages_go_out_together_and_large_events_as_they_are() {
-        let mut outgoing = Outgoing::default();
+        let mut outgoing = WatchOutput::default();
         let (small, large) = (Bytes::from(vec![1; 20]), Bytes::from(vec![2; 5000]));
         let all = [(1, &small), (2, &small), (3, &large), (4, &large), (5, &small)];
         let all = all.map(|(id, events)| response(id, events));
         let mut pieces = Vec::new();
         for response in &all {
-            if !outgoing.has_room() {
+            if !outgoing.has_capacity() {
                 pieces.extend(data(frames(&mut outgoing)));
             }
             outgoing.put(response.clone());
@@ -140,10 +139,10 @@ mod tests {
     #[test]
     fn the_end_says_how_it_came() {
         for (end, code) in [(trailers::ok(), "0"), (trailers::failed(&Status::NO_LEADER), "14")] {
-            let mut outgoing = Outgoing::default();
+            let mut outgoing = WatchOutput::default();
             outgoing.put(response(1, &Bytes::new()));
             outgoing.end(end);
-            assert!(!outgoing.has_room());
+            assert!(!outgoing.has_capacity());
             let mut frames = frames(&mut outgoing);
             let trailers = frames.pop().unwrap().into_trailers().unwrap();
             assert_eq!(trailers["grpc-status"], code);

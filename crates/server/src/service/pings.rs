@@ -1,35 +1,35 @@
-//! Clients that ping too often. gRPC's servers tell them so and close the connection; its clients
-//! know the words, and ping half as often from then on.
+//! Detects clients that ping too often. Like other gRPC servers, this one sends `too_many_pings` and closes the
+//! connection; gRPC clients then halve their ping rate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// As often may a client without calls ask.
+/// The minimum ping interval for a client without active calls.
 const IDLE_PAUSE: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// So many pings may come too early. A ping after an answer is never too early: with those clients measure
-/// the way.
+/// How many early pings are tolerated. A ping after a response never counts, because clients use those to measure the
+/// connection.
 const EARLY_MAX: u32 = 2;
 
-/// What the answer to a ping takes. With more something else was sent too.
+/// The size of a ping acknowledgement. More bytes mean that other data was sent too.
 const PONG_BYTES: usize = 17;
 
-/// A GOAWAY frame (RFC 9113 section 6.8) with the code `ENHANCE_YOUR_CALM`; every call that was begun is done for.
-pub(super) const LAST_FRAME: &[u8] =
+/// A GOAWAY frame (RFC 9113 section 6.8) with the code `ENHANCE_YOUR_CALM`. All active calls fail.
+pub(super) const GOAWAY_FRAME: &[u8] =
     b"\0\0\x16\x07\0\0\0\0\0\x7f\xff\xff\xff\0\0\0\x0btoo_many_pings";
 
 /// The pings of one client.
 #[derive(Debug)]
 pub(super) struct Pings {
-    /// How long the pauses between them are at the least.
+    /// The minimum interval between pings.
     pause: Duration,
     /// Whether the client has calls under way.
     calls: Arc<AtomicBool>,
     last: Option<Instant>,
     early: u32,
-    /// Since the last one.
+    /// Bytes sent since the last ping.
     sent_bytes: usize,
 }
 
@@ -38,17 +38,17 @@ impl Pings {
         Self { pause, calls: Arc::default(), last: None, early: 0, sent_bytes: 0 }
     }
 
-    /// Where it is noted whether there are calls.
+    /// The flag in which the connection records whether calls are active.
     pub(super) fn calls(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.calls)
     }
 
-    /// So many bytes went to the client.
+    /// Records bytes sent to the client.
     pub(super) const fn sent(&mut self, bytes: usize) {
         self.sent_bytes = self.sent_bytes.saturating_add(bytes);
     }
 
-    /// A ping came. Whether it is one too many.
+    /// Records a ping and returns whether the limit is exceeded.
     pub(super) fn is_too_many(&mut self, now: Instant) -> bool {
         let last = self.last.replace(now);
         if std::mem::take(&mut self.sent_bytes) > PONG_BYTES {
@@ -95,8 +95,8 @@ mod tests {
 
     #[test]
     fn the_farewell_is_one_whole_frame() {
-        let [a, b, c, ..] = LAST_FRAME else { panic!("no frame") };
+        let [a, b, c, ..] = GOAWAY_FRAME else { panic!("no frame") };
         let length = u32::from_be_bytes([0, *a, *b, *c]) as usize;
-        assert_eq!(LAST_FRAME.len(), 9 + length);
+        assert_eq!(GOAWAY_FRAME.len(), 9 + length);
     }
 }

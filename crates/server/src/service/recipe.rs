@@ -1,10 +1,10 @@
-//! Carries out a recipe: its requests and watches go to the lane, and what comes back is handed to
-//! it, for as long as its caller waits.
+//! Runs a lock or election recipe: sends its requests and watches to the lane and feeds it the results, for as long
+//! as its caller waits.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
-use super::words::{mismatch, refusal};
-use crate::item::{News, WatchUpdate};
+use super::grpc::{mismatch, refusal};
+use crate::item::{WatchPayload, WatchUpdate};
 use api::etcd::claim::{Claim, Won};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -20,44 +20,44 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 use tonic::Request;
 
-/// Pages that a recipe may be told before it has dealt with the first.
+/// Event batches that may be in flight to a recipe.
 const CREDIT: u32 = 1;
 
-/// How long a recipe waits that nobody here can tell what happens.
+/// How long a recipe pauses when this node cannot serve its watch.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// What carries out one recipe.
+/// Performs the steps of one recipe.
 #[derive(Debug)]
-pub(super) struct Courier {
+pub(super) struct RecipeRunner {
     dispatcher: Dispatcher,
-    about: About,
-    /// What its caller sent, in bytes: each ask may carry that much.
+    metadata: CallMetadata,
+    /// The size of the caller's request, charged to each request of the recipe.
     bytes: usize,
-    /// The header of what was answered last.
+    /// The header of the last response.
     pub(super) header: Header,
     open: Vec<WatchKey>,
-    /// What has dealt with its last page.
+    /// The watch whose last batch was consumed, and which is due new credit.
     taken: Option<WatchKey>,
     events: mpsc::UnboundedSender<WatchUpdate>,
-    told: mpsc::UnboundedReceiver<WatchUpdate>,
+    updates: mpsc::UnboundedReceiver<WatchUpdate>,
 }
 
-impl Courier {
-    /// One for what this request wants.
+impl RecipeRunner {
+    /// Creates a runner for this call.
     pub(super) fn of<M: Message>(dispatcher: &Dispatcher, request: &Request<M>) -> Self {
-        Self::new(dispatcher, About::of_call(request), request.get_ref().encoded_len())
+        Self::new(dispatcher, CallMetadata::of_call(request), request.get_ref().encoded_len())
     }
 
-    fn new(dispatcher: &Dispatcher, about: About, bytes: usize) -> Self {
-        let (events, told) = mpsc::unbounded_channel();
+    fn new(dispatcher: &Dispatcher, metadata: CallMetadata, bytes: usize) -> Self {
+        let (events, updates) = mpsc::unbounded_channel();
         let (dispatcher, header) = (dispatcher.clone(), dispatcher.header());
         let (open, taken) = (Vec::new(), None);
-        Self { dispatcher, about, bytes, header, open, taken, events, told }
+        Self { dispatcher, metadata, bytes, header, open, taken, events, updates }
     }
 
-    /// Does what is wanted next and brings what is said; the end if it is over. What is under way when
-    /// this is dropped may be done.
-    pub(super) async fn bring<T>(&mut self, next: Next<T>) -> Result<Outcome, Result<T, Status>> {
+    /// Performs the next step and returns its outcome, or `Err` with the final result. A cancelled step may still
+    /// take effect.
+    pub(super) async fn perform<T>(&mut self, next: Next<T>) -> Result<Outcome, Result<T, Status>> {
         if !matches!(next, Next::Listen) {
             self.close();
         }
@@ -77,7 +77,7 @@ impl Courier {
     }
 
     async fn ask(&mut self, ask: words::Ask) -> Outcome {
-        match self.dispatcher.try_ask(self.about.kv(ask), self.bytes).await {
+        match self.dispatcher.try_request(self.metadata.kv(ask), self.bytes).await {
             Ok((Response::Service(Answer::Kv(reply)), header)) => {
                 self.header = header;
                 Outcome::Reply(reply)
@@ -91,8 +91,8 @@ impl Courier {
         for range in watch.ranges {
             let key = self.dispatcher.watch_key();
             let open = WatchOpen {
-                caller: self.about.caller.clone(),
-                keyspace: self.about.keyspace,
+                caller: self.metadata.caller.clone(),
+                keyspace: self.metadata.keyspace,
                 filter: Filter::Etcd(WatchFilter {
                     range,
                     no_put: watch.no_put,
@@ -110,28 +110,28 @@ impl Courier {
     async fn listen(&mut self) -> Outcome {
         self.dispatcher.credit(self.taken.take().into_iter().collect());
         loop {
-            // There is always a sender: one is here.
-            let Some(WatchUpdate { key, term, news }) = self.told.recv().await else {
+            // Cannot fail: `self` holds a sender.
+            let Some(WatchUpdate { key, term, payload }) = self.updates.recv().await else {
                 return Outcome::Lost;
             };
-            // What was watched before may have been told of on the way.
+            // Skip updates that were in flight for a closed watch.
             if !self.open.contains(&key) {
                 continue;
             }
             self.header = self.dispatcher.header_in(term);
             self.taken = Some(key);
-            match news {
-                News::Page(_, page) => return Outcome::Changes(page.changes()),
-                News::Event(WatchEvent::Changes {
+            match payload {
+                WatchPayload::Changes(_, event_batch) => return Outcome::Changes(event_batch.changes()),
+                WatchPayload::Event(WatchEvent::Changes {
                     changes: WatchChanges::Etcd(batches), ..
                 }) => {
                     return Outcome::Changes(batches);
                 }
-                News::Event(WatchEvent::Compacted { .. } | WatchEvent::Changes { .. }) => {
+                WatchPayload::Event(WatchEvent::Compacted { .. } | WatchEvent::Changes { .. }) => {
                     return Outcome::Lost;
                 }
-                News::Event(WatchEvent::Error(why)) => return Outcome::Error(why),
-                News::Event(WatchEvent::Opened { .. } | WatchEvent::Progress { .. }) => {}
+                WatchPayload::Event(WatchEvent::Error(why)) => return Outcome::Error(why),
+                WatchPayload::Event(WatchEvent::Opened { .. } | WatchEvent::Progress { .. }) => {}
             }
         }
     }
@@ -142,50 +142,50 @@ impl Courier {
     }
 }
 
-impl Drop for Courier {
+impl Drop for RecipeRunner {
     fn drop(&mut self) {
         self.close();
     }
 }
 
-/// Queues until it is this claim's turn. It goes on without its caller, but only to leave the queue.
-pub(super) async fn claim(courier: Courier, claim: Claim) -> Result<(Won, Header), tonic::Status> {
-    let (outcome, heard) = oneshot::channel();
-    tokio::spawn(queue(courier, claim, outcome));
+/// Waits until the claim is first in its queue. If the caller cancels, the task continues only to leave the queue.
+pub(super) async fn claim(runner: RecipeRunner, claim: Claim) -> Result<(Won, Header), tonic::Status> {
+    let (outcome, receiver) = oneshot::channel();
+    tokio::spawn(queue(runner, claim, outcome));
     let stopped = || Err(refused(RequestError::Stopped));
-    heard.await.unwrap_or_else(|_| stopped()).map_err(refusal)
+    receiver.await.unwrap_or_else(|_| stopped()).map_err(refusal)
 }
 
 type Claimed = Result<(Won, Header), Status>;
 
-async fn queue(mut courier: Courier, mut claim: Claim, mut outcome: oneshot::Sender<Claimed>) {
-    let (dispatcher, mut next) = (courier.dispatcher.clone(), claim.begin());
+async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot::Sender<Claimed>) {
+    let (dispatcher, mut next) = (runner.dispatcher.clone(), claim.begin());
     loop {
-        // What was asked is always waited for: only then it is known what there is to undo.
-        let asks = matches!(next, Next::Ask(_) | Next::End(_));
-        let said = tokio::select! {
-            said = courier.bring(next) => said,
-            () = outcome.closed(), if !asks => Ok(Outcome::Lost),
-            () = dispatcher.closing(), if !asks => Ok(Outcome::Error(RequestError::Stopped)),
+        // Never cancel a request: its response determines what must be undone.
+        let must_finish = matches!(next, Next::Ask(_) | Next::End(_));
+        let result = tokio::select! {
+            result = runner.perform(next) => result,
+            () = outcome.closed(), if !must_finish => Ok(Outcome::Lost),
+            () = dispatcher.closing(), if !must_finish => Ok(Outcome::Error(RequestError::Stopped)),
         };
-        match said {
-            Ok(said) => next = claim.step(said, !outcome.is_closed()),
+        match result {
+            Ok(result) => next = claim.step(result, !outcome.is_closed()),
             Err(end) => {
-                // Nobody may be there any more to hear it.
-                let _ = outcome.send(end.map(|won| (won, courier.header)));
+                // The caller may have been cancelled.
+                let _ = outcome.send(end.map(|won| (won, runner.header)));
                 return;
             }
         }
     }
 }
 
-/// Asks once.
+/// Sends a single request.
 pub(super) async fn ask(
-    mut courier: Courier,
+    mut runner: RecipeRunner,
     ask: words::Ask,
 ) -> Result<(Reply, Header), tonic::Status> {
-    match courier.ask(ask).await {
-        Outcome::Reply(reply) => Ok((reply, courier.header)),
+    match runner.ask(ask).await {
+        Outcome::Reply(reply) => Ok((reply, runner.header)),
         Outcome::Error(why) => Err(refusal(refused(why))),
         Outcome::Changes(_) | Outcome::Lost => Err(mismatch()),
     }

@@ -1,8 +1,8 @@
-//! All calls but the frequent ones: through the gRPC library's routes, or to a watch, with the
-//! stream at both ends.
+//! Serves all calls except the hot ones, by connecting their HTTP/2 streams to tonic's routes or to the Watch
+//! service.
 
-use super::body::Incoming;
-use super::budget::Budget;
+use super::body::RequestBody;
+use super::budget::ResponseBudget;
 use super::count::WATCH;
 use super::deadline;
 use super::dispatcher::Dispatcher;
@@ -10,7 +10,7 @@ use super::leader;
 use super::reply;
 use super::trailers::{self, GRPC_MESSAGE};
 use super::watch;
-use crate::bounds::CONNECTION_ANSWER_BYTES_MAX;
+use crate::bounds::CONNECTION_RESPONSE_BYTES_MAX;
 use api::etcd::error::{Code, Status};
 use bytes::{Buf, Bytes};
 use h2::server::SendResponse;
@@ -25,19 +25,19 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower_service::Service;
 
-/// Calls whose answers may be as large as a keyspace. The library makes them whole, so nobody knows before how large
-/// they are: each takes a part of its connection's budget.
+/// Calls whose responses may be as large as a keyspace. tonic builds them in one piece, so their size is unknown in
+/// advance and each reserves a fixed part of the connection's budget.
 const LARGE: [&str; 3] =
     ["/etcdserverpb.KV/Range", "/etcdserverpb.KV/Txn", "/etcdserverpb.KV/DeleteRange"];
-/// How the paths of calls begin that read and write keys.
+/// The path prefix of the KV service.
 const KV: &str = "/etcdserverpb.KV/";
-const LARGE_BYTES: usize = CONNECTION_ANSWER_BYTES_MAX / 4;
+const LARGE_BYTES: usize = CONNECTION_RESPONSE_BYTES_MAX / 4;
 
-/// Serves one call to its end, or to its client's. Says how it ended.
+/// Serves one call until it completes or is cancelled. Returns its gRPC code.
 pub(super) async fn relay(
     mut routes: Routes,
     dispatcher: &Dispatcher,
-    budget: &Budget,
+    budget: &ResponseBudget,
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
 ) -> i32 {
@@ -51,34 +51,34 @@ pub(super) async fn relay(
     // A watch begins without a leader, so that it misses nothing that is written once there is one.
     if wants_leader && !watches {
         tokio::select! {
-            () = dispatcher.led() => {}
-            () = dispatcher.forsaken(None) => return refuse(respond, &Status::NO_LEADER),
+            () = dispatcher.leader_known() => {}
+            () = dispatcher.leader_lost(None) => return refuse(respond, &Status::NO_LEADER),
             _ = poll_fn(|context| respond.poll_reset(context)) => return Code::Canceled as i32,
             () = until(deadline.map(sleep_until)) => return refuse(respond, &deadline::exceeded()),
         }
     }
-    // What has begun to write is not said to have done nothing.
+    // A write that has started must not be reported as having had no effect.
     let goes_on = request.uri().path().starts_with(KV);
     let mut cut_off = pin!(cut_off(dispatcher, wants_leader && !goes_on, watches));
     let answer = async {
-        let room = if large { budget.take(LARGE_BYTES).await } else { None };
-        (answer(&mut routes, dispatcher, request.map(Incoming)).await, room)
+        let permit = if large { budget.take(LARGE_BYTES).await } else { None };
+        (answer(&mut routes, dispatcher, request.map(RequestBody)).await, permit)
     };
-    let (response, _room) = tokio::select! {
+    let (response, _permit) = tokio::select! {
         answer = answer => answer,
         _ = poll_fn(|context| respond.poll_reset(context)) => return Code::Canceled as i32,
         () = until(deadline.map(sleep_until)) => return refuse(respond, &deadline::exceeded()),
         why = &mut cut_off => return refuse(respond, &why),
     };
-    // What the library refuses has its code in the only headers.
+    // tonic reports its errors in a trailers-only response.
     send(response, respond, large, cut_off).await.unwrap_or(Code::Canceled as i32)
 }
 
-/// Why a call ends that could go on: its client wants a leader, and none has been known for longer than streams
-/// do without; or it watches, and the server stops.
+/// Completes when a call must be aborted: it requires a leader and the leaderless timeout has passed, or it is a
+/// watch and the server is stopping.
 async fn cut_off(dispatcher: &Dispatcher, wants_leader: bool, watches: bool) -> Status {
     tokio::select! {
-        () = dispatcher.forsaken(watches.then(Instant::now)), if wants_leader => Status::NO_LEADER,
+        () = dispatcher.leader_lost(watches.then(Instant::now)), if wants_leader => Status::NO_LEADER,
         () = dispatcher.closing(), if watches => RequestError::Stopped.into(),
         else => std::future::pending().await,
     }
@@ -87,7 +87,7 @@ async fn cut_off(dispatcher: &Dispatcher, wants_leader: bool, watches: bool) -> 
 async fn answer(
     routes: &mut Routes,
     dispatcher: &Dispatcher,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
 ) -> Response<Body> {
     if request.uri().path() == WATCH {
         return watch::serve(dispatcher, request);
@@ -102,7 +102,7 @@ async fn answer(
     response
 }
 
-/// What etcd says of a call that it does not have.
+/// etcd's error for an unknown method.
 fn unknown(path: &str) -> Status {
     let (service, method) = path.trim_start_matches('/').rsplit_once('/').unwrap_or((path, ""));
     let why = format!("unknown method {method} for service {service}");
@@ -110,13 +110,13 @@ fn unknown(path: &str) -> Status {
 }
 
 fn refuse(mut respond: SendResponse<Bytes>, why: &Status) -> i32 {
-    // A client that has gone meanwhile hears nothing.
+    // The client may have disconnected.
     let _ = respond.send_response(trailers::refusal(why), true);
     why.code as i32
 }
 
-/// Sends an answer as fast as the client takes it, and no faster, until it is `cut_off`. One that is `large`
-/// is also cut off if the client takes nothing of it for long.
+/// Sends a response with flow control until it ends or `cut_off` completes. A `large` response is also aborted if the
+/// client stalls.
 async fn send(
     response: Response<Body>,
     mut respond: SendResponse<Bytes>,
@@ -168,11 +168,11 @@ async fn until(end: Option<impl Future<Output = ()>>) {
 async fn send_data(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), h2::Error> {
     while data.has_remaining() {
         stream.reserve_capacity(data.len());
-        let Some(room) = poll_fn(|context| stream.poll_capacity(context)).await else {
+        let Some(capacity) = poll_fn(|context| stream.poll_capacity(context)).await else {
             return Err(Reason::CANCEL.into());
         };
-        let room = room?.min(data.len());
-        stream.send_data(data.split_to(room), false)?;
+        let capacity = capacity?.min(data.len());
+        stream.send_data(data.split_to(capacity), false)?;
     }
     Ok(())
 }

@@ -1,12 +1,11 @@
-//! The answers of the hot calls, and how those are sent that are not small: at the pace of the
-//! client, and encoded when there is room for them. Until then they share their keys and values
-//! with the store.
+//! Builds and sends the responses to hot calls. Large ones are encoded only once budget is available, and sent with
+//! flow control. Until then they share keys and values with the store.
 
-use super::budget::Budget;
+use super::budget::ResponseBudget;
 use super::deadline;
 use super::frame::{HEAD_BYTES, head, outgoing};
 use super::trailers;
-use super::unary::{Call, Method};
+use super::unary::{UnaryCall, Method};
 use api::etcd::answer;
 use api::etcd::error::{Code, Status};
 use api::etcd::header::{Header, pair, signed};
@@ -21,17 +20,17 @@ use std::time::Duration;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// What a range is read in that is read while it is sent.
+/// The size of the parts in which a streamed range is read.
 const PART_BYTES: u64 = 256 << 10;
 
-/// How long a client may take nothing of an answer.
+/// How long a client may go without reading any of a response.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a range waits for room that other answers take.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a range waits for budget.
+const BUDGET_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a hot call is answered.
-pub(super) enum Reply {
+/// The response to a hot call.
+pub(super) enum UnaryReply {
     Range(wire::RangeResponse),
     Put(wire::PutResponse),
     DeleteRange(wire::DeleteRangeResponse),
@@ -40,8 +39,8 @@ pub(super) enum Reply {
     Scan(Box<Scan>, Header),
 }
 
-impl Reply {
-    /// The lane's answer in the words of the call.
+impl UnaryReply {
+    /// Converts the lane's response to the method's wire type.
     pub(super) fn new(method: Method, answer: Response, header: Header) -> Result<Self, Status> {
         let reply = match answer {
             Response::Service(Answer::Kv(reply)) => reply,
@@ -57,7 +56,7 @@ impl Reply {
         }
     }
 
-    /// What it takes while it is sent.
+    /// The memory that it occupies while being sent.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Range(message) => message.encoded_len(),
@@ -68,27 +67,27 @@ impl Reply {
         }
     }
 
-    /// As it goes out, cut from `room`; nothing of a range that is still to be read.
-    pub(super) fn frame(&self, room: &mut BytesMut) -> Result<Bytes, Status> {
+    /// Encodes the response into `buffer`. Fails for a streamed range.
+    pub(super) fn frame(&self, buffer: &mut BytesMut) -> Result<Bytes, Status> {
         match self {
-            Self::Range(message) => outgoing(message, room),
-            Self::Put(message) => outgoing(message, room),
-            Self::DeleteRange(message) => outgoing(message, room),
-            Self::Txn(message) => outgoing(message, room),
+            Self::Range(message) => outgoing(message, buffer),
+            Self::Put(message) => outgoing(message, buffer),
+            Self::DeleteRange(message) => outgoing(message, buffer),
+            Self::Txn(message) => outgoing(message, buffer),
             Self::Scan(..) => Err(Status::WRONG_ANSWER),
         }
     }
 
-    /// Sends it to its end, or to the client's. Says how it ended.
-    pub(super) async fn deliver(self, mut call: Call, budget: Budget) -> Code {
-        let room = budget.take(self.bytes());
-        let room = tokio::select! {
-            // What was written took effect, and must not look as if it had been refused.
-            room = in_time(room, call.deadline, call.method == Method::Range) => room,
+    /// Sends the response until it is complete or cancelled. Returns the gRPC code.
+    pub(super) async fn deliver(self, mut call: UnaryCall, budget: ResponseBudget) -> Code {
+        let permit = budget.take(self.bytes());
+        let permit = tokio::select! {
+            // A write has already taken effect and must not appear rejected.
+            permit = in_time(permit, call.deadline, call.method == Method::Range) => permit,
             _ = poll_fn(|context| call.respond.poll_reset(context)) => return Code::Canceled,
         };
-        let _room = match room {
-            Ok(room) => room,
+        let _permit = match permit {
+            Ok(permit) => permit,
             Err(why) => {
                 call.refuse(&why);
                 return why.code;
@@ -112,37 +111,37 @@ impl Reply {
     }
 }
 
-/// Waits for room as long as the client does, or, if it `may_refuse`, for some time.
+/// Waits for a permit until the deadline and, if `may_refuse`, for at most [`BUDGET_TIMEOUT`].
 pub(super) async fn in_time<T>(
-    room: impl Future<Output = Option<T>>,
+    permit: impl Future<Output = Option<T>>,
     deadline: Option<Instant>,
     may_refuse: bool,
 ) -> Result<T, Status> {
-    let patience = may_refuse.then(|| Instant::now() + ROOM_TIMEOUT);
-    let until = patience.into_iter().chain(deadline).min();
-    let room = match until {
-        None => room.await,
-        Some(until) => timeout_at(until, room).await.ok().flatten(),
+    let refuse_at = may_refuse.then(|| Instant::now() + BUDGET_TIMEOUT);
+    let until = refuse_at.into_iter().chain(deadline).min();
+    let permit = match until {
+        None => permit.await,
+        Some(until) => timeout_at(until, permit).await.ok().flatten(),
     };
     let late = || deadline.is_some_and(|deadline| Some(deadline) == until);
-    room.ok_or_else(|| if late() { deadline::exceeded() } else { no_room() })
+    permit.ok_or_else(|| if late() { deadline::exceeded() } else { budget_exhausted() })
 }
 
-fn no_room() -> Status {
+fn budget_exhausted() -> Status {
     let text = "etcdserver: too many requests: large answers wait for clients that do not read \
                 them; nothing was changed, try again or ask for less at once";
     Status { code: Code::ResourceExhausted, text: text.into() }
 }
 
-async fn send_whole(mut call: Call, frame: Bytes) -> Result<(), h2::Error> {
+async fn send_whole(mut call: UnaryCall, frame: Bytes) -> Result<(), h2::Error> {
     let mut stream = call.begin()?;
     send(&mut stream, frame).await?;
     stream.send_trailers(trailers::ok())
 }
 
-/// A message says its length first, so the range is read twice: once to measure it.
-async fn send_scan(mut call: Call, mut scan: Scan, header: Header) -> Result<(), h2::Error> {
-    // Fields of a message may come in parts, and these stand in their order.
+/// A message starts with its length, so the range is read twice: once to measure it.
+async fn send_scan(mut call: UnaryCall, mut scan: Scan, header: Header) -> Result<(), h2::Error> {
+    // Protobuf allows a message to be encoded in parts; these are in field order.
     let header = Some(header.at(scan.revision()).wire());
     let first = wire::RangeResponse { header, ..Default::default() };
     let (more, count) = (scan.more(), signed(scan.count()));
@@ -162,17 +161,17 @@ async fn send_scan(mut call: Call, mut scan: Scan, header: Header) -> Result<(),
         }
     };
     let mut stream = call.begin()?;
-    let mut room = BytesMut::with_capacity(HEAD_BYTES + first.encoded_len());
-    room.extend_from_slice(&head);
-    first.encode_raw(&mut room);
+    let mut buffer = BytesMut::with_capacity(HEAD_BYTES + first.encoded_len());
+    buffer.extend_from_slice(&head);
+    first.encode_raw(&mut buffer);
     while let Some(part) = next_part(&mut scan) {
-        room.reserve(part.encoded_len());
-        part.encode_raw(&mut room);
+        buffer.reserve(part.encoded_len());
+        part.encode_raw(&mut buffer);
         drop(part);
-        send(&mut stream, room.split().freeze()).await?;
+        send(&mut stream, buffer.split().freeze()).await?;
     }
-    last.encode_raw(&mut room);
-    send(&mut stream, room.freeze()).await?;
+    last.encode_raw(&mut buffer);
+    send(&mut stream, buffer.freeze()).await?;
     stream.send_trailers(trailers::ok())
 }
 
@@ -181,18 +180,17 @@ fn next_part(scan: &mut Scan) -> Option<wire::RangeResponse> {
     (!kvs.is_empty()).then(|| wire::RangeResponse { kvs, ..Default::default() })
 }
 
-/// Hands over as much as the client has room for, again and again. A client that takes nothing
-/// for long has the answer cut off.
+/// Sends `data` as the flow-control window allows. Resets the stream if the client stalls.
 pub(super) async fn send(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), h2::Error> {
     while !data.is_empty() {
         stream.reserve_capacity(data.len());
-        let room = timeout(STALL_TIMEOUT, poll_fn(|context| stream.poll_capacity(context))).await;
-        let Ok(Some(room)) = room else {
+        let capacity = timeout(STALL_TIMEOUT, poll_fn(|context| stream.poll_capacity(context))).await;
+        let Ok(Some(capacity)) = capacity else {
             stream.send_reset(Reason::CANCEL);
             return Err(Reason::CANCEL.into());
         };
-        let room = room?.min(data.len());
-        stream.send_data(data.split_to(room), false)?;
+        let capacity = capacity?.min(data.len());
+        stream.send_data(data.split_to(capacity), false)?;
     }
     Ok(())
 }

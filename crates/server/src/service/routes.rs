@@ -1,5 +1,4 @@
-//! The gRPC library's routes, with their limits; all services but the one whose answers share their
-//! bytes.
+//! Builds tonic's routes and limits for all services except Watch, whose responses share their bytes.
 
 use super::auth::AuthService;
 use super::cluster::ClusterService;
@@ -12,25 +11,24 @@ use super::kv::KvService;
 use super::lease::LeaseService;
 use super::lock::LockService;
 use super::maintenance::MaintenanceService;
-use super::serving::HealthService;
-use super::words::election_stub::election_server::ElectionServer;
-use super::words::health_stub::health_server::HealthServer;
-use super::words::lock_stub::lock_server::LockServer;
-use super::words::own_stub::events_server::EventsServer;
-use super::words::own_stub::keyspaces_server::KeyspacesServer;
-use super::words::stub::auth_server::AuthServer;
-use super::words::stub::cluster_server::ClusterServer;
-use super::words::stub::kv_server::KvServer;
-use super::words::stub::lease_server::LeaseServer;
-use super::words::stub::maintenance_server::MaintenanceServer;
+use super::grpc_health::HealthService;
+use super::grpc::election_stub::election_server::ElectionServer;
+use super::grpc::health_stub::health_server::HealthServer;
+use super::grpc::lock_stub::lock_server::LockServer;
+use super::grpc::own_stub::events_server::EventsServer;
+use super::grpc::own_stub::keyspaces_server::KeyspacesServer;
+use super::grpc::stub::auth_server::AuthServer;
+use super::grpc::stub::cluster_server::ClusterServer;
+use super::grpc::stub::kv_server::KvServer;
+use super::grpc::stub::lease_server::LeaseServer;
+use super::grpc::stub::maintenance_server::MaintenanceServer;
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 
-/// What clients of etcd may compress their calls with.
+/// The compression that etcd clients may use.
 const GZIP: CompressionEncoding = CompressionEncoding::Gzip;
 
-/// All services but Watch. Bounded inwards only: how large an answer is, the client has
-/// decided.
+/// All services except Watch. Only requests are limited in size, because the client chooses how much to read.
 pub(super) fn routes(dispatcher: &Dispatcher) -> Routes {
     let dispatcher = || dispatcher.clone();
     Routes::new(

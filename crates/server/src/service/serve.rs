@@ -2,18 +2,18 @@
 //! connection.
 
 use super::auth;
-use super::authority::Authority;
-use super::budget::Budget;
-use super::client::Client;
-use super::connection::{Connection, House};
-use super::count::Count;
+use super::authority::AuthorityRewriter;
+use super::budget::ResponseBudget;
+use super::client::ClientIdentity;
+use super::connection::{Connection, ServiceContext};
+use super::count::CallCounter;
 use super::dispatcher::Dispatcher;
 use super::http1;
-use super::line::Line;
+use super::client_socket::ClientSocket;
 use super::pings::Pings;
-use super::places::Places;
+use super::slots::ConnectionSlots;
 use super::routes::routes;
-use super::sniff::{Language, Start};
+use super::sniff::{WireProtocol, SniffedPrefix};
 use crate::config::Keepalive;
 use crate::listen;
 use crate::process::files_max;
@@ -47,142 +47,140 @@ const HEADER_LIST_BYTES_MAX: u32 = 64 << 10;
 /// A client may give up many requests at once; only a flood closes the connection.
 const RESETS_PENDING_MAX: usize = 4096;
 
-/// Streams that we reset because of what the client sent, at most, and how many
-/// are remembered so that what still comes for them is no error.
+/// The limit on streams reset because of client errors, and on reset streams that are remembered so that their late
+/// frames are not errors.
 const RESETS_OURS_MAX: usize = 1024;
 
-/// A stranger says within this time which language it speaks.
+/// The time limit for a new connection's handshake and protocol detection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What clients find behind one address.
+/// The settings of one listening address.
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
-    /// The certificates with which TLS is spoken; without them it is not.
+pub(crate) struct Endpoint {
+    /// The TLS settings; `None` for plain text.
     pub(crate) security: Option<Arc<Security>>,
     /// Only health, metrics and versions.
-    pub(crate) pages_only: bool,
+    pub(crate) metrics_only: bool,
 }
 
-/// How clients are served.
+/// Settings for serving clients.
 #[derive(Debug)]
-pub(crate) struct Manner {
-    /// Where connections with watches are.
+pub(crate) struct ServeOptions {
+    /// The runtime for connections with watches.
     pub(crate) watch_runtime: Handle,
-    /// How often clients and the server ask each other whether they are there.
     pub(crate) keepalive: Keepalive,
-    /// The password of the first user of a cluster that has none. Nobody is served before that is there.
+    /// The password of `root` for a cluster without users. No client is served until that user exists.
     pub(crate) root_password: Option<String>,
 }
 
 /// Serves clients on all sockets until the dispatcher closes and the last one has gone.
 pub(crate) async fn serve(
-    listeners: Vec<(TcpListener, Door)>,
+    listeners: Vec<(TcpListener, Endpoint)>,
     dispatcher: Dispatcher,
-    manner: Manner,
+    options: ServeOptions,
 ) {
-    let (places, mut closed) = Places::new(files_max(), &dispatcher.metrics().counted);
-    let count = Count::new(Arc::clone(dispatcher.metrics()));
-    let Manner { watch_runtime, keepalive, root_password } = manner;
+    let (slots, mut closed) = ConnectionSlots::new(files_max(), &dispatcher.metrics().counted);
+    let count = CallCounter::new(Arc::clone(dispatcher.metrics()));
+    let ServeOptions { watch_runtime, keepalive, root_password } = options;
     if let Some(password) = root_password {
         tokio::select! {
             () = auth::begin(&dispatcher, password) => {}
             () = dispatcher.closing() => return,
         }
     }
-    let budget = Budget::new(dispatcher.metrics().counted.answer_bytes.clone());
-    let house =
-        House { routes: routes(&dispatcher), dispatcher, count, budget, watch_runtime, keepalive };
-    let closing = house.dispatcher.closing();
-    let accepting = listeners.into_iter().map(|(listener, door)| {
-        let (house, places) = (house.clone(), places.clone());
+    let budget = ResponseBudget::new(dispatcher.metrics().counted.answer_bytes.clone());
+    let shared =
+        ServiceContext { routes: routes(&dispatcher), dispatcher, count, budget, watch_runtime, keepalive };
+    let closing = shared.dispatcher.closing();
+    let accepting = listeners.into_iter().map(|(listener, endpoint)| {
+        let (shared, slots) = (shared.clone(), slots.clone());
         listen::accept(listener, move |socket, from| {
-            let (door, house, places) = (door.clone(), house.clone(), places.clone());
-            drop(tokio::spawn(welcome(socket, from, door, house, places)));
+            let (endpoint, shared, slots) = (endpoint.clone(), shared.clone(), slots.clone());
+            drop(tokio::spawn(serve_connection(socket, from, endpoint, shared, slots)));
         })
     });
     let accepting: JoinSet<()> = accepting.collect();
     closing.await;
-    drop((accepting, places));
+    drop((accepting, slots));
     let _ = closed.recv().await;
 }
 
-/// A connection from its first byte to its last. What goes wrong on it is the
-/// matter of nobody else.
-async fn welcome(socket: TcpStream, from: SocketAddr, door: Door, house: House, places: Places) {
+/// Serves one connection until it closes. Its errors affect no other connection.
+async fn serve_connection(socket: TcpStream, from: SocketAddr, endpoint: Endpoint, shared: ServiceContext, slots: ConnectionSlots) {
     if tune_client(&socket).is_err() {
         return;
     }
-    let closing = house.dispatcher.closing();
-    let said = places.silent.run(timeout(HANDSHAKE_TIMEOUT, meet(&door, socket)));
-    let (socket, start, language) = tokio::select! {
-        said = said => match said {
-            Some(Ok(Ok(met))) => met,
-            Some(Ok(Err(why))) => return complain(from, &why),
+    let closing = shared.dispatcher.closing();
+    let sniffed = slots.silent.run(timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(&endpoint, socket)));
+    let (socket, start, protocol) = tokio::select! {
+        sniffed = sniffed => match sniffed {
+            Some(Ok(Ok(sniffed))) => sniffed,
+            Some(Ok(Err(why))) => return log_tls_failure(from, &why),
             // Silent for too long.
             Some(Err(_)) => return,
             None => {
                 debug!(%from, "too many connections at once: closed one whose handshake was not over");
-                return places.refuse();
+                return slots.refuse();
             }
         },
         () = closing => return,
     };
-    if language == Language::Tls {
+    if protocol == WireProtocol::Tls {
         return warn!(%from, "refused a client that speaks TLS: this address is listened on with http://");
     }
-    let client = Client::of(&socket, from.ip());
-    let metrics = Arc::clone(house.dispatcher.metrics());
-    let authority = (language == Language::Http2).then(Authority::new);
-    let pings = Pings::new(house.keepalive.min_time);
-    let mut line = Line { socket, start, authority, pings, last_frame: None, metrics, place: None };
-    match language {
-        Language::Http2 if door.pages_only => {
+    let client = ClientIdentity::of(&socket, from.ip());
+    let metrics = Arc::clone(shared.dispatcher.metrics());
+    let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::new);
+    let pings = Pings::new(shared.keepalive.min_time);
+    let mut stream = ClientSocket { socket, start, authority, pings, goaway: None, metrics, slot: None };
+    match protocol {
+        WireProtocol::Http2 if endpoint.metrics_only => {
             debug!(%from, "a client of gRPC where only metrics and health are served");
         }
-        Language::Http2 => {
-            line.place = places.client();
-            if line.place.is_some() {
-                http2(line, from, client, house).await;
+        WireProtocol::Http2 => {
+            stream.slot = slots.client();
+            if stream.slot.is_some() {
+                http2(stream, from, client, shared).await;
             } else {
                 warn!(%from, "too many connections: refused a client; raise the limit of open files");
             }
         }
         _ => tokio::select! {
-            _ = places.http1.run(http1::serve(line, house.dispatcher)) => {}
+            _ = slots.http1.run(http1::serve(stream, shared.dispatcher)) => {}
             () = client.revoked() => {}
         },
     }
 }
 
-/// Speaks TLS, if that is wanted, and learns what is spoken inside.
-async fn meet(door: &Door, socket: TcpStream) -> io::Result<(Stream, Start, Language)> {
-    let mut socket = tls::accept(door.security.as_deref(), socket).await?;
-    let mut start = Start::default();
-    let language = start.read(&mut socket).await?;
-    Ok((socket, start, language))
+/// Performs the TLS handshake, if configured, and detects the protocol.
+async fn accept_and_sniff(endpoint: &Endpoint, socket: TcpStream) -> io::Result<(Stream, SniffedPrefix, WireProtocol)> {
+    let mut socket = tls::accept(endpoint.security.as_deref(), socket).await?;
+    let mut start = SniffedPrefix::default();
+    let protocol = start.read(&mut socket).await?;
+    Ok((socket, start, protocol))
 }
 
-/// Names what was wrong with certificates. That a connection closed is nothing to talk of.
-fn complain(from: SocketAddr, why: &io::Error) {
+/// Logs certificate errors, but not closed connections.
+fn log_tls_failure(from: SocketAddr, why: &io::Error) {
     if let Some(why) = tls::Fault::of(why) {
         warn!(%from, %why, "refused a client");
     }
 }
 
-/// A connection that watches goes where it disturbs nobody.
-async fn serve_well(connection: Connection, house: &House) {
-    if let Some(watching) = connection.serve(house.dispatcher.closing()).await {
-        let closing = house.dispatcher.closing();
-        // It has its place among the allowed ones until it ends.
-        drop(house.watch_runtime.spawn(async move { watching.serve(closing).await.is_some() }));
+/// Serves a connection, and moves it to the watch runtime at its first watch.
+async fn serve_or_migrate(connection: Connection, shared: &ServiceContext) {
+    if let Some(watching) = connection.serve(shared.dispatcher.closing()).await {
+        let closing = shared.dispatcher.closing();
+        // The connection keeps its slot until it ends.
+        drop(shared.watch_runtime.spawn(async move { watching.serve(closing).await.is_some() }));
     }
 }
 
-async fn http2(line: Line, from: SocketAddr, client: Client, house: House) {
-    let calls = line.pings.calls();
-    match timeout(HANDSHAKE_TIMEOUT, builder().handshake::<_, Bytes>(line)).await {
-        Ok(Ok(line)) => {
-            serve_well(Connection::new(house.clone(), client, line, calls), &house).await
+async fn http2(stream: ClientSocket, from: SocketAddr, client: ClientIdentity, shared: ServiceContext) {
+    let calls = stream.pings.calls();
+    match timeout(HANDSHAKE_TIMEOUT, builder().handshake::<_, Bytes>(stream)).await {
+        Ok(Ok(stream)) => {
+            serve_or_migrate(Connection::new(shared.clone(), client, stream, calls), &shared).await
         }
         Ok(Err(why)) => debug!(%from, %why, "no HTTP/2 after all"),
         Err(_) => debug!(%from, "no HTTP/2 settings came"),

@@ -1,10 +1,9 @@
-//! Sends the whole state of a shard, a chunk at a time. Each is made on a thread that may take its
-//! time, and only when the client has taken the one before: a slow client holds up nobody, and no
-//! more than a chunk in memory.
+//! Streams a backup of a shard. Each chunk is built on a blocking thread, and only after the client has taken the
+//! previous one, so a slow client blocks nothing and holds at most one chunk in memory.
 
-use super::about::About;
+use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
-use super::words::{mismatch, refused};
+use super::grpc::{mismatch, refused};
 use api::etcd::snapshot::Blobs;
 use api::etcd::wire::etcdserverpb::SnapshotResponse;
 use node::backup::Writing;
@@ -21,27 +20,26 @@ use tracing::info;
 /// Blobs that wait for their client.
 const BLOBS_WAITING: usize = 16;
 
-/// How long a client may take nothing of it.
+/// How long a client may go without reading.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 const NO_LEADER: &str = "etcdserver: no leader: this member cannot know whether it has everything. Try again when a \
                          majority is there; `trimaran snapshot save` saves what it has";
 
-type WatchUpdate = Result<SnapshotResponse, Status>;
+type BlobResult = Result<SnapshotResponse, Status>;
 
-/// Begins a backup. Too many at one time are refused: each keeps the state of its moment in
-/// memory.
+/// Starts a backup. Concurrent backups are limited, because each pins a snapshot in memory.
 pub(super) async fn begin(
     dispatcher: &Dispatcher,
-    about: &About,
+    metadata: &CallMetadata,
     partial: bool,
-) -> Result<ReceiverStream<WatchUpdate>, Status> {
-    let room =
-        dispatcher.room_for_backup().ok_or_else(|| refused(RequestError::TooManyRequests))?;
-    let state = about.request(Body::Read(StateQuery::Snapshot { partial }));
-    let asked = dispatcher.try_ask(state, 0).await;
+) -> Result<ReceiverStream<BlobResult>, Status> {
+    let permit =
+        dispatcher.try_backup_permit().ok_or_else(|| refused(RequestError::TooManyRequests))?;
+    let state = metadata.request(Body::Read(StateQuery::Snapshot { partial }));
+    let asked = dispatcher.try_request(state, 0).await;
     let (answer, header) = asked.map_err(|why| match why {
-        // etcd's client asks for ever again for what is unavailable.
+        // etcd's client would retry `Unavailable` for ever.
         RequestError::NoLeader => Status::failed_precondition(NO_LEADER),
         why => refused(why),
     })?;
@@ -49,50 +47,49 @@ pub(super) async fn begin(
     let (index, revision) = (snapshot.place().index.0, snapshot.revision().0);
     let partial = snapshot.is_partial();
     info!(index, revision, partial, "a backup is streamed");
-    let writing = Writing::new(header.cluster_id, about.keyspace, snapshot);
+    let writing = Writing::new(header.cluster_id, metadata.keyspace, snapshot);
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
-    tokio::spawn(serve(Backup(Some(writing)), blobs, dispatcher.clone(), room));
+    tokio::spawn(serve(BackupWriter(Some(writing)), blobs, dispatcher.clone(), permit));
     Ok(ReceiverStream::new(sent))
 }
 
 async fn serve(
-    backup: Backup,
-    blobs: mpsc::Sender<WatchUpdate>,
+    backup: BackupWriter,
+    blobs: mpsc::Sender<BlobResult>,
     dispatcher: Dispatcher,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 ) {
     let end = tokio::select! {
-        end = tell(backup, &blobs) => end,
+        end = send_blobs(backup, &blobs) => end,
         () = dispatcher.closing() => Err(refused(RequestError::Stopped)),
         () = blobs.closed() => Ok(()),
     };
     if let Err(status) = end {
-        // No room is no loss: a file without its sum is no file.
+        // If the channel is full, the missing checksum still marks the file as incomplete.
         let _ = blobs.try_send(Err(status));
     }
 }
 
-/// The size is told with the first blob, so all chunks are made twice: that is
-/// cheaper than to keep them.
-async fn tell(mut backup: Backup, blobs: &mpsc::Sender<WatchUpdate>) -> Result<(), Status> {
+/// The first blob carries the total size, so all chunks are built twice. That is cheaper than keeping them.
+async fn send_blobs(mut backup: BackupWriter, blobs: &mpsc::Sender<BlobResult>) -> Result<(), Status> {
     let size = loop {
-        if let Some(size) = backup.aside(Writing::measure).await? {
+        if let Some(size) = backup.run_blocking(Writing::measure).await? {
             break size;
         }
     };
     let mut cutting = Some(Blobs::new(size));
     while let Some(mut cut) = cutting.take() {
-        let (next, told) = backup
-            .aside(move |writing| match writing.next_part() {
+        let (next, encoded) = backup
+            .run_blocking(move |writing| match writing.next_part() {
                 Some(part) => {
-                    let told = cut.add(&part);
-                    (Some(cut), Some(told))
+                    let encoded = cut.add(&part);
+                    (Some(cut), Some(encoded))
                 }
                 None => (None, cut.finish()),
             })
             .await?;
-        for blob in told.ok_or_else(mismatch)? {
-            // A backup holds the state of its moment: not for a client that has stopped to read.
+        for blob in encoded.ok_or_else(mismatch)? {
+            // Do not pin the snapshot for a client that has stopped reading.
             match timeout(STALL_TIMEOUT, blobs.send(Ok(blob))).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Ok(()),
@@ -104,12 +101,12 @@ async fn tell(mut backup: Backup, blobs: &mpsc::Sender<WatchUpdate>) -> Result<(
     Ok(())
 }
 
-/// A backup that is worked on aside, and let go of there too: by then it may be
-/// the last that holds much of an old state.
-struct Backup(Option<Writing>);
+/// A backup that is built on blocking threads. It is dropped there too, because it may hold the last reference to a
+/// large old state.
+struct BackupWriter(Option<Writing>);
 
-impl Backup {
-    async fn aside<T: Send + 'static>(
+impl BackupWriter {
+    async fn run_blocking<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut Writing) -> T + Send + 'static,
     ) -> Result<T, Status> {
@@ -124,7 +121,7 @@ impl Backup {
     }
 }
 
-impl Drop for Backup {
+impl Drop for BackupWriter {
     fn drop(&mut self) {
         if let (Some(writing), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
             runtime.spawn_blocking(move || drop(writing));

@@ -1,53 +1,52 @@
-//! Tells HTTP/1, HTTP/2 and TLS by the first bytes of a connection.
+//! Distinguishes HTTP/1, HTTP/2 and TLS by the first bytes of a connection.
 
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
-/// What every HTTP/2 connection begins with (RFC 9113 section 3.4). No request
-/// of HTTP/1 can.
+/// The HTTP/2 connection preface (RFC 9113 section 3.4). No HTTP/1 request starts with it.
 const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The type of the record with which a handshake of TLS begins.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// The languages of the client port.
+/// The protocols detected on the client port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Language {
-    /// HTTP/1, or nothing that is known: its server says so.
+pub(super) enum WireProtocol {
+    /// HTTP/1, or an unknown protocol, which the HTTP/1 server rejects.
     Http1,
     /// HTTP/2.
     Http2,
-    /// TLS, of which the other side expects more than there is here.
+    /// An unexpected TLS handshake.
     Tls,
 }
 
-/// What was read to learn the language, given back to whoever speaks it.
+/// The bytes read to detect the protocol, to be replayed to its server.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Start {
+pub(super) struct SniffedPrefix {
     bytes: [u8; PREFACE.len()],
     filled: usize,
     given: usize,
 }
 
-impl Start {
-    /// Reads until it is sure.
+impl SniffedPrefix {
+    /// Reads until the protocol is known.
     pub(super) async fn read(
         &mut self,
         socket: &mut (impl AsyncRead + Unpin),
-    ) -> io::Result<Language> {
+    ) -> io::Result<WireProtocol> {
         loop {
-            if let Some(language) = self.language() {
-                return Ok(language);
+            if let Some(protocol) = self.protocol() {
+                return Ok(protocol);
             }
-            let room = self.bytes.get_mut(self.filled..).unwrap_or_default();
-            match socket.read(room).await? {
+            let buffer = self.bytes.get_mut(self.filled..).unwrap_or_default();
+            match socket.read(buffer).await? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 count => self.filled += count,
             }
         }
     }
 
-    /// Gives back what is left of it. False if nothing is.
+    /// Replays remaining bytes into `buffer`. Returns false if there are none.
     pub(super) fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
         let left = self.bytes.get(self.given..self.filled).unwrap_or_default();
         let some = left.get(..buffer.remaining()).unwrap_or(left);
@@ -56,12 +55,12 @@ impl Start {
         !some.is_empty()
     }
 
-    fn language(&self) -> Option<Language> {
+    fn protocol(&self) -> Option<WireProtocol> {
         let read = self.bytes.get(..self.filled).unwrap_or_default();
         match PREFACE.starts_with(read) {
-            false if read.first() == Some(&TLS_HANDSHAKE) => Some(Language::Tls),
-            false => Some(Language::Http1),
-            true => (read.len() == PREFACE.len()).then_some(Language::Http2),
+            false if read.first() == Some(&TLS_HANDSHAKE) => Some(WireProtocol::Tls),
+            false => Some(WireProtocol::Http1),
+            true => (read.len() == PREFACE.len()).then_some(WireProtocol::Http2),
         }
     }
 }
@@ -70,33 +69,33 @@ impl Start {
 mod tests {
     use super::*;
 
-    fn start(read: &[u8]) -> Start {
-        let mut start = Start { filled: read.len(), ..Start::default() };
+    fn start(read: &[u8]) -> SniffedPrefix {
+        let mut start = SniffedPrefix { filled: read.len(), ..SniffedPrefix::default() };
         start.bytes[..read.len()].copy_from_slice(read);
         start
     }
 
     #[test]
     fn the_first_byte_that_differs_decides() {
-        let table: [(&[u8], Option<Language>); 7] = [
-            (b"\x16\x03\x01", Some(Language::Tls)),
+        let table: [(&[u8], Option<WireProtocol>); 7] = [
+            (b"\x16\x03\x01", Some(WireProtocol::Tls)),
             (b"", None),
             (b"P", None),
-            (b"PU", Some(Language::Http1)),
-            (b"GET /health HTTP/1.1\r\n", Some(Language::Http1)),
+            (b"PU", Some(WireProtocol::Http1)),
+            (b"GET /health HTTP/1.1\r\n", Some(WireProtocol::Http1)),
             (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r", None),
-            (&PREFACE, Some(Language::Http2)),
+            (&PREFACE, Some(WireProtocol::Http2)),
         ];
-        for (read, language) in table {
-            assert_eq!(start(read).language(), language, "{read:?}");
+        for (read, protocol) in table {
+            assert_eq!(start(read).protocol(), protocol, "{read:?}");
         }
     }
 
     #[test]
     fn what_was_read_is_given_back_in_pieces_and_once() {
         let mut start = start(b"GET /");
-        let mut room = [0; 3];
-        let mut buffer = ReadBuf::new(&mut room);
+        let mut buffer = [0; 3];
+        let mut buffer = ReadBuf::new(&mut buffer);
         assert!(start.give(&mut buffer));
         assert_eq!(buffer.filled(), b"GET");
         buffer.clear();

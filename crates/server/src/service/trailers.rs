@@ -1,4 +1,4 @@
-//! How gRPC ends a call: in headers behind the answer, or in the only ones if there is none.
+//! Builds the headers and trailers of gRPC responses.
 
 use api::etcd::error::{Code, Status};
 use http::header::CONTENT_TYPE;
@@ -9,65 +9,65 @@ const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 pub(super) const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
-/// The headers before an answer.
+/// The response headers.
 pub(super) fn head() -> Response<()> {
     let mut head = Response::new(());
     head.headers_mut().insert(CONTENT_TYPE, GRPC);
     head
 }
 
-/// The headers behind an answer.
+/// The trailers of a successful call.
 pub(super) fn ok() -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(GRPC_STATUS, HeaderValue::from_static("0"));
     trailers
 }
 
-/// The only headers of a call without an answer.
+/// A trailers-only error response.
 pub(super) fn refusal(status: &Status) -> Response<()> {
     let mut head = head();
     head.headers_mut().extend(failed(status));
     head
 }
 
-/// The headers behind an answer that was not finished.
+/// The trailers of a failed call.
 pub(super) fn failed(status: &Status) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(2);
     headers.insert(GRPC_STATUS, HeaderValue::from(status.code as u16));
-    // What is encoded has no byte that a header may not have.
+    // Percent-encoded text is always a valid header value.
     if let Ok(text) = HeaderValue::from_str(&encoded(&status.text)) {
         headers.insert(GRPC_MESSAGE, text);
     }
     headers
 }
 
-/// The same, for what is not even a gRPC call.
+/// An error response to a request that is not gRPC.
 pub(super) fn not_grpc(http: StatusCode, status: &Status) -> Response<()> {
     let mut head = refusal(status);
     *head.status_mut() = http;
     head
 }
 
-/// A text of a status in the bytes that a header may have.
+/// Percent-encodes a status message.
 fn encoded(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {
         match byte {
             b' '..=b'~' if byte != b'%' => encoded.push(char::from(byte)),
-            // A string takes everything, so this never fails.
+            // Writing to a string never fails.
             _ => drop(write!(encoded, "%{byte:02X}")),
         }
     }
     encoded
 }
 
-/// The code in such headers.
+/// The gRPC status code in these headers.
 pub(super) fn code(headers: &HeaderMap) -> i32 {
     let code = headers.get(GRPC_STATUS).and_then(|code| code.to_str().ok());
     code.and_then(|code| code.parse().ok()).unwrap_or(Code::Unknown as i32)
 }
 
-/// The name of a code, as the metrics of gRPC have it.
+/// The name of a code, as used in gRPC metrics.
 pub(super) const fn code_name(code: i32) -> &'static str {
     const NAMES: [&str; 17] = [
         "OK",

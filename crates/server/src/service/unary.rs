@@ -1,10 +1,9 @@
-//! The four frequent calls, each a message in and a message out, with no library between the stream
-//! and the lane.
+//! The fast path for the four frequent ("hot") unary calls, which bypass tonic.
 
-use super::about::About;
-use super::frame::{Incoming, internal};
+use super::metadata::CallMetadata;
+use super::frame::{MessageBuffer, internal};
 use super::trailers;
-use crate::audit::Record;
+use crate::audit::AuditRecord;
 use api::etcd::error::Status;
 use api::etcd::kv as words;
 use bytes::Bytes;
@@ -44,19 +43,19 @@ impl Method {
         }
     }
 
-    /// What the message asks.
-    pub(super) fn ask(self, about: &About, message: Bytes) -> Result<Request, Status> {
+    /// Decodes the message into a request for the lane.
+    pub(super) fn decode_request(self, metadata: &CallMetadata, message: Bytes) -> Result<Request, Status> {
         let ask = match self {
             Self::Range => words::range(decoded(message)?).map(in_parts),
             Self::Put => words::put(decoded(message)?),
             Self::DeleteRange => words::delete_range(decoded(message)?),
             Self::Txn => words::txn(decoded(message)?),
         };
-        ask.map(|ask| about.kv(ask))
+        ask.map(|ask| metadata.kv(ask))
     }
 }
 
-/// A large range may be read in parts: they are sent one after another.
+/// Allows a large range to be read and sent in parts.
 fn in_parts(mut ask: words::Ask) -> words::Ask {
     if let words::Ask::Read { query: Query::Range(query), .. } = &mut ask {
         query.in_parts = true;
@@ -68,31 +67,31 @@ fn decoded<M: Message + Default>(message: Bytes) -> Result<M, Status> {
     M::decode(message).map_err(|why| internal(format!("grpc: error unmarshalling request: {why}")))
 }
 
-/// A call whose client waits for the end.
+/// A hot call that awaits its response.
 #[derive(Debug)]
-pub(super) struct Call {
+pub(super) struct UnaryCall {
     pub(super) method: Method,
-    pub(super) about: About,
+    pub(super) metadata: CallMetadata,
     pub(super) deadline: Option<Instant>,
     pub(super) respond: SendResponse<Bytes>,
-    /// Those that it wants to put keys on.
+    /// The leases that its puts refer to.
     pub(super) leases: Vec<i64>,
-    /// Held until it is answered, if its answer may be as large as a keyspace.
+    /// Held until the response is sent, if that may be as large as a keyspace.
     pub(super) large: Option<OwnedSemaphorePermit>,
-    /// What the audit log will have of it.
-    pub(super) record: Option<Box<Record>>,
+    /// Its pending audit record.
+    pub(super) record: Option<Box<AuditRecord>>,
 }
 
-impl Call {
-    /// Sends the headers before an answer.
+impl UnaryCall {
+    /// Sends the response headers.
     pub(super) fn begin(&mut self) -> Result<SendStream<Bytes>, h2::Error> {
         let mut head = trailers::head();
-        self.about.answer(head.headers_mut());
+        self.metadata.answer(head.headers_mut());
         self.respond.send_response(head, false)
     }
 
-    /// Sends a small answer. A client that has gone meanwhile hears nothing. The
-    /// library keeps what the client's window has no room for yet.
+    /// Sends a small response, unless the client has disconnected. The library buffers what exceeds the flow-control
+    /// window.
     pub(super) fn reply(mut self, frame: Bytes) {
         if let Ok(mut stream) = self.begin()
             && stream.send_data(frame, false).is_ok()
@@ -101,36 +100,34 @@ impl Call {
         }
     }
 
-    /// Whether nobody waits any more: the deadline has passed or the client has
-    /// given it up.
+    /// Whether the deadline has passed or the client has cancelled the call.
     pub(super) fn ended(&mut self, now: Instant, context: &mut Context<'_>) -> bool {
         self.deadline.is_some_and(|deadline| deadline <= now)
             || self.respond.poll_reset(context).is_ready()
     }
 
-    /// Says why there is no answer.
+    /// Responds with an error.
     pub(super) fn refuse(mut self, why: &Status) {
         let _ = self.respond.send_response(trailers::refusal(why), true);
     }
 }
 
-/// A message that comes in.
+/// Reads the request message of a unary call.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct MessageReader {
     body: RecvStream,
-    incoming: Incoming,
+    incoming: MessageBuffer,
 }
 
-/// The message, or why it is none; nothing if the client has gone.
+/// The message or an error; `None` if the client has disconnected.
 pub(super) type Read = Option<Result<Bytes, Status>>;
 
-impl Reading {
+impl MessageReader {
     pub(super) fn new(body: RecvStream) -> Self {
-        Self { body, incoming: Incoming::default() }
+        Self { body, incoming: MessageBuffer::default() }
     }
 
-    /// Goes on reading, up to the end of the stream. What was read may be sent
-    /// again by the client's window.
+    /// Reads up to the end of the stream, releasing flow-control capacity as it goes.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Read> {
         while !self.body.is_end_stream() {
             let Some(piece) = ready!(self.body.poll_data(context)) else { break };

@@ -1,14 +1,14 @@
-//! The Watch service: each stream is the body of its own answer, between its client and the lane.
+//! The Watch service. Each stream is implemented as a response body that connects its client to the lane.
 
-use super::body::Incoming;
+use super::body::RequestBody;
 use super::dispatcher::Dispatcher;
 use super::frame::MESSAGE_BYTES_MAX;
 use super::keyspace;
-use super::outgoing::Outgoing;
+use super::outgoing::WatchOutput;
 use super::trailers;
-use crate::audit::Record;
+use crate::audit::AuditRecord;
 use crate::clock;
-use crate::item::{News, WatchUpdate};
+use crate::item::{WatchPayload, WatchUpdate};
 use api::etcd::error::{Code, Status};
 use api::etcd::sheet::{Response, Sheets};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream};
@@ -35,22 +35,22 @@ use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic_prost::ProstDecoder;
 
-/// Pages that a watch may be told before the first of them has left here.
+/// Event batches that may be in flight per watch.
 const CREDIT: u32 = 2;
 
-/// What a client asks is not taken while so many responses wait for it.
+/// No requests are read while this many responses are queued.
 const RESPONSES_WAITING: usize = 16;
 
-/// Between two questions of one stream how far its watches are.
+/// The minimum interval between progress requests of one stream.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
 
-/// The answer to a call of Watch, whose body goes on for as long as its stream.
-pub(super) fn serve(dispatcher: &Dispatcher, request: Request<Incoming>) -> http::Response<Body> {
+/// Builds the response to a Watch call. Its body lives as long as the stream.
+pub(super) fn serve(dispatcher: &Dispatcher, request: Request<RequestBody>) -> http::Response<Body> {
     let encoding = match encoding(&request) {
         Ok(encoding) => encoding,
         Err(why) => return trailers::refusal(&why).map(|()| Body::empty()),
     };
-    let (events, told) = mpsc::unbounded_channel();
+    let (events, updates) = mpsc::unbounded_channel();
     let caller = request.extensions().get().cloned().unwrap_or(Caller::Anonymous);
     let from = request.extensions().get().copied();
     let keyspace = keyspace::of(request.headers());
@@ -67,18 +67,18 @@ pub(super) fn serve(dispatcher: &Dispatcher, request: Request<Incoming>) -> http
         stream: WatchStream::new(),
         requests: Some(requests),
         events,
-        told,
+        updates,
         ticks: ticks(dispatcher.notice_interval()),
         responses: VecDeque::new(),
-        outgoing: Outgoing::default(),
+        outgoing: WatchOutput::default(),
         taken: Vec::new(),
-        asked_progress: None,
+        progress_requested_at: None,
     };
     trailers::head().map(|()| Body::new(watch_body))
 }
 
 /// How the requests may be compressed.
-fn encoding(request: &Request<Incoming>) -> Result<Option<CompressionEncoding>, Status> {
+fn encoding(request: &Request<RequestBody>) -> Result<Option<CompressionEncoding>, Status> {
     match request.headers().get("grpc-encoding").map(HeaderValue::as_bytes) {
         None | Some(b"identity") => Ok(None),
         Some(b"gzip") => Ok(Some(CompressionEncoding::Gzip)),
@@ -90,28 +90,27 @@ fn encoding(request: &Request<Incoming>) -> Result<Option<CompressionEncoding>, 
     }
 }
 
-/// One stream: what it has open, and both its ends. It has no task of its own: what its client asks is done by the
-/// task of the connection, before that takes anything that was sent later.
+/// One watch stream. It has no task of its own: the connection's task handles its requests before anything that the
+/// client sent later.
 struct WatchBody {
     dispatcher: Dispatcher,
     caller: Caller,
     from: Option<IpAddr>,
-    /// For the audit log: what is about to be opened.
-    opening: BTreeMap<WatchKey, Box<Record>>,
+    /// Audit records of watches that are being opened.
+    opening: BTreeMap<WatchKey, Box<AuditRecord>>,
     keyspace: KeyspaceId,
     stream: WatchStream,
-    /// None once the client has said everything: it may go on to listen.
+    /// `None` once the client has closed its side. It may still receive events.
     requests: Option<Streaming<WatchRequest>>,
     events: mpsc::UnboundedSender<WatchUpdate>,
-    told: mpsc::UnboundedReceiver<WatchUpdate>,
+    updates: mpsc::UnboundedReceiver<WatchUpdate>,
     ticks: Interval,
-    /// What `outgoing` has no room for yet.
+    /// Responses that do not fit in `outgoing` yet.
     responses: VecDeque<Response>,
-    outgoing: Outgoing,
-    /// Watches that have room for one more page each.
+    outgoing: WatchOutput,
+    /// Watches that are each due credit for one batch.
     taken: Vec<WatchKey>,
-    /// When the lane was asked last how far the watches are.
-    asked_progress: Option<Instant>,
+    progress_requested_at: Option<Instant>,
 }
 
 impl HttpBody for WatchBody {
@@ -128,7 +127,7 @@ impl HttpBody for WatchBody {
             let due = this.stream.notify_due();
             due.into_iter().for_each(|key| this.dispatcher.progress(vec![key]));
         }
-        this.poll_told(context);
+        this.poll_updates(context);
         this.outgoing.next_frame()
     }
 }
@@ -176,58 +175,57 @@ impl WatchBody {
                     self.dispatcher.open(key, open, self.events.clone());
                 }
                 StreamOut::Close { key } => self.dispatcher.close(key),
-                StreamOut::Progress { keys } => self.ask_progress(keys),
+                StreamOut::Progress { keys } => self.request_progress(keys),
                 StreamOut::Say(response) => self.responses.push_back(response.into()),
             }
         }
     }
 
-    /// Clients ask again if they hear nothing, so what comes in a flood is dropped.
-    fn ask_progress(&mut self, keys: Vec<WatchKey>) {
+    /// Drops requests that come too fast; clients retry if they get no response.
+    fn request_progress(&mut self, keys: Vec<WatchKey>) {
         let now = Instant::now();
-        if self.asked_progress.is_none_or(|at| now.duration_since(at) >= PROGRESS_PAUSE) {
-            self.asked_progress = Some(now);
+        if self.progress_requested_at.is_none_or(|at| now.duration_since(at) >= PROGRESS_PAUSE) {
+            self.progress_requested_at = Some(now);
             self.dispatcher.progress(keys);
         }
     }
 
-    /// Takes what the lane told, as much as goes out together. The credit goes back
-    /// when the client's connection has taken all that was told, for all watches
-    /// together: a slow client holds up nobody and holds little, and its watches stay
-    /// together, so that they go on sharing pages.
-    fn poll_told(&mut self, context: &mut Context<'_>) {
+    /// Takes updates from the lane until the output is full. Credit is returned for all watches together, once every
+    /// update has been consumed. A slow client therefore blocks nothing and buffers little, and its watches stay in
+    /// step and keep sharing batches.
+    fn poll_updates(&mut self, context: &mut Context<'_>) {
         loop {
-            while self.outgoing.has_room()
+            while self.outgoing.has_capacity()
                 && let Some(response) = self.responses.pop_front()
             {
                 self.outgoing.put(response);
             }
-            if !self.outgoing.has_room() {
+            if !self.outgoing.has_capacity() {
                 return;
             }
-            match self.told.poll_recv(context) {
-                Poll::Ready(Some(told)) => self.on_told(told),
-                // There is always a sender: one is here.
+            match self.updates.poll_recv(context) {
+                Poll::Ready(Some(update)) => self.on_update(update),
+                // The channel cannot close: `self` holds a sender.
                 Poll::Ready(None) | Poll::Pending => break,
             }
         }
         self.dispatcher.credit(mem::take(&mut self.taken));
     }
 
-    fn on_told(&mut self, WatchUpdate { key, term, news }: WatchUpdate) {
+    fn on_update(&mut self, WatchUpdate { key, term, payload }: WatchUpdate) {
         if let Some(record) = self.opening.remove(&key) {
-            let refused = match &news {
-                News::Event(event::WatchEvent::Error(why)) => Some(Status::from(*why).text),
+            let refused = match &payload {
+                WatchPayload::Event(event::WatchEvent::Error(why)) => Some(Status::from(*why).text),
                 _ => None,
             };
             self.dispatcher.ended(*record, refused.as_deref().map_or(Ok(()), Err));
         }
-        let event = match news {
-            News::Page(revision, page) => {
+        let event = match payload {
+            WatchPayload::Changes(revision, event_batch) => {
                 self.taken.push(key);
-                WatchEvent::Changes { revision, sheets: page.sheets() }
+                WatchEvent::Changes { revision, sheets: event_batch.encoded() }
             }
-            News::Event(event) => match to_api(event) {
+            WatchPayload::Event(event) => match to_api(event) {
                 Ok(event) => event,
                 Err(why) => return self.outgoing.end(trailers::failed(&why)),
             },
@@ -244,8 +242,7 @@ impl Drop for WatchBody {
     }
 }
 
-/// When to think of progress notices: each stream at a time of its own, so that
-/// those that were opened together do not all speak together.
+/// The timer for progress notifications. Jitter keeps streams that were opened together from firing together.
 fn ticks(interval: Duration) -> Interval {
     let tenth = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX) / 10;
     let period = interval + Duration::from_millis(clock::random().checked_rem(tenth).unwrap_or(0));
@@ -254,8 +251,7 @@ fn ticks(interval: Duration) -> Interval {
     ticks
 }
 
-/// Why a watch ended, as its client reads it: clients find out by the whole text of gRPC whether another token would
-/// help.
+/// Formats a watch's cancel reason. Clients match the full gRPC error text to decide whether to get a new token.
 fn ended(why: Status) -> Status {
     let code = match why.code {
         Code::PermissionDenied => "PermissionDenied",
@@ -266,7 +262,7 @@ fn ended(why: Status) -> Status {
     Status { code: why.code, text: format!("rpc error: code = {code} desc = {}", why.text).into() }
 }
 
-/// What the lane tells, as etcd's messages.
+/// Converts the lane's watch event to the etcd API's.
 fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
     Ok(match event {
         event::WatchEvent::Opened { revision } => WatchEvent::Opened { revision },

@@ -1,5 +1,5 @@
-//! What the metadata of a write say: its keyspace, and the number under which it is sent. Sent
-//! again under the same number it takes effect once.
+//! Parses a call's metadata: its keyspace and its request number. A write that is retried with the same number takes
+//! effect once.
 
 use super::keyspace;
 use crate::clock;
@@ -11,18 +11,18 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use node::event::{Body, Caller, Query, Request, StateQuery};
 use std::net::IpAddr;
 
-/// What the metadata of a call say.
+/// The caller, keyspace and request number of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct About {
+pub(super) struct CallMetadata {
     pub(super) caller: Caller,
-    /// Where it calls from, if that is outside.
+    /// The source address; `None` for internal requests.
     pub(super) from: Option<IpAddr>,
     pub(super) keyspace: KeyspaceId,
     pub(super) number: Option<Number>,
 }
 
-impl About {
-    /// What these headers say of a call by `caller`.
+impl CallMetadata {
+    /// Parses the headers of a call by `caller`.
     pub(super) fn of(
         (caller, from): (Caller, Option<IpAddr>),
         headers: &HeaderMap,
@@ -37,26 +37,26 @@ impl About {
         Ok(Self { caller, from, keyspace: keyspace::of(headers), number })
     }
 
-    /// The same of a call that came through the library and has no number.
+    /// The metadata of a call routed by tonic, without a request number.
     pub(super) fn of_call<T>(call: &tonic::Request<T>) -> Self {
         let keyspace = keyspace::of(call.metadata().as_ref());
         let (caller, from) = caller(call);
         Self { caller, from, keyspace, number: None }
     }
 
-    /// This process itself wants to know something.
+    /// The metadata of an internal request.
     pub(super) const fn of_node() -> Self {
         Self { caller: Caller::Node, from: None, keyspace: KeyspaceId::DEFAULT, number: None }
     }
 
-    /// What is wanted, in the lane's words.
+    /// Builds a request for the lane.
     pub(super) fn request(&self, body: Body) -> Request {
         let number = self.number.map(|Number { client, sequence }| (client, sequence));
         let request = Request::new(self.caller.clone(), self.keyspace, body);
         Request { number, wall_ms: clock::wall_ms(), from: self.from, ..request }
     }
 
-    /// The same of what etcd's messages say.
+    /// Builds a request for the lane from a parsed etcd request.
     pub(super) fn kv(&self, ask: words::Ask) -> Request {
         match ask {
             words::Ask::Write(command) => self.request(Body::Write(command.into())),
@@ -66,7 +66,7 @@ impl About {
         }
     }
 
-    /// The answer says the number again, so that a caller knows that it counts.
+    /// Echoes the request number in the response, to confirm that it was honoured.
     pub(super) fn answer(&self, headers: &mut HeaderMap) {
         let number = self.number.map(|number| HeaderValue::from_str(&number.to_string()));
         if let Some(Ok(number)) = number {
@@ -75,7 +75,7 @@ impl About {
     }
 }
 
-/// Who makes a call that came through the library, and from where: the connection has said so.
+/// The caller and source address that the connection attached to a call routed by tonic.
 pub(super) fn caller<T>(call: &tonic::Request<T>) -> (Caller, Option<IpAddr>) {
     let extensions = call.extensions();
     (extensions.get().cloned().unwrap_or(Caller::Anonymous), extensions.get().copied())
@@ -88,12 +88,12 @@ mod tests {
     #[test]
     fn a_write_has_a_number_or_none_and_nothing_else_passes() {
         let mut headers = HeaderMap::new();
-        let nobody = About { caller: Caller::Anonymous, ..About::of_node() };
-        let of = |headers: &HeaderMap| About::of((Caller::Anonymous, None), headers);
-        assert_eq!(of(&headers), Ok(nobody.clone()));
-        let about = About { number: Some(Number { client: 7, sequence: 3 }), ..nobody };
-        about.answer(&mut headers);
-        assert_eq!(of(&headers), Ok(about));
+        let anonymous = CallMetadata { caller: Caller::Anonymous, ..CallMetadata::of_node() };
+        let of = |headers: &HeaderMap| CallMetadata::of((Caller::Anonymous, None), headers);
+        assert_eq!(of(&headers), Ok(anonymous.clone()));
+        let metadata = CallMetadata { number: Some(Number { client: 7, sequence: 3 }), ..anonymous };
+        metadata.answer(&mut headers);
+        assert_eq!(of(&headers), Ok(metadata));
         headers.insert(NUMBER, HeaderValue::from_static("seven"));
         assert_eq!(of(&headers), Err(Status::BAD_NUMBER));
     }

@@ -1,5 +1,5 @@
-//! Who calls: what a token or a certificate says. Whether that user is still there, and what it may do, is for the
-//! lane to say.
+//! Identifies the caller from a token or a certificate. The lane checks whether that user still exists and what it
+//! may do.
 
 use crate::clock;
 use crate::config::TokenKind;
@@ -19,35 +19,35 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
-/// Tokens that are kept at hand: to verify one takes longer than a put.
+/// Size of the token cache. Verifying a token takes longer than a put.
 const TOKENS_MAX: usize = 16_384;
 
-/// No token that we make is so long.
+/// Longer than any token that we issue.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
 
-/// How callers are known. Shared by all connections.
-pub(crate) struct Callers {
+/// Issues tokens and identifies callers. Shared by all connections.
+pub(crate) struct Authenticator {
     cluster: ClusterId,
     keys: Keys,
-    known: RwLock<Known>,
+    state: RwLock<AuthState>,
 }
 
-/// What the cluster says, and what was found out by it.
+/// The cluster's authentication settings and the tokens verified under them.
 #[derive(Default)]
-struct Known {
+struct AuthState {
     identity: Identity,
-    tokens: HashMap<Bytes, Token>,
+    tokens: HashMap<Bytes, VerifiedToken>,
 }
 
 /// A token that was verified.
-struct Token {
+struct VerifiedToken {
     name: Bytes,
     revision: u64,
-    /// After this it does not hold, in milliseconds since 1970.
-    ends: AtomicU64,
+    /// Expiry, in milliseconds since 1970.
+    expires_ms: AtomicU64,
 }
 
-/// What signs and verifies tokens.
+/// The keys that sign and verify tokens.
 enum Keys {
     /// The cluster's secret.
     Cluster { ttl: Duration },
@@ -55,36 +55,36 @@ enum Keys {
     Jwt { sign: Option<EncodingKey>, verify: DecodingKey, algorithm: Algorithm, ttl: Duration },
 }
 
-/// What a token says, in the words of etcd's.
+/// A token's claims, with etcd's field names.
 #[derive(Serialize, Deserialize)]
 struct Claims {
     username: String,
     revision: u64,
-    /// Until when it holds, in seconds since 1970.
+    /// Expiry, in seconds since 1970.
     exp: u64,
-    /// The cluster that made it: several may have the same keys. Tokens that an operator's service signs need none.
+    /// The issuing cluster, since several may share keys. Optional in tokens signed by an operator's service.
     cluster: Option<String>,
 }
 
-impl std::fmt::Debug for Callers {
+impl std::fmt::Debug for Authenticator {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Callers").field("cluster", &self.cluster).finish_non_exhaustive()
     }
 }
 
-impl Callers {
-    /// Authentication is disabled until the lane says otherwise.
+impl Authenticator {
+    /// Authentication is disabled until the lane enables it.
     pub(crate) fn new(cluster: ClusterId, kind: &TokenKind) -> Result<Self, ServerError> {
-        Ok(Self { cluster, keys: Keys::read(kind)?, known: RwLock::default() })
+        Ok(Self { cluster, keys: Keys::read(kind)?, state: RwLock::default() })
     }
 
-    /// The lane says how callers are known from now on.
+    /// Installs new settings from the lane and clears the token cache.
     pub(crate) fn set(&self, identity: Identity) {
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) =
-            Known { identity, tokens: HashMap::new() };
+        *self.state.write().unwrap_or_else(PoisonError::into_inner) =
+            AuthState { identity, tokens: HashMap::new() };
     }
 
-    /// Who makes a call with these headers over a connection whose client has shown a certificate for this name.
+    /// Identifies the caller from the request headers or, without a token, from the client certificate's common name.
     pub(crate) fn caller(
         &self,
         headers: &HeaderMap,
@@ -93,14 +93,14 @@ impl Callers {
         self.caller_at(clock::wall_ms, headers, common_name)
     }
 
-    /// The same at another time, in milliseconds since 1970.
+    /// Like [`Self::caller`], with a clock that returns milliseconds since 1970.
     fn caller_at(
         &self,
         now: impl FnOnce() -> u64,
         headers: &HeaderMap,
         common_name: Option<&str>,
     ) -> Result<Caller, Status> {
-        if !self.known().identity.enabled {
+        if !self.state().identity.enabled {
             return Ok(Caller::Anonymous);
         }
         let token = headers.get("token").or_else(|| headers.get(http::header::AUTHORIZATION));
@@ -116,7 +116,7 @@ impl Callers {
     fn of_token(&self, now: u64, token: &HeaderValue) -> Result<Caller, Status> {
         let text = token.as_bytes();
         let text = text.strip_prefix(b"Bearer ").unwrap_or(text);
-        if let Some(caller) = self.known().tokens.get(text).and_then(|token| self.again(token, now))
+        if let Some(caller) = self.state().tokens.get(text).and_then(|token| self.reuse_token(token, now))
         {
             return Ok(caller);
         }
@@ -124,49 +124,49 @@ impl Callers {
             return Err(Status::INVALID_TOKEN);
         }
         let claims = self.verify(text).ok_or(Status::INVALID_TOKEN)?;
-        let ends = claims.exp.saturating_mul(1_000);
-        if ends <= now {
+        let expires_ms = claims.exp.saturating_mul(1_000);
+        if expires_ms <= now {
             return Err(Status::INVALID_TOKEN);
         }
         let (name, revision) = (Bytes::from(claims.username), claims.revision);
         let caller = Caller::User { name: name.clone(), since: revision };
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        if known.tokens.len() >= TOKENS_MAX {
-            known.tokens.retain(|_, token| token.ends.load(Ordering::Relaxed) > now);
+        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        if state.tokens.len() >= TOKENS_MAX {
+            state.tokens.retain(|_, token| token.expires_ms.load(Ordering::Relaxed) > now);
         }
-        if known.tokens.len() < TOKENS_MAX {
-            let token = Token { name, revision, ends: self.extended(ends, now).into() };
-            known.tokens.insert(Bytes::copy_from_slice(text), token);
+        if state.tokens.len() < TOKENS_MAX {
+            let token = VerifiedToken { name, revision, expires_ms: self.extended(expires_ms, now).into() };
+            state.tokens.insert(Bytes::copy_from_slice(text), token);
         }
         Ok(caller)
     }
 
-    /// The caller of a token that was seen before, if that still holds.
-    fn again(&self, token: &Token, now: u64) -> Option<Caller> {
-        let ends = token.ends.load(Ordering::Relaxed);
-        if ends <= now {
+    /// The caller of a cached token, unless it has expired.
+    fn reuse_token(&self, token: &VerifiedToken, now: u64) -> Option<Caller> {
+        let expires_ms = token.expires_ms.load(Ordering::Relaxed);
+        if expires_ms <= now {
             return None;
         }
-        let extended = self.extended(ends, now);
-        if extended > ends + 1_000 {
-            token.ends.store(extended, Ordering::Relaxed);
+        let extended = self.extended(expires_ms, now);
+        if extended > expires_ms + 1_000 {
+            token.expires_ms.store(extended, Ordering::Relaxed);
         }
         Some(Caller::User { name: token.name.clone(), since: token.revision })
     }
 
-    /// Who uses a simple token keeps it.
-    fn extended(&self, ends: u64, now: u64) -> u64 {
+    /// Using a simple token extends its lifetime.
+    fn extended(&self, expires_ms: u64, now: u64) -> u64 {
         match self.keys {
-            Keys::Cluster { ttl } => ends.max(now + millis(ttl)),
-            Keys::Jwt { .. } => ends,
+            Keys::Cluster { ttl } => expires_ms.max(now + millis(ttl)),
+            Keys::Jwt { .. } => expires_ms,
         }
     }
 
-    fn known(&self) -> std::sync::RwLockReadGuard<'_, Known> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> std::sync::RwLockReadGuard<'_, AuthState> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A token for a user who has logged in, by these users.
+    /// Issues a token for a user who logged in at this auth revision.
     pub(crate) fn token(&self, name: &str, revision: u64) -> Result<String, Status> {
         let ttl = match &self.keys {
             Keys::Cluster { ttl } | Keys::Jwt { ttl, .. } => *ttl,
@@ -194,7 +194,7 @@ impl Callers {
     fn verify(&self, token: &[u8]) -> Option<Claims> {
         let validation = |algorithm| {
             let mut validation = Validation::new(algorithm);
-            // The time is looked at in one place.
+            // Expiry is checked only in `of_token`.
             (validation.validate_exp, validation.validate_aud) = (false, false);
             validation
         };
@@ -209,9 +209,9 @@ impl Callers {
         claims.cluster.as_ref().is_none_or(|it| *it == self.cluster.to_string()).then_some(claims)
     }
 
-    /// What tokens are signed with. A cluster that was restored from a backup has none at first.
+    /// The signing secret. A cluster restored from a backup has none at first.
     fn secret(&self) -> Option<Vec<u8>> {
-        let Known { identity, .. } = &*self.known();
+        let AuthState { identity, .. } = &*self.state();
         let secret = [&identity.secret[..], &self.cluster.0.to_le_bytes()].concat();
         (!identity.secret.is_empty()).then_some(secret)
     }
@@ -272,7 +272,7 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// As etcd says it.
+/// etcd's error text.
 const fn verify_only() -> Status {
     let text = "auth: token signing attempted with verify-only key";
     Status { code: Code::Unknown, text: std::borrow::Cow::Borrowed(text) }
@@ -282,10 +282,10 @@ const fn verify_only() -> Status {
 mod tests {
     use super::*;
 
-    fn callers(cluster: u64, ttl: Duration) -> Callers {
-        let callers = Callers::new(ClusterId(cluster), &TokenKind::Simple(ttl)).expect("no files");
-        callers.set(Identity { enabled: true, secret: "secret".into() });
-        callers
+    fn authenticator(cluster: u64, ttl: Duration) -> Authenticator {
+        let authenticator = Authenticator::new(ClusterId(cluster), &TokenKind::Simple(ttl)).expect("no files");
+        authenticator.set(Identity { enabled: true, secret: "secret".into() });
+        authenticator
     }
 
     fn headers(token: &str) -> HeaderMap {
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn a_token_is_of_its_cluster_and_time_and_nobody_changes_it() {
-        let (here, elsewhere) = (callers(1, HOUR), callers(2, HOUR));
+        let (here, elsewhere) = (authenticator(1, HOUR), authenticator(2, HOUR));
         let token = here.token("ann", 7).expect("a token");
         let ann = Ok(Caller::User { name: "ann".into(), since: 7 });
         for _ in 0..2 {
@@ -324,7 +324,7 @@ mod tests {
             let (sign, verify) =
                 (Some(EncodingKey::from_secret(b"k")), DecodingKey::from_secret(b"k"));
             let keys = Keys::Jwt { sign, verify, algorithm: Algorithm::HS256, ttl: HOUR };
-            Callers { keys, ..callers(cluster, HOUR) }
+            Authenticator { keys, ..authenticator(cluster, HOUR) }
         });
         let token = headers(&here.token("ann", 7).expect("a token"));
         assert!(here.caller(&token, None).is_ok());
@@ -333,11 +333,11 @@ mod tests {
 
     #[test]
     fn a_certificate_names_a_user_if_there_is_no_token() {
-        let callers = callers(1, HOUR);
+        let authenticator = authenticator(1, HOUR);
         let bob = Caller::User { name: "bob".into(), since: u64::MAX };
-        assert_eq!(callers.caller(&HeaderMap::new(), Some("bob")), Ok(bob));
-        assert_eq!(callers.caller(&HeaderMap::new(), None), Ok(Caller::Anonymous));
-        callers.set(Identity::default());
-        assert_eq!(callers.caller(&headers("x"), Some("bob")), Ok(Caller::Anonymous));
+        assert_eq!(authenticator.caller(&HeaderMap::new(), Some("bob")), Ok(bob));
+        assert_eq!(authenticator.caller(&HeaderMap::new(), None), Ok(Caller::Anonymous));
+        authenticator.set(Identity::default());
+        assert_eq!(authenticator.caller(&headers("x"), Some("bob")), Ok(Caller::Anonymous));
     }
 }

@@ -1,9 +1,9 @@
-//! A client's connection, counted as long as it is open.
+//! Wraps a client's socket to count traffic, rewrite `:authority` and limit pings.
 
-use super::authority::Authority;
-use super::pings::{LAST_FRAME, Pings};
-use super::places::Place;
-use super::sniff::Start;
+use super::authority::AuthorityRewriter;
+use super::pings::{GOAWAY_FRAME, Pings};
+use super::slots::ConnectionSlot;
+use super::sniff::SniffedPrefix;
 use crate::metrics::Metrics;
 use crate::watch_runtime;
 use std::io::{self, IoSlice};
@@ -14,24 +14,23 @@ use tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-/// A socket, what was read of it to learn its language, and its place among the
-/// allowed ones.
+/// A socket, the bytes read to detect its protocol, and its connection slot.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct ClientSocket {
     pub(super) socket: Stream,
-    pub(super) start: Start,
-    /// Finds what HTTP/2 clients call the server, and nobody reads.
-    pub(super) authority: Option<Authority>,
+    pub(super) start: SniffedPrefix,
+    /// Set for HTTP/2.
+    pub(super) authority: Option<AuthorityRewriter>,
     pub(super) pings: Pings,
-    /// What is still to be said before the connection is closed for too many pings.
-    pub(super) last_frame: Option<&'static [u8]>,
+    /// The unsent part of the GOAWAY frame that closes the connection after too many pings.
+    pub(super) goaway: Option<&'static [u8]>,
     pub(super) metrics: Arc<Metrics>,
-    /// That of a client.
-    pub(super) place: Option<Place>,
+    /// Set for gRPC clients.
+    pub(super) slot: Option<ConnectionSlot>,
 }
 
-impl Line {
-    /// What comes next from the client, as it came.
+impl ClientSocket {
+    /// Reads unmodified bytes, starting with the sniffed prefix.
     fn poll_raw(
         &mut self,
         context: &mut Context<'_>,
@@ -47,12 +46,12 @@ impl Line {
         if let Poll::Ready(Ok(bytes)) = outcome {
             self.metrics.sent(*bytes);
             self.pings.sent(*bytes);
-            watch_runtime::step_back();
+            watch_runtime::yield_if_low_priority();
         }
     }
 }
 
-impl AsyncRead for Line {
+impl AsyncRead for ClientSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -65,7 +64,7 @@ impl AsyncRead for Line {
             authority.overwrite(read);
             let pings = authority.take_pings();
             if (0..pings).any(|_| self.pings.is_too_many(Instant::now())) {
-                self.last_frame.get_or_insert(LAST_FRAME);
+                self.goaway.get_or_insert(GOAWAY_FRAME);
             }
         }
         self.metrics.received(read.len());
@@ -73,7 +72,7 @@ impl AsyncRead for Line {
     }
 }
 
-impl AsyncWrite for Line {
+impl AsyncWrite for ClientSocket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -98,12 +97,12 @@ impl AsyncWrite for Line {
         self.socket.is_write_vectored()
     }
 
-    /// The library flushes behind whole frames: there is the place for one more.
+    /// The library flushes only at frame boundaries, so a frame can be inserted here.
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while let Some(left) = self.last_frame {
+        while let Some(left) = self.goaway {
             let written = ready!(Pin::new(&mut self.socket).poll_write(context, left))?;
             match left.get(written..) {
-                Some(left) if written > 0 && !left.is_empty() => self.last_frame = Some(left),
+                Some(left) if written > 0 && !left.is_empty() => self.goaway = Some(left),
                 _ => return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into())),
             }
         }

@@ -1,8 +1,8 @@
-//! The health service of gRPC.
+//! The standard gRPC health service.
 
 use super::dispatcher::Dispatcher;
-use super::words::health_stub::health_server::Health;
-use super::words::refusal;
+use super::grpc::health_stub::health_server::Health;
+use super::grpc::refusal;
 use api::etcd::health as words;
 use api::etcd::wire::health::{HealthCheckRequest, HealthCheckResponse};
 use tokio::sync::mpsc;
@@ -13,7 +13,7 @@ pub(super) struct HealthService {
     pub(super) dispatcher: Dispatcher,
 }
 
-/// A server that answers serves; one that stops says so to those who watch.
+/// Always reports serving, and notifies watchers on shutdown.
 #[tonic::async_trait]
 impl Health for HealthService {
     type WatchStream = ReceiverStream<Result<HealthCheckResponse, Status>>;
@@ -30,16 +30,16 @@ impl Health for HealthService {
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let service = request.into_inner().service;
-        // Room for all that is ever said: how it is now, and that it stops.
-        let (said, heard) = mpsc::channel(2);
-        let _ = said.try_send(Ok(words::watch(&service, true)));
+        // At most two messages are sent: the current status and the shutdown.
+        let (sender, receiver) = mpsc::channel(2);
+        let _ = sender.try_send(Ok(words::watch(&service, true)));
         let closing = self.dispatcher.closing();
         tokio::spawn(async move {
             tokio::select! {
-                () = said.closed() => {}
-                () = closing => drop(said.try_send(Ok(words::watch(&service, false)))),
+                () = sender.closed() => {}
+                () = closing => drop(sender.try_send(Ok(words::watch(&service, false)))),
             }
         });
-        Ok(Response::new(ReceiverStream::new(heard)))
+        Ok(Response::new(ReceiverStream::new(receiver)))
     }
 }

@@ -1,81 +1,80 @@
-//! Divides the open files that the process may have among connections, so that none of these
-//! lock the others out: clients, those who ask for health and metrics, those who have not said
-//! yet what they want, and everything else, peers above all.
+//! Divides the process's file descriptors so that no kind of connection can starve the others: gRPC clients, HTTP/1
+//! clients, connections whose protocol is not known yet, and the rest, mainly peers.
 
 use crate::evict::EvictOldest;
-use crate::metrics::Counted;
+use crate::metrics::LiveMetrics;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-/// Client connections at once, however many files there may be.
+/// The limit on client connections, regardless of the file limit.
 const CLIENTS_MAX: usize = 65_536;
 
 /// Files of the log, the listeners, and the connections of a few peers.
 const OWN_FILES: usize = 128;
 
-/// A connection has so long to finish its handshake before it must make room for another one.
+/// How long a handshake is protected from eviction.
 const SILENT_GRACE: Duration = Duration::from_secs(1);
 
-/// All places for connections on the client port.
+/// The connection limits of the client port.
 #[derive(Clone, Debug)]
-pub(super) struct Places {
-    /// Connections that have not said yet which language they speak.
+pub(super) struct ConnectionSlots {
+    /// Connections whose protocol is not known yet.
     pub(super) silent: Arc<EvictOldest>,
     /// Connections of HTTP/1: health, metrics, versions.
     pub(super) http1: Arc<EvictOldest>,
     clients: Arc<Semaphore>,
-    counted: Counted,
+    counted: LiveMetrics,
     /// Every connection holds one until it ends.
     open: mpsc::Sender<()>,
 }
 
-/// The place of one client, until it is dropped.
+/// One client's slot, released on drop.
 #[derive(Debug)]
-pub(super) struct Place {
-    counted: Counted,
+pub(super) struct ConnectionSlot {
+    counted: LiveMetrics,
     _permit: OwnedSemaphorePermit,
     _open: mpsc::Sender<()>,
 }
 
-impl Places {
-    /// Divides so many files. What is returned beside it ends when all connections have.
-    pub(super) fn new(files: u64, counted: &Counted) -> (Self, mpsc::Receiver<()>) {
+impl ConnectionSlots {
+    /// Divides `files` descriptors. The returned channel closes when all connections have ended.
+    pub(super) fn new(files: u64, counted: &LiveMetrics) -> (Self, mpsc::Receiver<()>) {
         let files = usize::try_from(files).unwrap_or(usize::MAX);
         let few = (files / 16).clamp(4, 1024);
-        // What waits for a place, and peers whose handshake is not over.
+        // Includes connections that wait for a slot and unfinished peer handshakes.
         let others = OWN_FILES + files / 8 + files / 16 + 2 * few;
         let clients = files.saturating_sub(others).clamp(1, CLIENTS_MAX);
         counted.connections_max.set(clients as u64);
         let (open, closed) = mpsc::channel(1);
-        let places = Self {
+        let slots = Self {
             silent: Arc::new(EvictOldest::new(few).with_grace(SILENT_GRACE, files / 8)),
             http1: Arc::new(EvictOldest::new(few)),
             clients: Arc::new(Semaphore::new(clients)),
             counted: counted.clone(),
             open,
         };
-        (places, closed)
+        (slots, closed)
     }
 
-    /// A connection was closed for want of a place.
+    /// Counts a connection that was closed for lack of a slot.
     pub(super) fn refuse(&self) {
         self.counted.connections_refused.inc();
     }
 
-    /// The place of a client, if there is one left.
-    pub(super) fn client(&self) -> Option<Place> {
+    /// Acquires a client slot, if one is free.
+    pub(super) fn client(&self) -> Option<ConnectionSlot> {
         let Ok(_permit) = Arc::clone(&self.clients).try_acquire_owned() else {
             self.refuse();
             return None;
         };
         let (counted, _open) = (self.counted.clone(), self.open.clone());
         counted.connections.inc();
-        Some(Place { counted, _permit, _open })
+        Some(ConnectionSlot { counted, _permit, _open })
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.counted.connections.dec();
     }

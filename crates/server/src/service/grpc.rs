@@ -1,9 +1,9 @@
-//! What all services share: stubs, and refusals as gRPC knows them.
+//! The generated gRPC stubs and the error conversions that all services share.
 
 use api::etcd::error::Status;
 use node::event::RequestError;
 
-/// The stubs of the services; the messages are `api`'s.
+/// The stubs of etcd's services. The `api` crate defines the messages.
 #[allow(missing_docs, unreachable_pub, dead_code, clippy::all, reason = "generated")]
 pub(super) mod stub {
     include!("../../../api/generated/server/etcdserverpb.rs");
@@ -15,13 +15,13 @@ pub(super) mod own_stub {
     include!("../../../api/generated/server/trimaranpb.rs");
 }
 
-/// The stubs of the service that gives locks.
+/// The stubs of the Lock service.
 #[allow(missing_docs, unreachable_pub, dead_code, clippy::all, reason = "generated")]
 pub(super) mod lock_stub {
     include!("../../../api/generated/server/v3lockpb.rs");
 }
 
-/// The stubs of the service that holds elections.
+/// The stubs of the Election service.
 #[allow(missing_docs, unreachable_pub, dead_code, clippy::all, reason = "generated")]
 pub(super) mod election_stub {
     include!("../../../api/generated/server/v3electionpb.rs");
@@ -33,17 +33,17 @@ pub(super) mod health_stub {
     include!("../../../api/generated/server/grpc.health.v1.rs");
 }
 
-/// An error of `api` as gRPC knows it: the numbers of the codes are the same.
+/// Converts an `api` error to a gRPC status. The numeric codes are the same.
 pub(super) fn refusal(status: Status) -> tonic::Status {
     tonic::Status::new(tonic::Code::from_i32(status.code as i32), status.text)
 }
 
-/// The node's refusal as gRPC knows it.
+/// Converts a node error to a gRPC status.
 pub(super) fn refused(why: RequestError) -> tonic::Status {
     refusal(why.into())
 }
 
-/// An answer of another kind than the question: a mistake of ours, not the client's.
+/// The error for a response whose type does not match the request, which is a server bug.
 pub(super) fn mismatch() -> tonic::Status {
     refusal(Status::WRONG_ANSWER)
 }

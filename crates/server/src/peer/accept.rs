@@ -1,0 +1,224 @@
+//! Serves incoming peer connections: performs the handshake, checks the peer and reads frames.
+
+use super::frame;
+use super::handshake::{self, HandshakeError};
+use super::peers::{HELLO_TIMEOUT, RemoteNode, PeerConnections, revoked};
+use crate::evict::EvictOldest;
+use crate::process::files_max;
+use crate::socket;
+use base::NodeId;
+use node::event::Class;
+use node::hello::Hello;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tls::Stream;
+use tokio::io::{AsyncRead, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tracing::{debug, info, warn};
+
+/// Limit on concurrent handshakes. An attacker may open thousands of idle connections per second, and a distant peer
+/// must finish before it becomes the oldest.
+const HANDSHAKES_MAX: usize = 4096;
+
+/// A handshake takes a few round trips and is not evicted during this time.
+const HANDSHAKE_GRACE: Duration = Duration::from_secs(1);
+
+/// Connections per peer and class: one in use, and a few standbys while that one is silent.
+const OPEN_MAX: usize = 8;
+
+const READ_BUFFER_BYTES: usize = 64 << 10;
+
+/// All incoming connections of peers.
+#[derive(Debug)]
+pub(crate) struct PeerAcceptor {
+    peers: Arc<PeerConnections>,
+    handshakes: EvictOldest,
+    streams: Mutex<BTreeMap<(NodeId, Class), Arc<InboundStream>>>,
+}
+
+/// A peer's frames of one class, accepted from only one connection at a time.
+#[derive(Debug)]
+struct InboundStream {
+    open: EvictOldest,
+    /// The newest connection that has delivered a frame. Frames left on older ones are discarded; the peer resends
+    /// them.
+    used: tokio::sync::Mutex<u64>,
+}
+
+impl PeerAcceptor {
+    pub(crate) fn new(peers: Arc<PeerConnections>) -> Self {
+        let files = usize::try_from(files_max()).unwrap_or(usize::MAX);
+        let max = (files / 16).clamp(64, HANDSHAKES_MAX);
+        let handshakes = EvictOldest::new(max).with_grace(HANDSHAKE_GRACE, max);
+        Self { peers, handshakes, streams: Mutex::default() }
+    }
+
+    /// Serves one connection to its end.
+    pub(crate) async fn serve(&self, socket: TcpStream, secure: bool, from: SocketAddr) {
+        match self.handshake(socket, secure).await {
+            Ok((connection, hello, remote)) => self.listen(connection, hello, &remote).await,
+            // A peer that dials in parallel keeps only the first connection that succeeds.
+            Err(HandshakeError::ClosedEarly) => debug!(%from, "a call on the peer port was given up"),
+            Err(why) => warn!(%from, %why, "refused a call on the peer port"),
+        }
+    }
+
+    async fn handshake(
+        &self,
+        socket: TcpStream,
+        secure: bool,
+    ) -> Result<(Stream, Hello, Arc<RemoteNode>), HandshakeError> {
+        let PeerConnections { options, identity, .. } = &*self.peers;
+        socket::tune_peer(&socket, options.silence)?;
+        let exchange = async {
+            let security = options.tls.security.as_deref().filter(|_| secure);
+            let accepted = timeout(HELLO_TIMEOUT, tls::accept(security, socket));
+            let accepted = accepted.await.map_err(|_| HandshakeError::Slow)?;
+            let mut connection = accepted.map_err(HandshakeError::before_hello)?;
+            let admit = |node, peer: Option<&_>| self.peers.admit(node, peer);
+            let hello = handshake::as_callee(&mut connection, *identity, admit).await?;
+            Ok::<_, HandshakeError>((connection, hello))
+        };
+        let (connection, hello) = self.handshakes.run(exchange).await.ok_or(HandshakeError::Busy)??;
+        let remote = self.peers.get_or_add_unknown(hello.node);
+        Ok((connection, hello, remote.ok_or(HandshakeError::UnknownNode(hello.node))?))
+    }
+
+    async fn listen(&self, connection: Stream, hello: Hello, remote: &RemoteNode) {
+        let revoked = revoked(connection.peer());
+        let stream = self.stream_of(&hello);
+        remote.outbound.iter().for_each(|connection| connection.redial.notify_one());
+        remote.link.incoming_opened(hello.class);
+        let mut connection = BufReader::with_capacity(READ_BUFFER_BYTES, connection);
+        let receiving = stream.open.run_numbered(async |number| {
+            self.receive(&mut connection, &hello, remote, (&stream, number)).await
+        });
+        let why = tokio::select! {
+            why = receiving => why.map_or("replaced by a newer one".into(), |why| why.to_string()),
+            () = revoked => "its certificate was revoked".into(),
+            () = remote.retired() => "it is no peer any more, or reached elsewhere".into(),
+        };
+        remote.link.incoming_closed(hello.class);
+        info!(peer = remote.name, class = ?hello.class, why, "a connection of a peer closed");
+    }
+
+    fn stream_of(&self, hello: &Hello) -> Arc<InboundStream> {
+        let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        // Remove streams without an open connection.
+        streams.retain(|_, stream| Arc::strong_count(stream) > 1);
+        let stream = streams.entry((hello.node, hello.class)).or_insert_with(|| {
+            Arc::new(InboundStream { open: EvictOldest::new(OPEN_MAX), used: Default::default() })
+        });
+        Arc::clone(stream)
+    }
+
+    async fn receive(
+        &self,
+        connection: &mut (impl AsyncRead + Unpin),
+        hello: &Hello,
+        remote: &RemoteNode,
+        (stream, number): (&InboundStream, u64),
+    ) -> std::io::Error {
+        loop {
+            match frame::read(connection).await {
+                Ok(frame) => {
+                    // Held until the frame is queued, so that no frame from an older connection can follow it.
+                    let mut used = stream.used.lock().await;
+                    if *used < number {
+                        *used = number;
+                        stream.open.evict_before(number);
+                    } else if *used > number {
+                        return std::io::ErrorKind::ConnectionAborted.into();
+                    }
+                    remote.received.inc_by(frame.len() as u64);
+                    self.peers.inbox.push_frame(hello.node, hello.class, frame).await;
+                }
+                Err(why) => return why,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::frame::FrameQueue;
+    use super::super::peers::{LocalIdentity, PeerOptions};
+    use super::*;
+    use crate::inbox::Inbox;
+    use crate::item::InboxItem;
+    use crate::metrics::LiveMetrics;
+    use crate::transport::PeerTls;
+    use base::{ClusterId, Incarnation};
+    use bytes::Bytes;
+    use node::event::Event;
+    use std::collections::VecDeque;
+    use std::time::Duration;
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+
+    const CALLER: NodeId = NodeId(2);
+    const CALLEE: NodeId = NodeId(1);
+
+    fn identity(me: NodeId) -> LocalIdentity {
+        LocalIdentity { cluster: ClusterId(7), me, incarnation: Incarnation(1) }
+    }
+
+    async fn call(at: SocketAddr) -> Stream {
+        let mut connection = Stream::Plain(TcpStream::connect(at).await.unwrap());
+        handshake::as_caller(&mut connection, identity(CALLER), CALLEE, Class::Bulk).await.unwrap();
+        connection
+    }
+
+    async fn send(connection: &Stream, frame: &'static str) {
+        let connection = connection.socket();
+        let mut queue = FrameQueue::default();
+        queue.push(Bytes::from_static(frame.as_bytes()));
+        connection.writable().await.unwrap();
+        queue.write(|slices| connection.try_write_vectored(slices)).unwrap();
+    }
+
+    /// The next frame that the lane gets.
+    async fn next(inbox: &Inbox) -> Bytes {
+        let mut batch = VecDeque::new();
+        loop {
+            inbox.take(&mut batch);
+            let frame = |item| match item {
+                InboxItem::Event(Event::Frame { from: CALLER, frame }) => Some(frame),
+                _ => None,
+            };
+            if let Some(frame) = batch.drain(..).find_map(frame) {
+                return frame;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_new_connection_ends_the_old_one_when_it_is_used_and_not_before() {
+        let inbox = Arc::new(Inbox::new());
+        let counted = LiveMetrics::default();
+        let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
+        let (peers, _fresh) = PeerConnections::new(identity(CALLEE), options, Vec::new(), &inbox, &counted);
+        let calls = Arc::new(PeerAcceptor::new(Arc::new(peers)));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((connection, from)) = listener.accept().await {
+                let calls = Arc::clone(&calls);
+                tokio::spawn(async move { calls.serve(connection, false, from).await });
+            }
+        });
+        let mut old = call(address).await;
+        send(&old, "first").await;
+        assert_eq!(next(&inbox).await, "first");
+        let new = call(address).await;
+        send(&old, "the old one lives").await;
+        assert_eq!(next(&inbox).await, "the old one lives");
+        send(&new, "the new one is used").await;
+        assert_eq!(next(&inbox).await, "the new one is used");
+        assert_eq!(old.read(&mut [0]).await.unwrap_or(0), 0);
+    }
+}

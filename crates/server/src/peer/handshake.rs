@@ -1,0 +1,96 @@
+//! The handshake in which both ends of a peer connection identify themselves.
+
+use super::peers::{HELLO_TIMEOUT, LocalIdentity};
+use base::NodeId;
+use node::event::Class;
+use node::hello::{Hello, HelloError};
+use std::io;
+use tls::Stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+
+/// First bytes that reveal a TLS client, or the response of a TLS port to plain text.
+const TLS_HANDSHAKE: u8 = 0x16;
+const HTTP: u8 = b'H';
+
+/// Why a peer handshake failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HandshakeError {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Hello(#[from] HelloError),
+    #[error("it was closed without a word; the log of the other side may say why")]
+    ClosedEarly,
+    #[error("{0}")]
+    Certificate(String),
+    #[error("it speaks TLS, and this address is listened on with http://")]
+    Encrypted,
+    #[error("it speaks TLS, and its URL says http://")]
+    NeedsTls,
+    #[error("no handshake in time")]
+    Slow,
+    #[error("the node {0} is not a member")]
+    UnknownNode(NodeId),
+    #[error("too many handshakes at once")]
+    Busy,
+    #[error("no address")]
+    NoAddress,
+}
+
+impl HandshakeError {
+    /// Classifies an I/O error that occurred before the first byte of the hello.
+    pub(super) fn before_hello(why: io::Error) -> Self {
+        match why.kind() {
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => Self::ClosedEarly,
+            _ => Self::Io(why),
+        }
+    }
+}
+
+/// The dialling side sends first. The caller applies the timeout.
+pub(super) async fn as_caller(
+    connection: &mut Stream,
+    us: LocalIdentity,
+    to: NodeId,
+    class: Class,
+) -> Result<(), HandshakeError> {
+    let own = us.hello(to, class);
+    connection.write_all(&own.encode()).await?;
+    let theirs = read_hello(connection).await?;
+    theirs.check(&own)?;
+    if theirs.node == to { Ok(()) } else { Err(HelloError::WrongNode(theirs.node).into()) }
+}
+
+/// The accepting side responds even to a hello that it rejects, so that the other node can log the reason. It does
+/// not respond if `admit` rejects the certificate.
+pub(super) async fn as_callee(
+    connection: &mut Stream,
+    us: LocalIdentity,
+    admit: impl Fn(NodeId, Option<&tls::Peer>) -> Result<(), String>,
+) -> Result<Hello, HandshakeError> {
+    let exchange = async {
+        let theirs = read_hello(connection).await?;
+        admit(theirs.node, connection.peer()).map_err(HandshakeError::Certificate)?;
+        let own = us.hello(theirs.node, theirs.class);
+        connection.write_all(&own.encode()).await?;
+        theirs.check(&own)?;
+        Ok(theirs)
+    };
+    timeout(HELLO_TIMEOUT, exchange).await.unwrap_or(Err(HandshakeError::Slow))
+}
+
+async fn read_hello(connection: &mut Stream) -> Result<Hello, HandshakeError> {
+    let mut bytes = [0; Hello::BYTES];
+    let (first, rest) = bytes.split_at_mut(1);
+    if connection.read(first).await.map_err(HandshakeError::before_hello)? == 0 {
+        return Err(HandshakeError::ClosedEarly);
+    }
+    match first {
+        [TLS_HANDSHAKE] => return Err(HandshakeError::Encrypted),
+        [HTTP] => return Err(HandshakeError::NeedsTls),
+        _ => {}
+    }
+    connection.read_exact(rest).await?;
+    Ok(Hello::decode(&bytes)?)
+}

@@ -1,48 +1,46 @@
-//! The changes that a watch is told of. All watches that want the same share them, and the first
-//! connection that needs them encodes them.
+//! Shares a batch of changes among the watches that receive it. The first connection that needs it encodes it.
 
 use api::etcd::encoded_events::EncodedEvents;
 use kv::command::Changes;
 use std::sync::{Arc, OnceLock};
 
-/// Changes, and their words as soon as somebody needs them.
+/// Changes and their lazily computed encoding.
 #[derive(Debug)]
-pub(crate) struct Page {
+pub(crate) struct EventBatch {
     batches: Arc<[Changes]>,
     encoded: OnceLock<Arc<EncodedEvents>>,
 }
 
-impl Page {
+impl EventBatch {
     fn new(batches: Arc<[Changes]>) -> Self {
         Self { batches, encoded: OnceLock::new() }
     }
 
-    /// What happened.
     pub(crate) fn changes(&self) -> Arc<[Changes]> {
         Arc::clone(&self.batches)
     }
 
-    /// Its words.
+    /// The encoded events, computed on first use.
     pub(crate) fn encoded(&self) -> Arc<EncodedEvents> {
         let make = || Arc::new(EncodedEvents::new(&self.batches));
         Arc::clone(self.encoded.get_or_init(make))
     }
 }
 
-/// The page that was told last: whoever is told the same comes right behind.
+/// Caches the last batch sent. One entry suffices, because watches that share a batch are notified consecutively.
 #[derive(Debug, Default)]
-pub(crate) struct Newest(Option<Arc<Page>>);
+pub(crate) struct LastBatch(Option<Arc<EventBatch>>);
 
-impl Newest {
-    /// The page of these changes.
-    pub(crate) fn of(&mut self, batches: Arc<[Changes]>) -> Arc<Page> {
+impl LastBatch {
+    /// The shared batch for these changes.
+    pub(crate) fn of(&mut self, batches: Arc<[Changes]>) -> Arc<EventBatch> {
         match &self.0 {
-            Some(page) if Arc::ptr_eq(&page.batches, &batches) => Arc::clone(page),
-            _ => Arc::clone(self.0.insert(Arc::new(Page::new(batches)))),
+            Some(event_batch) if Arc::ptr_eq(&event_batch.batches, &batches) => Arc::clone(event_batch),
+            _ => Arc::clone(self.0.insert(Arc::new(EventBatch::new(batches)))),
         }
     }
 
-    /// Nothing more of it comes.
+    /// Clears the cache at the end of a turn.
     pub(crate) fn end(&mut self) {
         self.0 = None;
     }
@@ -59,7 +57,7 @@ mod tests {
             vec![Changes { revision: Revision(revision), changes: Vec::new().into() }].into()
         };
         let (one, other) = (changes(7), changes(7));
-        let mut newest = Newest::default();
+        let mut newest = LastBatch::default();
         let pages = [&one, &one, &other].map(|it| newest.of(Arc::clone(it)));
         assert!(Arc::ptr_eq(&pages[0], &pages[1]));
         assert!(!Arc::ptr_eq(&pages[1], &pages[2]), "equal is not the same");

@@ -50,9 +50,31 @@ impl Lost {
     }
 }
 
-/// An operation whose result is not known yet.
-#[derive(Clone, Debug)]
-pub(crate) struct AuditRecord {
+/// An operation whose result is not known yet. Dropping it logs an unknown result, because a cancelled request
+/// may still take effect.
+#[derive(Debug)]
+pub(crate) struct PendingAudit {
+    audit: Arc<Audit>,
+    record: Option<Box<AuditRecord>>,
+}
+
+impl PendingAudit {
+    /// Logs the operation with its result.
+    pub(crate) fn end(&mut self, result: Result<(), &str>) {
+        if let Some(record) = self.record.take() {
+            self.audit.end(*record, result);
+        }
+    }
+}
+
+impl Drop for PendingAudit {
+    fn drop(&mut self) {
+        self.end(Err("unknown: the client did not wait"));
+    }
+}
+
+#[derive(Debug)]
+struct AuditRecord {
     user: Option<String>,
     from: Option<IpAddr>,
     operation: String,
@@ -81,7 +103,7 @@ impl Audit {
     }
 
     /// Describes a request, to be logged once its result is known.
-    pub(crate) fn record(&self, request: &Request) -> Option<Box<AuditRecord>> {
+    pub(crate) fn record(self: &Arc<Self>, request: &Request) -> Option<PendingAudit> {
         let caller = (&request.caller, request.from);
         self.begin(caller, operation(&request.body), |need| match &request.body {
             Body::Write(command) => command.each_need(need),
@@ -91,21 +113,19 @@ impl Audit {
     }
 
     /// Describes a request to open a watch.
-    pub(crate) fn record_watch(
-        &self,
+    pub(crate) fn record_watch(self: &Arc<Self>,
         open: &WatchOpen,
         from: Option<IpAddr>,
-    ) -> Option<Box<AuditRecord>> {
+    ) -> Option<PendingAudit> {
         let watch = ("Watch".to_owned(), OperationKind::Read);
         self.begin((&open.caller, from), watch, |need| open.filter.each_need(need))
     }
 
-    fn begin(
-        &self,
+    fn begin(self: &Arc<Self>,
         (caller, from): (&Caller, Option<IpAddr>),
         (operation, kind): (String, OperationKind),
         each: impl FnOnce(&mut dyn FnMut(Need)),
-    ) -> Option<Box<AuditRecord>> {
+    ) -> Option<PendingAudit> {
         let user = match caller {
             Caller::Node => return None,
             Caller::Anonymous => None,
@@ -115,7 +135,8 @@ impl Audit {
         let mut is_for_root = false;
         each(&mut |need| match need {
             Need::Keys(range, _) => {
-                matches_prefix |= range.start().starts_with(&self.policy.prefix);
+                let prefix = &self.policy.prefix;
+matches_prefix |= range.start().starts_with(prefix) || range.contains(prefix);
                 if keys.len() < KEYS_MAX {
                     keys.push(format_range(&range));
                 }
@@ -131,7 +152,8 @@ impl Audit {
             OperationKind::Read => self.policy.reads && matches_prefix && matches_user,
             OperationKind::Write => self.policy.writes && matches_prefix && matches_user,
         };
-        Some(Box::new(AuditRecord { user, from, operation, keys, wanted }))
+        let record = Some(Box::new(AuditRecord { user, from, operation, keys, wanted }));
+Some(PendingAudit { audit: Arc::clone(self), record })
     }
 
     /// Logs a login attempt.
@@ -150,7 +172,7 @@ impl Audit {
     }
 
     /// Logs an operation with its result, if the policy selects it or access was denied.
-    pub(crate) fn end(&self, record: AuditRecord, result: Result<(), &str>) {
+    fn end(&self, record: AuditRecord, result: Result<(), &str>) {
         let is_refused = result.is_err_and(|why| REFUSALS.iter().any(|text| why.contains(text)));
         if !record.wanted && !is_refused {
             return;
@@ -356,17 +378,30 @@ mod tests {
     fn a_watch_is_written_down_like_a_read_of_its_keys() {
         let policy = AuditConfig { reads: true, prefix: b"a".to_vec(), ..AuditConfig::default() };
         let audit = Audit::open(policy, Counter::default()).expect("there is a standard error");
-        let record = |key: &'static str| {
-            let range = KeyRange::One(key.into());
+        let audit = Arc::new(audit);
+        let record = |range| {
             let filter =
                 WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
             let (caller, keyspace) = (Caller::Anonymous, KeyspaceId::DEFAULT);
             let filter = Filter::Etcd(filter);
             let open = WatchOpen { caller, keyspace, filter, from: None, credit: 1 };
-            let record = audit.record_watch(&open, None).expect("a client asks");
+            let record = audit.record_watch(&open, None).and_then(|mut it| it.record.take()).expect("a client asks");
             (record.keys, record.wanted)
         };
-        assert_eq!(record("a1"), (vec!["a1".to_owned()], true));
-        assert_eq!(record("b1"), (vec!["b1".to_owned()], false), "it does not begin so");
+        assert_eq!(record(KeyRange::One("a1".into())), (vec!["a1".to_owned()], true));
+        assert_eq!(record(KeyRange::One("b1".into())), (vec!["b1".to_owned()], false), "it does not begin so");
+        assert!(record(KeyRange::From("0".into())).1, "the range covers the prefix");
+    }
+
+    #[test]
+    fn a_cancelled_request_is_logged_once_with_an_unknown_result() {
+        let (lines, written) = sync_channel(3);
+        let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all: Counter::default() });
+        let audit = Arc::new(Audit { policy: AuditConfig::default(), lines, lost });
+        let request = Request::new(Caller::Anonymous, KeyspaceId::DEFAULT, Body::MoveLeader(base::NodeId(1)));
+        drop(audit.record(&request));
+        audit.record(&request).unwrap().end(Ok(()));
+        let written: Vec<String> = written.try_iter().collect();
+        assert!(matches!(&written[..], [a, b] if a.contains("unknown") && b.contains("\"ok\"")), "{written:?}");
     }
 }

@@ -123,6 +123,7 @@ impl Authenticator {
         if text.len() > TOKEN_BYTES_MAX {
             return Err(Status::INVALID_TOKEN);
         }
+        let verified_with = self.state().identity.clone();
         let claims = self.verify(text).ok_or(Status::INVALID_TOKEN)?;
         let expires_ms = claims.exp.saturating_mul(1_000);
         if expires_ms <= now {
@@ -134,7 +135,8 @@ impl Authenticator {
         if state.tokens.len() >= TOKENS_MAX {
             state.tokens.retain(|_, token| token.expires_ms.load(Ordering::Relaxed) > now);
         }
-        if state.tokens.len() < TOKENS_MAX {
+        // The key may have been replaced meanwhile.
+        if state.tokens.len() < TOKENS_MAX && state.identity == verified_with {
             let token = VerifiedToken { name, revision, expires_ms: self.extended(expires_ms, now).into() };
             state.tokens.insert(Bytes::copy_from_slice(text), token);
         }

@@ -319,3 +319,23 @@ fn a_watch_logs_in_when_that_becomes_necessary() {
     call(&["put", "k", "second"]).ok();
     watch.until("second");
 }
+
+/// Responses above 4 KiB and writes with an unknown lease took paths that left no line.
+#[test]
+fn large_reads_and_failed_writes_are_audited() {
+    let dir = directory("secure-audit");
+    fs::create_dir_all(&dir).expect("a directory");
+    let audit = dir.join("audit");
+    let flag = format!("--audit-log={}", text(&audit));
+    let (_server, at) = alone(&dir, "node", &[&flag, "--audit-also=reads,writes"]);
+    let call = |words: &[&str]| run(&[&["--endpoints", &at], words].concat());
+    wait_until("it serves", || call(&["put", "large", &"v".repeat(10_000)]).code == Some(0));
+    call(&["get", "large"]).ok();
+    assert_ne!(call(&["put", "leased", "v", "--lease", "1234"]).code, Some(0));
+    for parts in [["\"Read\"", "\"large\"", "\"ok\""], ["Put", "\"leased\"", "lease not found"]] {
+        wait_until("the request is audited", || {
+            let lines = fs::read_to_string(&audit).unwrap_or_default();
+            lines.lines().any(|line| parts.iter().all(|part| line.contains(part)))
+        });
+    }
+}

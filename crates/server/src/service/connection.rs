@@ -374,7 +374,11 @@ impl Connection {
         if self.buffer.capacity() == 0 {
             self.buffer.reserve(BUFFER_BYTES);
         }
-        let reply = match UnaryReply::new(call.method, answer, header) {
+        let reply = UnaryReply::new(call.method, answer, header);
+        if let Some(record) = &mut call.record {
+            record.end(reply.as_ref().map(drop).map_err(|why| &*why.text));
+        }
+        let reply = match reply {
             Ok(reply) if reply.bytes() > SMALL_BYTES => {
                 let (method, budget) = (call.method, self.shared.budget.clone());
                 let sent = async move { Slow::Answered(method, reply.deliver(call, budget).await) };
@@ -385,9 +389,6 @@ impl Connection {
         match reply.and_then(|reply| reply.frame(&mut self.buffer)) {
             Ok(frame) => {
                 self.shared.count.hot(call.method, Code::Ok);
-                if let Some(record) = call.record.take() {
-                    self.shared.dispatcher.ended(*record, Ok(()));
-                }
                 call.reply(frame);
             }
             Err(why) if why == Status::LEASE_NOT_FOUND => self.look_for_leases(call),
@@ -413,10 +414,7 @@ impl Connection {
         }
     }
 
-    fn refuse(&self, mut call: UnaryCall, why: &Status) {
-        if let Some(record) = call.record.take() {
-            self.shared.dispatcher.ended(*record, Err(&why.text));
-        }
+    fn refuse(&self, call: UnaryCall, why: &Status) {
         self.shared.count.hot(call.method, why.code);
         call.refuse(why);
     }

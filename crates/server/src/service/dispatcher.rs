@@ -3,7 +3,7 @@
 
 use super::metadata::CallMetadata;
 use super::grpc::{mismatch, refused};
-use crate::audit::{Audit, AuditRecord};
+use crate::audit::Audit;
 use crate::authenticator::Authenticator;
 use crate::clock;
 use crate::event_loop::Execution;
@@ -103,15 +103,8 @@ impl Dispatcher {
     }
 
     /// The audit log, if enabled.
-    pub(crate) fn audit(&self) -> Option<&Audit> {
-        self.audit.as_deref()
-    }
-
-    /// Writes a request's result to the audit log.
-    pub(super) fn ended(&self, record: AuditRecord, result: Result<(), &str>) {
-        if let Some(audit) = self.audit() {
-            audit.end(record, result);
-        }
+    pub(crate) fn audit(&self) -> Option<&Arc<Audit>> {
+        self.audit.as_ref()
     }
 
     /// Whether a leader is known.
@@ -175,15 +168,15 @@ impl Dispatcher {
         request: Request,
         bytes: usize,
     ) -> Result<(Response, Header), RequestError> {
-        let record = self.audit().and_then(|audit| audit.record(&request));
+        let mut record = self.audit().and_then(|audit| audit.record(&request));
         let id = RequestId(self.number());
         let (answer, answered) = oneshot::channel();
         let (request, answer) = (request.into(), Responder::Caller(answer));
         let item = InboxItem::Request { id, request, bytes, answer };
-        self.inbox.push_request(item).map_err(|_| RequestError::TooManyRequests)?;
+        if self.inbox.push_request(item).is_err() {
+record.iter_mut().for_each(|it| it.end(Err(&Status::TOO_MANY_REQUESTS.text)));
+return Err(RequestError::TooManyRequests); }
         let mut waiting = ForgetGuard { inbox: &self.inbox, id, answered: false };
-        // A cancelled request may still take effect, so it is audited too.
-        let mut audit_guard = AuditGuard { dispatcher: self, record };
         let outcome = answered.await;
         waiting.answered = true;
         let outcome = match outcome {
@@ -193,9 +186,9 @@ impl Dispatcher {
             },
             Err(_) => Err(RequestError::Stopped),
         };
-        if let Some(record) = audit_guard.record.take() {
+        if let Some(record) = &mut record {
             let why = outcome.as_ref().err().map(|why| Status::from(*why).text);
-            self.ended(*record, why.as_deref().map_or(Ok(()), Err));
+            record.end(why.as_deref().map_or(Ok(()), Err));
         }
         outcome
     }
@@ -318,20 +311,6 @@ struct ForgetGuard<'a> {
     inbox: &'a Inbox,
     id: RequestId,
     answered: bool,
-}
-
-/// Audits a request that was cancelled before its response.
-struct AuditGuard<'a> {
-    dispatcher: &'a Dispatcher,
-    record: Option<Box<AuditRecord>>,
-}
-
-impl Drop for AuditGuard<'_> {
-    fn drop(&mut self) {
-        if let Some(record) = self.record.take() {
-            self.dispatcher.ended(*record, Err("unknown: the client did not wait"));
-        }
-    }
 }
 
 impl Drop for ForgetGuard<'_> {

@@ -3,7 +3,7 @@
 use super::metadata::CallMetadata;
 use super::frame::{MessageBuffer, internal};
 use super::trailers;
-use crate::audit::AuditRecord;
+use crate::audit::PendingAudit;
 use api::etcd::error::Status;
 use api::etcd::kv as words;
 use bytes::Bytes;
@@ -79,7 +79,7 @@ pub(super) struct UnaryCall {
     /// Held until the response is sent, if that may be as large as a keyspace.
     pub(super) large: Option<OwnedSemaphorePermit>,
     /// Its pending audit record.
-    pub(super) record: Option<Box<AuditRecord>>,
+    pub(super) record: Option<PendingAudit>,
 }
 
 impl UnaryCall {
@@ -108,6 +108,7 @@ impl UnaryCall {
 
     /// Responds with an error.
     pub(super) fn refuse(mut self, why: &Status) {
+if let Some(record) = &mut self.record { record.end(Err(&why.text)); }
         let _ = self.respond.send_response(trailers::refusal(why), true);
     }
 }

@@ -6,7 +6,7 @@ use super::frame::MESSAGE_BYTES_MAX;
 use super::keyspace;
 use super::outgoing::WatchOutput;
 use super::trailers;
-use crate::audit::AuditRecord;
+use crate::audit::PendingAudit;
 use crate::clock;
 use crate::item::{WatchPayload, WatchUpdate};
 use api::etcd::error::{Code, Status};
@@ -97,7 +97,7 @@ struct WatchBody {
     caller: Caller,
     from: Option<IpAddr>,
     /// Audit records of watches that are being opened.
-    opening: BTreeMap<WatchKey, Box<AuditRecord>>,
+    opening: BTreeMap<WatchKey, PendingAudit>,
     keyspace: KeyspaceId,
     stream: WatchStream,
     /// `None` once the client has closed its side. It may still receive events.
@@ -213,12 +213,12 @@ impl WatchBody {
     }
 
     fn on_update(&mut self, WatchUpdate { key, term, payload }: WatchUpdate) {
-        if let Some(record) = self.opening.remove(&key) {
+        if let Some(mut record) = self.opening.remove(&key) {
             let refused = match &payload {
                 WatchPayload::Event(event::WatchEvent::Error(why)) => Some(Status::from(*why).text),
                 _ => None,
             };
-            self.dispatcher.ended(*record, refused.as_deref().map_or(Ok(()), Err));
+            record.end(refused.as_deref().map_or(Ok(()), Err));
         }
         let event = match payload {
             WatchPayload::Changes(revision, event_batch) => {

@@ -1,7 +1,6 @@
-//! What is wrong with the members, as far as writes must know it.
+//! Member alarms (`NOSPACE`, `CORRUPT`) and the commands that they block.
 //!
-//! An alarm is raised and called off by entries of the log, so every replica
-//! refuses the same commands.
+//! Log entries raise and clear alarms, so every replica rejects the same commands.
 
 use crate::command::{Alarm, AlarmChange, AlarmKind, Command, KvError};
 use crate::hash::digest;
@@ -10,17 +9,18 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::limits::ALARMS_MAX;
 
-/// The alarms that stand.
+/// The active alarms.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Alarms(BTreeSet<Alarm>);
 
 impl Alarms {
-    /// Raises an alarm or calls it off; says which ones now stand or fell.
+    /// Raises or clears an alarm. Returns the affected alarms.
     pub(crate) fn change(&mut self, change: &AlarmChange) -> Vec<Alarm> {
         let of_kind = self.0.iter().filter(|alarm| alarm.kind == change.alarm.kind).count();
         let done = if change.raise {
             base::sometimes!(AlarmRaised);
-            // Whoever calls may name members that do not exist, and all alarms are one chunk.
+            // Bounded, because a caller may name members that do not exist and all alarms must fit in one snapshot
+            // chunk.
             if of_kind < ALARMS_MAX {
                 self.0.insert(change.alarm);
             }
@@ -35,13 +35,13 @@ impl Alarms {
         self.0.iter().copied().collect()
     }
 
-    /// Whether some member has this one.
+    /// Whether any member has an alarm of this kind.
     pub(crate) fn stands(&self, kind: AlarmKind) -> bool {
         self.0.iter().any(|alarm| alarm.kind == kind)
     }
 
-    /// Whether the command may run: without space nothing that takes some, with
-    /// corrupt data nothing that writes. Calling off is always allowed.
+    /// Rejects commands that need space under `NoSpace`, and writes under `Corrupt`. Clearing an alarm is always
+    /// allowed.
     pub(crate) fn admit(&self, command: &Command) -> Result<(), KvError> {
         if self.0.is_empty() {
             Ok(())
@@ -62,7 +62,7 @@ impl Alarms {
 
 fn writes(command: &Command) -> bool {
     match command {
-        // Whoever holds a lock must be able to keep it.
+        // A lock holder must be able to keep its lock.
         Command::Alarm(_) | Command::LeaseRenew { .. } | Command::Fence { .. } => false,
         Command::Txn(txn) => !txn.is_read(),
         _ => true,

@@ -1,8 +1,7 @@
-//! What can be refused without looking at the state: empty keys, too many
-//! operations, keys written twice, leases that live too long.
+//! Stateless command validation: empty keys, too many operations, duplicate keys, excessive lease TTLs.
 //!
-//! Asked by the proposer, so that nonsense costs no log entry, and asked again
-//! by apply, so that no proposer needs to be trusted.
+//! The proposer validates so that an invalid command costs no log entry. Apply validates again so that it need not
+//! trust the proposer.
 
 mod spans;
 
@@ -37,7 +36,7 @@ fn check_grant(grant: &LeaseGrant) -> Result<(), KvError> {
     }
 }
 
-/// Refuses a range that starts at the empty key, which is no key.
+/// Rejects a range that starts at the empty key.
 pub fn check_range(range: &KeyRange) -> Result<(), KvError> {
     check_key(range.start())
 }
@@ -53,8 +52,7 @@ fn check_key(key: &[u8]) -> Result<(), KvError> {
     if key.is_empty() { Err(KvError::EmptyKey) } else { Ok(()) }
 }
 
-/// The longest of the three lists counts; a nested transaction gets what it
-/// leaves of the room.
+/// A transaction's size is the length of its longest list. A nested transaction gets the remaining budget.
 fn check_size(txn: &Txn, room: usize, depth: usize) -> Result<(), KvError> {
     let size = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
     let left = room.checked_sub(size).ok_or(KvError::TooManyOps)?;
@@ -68,7 +66,7 @@ fn check_size(txn: &Txn, room: usize, depth: usize) -> Result<(), KvError> {
     })
 }
 
-/// What some operations write: keys put, ranges deleted.
+/// The keys that a list of operations puts and the ranges that it deletes.
 #[derive(Default)]
 struct Writes<'a> {
     puts: BTreeSet<&'a [u8]>,
@@ -82,8 +80,7 @@ fn writes(txn: &Txn) -> Result<Writes<'_>, KvError> {
     Ok(either)
 }
 
-/// The writes of one branch, all of which run: no key is put twice, or put and
-/// deleted, whatever the order. Two deletions of one key are one.
+/// The writes of one branch. No key may be put twice, or both put and deleted, in any order. Deletions may overlap.
 fn branch(ops: &[TxnOp]) -> Result<Writes<'_>, KvError> {
     let mut all = Writes::default();
     for op in ops {

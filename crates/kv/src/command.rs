@@ -1,6 +1,6 @@
-//! What clients may ask and what they are told, whatever API they use.
+//! The commands, queries, replies and errors of the key-value model, independent of the client API.
 
-/// What is answered is made of what is kept.
+/// Replies reuse the stored types.
 pub use crate::lease_time::{Lease, LeaseTime};
 pub use crate::pair::KeyValue;
 use crate::pair::Pair;
@@ -9,32 +9,32 @@ use alloc::vec::Vec;
 use base::{KeyspaceId, Revision};
 use bytes::Bytes;
 
-/// Which keys. `start <= key < end` in unsigned byte order.
+/// A range of keys: `start <= key < end` in unsigned byte order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum KeyRange {
-    /// That one key.
+    /// A single key.
     One(Bytes),
     /// From `start` on, below `end`; `end <= start` is empty.
     Span {
         /// The first key.
         start: Bytes,
-        /// The first key behind the range.
+        /// The exclusive upper bound.
         end: Bytes,
     },
     /// Every key from this one on.
     From(Bytes),
 }
 
-/// In which order a range is answered.
+/// The sort order of a range reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sort {
-    /// By what.
+    /// The field to sort by.
     pub target: SortTarget,
     /// Largest first.
     pub descending: bool,
 }
 
-/// By what a range is sorted.
+/// The field by which a range is sorted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the names say it")]
@@ -49,13 +49,13 @@ pub enum SortTarget {
 /// A read of a range at one revision.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RangeQuery {
-    /// Which keys.
+    /// The keys to read.
     pub range: KeyRange,
     /// At which revision; `None` is the newest. (The API maps etcd's rules for
     /// zero and negative numbers; inside a transaction a negative one arrives
     /// as `Some(Revision::ZERO)`, which is always compacted.)
     pub revision: Option<Revision>,
-    /// At most so many pairs; 0 is no limit.
+    /// The maximum number of pairs; 0 is no limit.
     pub limit: u64,
     /// `None` is key order. `Some((target, None))`: etcd's order NONE with a
     /// target other than KEY: cut to `limit + 1` in key order first, then sorted ascending.
@@ -68,13 +68,12 @@ pub struct RangeQuery {
     pub modified: (u64, u64),
     /// Bounds of the creation revision, inclusive; 0 is off.
     pub create: (u64, u64),
-    /// If the range is large, whoever asks reads it in parts ([`crate::scan::Scan`]). Not known
-    /// to other nodes.
+    /// Whether the caller can stream a large range in parts ([`crate::scan::Scan`]). Not sent to other nodes.
     pub in_parts: bool,
 }
 
 impl RangeQuery {
-    /// All that is in the range now, in the order of its keys.
+    /// A query for the whole range at the current revision, in key order.
     #[must_use]
     pub const fn of(range: KeyRange) -> Self {
         Self {
@@ -100,20 +99,20 @@ pub struct Put {
     pub value: Option<Bytes>,
     /// The lease, 0 for none; `None` keeps the one that is there.
     pub lease: Option<i64>,
-    /// Answer with the pair as it was before.
+    /// Return the previous pair.
     pub want_previous: bool,
 }
 
 /// A deletion of a range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeleteRange {
-    /// Which keys.
+    /// The keys to delete.
     pub range: KeyRange,
-    /// Answer with the pairs as they were before.
+    /// Return the deleted pairs.
     pub want_previous: bool,
 }
 
-/// What a comparison looks at, and what it is compared with.
+/// The field that a comparison tests, and the operand.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names are those of KeyValue")]
 pub enum CompareWith {
@@ -139,11 +138,11 @@ pub enum CompareHow {
 /// does not exist counts as all zeros; its value compares false always.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Compare {
-    /// Which keys.
+    /// The keys to test.
     pub range: KeyRange,
-    /// How.
+    /// The operator.
     pub how: CompareHow,
-    /// With what.
+    /// The field and the operand.
     pub with: CompareWith,
 }
 
@@ -158,7 +157,7 @@ pub enum TxnOp {
     Txn(Txn),
 }
 
-/// If all comparisons hold the first branch, else the second; atomic, one revision.
+/// An atomic transaction: runs `success` if all comparisons hold, else `failure`. All its writes share one revision.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Txn {
     /// The conditions.
@@ -169,7 +168,7 @@ pub struct Txn {
     pub failure: Vec<TxnOp>,
 }
 
-/// What to read.
+/// A read request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Query {
     /// A range.
@@ -178,16 +177,16 @@ pub enum Query {
     Txn(Txn),
 }
 
-/// How fresh a read must be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Level {
     /// It sees everything that was acknowledged before it began.
     Linearizable,
-    /// It sees some true past state: what this node has applied.
+    /// It sees the state that this node has applied, which may be stale.
     Serializable,
 }
 
-/// What changes a keyspace: the content of a log entry.
+/// A change to a keyspace: the content of a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Command {
@@ -199,119 +198,115 @@ pub enum Command {
     LeaseRevoke {
         id: i64,
     },
-    /// Proposed by the leader alone, whose clock decides. What does not exist
-    /// any more is passed over.
+    /// Expires leases. Only the leader proposes this, based on its clock. Leases that no longer exist are skipped.
     LeaseExpire {
         ids: Vec<i64>,
     },
-    /// What the next leader must know of renewals. Proposed and passed over as an expiry is.
+    /// Records renewals for the next leader. Only the leader proposes this. Leases that no longer exist are skipped.
     LeaseRenew {
-        /// The first such entry of a leader: what earlier ones renewed counts from here on.
+        /// Set in a leader's first such entry: restarts the TTL of every lease that earlier leaders may have renewed.
         new_leader: bool,
-        /// These count from here on, and this leader may renew them without another entry.
+        /// Leases whose TTL restarts at this entry. This leader may then renew them without another entry.
         ids: Vec<i64>,
     },
     Alarm(AlarmChange),
-    /// Somebody lost rights: from here on, requests whose callers were checked before this revision of the
-    /// users are refused.
+    /// Follows a revocation of permissions: rejects all later requests that were authorised at an older auth
+    /// revision.
     Fence {
         revision: u64,
     },
 }
 
-/// Forget what lies before a revision.
+/// Discards the history before a revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compact {
-    /// The oldest revision that stays readable; zero may be said once.
+    /// The oldest revision that stays readable. Zero is valid only in the first compaction.
     pub revision: Revision,
-    /// The caller wants to hear of it when the room is free again. It is the
-    /// node that waits; the state does not depend on it.
+    /// Delay the reply until the space is freed. The node does the waiting; the state does not depend on this flag.
     pub physical: bool,
 }
 
-/// Make a lease. Whoever proposes it has picked a free id and has raised the
-/// time to the least that is allowed.
+/// Creates a lease. The proposer has already picked a free id and raised the TTL to the allowed minimum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseGrant {
-    /// Its id; 0 is the lease of pairs without one, and always taken.
+    /// The lease id. 0 means "no lease" and cannot be granted.
     pub id: i64,
-    /// How long it lives without renewal, in seconds. 0: it lives in another shard, which counts its
-    /// time, and is a guest here.
+    /// The TTL in seconds. 0 creates a reference to a lease that another shard owns and expires.
     pub ttl_s: u64,
 }
 
-/// What the leader knows of a lease.
+/// The status of a lease according to the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct LeaseStatus {
-    /// The time it was granted, in seconds; 0: there is no such lease.
+    /// The granted TTL in seconds; 0 if the lease does not exist.
     pub ttl_s: u64,
-    /// What is left of it, in milliseconds.
+    /// The remaining TTL in milliseconds.
     pub remaining_ms: u64,
 }
 
-/// What is wrong with a member.
+/// The condition that an alarm reports.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub enum AlarmKind {
-    /// Its space is used up: nothing that takes more is accepted.
+    /// The member is out of space. Commands that need more are rejected.
     NoSpace = 1,
     /// Its data differs from that of others: no write is accepted.
     Corrupt = 2,
 }
 
-/// An alarm of a member, which stands until it is called off.
+/// A member's alarm. It stays active until it is cleared.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Alarm {
-    /// Whose.
+    /// The member's id.
     pub member: u64,
-    /// Which.
+    /// The reported condition.
     pub kind: AlarmKind,
 }
 
-/// Raise an alarm or call it off.
+/// Raises or clears an alarm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AlarmChange {
-    /// Which.
+    /// The alarm to change.
     pub alarm: Alarm,
-    /// Raise it.
+    /// `true` raises the alarm, `false` clears it.
     pub raise: bool,
 }
 
-/// Who asks, and under what terms: travels with every command.
+/// The request metadata that accompanies every command.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Envelope {
-    /// The keyspace asked.
+    /// The target keyspace.
     pub keyspace: KeyspaceId,
-    /// Who asks; empty is the anonymous caller.
+    /// The caller's identity; empty if anonymous.
     pub caller: Bytes,
-    /// The revision of the users that the caller was checked against; the largest number for a node.
+    /// The auth revision at which the caller was authorised; [`Envelope::OF_NODE`] for a node.
     pub auth_revision: u64,
-    /// The caller's clock in milliseconds since 1970, for people only.
+    /// The caller's clock in milliseconds since 1970. Informational only.
     pub wall_ms: u64,
     /// (client, sequence): a retry under the same pair takes effect once.
     pub sequence: Option<(u64, u64)>,
-    /// What [`crate::machine::Machine::keys_on_lease`] was when the caller's rights to these keys were
-    /// checked, for a command that ends a lease. Otherwise empty, and kept byte for byte.
+    /// For a lease revocation, the value of [`crate::machine::Machine::keys_on_lease`] when the caller was authorised
+    /// for those keys. Otherwise empty. Preserved byte for byte.
     pub extension: Bytes,
 }
 
 impl Envelope {
-    /// Instead of a revision of the users: a node proposes for itself.
+    /// The `auth_revision` of commands that a node proposes on its own behalf.
     pub const OF_NODE: u64 = u64::MAX;
 }
 
-/// What a range answers.
+/// The reply to a range query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RangeReply {
     /// The pairs.
     pub kvs: Vec<KeyValue>,
     /// Whether `limit` cut something off.
     pub more: bool,
-    /// How many keys the range has, whatever limit and filters say.
+    /// The number of keys in the range, ignoring the limit and filters.
     pub count: u64,
 }
 
-/// What one operation answers.
+/// The reply to one operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum OpReply {
@@ -334,12 +329,12 @@ pub enum OpReply {
         ended: Vec<i64>,
     },
     LeaseRenew,
-    /// Those that were raised or called off.
+    /// The alarms that were raised or cleared.
     Alarm(Vec<Alarm>),
     Fence,
 }
 
-/// What a transaction answers.
+/// The reply to a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TxnReply {
     /// Whether the comparisons held.
@@ -348,15 +343,16 @@ pub struct TxnReply {
     pub replies: Vec<OpReply>,
 }
 
-/// Shown by answers of several shards, for which no revision is true. Requests that use it are refused.
+/// The placeholder revision of replies merged from several shards, which share no revision. Requests that use it are
+/// rejected.
 pub const REVISION_OF_SEVERAL: Revision = Revision(1 << 62);
 
-/// What a command or a query answers.
+/// The reply to a command or a query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reply {
     /// The keyspace's revision when the answer was made, or [`REVISION_OF_SEVERAL`].
     pub revision: Revision,
-    /// The answer, or why there is none. An error changed nothing.
+    /// The outcome. After an error the state is unchanged.
     pub result: Result<OpReply, KvError>,
 }
 
@@ -371,22 +367,21 @@ pub enum KvError {
     LeaseNotFound,
     /// The lease exists already.
     LeaseExists,
-    /// A lease should live longer than is allowed.
+    /// The lease TTL exceeds the maximum.
     LeaseTtlTooLarge,
-    /// The alarm "no space" stands, and the command would take some.
+    /// The `NoSpace` alarm is active and the command needs space.
     NoSpace,
-    /// The alarm "corrupt" stands, and the command would write.
+    /// The `Corrupt` alarm is active and the command writes.
     Corrupt,
-    /// This client's command took effect before, but what was answered is not
-    /// kept any more.
+    /// The command was already applied, but its reply is no longer cached.
     SequenceOld {
-        /// The newest of the client's that took effect.
+        /// The client's last applied sequence number.
         last: u64,
     },
-    /// A command of this client is missing before this one; or the client was
-    /// forgotten, and it cannot be told which of its commands took effect.
+    /// An earlier command of this client is missing, or the client was evicted and it is unknown which of its
+    /// commands took effect.
     SequenceGap {
-        /// The only one that would be accepted.
+        /// The only sequence number that would be accepted.
         expected: u64,
     },
     /// A transaction has more operations than allowed.
@@ -400,27 +395,26 @@ pub enum KvError {
     },
     /// The revision does not exist yet.
     FutureRevision,
-    /// Somebody lost rights since the caller's were checked: they must be checked again.
+    /// Permissions were revoked after the caller was authorised. The request must be authorised again.
     RightsChanged,
 }
 
-/// Why an ask got no answer from a keyspace.
+/// Why a request got no reply from a keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequestError {
     /// Nothing was done: no leader was found in time.
     NoLeader,
-    /// It is unknown whether it was or will be done: leadership moved meanwhile.
+    /// Unknown outcome: the leader changed while the request was in flight.
     LeaderChanged,
-    /// It is unknown whether it was or will be done: no decision came in time.
+    /// Unknown outcome: the request was not decided in time.
     TimedOut,
-    /// It is unknown whether it was or will be done: the answer was lost with a connection, or is
-    /// not kept any more.
+    /// Unknown outcome: the reply was lost with a connection or is no longer cached.
     OutcomeLost,
-    /// Nothing was done: too much is in hand.
+    /// Nothing was done: too many requests are in flight.
     TooManyRequests,
     /// Nothing was done: the request is larger than allowed.
     TooLarge,
-    /// Nothing was done: the disk of this node has no room for it.
+    /// Nothing was done: this node's disk is full.
     NoSpace,
     /// Nothing was done: there is no such keyspace.
     NoSuchKeyspace,
@@ -428,27 +422,27 @@ pub enum RequestError {
     NotLeader,
     /// Nothing was done: leadership cannot be handed over to that node.
     BadTransferee,
-    /// Nothing was done: too few of the members that would be left are there.
+    /// Nothing was done: too few of the remaining members are reachable.
     AtRisk,
     /// Nothing was done: the learner does not have enough of the log yet.
     LearnerBehind,
-    /// Nothing was done: this cluster does not decide by majorities, so its members stay.
+    /// Nothing was done: this cluster does not use majority quorums, so its membership cannot change.
     Fixed,
-    /// Nothing was done: its keys are in several shards, which cannot do it together.
+    /// Nothing was done: the keys span several shards, which cannot execute the request atomically.
     SeveralShards,
-    /// Nothing was done: a lease of several shards gets its id from the cluster.
+    /// Nothing was done: in a sharded keyspace the cluster assigns lease ids.
     LeaseIdTaken,
-    /// Nothing was done: this node does not hold the shard, and cannot have another one do it.
+    /// Nothing was done: this node does not hold the shard and cannot forward the request.
     Elsewhere,
-    /// It is unknown whether it was or will be done: this node has stopped.
+    /// Unknown outcome: this node has stopped.
     Stopped,
-    /// Nothing was done: somebody lost rights since the caller's were checked.
+    /// Nothing was done: permissions were revoked after the caller was authorised.
     RightsChanged,
     /// Nothing was done: authentication is enabled, and the caller is not authenticated.
     Nobody,
-    /// Nothing was done: the caller has no right to it.
+    /// Nothing was done: the caller lacks permission.
     Denied,
-    /// Nothing was done: what shows who the caller is does not hold any more.
+    /// Nothing was done: the caller's token is no longer valid.
     TokenInvalid,
     /// Nothing was done: this node cannot confirm that its copy of the users is current. Another node may.
     RightsUnconfirmed,
@@ -457,7 +451,7 @@ pub enum RequestError {
 /// One change, as watches see it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// The pair after the change; after a deletion only key and `modified` mean something.
+    /// The pair after the change. For a deletion only the key and `modified` are meaningful.
     pub kv: Pair,
     /// Whether the key was deleted.
     pub deleted: bool,

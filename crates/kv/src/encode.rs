@@ -1,4 +1,4 @@
-//! Commands as bytes: the body of a log entry.
+//! The binary encoding of commands, which forms the body of a log entry.
 //!
 //! Encoded once, at the node that took the request; log, peers and apply see
 //! the same bytes. One command has one encoding.
@@ -26,8 +26,8 @@
 //! sort      0 | 1 + target u8, then 0 | 1 + 2 * target + descending   (each a u8)
 //! ```
 //!
-//! `v` is a LEB128 number, `b` such a length and so many bytes, other numbers
-//! are little-endian. A transaction may nest as deep as the limits say.
+//! `v` is a LEB128 number and `b` a byte string with a LEB128 length prefix. Other numbers are little-endian.
+//! Transactions nest up to `TXN_DEPTH_MAX`.
 
 mod read;
 mod write;
@@ -40,7 +40,7 @@ use bytes::Bytes;
 /// The format that is written. A reader refuses every other one.
 pub const FORMAT: u8 = 1;
 
-/// The command in its envelope as the body of an entry.
+/// Encodes a command and its envelope as the body of a log entry.
 #[must_use]
 pub fn encode(envelope: &Envelope, command: &Command) -> Bytes {
     let mut out = Vec::with_capacity(128);
@@ -48,7 +48,7 @@ pub fn encode(envelope: &Envelope, command: &Command) -> Bytes {
     out.into()
 }
 
-/// The mirror of [`encode`]. Byte strings are slices of `body`: nothing is copied.
+/// The inverse of [`encode`]. Byte strings are slices of `body`: nothing is copied.
 pub fn decode(body: Bytes) -> Result<(Envelope, Command), CodecError> {
     let mut reader = Reader::new(body);
     let both = read::body(&mut reader)?;
@@ -68,7 +68,7 @@ mod kind {
     pub(super) const PUT: u8 = 1;
     pub(super) const DELETE_RANGE: u8 = 2;
     pub(super) const TXN: u8 = 3;
-    /// An operation only: a read alone needs no entry.
+    /// Occurs only inside a transaction: a standalone read needs no entry.
     pub(super) const RANGE: u8 = 4;
     pub(super) const COMPACT: u8 = 5;
     pub(super) const LEASE_GRANT: u8 = 6;
@@ -86,7 +86,7 @@ mod span {
     pub(super) const FROM: u8 = 2;
 }
 
-/// What a comparison looks at.
+/// Comparison targets.
 mod target {
     pub(super) const VERSION: u8 = 0;
     pub(super) const CREATE: u8 = 1;

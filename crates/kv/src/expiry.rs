@@ -1,10 +1,9 @@
-//! When a lease is due: the leader's own count, by its own clock.
+//! Tracks lease deadlines on the leader, using the leader's clock.
 //!
-//! The log knows that a lease exists, and how much of its time is left at least. How
-//! often it was renewed since is known to the leader alone. Nothing here changes the
-//! state: what is due is proposed, and only the entry in the log ends it. A new leader
-//! begins with what the log says, which gives a lease its full time again only if an
-//! earlier leader may have renewed it. So a lease never ends early; it may end late.
+//! The log records that a lease exists and a lower bound on its remaining TTL. Only the leader knows about later
+//! renewals. This module never changes the state: the leader proposes the expiry, and the log entry ends the lease. A
+//! new leader starts from the log, which restores the full TTL only if an earlier leader may have renewed the lease.
+//! A lease may therefore expire late, but never early.
 
 use crate::command::LeaseTime;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -13,31 +12,30 @@ use base::Time;
 use base::limits::LEASES_PER_EXPIRE_MAX;
 use core::time::Duration;
 
-/// A lease under the leader's eyes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Watched {
     ttl: Duration,
     deadline: Time,
-    /// Its end is proposed: it can be renewed no more.
+    /// The expiry has been proposed, so the lease can no longer be renewed.
     ending: bool,
 }
 
-/// The leases of a keyspace and when they are due.
+/// The deadlines of a keyspace's leases.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Expiry {
     leases: BTreeMap<i64, Watched>,
-    /// Those that are not ending, the next one first.
+    /// The leases that are not `ending`, earliest deadline first.
     queue: BTreeSet<(Time, i64)>,
 }
 
 impl Expiry {
-    /// Nothing to watch: that of a node that does not lead.
+    /// Creates a tracker without leases.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An entry says from when on a lease counts. The log's clock has passed `clock` by now.
+    /// Starts or restarts the timer of a lease from its logged time. At `now` the log clock is at least `clock`.
     pub fn counts(&mut self, lease: LeaseTime, clock: u64, now: Time) {
         self.revoked(lease.id);
         let left = Duration::from_millis(lease.end().saturating_sub(clock));
@@ -47,17 +45,16 @@ impl Expiry {
         self.leases.insert(lease.id, watched);
     }
 
-    /// A lease has ended, by whatever entry.
+    /// Stops tracking a lease that was revoked or has expired.
     pub fn revoked(&mut self, id: i64) {
         if let Some(watched) = self.leases.remove(&id) {
             self.queue.remove(&(watched.deadline, id));
         }
     }
 
-    /// A client renews a lease; says its time in seconds. `None` if there is no
-    /// such lease, or its end is proposed already. The renewal counts from
-    /// `now`, and must be acknowledged only when the node has heard, after
-    /// this, that it still leads.
+    /// Restarts the TTL of a lease at `now` and returns it in seconds. Returns `None` if the lease does not exist or
+    /// its expiry has been proposed. The renewal must not be acknowledged until the node has subsequently confirmed
+    /// its leadership.
     pub fn renewed(&mut self, id: i64, now: Time) -> Option<u64> {
         let watched = self
             .leases
@@ -65,15 +62,15 @@ impl Expiry {
             .filter(|watched| base::mutant!(RenewedWhileEnding, !watched.ending, true))?;
         self.queue.remove(&(watched.deadline, id));
         base::sometimes!(LeaseRenewed);
-        // A renewal that arrives late must not take back an earlier one.
+        // A delayed renewal must not move the deadline backwards.
         watched.deadline = watched.deadline.max(now + watched.ttl);
         self.queue.insert((watched.deadline, id));
         Some(watched.ttl.as_secs())
     }
 
-    /// Leases whose time is over, the most overdue first: at most `max`, and no
-    /// more than an entry holds. Their end is to be proposed at once; until
-    /// [`Expiry::revoked`] or [`Expiry::withdrawn`] they are not named again.
+    /// Returns expired leases, most overdue first: at most `max`, and no more than fit in one entry. The caller must
+    /// propose their expiry at once and report the outcome with [`Expiry::revoked`] or [`Expiry::withdrawn`]; until
+    /// then they are not returned again.
     pub fn due(&mut self, now: Time, max: usize) -> Vec<i64> {
         let mut ids = Vec::new();
         while ids.len() < max.min(LEASES_PER_EXPIRE_MAX)
@@ -90,7 +87,7 @@ impl Expiry {
         ids
     }
 
-    /// The end of these leases will certainly not come to pass: they are due again.
+    /// Requeues leases whose proposed expiry will never be committed.
     pub fn withdrawn(&mut self, ids: &[i64]) {
         for id in ids {
             if let Some(watched) = self.leases.get_mut(id) {

@@ -1,13 +1,12 @@
 //! A fingerprint of the state that two replicas can compare.
 //!
-//! The digest of a set of things is the wrapping sum of their hashes. A sum
-//! knows no order, so it depends on what is there and not on the shape of a
-//! tree or on the way there, and it follows a change in one addition or
-//! subtraction. It finds mistakes, not forgers.
+//! The digest of a set is the wrapping sum of its elements' hashes. Addition is commutative, so the digest depends
+//! only on the contents, not on tree shape or order of operations, and an update costs one addition or subtraction.
+//! It detects bugs, not tampering.
 
 use base::checksum::hash64;
 
-/// One hash of some numbers, in their order.
+/// Hashes a sequence of numbers.
 pub(crate) fn digest<const N: usize>(numbers: &[u64; N]) -> u64 {
     hash64(numbers.map(u64::to_le_bytes).as_flattened())
 }

@@ -1,4 +1,4 @@
-//! Which keys a range holds.
+//! Membership tests and bounds for key ranges.
 
 use crate::command::KeyRange;
 use bytes::Bytes;
@@ -38,8 +38,8 @@ impl KeyRange {
         }
     }
 
-    /// The range for an ordered map. Never backwards: maps may panic at that,
-    /// so an empty range becomes the empty bounds at its start.
+    /// The bounds for an ordered map. Maps may panic on inverted bounds, so an empty range yields empty bounds at its
+    /// start.
     #[must_use]
     pub fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         let from = Bound::Included(&self.start()[..]);

@@ -1,9 +1,8 @@
-//! Leases and the keys that hang on them.
+//! The replicated table of leases and their attached keys.
 //!
-//! Pure state: a lease begins and ends by entries of the log. When one is due
-//! is the leader's business (`expiry`). The log says only as much of renewals as the
-//! next leader must know: which leases were perhaps renewed since the last entry about
-//! them, and from when on the others count.
+//! Only log entries create and end leases; the leader tracks their deadlines in `expiry`. The log records just enough
+//! about renewals for the next leader: which leases may have been renewed since their last entry, and when the TTL of
+//! the others started.
 
 use crate::command::{KeyRange, KvError, LeaseGrant};
 use crate::lease_time::{Lease, LeaseTime};
@@ -12,18 +11,18 @@ use crate::tree::{Builder, Change, Item, Tree};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// What a lease takes in memory, and a key that hangs on one beside its bytes.
+/// The accounted memory of a lease, and the overhead of each attached key.
 const LEASE_COST: u64 = 256;
 const KEY_COST: u64 = 128;
 
-/// A lease; 0 is none, and never in here.
+/// A lease and its keys. The id is never 0.
 #[derive(Clone, Debug)]
 struct Held {
     time: LeaseTime,
     keys: Tree<Hanging>,
 }
 
-/// A key on a lease. A copy, so that it holds no value alive.
+/// A key attached to a lease. It is a copy, so that it does not keep the value's allocation alive.
 #[derive(Clone, Debug)]
 struct Hanging(Bytes);
 
@@ -71,7 +70,7 @@ impl Held {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leases {
     held: Tree<Held>,
-    /// How many are fixed.
+    /// The number of leases with [`LeaseTime::fixed`] set.
     fixed: u64,
     /// Those that the last entry granted, renewed or ended.
     touched: Vec<i64>,
@@ -80,7 +79,7 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    /// An entry is about to be applied.
+    /// Must be called before each entry is applied.
     pub(crate) fn begin_entry(&mut self) {
         self.touched.clear();
     }
@@ -108,7 +107,7 @@ impl Leases {
         Ok(())
     }
 
-    /// Takes a lease out; says which keys hung on it, in order.
+    /// Removes a lease and returns its attached keys in order.
     pub(crate) fn end(&mut self, id: i64) -> Option<Vec<Bytes>> {
         let held = self.held.get(&id)?;
         let (keys, time) = (held.keys(), held.time);
@@ -119,8 +118,7 @@ impl Leases {
         Some(keys)
     }
 
-    /// This lease, if it lives here, has its whole time again from now on, and is perhaps
-    /// renewed without an entry.
+    /// Restarts the TTL of a lease that this shard owns. The leader may then renew it without an entry.
     pub(crate) fn renew(&mut self, id: i64, clock: u64) {
         let Some(before) = self.time(id).filter(|time| time.ttl_s > 0) else { return };
         let time = LeaseTime { since: clock, fixed: false, ..before };
@@ -131,8 +129,8 @@ impl Leases {
         self.touched.push(id);
     }
 
-    /// There is a new leader, which does not know what earlier ones renewed: all of that counts
-    /// from now on. What they did not renew is as far as it was.
+    /// Handles a leader change. The new leader does not know about unlogged renewals, so every lease that may have
+    /// had one restarts its TTL and becomes fixed. Leases that were already fixed keep their deadline.
     pub(crate) fn fix(&mut self, clock: u64) {
         let mut all = Builder::default();
         for held in core::mem::take(&mut self.held).iter() {
@@ -186,8 +184,8 @@ impl Leases {
         self.held.get(&id).is_some()
     }
 
-    /// Whether a lease has had its time by the log's clock: it may have been renewed since,
-    /// but before that nobody ends it for its time.
+    /// Whether the TTL has elapsed on the log clock. This is necessary for expiry but not sufficient, because the
+    /// lease may have been renewed since.
     pub(crate) fn is_over(&self, id: i64, clock: u64) -> bool {
         self.time(id).is_some_and(|time| time.end() <= clock)
     }
@@ -196,7 +194,7 @@ impl Leases {
         self.held.get(&id).map(|held| Lease { time: held.time, keys: held.keys() })
     }
 
-    /// The keys of all of them.
+    /// The keys attached to any lease.
     pub(crate) fn keys(&self) -> Vec<Bytes> {
         self.held.iter().flat_map(|held| held.keys.iter().map(|key| key.0.clone())).collect()
     }
@@ -210,12 +208,11 @@ impl Leases {
         self.held.iter_from(&id).map(|held| held.time)
     }
 
-    /// How many are fixed.
+    /// The number of fixed leases.
     pub(crate) const fn fixed(&self) -> u64 {
         self.fixed
     }
 
-    /// How many there are.
     pub(crate) fn count(&self) -> u64 {
         self.held.weight()
     }
@@ -228,7 +225,7 @@ impl Leases {
         self.bytes
     }
 
-    /// Each pair with a lease hangs on it, and nothing else hangs anywhere.
+    /// Asserts that the attached keys are exactly those of the pairs that have a lease.
     pub(crate) fn validate(&self, store: &Store) {
         self.held.validate();
         let (mut hanging, mut fixed, mut bytes, mut sum) = (0, 0, 0, 0u64);

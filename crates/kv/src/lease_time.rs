@@ -1,41 +1,41 @@
-//! What the log knows of a lease and its time.
+//! The replicated timing information of a lease.
 
 use crate::hash::digest;
 use alloc::vec::Vec;
 use base::limits::LEASE_TTL_S_MAX;
 use bytes::Bytes;
 
-/// Beyond every time to live: marks a lease as fixed where snapshots have its time.
+/// The bit that marks a lease as fixed in a snapshot's TTL field. It is above every valid TTL.
 const FIXED: u64 = 1 << 40;
 
 const _: () = assert!(LEASE_TTL_S_MAX < FIXED, "no lease looks fixed by its time");
 
-/// What the log knows of a lease's time. Most renewals are known to the leader alone.
+/// The timing of a lease according to the log. Most renewals are not logged: only the leader knows them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseTime {
     /// The lease's id.
     pub id: i64,
-    /// How long it lives without renewal, in seconds.
+    /// The TTL in seconds.
     pub ttl_s: u64,
-    /// The log's clock from which this counts: at its grant, or in an entry about renewals.
+    /// The log clock at which the TTL started: that of the grant or of a renewal entry.
     pub since: u64,
-    /// Whether it was not renewed since then, whoever leads: a renewal needs an entry first.
+    /// Whether no leader has renewed the lease after `since`. Renewing a fixed lease requires a log entry first.
     pub fixed: bool,
 }
 
 impl LeaseTime {
-    /// When it is over by the log's clock, if it was not renewed since.
+    /// The deadline on the log clock, ignoring unlogged renewals.
     #[must_use]
     pub const fn end(&self) -> u64 {
         self.since.saturating_add(self.ttl_s.saturating_mul(1_000))
     }
 
-    /// Time to live and the mark of a fixed lease in one number: as snapshots have them.
+    /// Packs the TTL and the `fixed` flag into one number, as snapshots store them.
     pub(crate) const fn marked_ttl(&self) -> u64 {
         if self.fixed { self.ttl_s | FIXED } else { self.ttl_s }
     }
 
-    /// The mirror of [`LeaseTime::marked_ttl`].
+    /// The inverse of [`LeaseTime::marked_ttl`].
     pub(crate) const fn read(id: i64, marked_ttl: u64, since: u64) -> Self {
         Self { id, ttl_s: marked_ttl & !FIXED, since, fixed: marked_ttl & FIXED != 0 }
     }
@@ -48,8 +48,8 @@ impl LeaseTime {
 /// A lease and its keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lease {
-    /// What the log knows of its time.
+    /// The timing according to the log.
     pub time: LeaseTime,
-    /// The keys that hang on it, in order.
+    /// The attached keys, in order.
     pub keys: Vec<Bytes>,
 }

@@ -1,4 +1,4 @@
-//! The state machine of one keyspace: entries in, replies out.
+//! The state machine of one keyspace: applies log entries and answers queries.
 //!
 //! Everything it does is decided by the entries and their order. Two machines
 //! that applied the same entries are in the same state and gave the same
@@ -29,18 +29,17 @@ use core::fmt;
 /// A key that [`Machine::raise`] writes and deletes.
 const RAISED: &[u8] = b"trimaran/raised";
 
-/// An entry of the log says something that this build does not understand.
-/// Nothing was changed; the replica must stop, since to skip it would be to
-/// disagree with those that do understand.
+/// A log entry that this build cannot decode. The state is unchanged. The replica must stop, because skipping the
+/// entry would diverge from replicas that can decode it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UnknownCommand {
-    /// Where it stands.
+    /// The entry's index.
     pub index: Index,
-    /// What is not understood.
+    /// The decoding error.
     pub why: CodecError,
 }
 
-/// Names a set of keys, which are in order.
+/// A fingerprint of a sorted set of keys.
 #[must_use]
 pub fn name_of_keys(keys: &[Bytes]) -> u64 {
     keys.iter().fold(0, |sum, key| digest(&[sum, hash64(key)]))
@@ -54,7 +53,7 @@ impl fmt::Display for UnknownCommand {
 
 impl core::error::Error for UnknownCommand {}
 
-/// A keyspace and how far its log was applied.
+/// The state of a keyspace and its applied index.
 #[derive(Clone, Debug)]
 pub struct Machine {
     pub(crate) keyspace: KeyspaceId,
@@ -79,9 +78,8 @@ impl Machine {
         }
     }
 
-    /// Applies the entry at `index`, whose leader's clock said `clock`. A
-    /// command that is refused is applied too: its reply says why. One that
-    /// was applied before, by its (client, sequence), is answered as it was.
+    /// Applies the entry at `index`, which the leader stamped with `clock`. A rejected command also counts as
+    /// applied; its reply holds the error. A duplicate (same client and sequence number) gets the cached reply.
     pub fn apply(
         &mut self,
         index: Index,
@@ -100,7 +98,7 @@ impl Machine {
             Turn::Again(reply) => {
                 base::sometimes!(SequenceRepeated);
                 if let Ok(OpReply::LeaseGrant { id, .. }) = &reply.result {
-                    // Its holder is told once more that it is new, and counts from then on.
+                    // The client sees the repeated reply as a fresh grant and measures the TTL from it.
                     self.state.leases.renew(*id, self.clock);
                 }
                 reply
@@ -116,8 +114,8 @@ impl Machine {
         })
     }
 
-    /// Whether the caller's rights are still those that were checked. They were, against the users as a node
-    /// knew them then; and for a lease, against the keys that were on it.
+    /// Whether the caller's authorisation is still valid. A node granted it at some auth revision and, for a lease
+    /// revocation, for the keys that were attached at the time.
     fn admits(&self, envelope: &Envelope, command: &Command) -> bool {
         let current = mutant!(OldRightsApplied, envelope.auth_revision >= self.fence(), true);
         current
@@ -130,27 +128,27 @@ impl Machine {
             }
     }
 
-    /// The least revision of the users against which whoever reads or writes must have been checked.
+    /// The minimum auth revision at which a read or write must have been authorised.
     #[must_use]
     pub const fn fence(&self) -> u64 {
         self.state.fence
     }
 
-    /// The keys that hang on any lease.
+    /// The keys attached to any lease.
     #[must_use]
     pub fn leased_keys(&self) -> Vec<Bytes> {
         self.state.leases.keys()
     }
 
-    /// Names the set of keys that hang on a lease.
+    /// A fingerprint of the keys attached to a lease.
     #[must_use]
     pub fn keys_on_lease(&self, id: i64) -> u64 {
         name_of_keys(&self.lease(id).map(|lease| lease.keys).unwrap_or_default())
     }
 
-    /// What this body may add to the keyspace ([`crate::quota::cost`]); `None` if
-    /// [`Machine::apply`] will not understand it. Asked before a body that somebody
-    /// else encoded is proposed: an entry that is not understood stops every replica.
+    /// The quota cost of an encoded command ([`crate::quota::cost`]), or `None` if [`Machine::apply`] could not
+    /// decode it. Call this before proposing a body that another node encoded: an undecodable entry stops every
+    /// replica.
     #[must_use]
     pub fn cost(&self, body: &Bytes) -> Option<u64> {
         let (_, command) = self.decode(body).ok()?;
@@ -173,7 +171,7 @@ impl Machine {
         self.reply(result)
     }
 
-    /// The same, unless whoever asks is to read a large range in parts.
+    /// Like [`Machine::query`], but returns a [`Scan`] if the range is large and the caller can read it in parts.
     pub fn query_or_scan(&self, query: &RangeQuery) -> Result<Reply, Box<Scan>> {
         let store = &self.state.store;
         let checked = check_range(&query.range).and_then(|()| range::check_window(store, query));
@@ -194,8 +192,7 @@ impl Machine {
         self.reply(result)
     }
 
-    /// What a watch with this filter is told from revision `from` on, looking
-    /// at no more than `revisions_max` revisions.
+    /// The changes that match `filter` from revision `from` on. Examines at most `revisions_max` revisions.
     pub fn changes(
         &self,
         filter: &WatchFilter,
@@ -235,14 +232,13 @@ impl Machine {
         self.state.store.compacted()
     }
 
-    /// The same data at revisions that nobody has heard of, `by` above the newest; what was before
-    /// can neither be read nor watched any more. For a state whose newest writes are lost, and
-    /// were told to clients.
+    /// Bumps the revision by at least `by` and compacts all history, keeping the data. Used when acknowledged writes
+    /// were lost, so that revisions which clients have seen are not reused.
     pub fn raise(&mut self, by: u64) {
         self.lift_fence();
         self.forget_history();
         self.state.store.pass(Revision(self.revision().0.saturating_add(by)));
-        // A revision is a change: something comes and goes.
+        // Every revision needs a change, so write a key and delete it again.
         let key = Bytes::from_static(RAISED);
         let (value, lease) = (Some(Bytes::new()), Some(0));
         let put = Put { key: key.clone(), value, lease, want_previous: false };
@@ -253,7 +249,7 @@ impl Machine {
         self.forget_history();
     }
 
-    /// This is the beginning of another cluster: no request comes here that was checked in the old one.
+    /// Resets the auth fence when this state seeds a new cluster, which gets no requests authorised by the old one.
     pub const fn lift_fence(&mut self) {
         self.state.fence = 0;
     }
@@ -266,14 +262,13 @@ impl Machine {
         while self.sweep(usize::MAX) {}
     }
 
-    /// Takes out what compactions made unreadable, by about `budget` changes;
-    /// says whether there is more. Replicas may do it at any time and pace:
-    /// no answer and no hash depends on it.
+    /// Frees about `budget` compacted changes and returns whether more remain. Replicas may sweep at any time and
+    /// rate: no reply or hash depends on it.
     pub fn sweep(&mut self, budget: usize) -> bool {
         self.state.store.sweep(budget)
     }
 
-    /// Whether nothing unreadable is left.
+    /// Whether all compacted versions have been freed.
     #[must_use]
     pub fn is_swept(&self) -> bool {
         self.state.store.is_swept()
@@ -291,18 +286,18 @@ impl Machine {
         self.state.leases.holds(id)
     }
 
-    /// All leases that live here, by id.
+    /// The leases that this shard owns, in id order.
     pub fn leases(&self) -> impl Iterator<Item = LeaseTime> + '_ {
         self.state.leases.times_from(i64::MIN).filter(|lease| lease.ttl_s > 0)
     }
 
-    /// What the log knows of a lease's time, if there is one with this id.
+    /// The timing of a lease according to the log.
     #[must_use]
     pub fn lease_time(&self, id: i64) -> Option<LeaseTime> {
         self.state.leases.time(id)
     }
 
-    /// How many leases were not renewed since the log says from when on they count.
+    /// The number of leases with [`LeaseTime::fixed`] set.
     #[must_use]
     pub const fn fixed_leases(&self) -> u64 {
         self.state.leases.fixed()
@@ -314,19 +309,19 @@ impl Machine {
         self.state.leases.touched()
     }
 
-    /// The leases of other shards that keys may hang on here, ascending from this id on.
+    /// The ids of other shards' leases that this shard references, ascending from `from`.
     pub fn remote_leases(&self, from: i64) -> impl Iterator<Item = i64> + '_ {
         self.state.leases.times_from(from).filter(|lease| lease.ttl_s == 0).map(|lease| lease.id)
     }
 
-    /// The alarms that stand.
+    /// The active alarms.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
         self.state.alarms.list()
     }
 
-    /// Equal on replicas whose clients can see no difference: the same versions
-    /// at the same revision and compaction, leases, alarms and sequences.
+    /// A hash of all client-visible state: versions, current and compacted revision, leases, alarms, sequence numbers
+    /// and the auth fence.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
         digest(&[
@@ -345,14 +340,14 @@ impl Machine {
         Ok(self.state.store.hash_of_pairs(at))
     }
 
-    /// What data, history, leases and remembered replies take, in bytes. What
-    /// a compaction made unreadable does not count, swept or not.
+    /// The accounted bytes of data, history, leases and cached replies. Compacted versions do not count, even before
+    /// they are swept.
     #[must_use]
     pub const fn bytes_held(&self) -> u64 {
         self.state.bytes_held() + self.sequences.bytes_held()
     }
 
-    /// What of [`Machine::bytes_held`] a compaction at the newest revision would free.
+    /// The part of [`Machine::bytes_held`] that a compaction at the newest revision would free.
     #[must_use]
     pub const fn bytes_of_history(&self) -> u64 {
         self.state.store.bytes_of_history()
@@ -370,14 +365,13 @@ impl Machine {
         self.state.store.keys()
     }
 
-    /// The state as it is now, for a slow reader.
+    /// A copy-on-write snapshot of the store, for a slow reader.
     #[must_use]
     pub fn snapshot(&self) -> Store {
         self.state.store.clone()
     }
 
-    /// Walks the whole state and stops the process if it does not fit
-    /// together. For tests and simulated worlds.
+    /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.
     pub fn validate(&self) {
         self.state.validate();
         self.sequences.validate();

@@ -1,5 +1,4 @@
-//! A pair as it is kept: everything that is known of one version of a key, in
-//! one piece of memory of its own, that is shared and never changed.
+//! The in-memory form of one version of a key: a single immutable, shared allocation.
 //!
 //! ```text
 //! pair      flags u8 | modified u64 | digest u64 | key length v | place v?
@@ -7,9 +6,8 @@
 //!           | key | extension | value
 //! ```
 //!
-//! A million small pairs are kept, and few are asked for. So what stands in a
-//! flag takes no bytes where it is as usual, and only who asks is given a
-//! [`KeyValue`], whose key and value are slices of the same memory.
+//! A store holds millions of small pairs and reads few of them. Optional fields therefore take no bytes at their
+//! default value, and a [`KeyValue`] is built only on demand, from slices of the same allocation.
 
 use crate::hash::digest;
 use alloc::sync::Arc;
@@ -20,7 +18,7 @@ use base::codec::Writer;
 use bytes::{Buf, Bytes};
 use core::fmt;
 
-/// The key was deleted: there is no pair from here on.
+/// The version is a tombstone.
 const DELETED: u8 = 1;
 const PLACE: u8 = 2;
 /// It is not the first version since its creation.
@@ -28,15 +26,15 @@ const WRITTEN: u8 = 4;
 const LEASE: u8 = 8;
 const EXTENSION: u8 = 16;
 
-/// Behind the flags.
+/// Offsets of the fixed fields after the flags.
 const MODIFIED_AT: usize = 1;
 const DIGEST_AT: usize = 9;
 /// Flags, modified and digest.
 const FIXED_BYTES: usize = 17;
-/// What stands before the key at most: five numbers of ten bytes and a lease.
+/// The maximum header size: the fixed fields, five varints of ten bytes and a lease.
 const HEAD_BYTES_MAX: usize = FIXED_BYTES + 5 * 10 + 8;
 
-/// A key and everything that is stored beside its value.
+/// A key with its value and metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyValue {
     /// The key.
@@ -47,7 +45,7 @@ pub struct KeyValue {
     pub modified: Revision,
     /// Writes since its creation, starting at 1.
     pub version: u64,
-    /// The lease it hangs on; 0 is none.
+    /// The attached lease; 0 is none.
     pub lease: i64,
     /// The value.
     pub value: Bytes,
@@ -59,7 +57,7 @@ pub struct KeyValue {
 #[derive(Clone)]
 pub struct Pair(Arc<[u8]>);
 
-/// What a pair says.
+/// A borrowed view of a pair's decoded fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fields<'a> {
     /// The key.
@@ -70,7 +68,7 @@ pub struct Fields<'a> {
     pub modified: Revision,
     /// Writes since its creation, starting at 1.
     pub version: u64,
-    /// The lease it hangs on; 0 is none.
+    /// The attached lease; 0 is none.
     pub lease: i64,
     /// The value.
     pub value: &'a [u8],
@@ -78,7 +76,7 @@ pub struct Fields<'a> {
     pub extension: &'a [u8],
 }
 
-/// The part of one version in the digest of its store.
+/// One version's contribution to the store's digest.
 fn digest_of(kv: &Fields<'_>, deleted: bool) -> u64 {
     digest(&[
         u64::from(deleted),
@@ -93,12 +91,12 @@ fn digest_of(kv: &Fields<'_>, deleted: bool) -> u64 {
 }
 
 impl Pair {
-    /// The pair that says this, as the change at `place` of its revision.
+    /// Creates the pair for change number `sub_revision` of its revision.
     pub(crate) fn new(fields: &Fields<'_>, place: u32) -> Self {
         Self::of(fields, place, 0)
     }
 
-    /// The end of a key, as the change at `place` of its revision.
+    /// Creates the tombstone for change number `sub_revision` of its revision.
     pub(crate) fn deletion(key: &[u8], modified: Revision, place: u32) -> Self {
         let (create, version, lease) = (Revision::ZERO, 0, 0);
         let (value, extension) = (&[][..], &[][..]);
@@ -106,9 +104,8 @@ impl Pair {
         Self::of(&fields, place, DELETED)
     }
 
-    /// Key and value are copied. A slice of an entry's body would pin the whole
-    /// body: one byte stored out of a large transaction would hold all of it
-    /// after the log has let it go, and no count of bytes could say so.
+    /// Copies key and value. A slice would pin the whole entry body: one byte from a large transaction would keep all
+    /// of it alive after log truncation, unseen by memory accounting.
     fn of(fields: &Fields<'_>, place: u32, deleted: u8) -> Self {
         let Fields { key, create, modified, version, lease, value, extension } = *fields;
         let written = create != modified || version != 1;
@@ -139,7 +136,7 @@ impl Pair {
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(extension);
         bytes.extend_from_slice(value);
-        // Exactly as much memory as it has bytes.
+        // Allocates the exact size.
         Self(Arc::from(&bytes[..]))
     }
 
@@ -156,35 +153,35 @@ impl Pair {
         Revision(self.number(MODIFIED_AT))
     }
 
-    /// The lease that it hangs on; 0 is none.
+    /// The attached lease; 0 is none.
     #[must_use]
     pub fn lease(&self) -> i64 {
         if self.flags() & LEASE == 0 { 0 } else { self.head().lease }
     }
 
-    /// Whether the key was deleted by it: then only key and revision mean something.
+    /// Whether this is a tombstone, in which only the key and the revision are meaningful.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.flags() & DELETED != 0
     }
 
-    /// Which change of its revision made it, counted from 0 (I91). Of a
-    /// revision that nobody can watch any more it means nothing.
+    /// The zero-based position of this change in its revision (I91). Meaningless once the revision can no longer be
+    /// watched.
     pub(crate) fn place(&self) -> u32 {
         if self.flags() & PLACE == 0 { 0 } else { self.head().place }
     }
 
-    /// Its part in the digest of the store.
+    /// This pair's contribution to the store's digest.
     pub(crate) fn digest(&self) -> u64 {
         self.number(DIGEST_AT)
     }
 
-    /// The same, from what it says.
+    /// Recomputes the digest from the fields.
     pub(crate) fn computed_digest(&self) -> u64 {
         digest_of(&self.fields(), self.is_deleted())
     }
 
-    /// All that it says.
+    /// Decodes all fields.
     #[must_use]
     pub fn fields(&self) -> Fields<'_> {
         let head = self.head();
@@ -207,7 +204,7 @@ impl Pair {
         self.head().rest.len() as u64
     }
 
-    /// Whether both are one piece of memory.
+    /// Whether both share one allocation.
     pub(crate) fn is_shared(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -233,7 +230,7 @@ impl Pair {
     }
 }
 
-/// What stands before the bytes of key, extension and value, which are the rest.
+/// The decoded header. `rest` holds the key, extension and value.
 struct Head<'a> {
     key: usize,
     place: u32,
@@ -244,8 +241,7 @@ struct Head<'a> {
     rest: &'a [u8],
 }
 
-/// What is left to be read of bytes that were written here: they say what they
-/// should, so what is missing is nothing.
+/// An infallible reader for bytes that this module encoded. They are trusted, so missing bytes read as zero.
 struct Left<'a>(&'a [u8]);
 
 impl Left<'_> {
@@ -283,7 +279,7 @@ impl AsRef<[u8]> for Pair {
     }
 }
 
-/// Key and value are slices of the pair: they hold all of it.
+/// Key and value are slices that keep the whole pair alive.
 impl From<Pair> for KeyValue {
     fn from(pair: Pair) -> Self {
         let (modified, head) = (pair.modified(), pair.head());
@@ -324,7 +320,7 @@ impl KeyValue {
     }
 }
 
-/// Equal where they say the same, whichever change of their revisions they are.
+/// Compares the fields and ignores the sub-revision.
 impl PartialEq for Pair {
     fn eq(&self, other: &Self) -> bool {
         self.fields() == other.fields()

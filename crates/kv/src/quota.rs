@@ -1,12 +1,12 @@
-//! What a command may add to a keyspace, by etcd's rule of thumb.
+//! Estimates how many bytes a command adds to a keyspace, using etcd's heuristic.
 //!
-//! Asked by whoever proposes, against what is held and what is allowed; a
-//! command without a cost runs even when nothing more is allowed.
+//! The proposer checks the estimate against the quota. A command with zero cost runs even when the quota is
+//! exhausted.
 
 use crate::command::{Command, Put, Txn, TxnOp};
 use base::mutant;
 
-/// A put beside its key and value.
+/// The overhead of a put on top of its key and value.
 const PUT: u64 = 256;
 
 /// A lease.

@@ -1,4 +1,4 @@
-//! What a range query answers: collect, filter, sort, cut, in that order.
+//! Evaluates range queries: collects, filters, sorts and truncates, in that order.
 
 use crate::command::{KeyRange, KeyValue, KvError, RangeQuery, RangeReply, SortTarget};
 use crate::pair::{Fields, Pair};
@@ -9,12 +9,12 @@ use base::Revision;
 use bytes::Bytes;
 use core::cmp::Ordering;
 
-/// Refuses a query of a revision that is not kept any more or not made yet.
+/// Rejects a query at a compacted or future revision.
 pub(crate) fn check_window(store: &Store, query: &RangeQuery) -> Result<(), KvError> {
     query.revision.map_or(Ok(()), |at| check_revision(store, at))
 }
 
-/// Refuses a revision that is not kept any more or not made yet.
+/// Rejects a compacted or future revision.
 pub(crate) fn check_revision(store: &Store, at: Revision) -> Result<(), KvError> {
     if at > store.revision() {
         Err(KvError::FutureRevision)
@@ -40,7 +40,7 @@ pub(crate) fn evaluate(store: &Store, query: &RangeQuery, newest: Revision) -> R
     reply(store.range(&query.range, at, fetched(query)), query)
 }
 
-/// What these pairs answer, with their count.
+/// Builds the reply from the fetched pairs and their count.
 pub(crate) fn reply(page: Page, query: &RangeQuery) -> RangeReply {
     let looked = if query.count_only { page.count } else { page.pairs.len() as u64 };
     let count = base::mutant!(CountStopsAtLimit, page.count, looked);
@@ -54,9 +54,8 @@ pub(crate) fn reply(page: Page, query: &RangeQuery) -> RangeReply {
     RangeReply { kvs, more, count }
 }
 
-/// How many pairs must be looked at. Whatever filters or sorts needs them all,
-/// but for the order "none by another target than the key", which etcd cuts
-/// first and sorts then. One more than the limit says whether there is more.
+/// The number of pairs to fetch. Filtering and sorting need all of them, except for order NONE with a non-key target,
+/// where etcd truncates before it sorts. Fetching one past the limit determines `more`.
 pub(crate) fn fetched(query: &RangeQuery) -> usize {
     if query.count_only {
         return 0;
@@ -88,7 +87,7 @@ const fn within((low, high): (u64, u64), revision: Revision) -> bool {
     (low == 0 || revision.0 >= low) && (high == 0 || revision.0 <= high)
 }
 
-/// Equal ones stay in key order, in either direction.
+/// Ties stay in key order, in either direction.
 fn sort(pairs: &mut [Pair], query: &RangeQuery) {
     match query.sort {
         None => {}
@@ -111,7 +110,7 @@ fn compare(target: SortTarget, a: &Pair, b: &Pair) -> Ordering {
     }
 }
 
-/// Cuts to `limit`; says whether something was cut off.
+/// Truncates to `limit` and returns whether any pair was dropped.
 fn cut(pairs: &mut Vec<Pair>, limit: u64) -> bool {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let more = limit != 0 && pairs.len() > limit;

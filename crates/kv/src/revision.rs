@@ -1,5 +1,4 @@
-//! The one place where a revision is given out: all changes of a command get
-//! the next one together, and a command without changes gets none.
+//! Assigns revisions. All changes of a command share the next revision; a command without changes gets none.
 
 use crate::command::{Change, Changes, KeyRange, Put};
 use crate::pair::{Fields, Pair};
@@ -29,7 +28,7 @@ impl<'a> Draft<'a> {
         self.state.store.revision().next()
     }
 
-    /// Writes a key; says what was there.
+    /// Writes a key and returns the previous pair.
     pub(crate) fn put(&mut self, put: &Put) -> Option<Pair> {
         let revision = self.revision();
         let change = self.state.store.put(&put.key, |old, place| pair(put, old, revision, place));
@@ -40,7 +39,7 @@ impl<'a> Draft<'a> {
         previous
     }
 
-    /// Deletes a range; says what was there, in key order.
+    /// Deletes a range and returns the deleted pairs in key order.
     pub(crate) fn delete(&mut self, range: &KeyRange) -> Vec<Pair> {
         if let KeyRange::One(key) = range {
             return self.delete_key(key).into_iter().collect();
@@ -49,7 +48,7 @@ impl<'a> Draft<'a> {
         page.pairs.iter().filter_map(|kv| self.delete_key(kv.key())).collect()
     }
 
-    /// Deletes a key; says what was there.
+    /// Deletes a key and returns the previous pair.
     pub(crate) fn delete_key(&mut self, key: &[u8]) -> Option<Pair> {
         let change = self.state.store.delete(key)?;
         let previous = change.previous.clone();
@@ -59,7 +58,7 @@ impl<'a> Draft<'a> {
         previous
     }
 
-    /// Makes the changes history, if there are any.
+    /// Appends the changes to the history, if there are any.
     pub(crate) fn seal(self) {
         if !self.changes.is_empty() {
             let revision = self.revision();
@@ -68,7 +67,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// What a put makes of the pair that is there.
+/// The pair that results from applying `put` to `old`.
 fn pair(put: &Put, old: Option<&Pair>, revision: Revision, place: u32) -> Pair {
     let old = old.map(Pair::fields);
     let value = put.value.as_deref().or(old.map(|old| old.value));

@@ -1,4 +1,4 @@
-//! What each command does to the state.
+//! Executes commands against the state.
 
 use crate::command::{AlarmKind, Command, Compact, KvError, OpReply, Put, Txn};
 use crate::revision::Draft;
@@ -60,11 +60,11 @@ pub(crate) fn run_txn(state: &mut State, txn: &Txn) -> Result<OpReply, KvError> 
     Ok(OpReply::Txn(reply))
 }
 
-/// Before the first compaction even zero may be named, as with etcd, where
-/// clients use it to learn whether there was one.
+/// As in etcd, revision zero is accepted before the first compaction. Clients use it to learn whether there has been
+/// one.
 ///
-/// etcd's way out of "no space" begins with a compaction at the newest revision. Automatic
-/// compaction may have come there first, which must not end that way.
+/// etcd's recovery procedure for `NOSPACE` starts with a compaction at the newest revision. That step must succeed
+/// even if automatic compaction got there first.
 fn run_compact(state: &mut State, compact: &Compact) -> Result<OpReply, KvError> {
     let State { store, alarms, .. } = state;
     let newest =
@@ -83,9 +83,9 @@ fn run_compact(state: &mut State, compact: &Compact) -> Result<OpReply, KvError>
     Ok(OpReply::Compact)
 }
 
-/// Each lease that still exists and has had its time ends, with a revision of its
-/// own. What was named may have been revoked meanwhile and granted anew: that one
-/// was not meant, and by the log's clock its time cannot be over.
+/// Expires each listed lease that still exists and whose TTL has elapsed, each in its own revision. An id may have
+/// been revoked and granted again since the proposal. The new lease survives, because its TTL cannot have elapsed on
+/// the log clock.
 fn run_expire(state: &mut State, ids: &[i64], clock: u64) -> Vec<i64> {
     let mut ended = Vec::new();
     for id in ids.iter().copied() {
@@ -100,8 +100,8 @@ fn run_expire(state: &mut State, ids: &[i64], clock: u64) -> Vec<i64> {
     ended
 }
 
-/// Ends a lease and deletes its keys, in order, all under one revision; without
-/// keys there is none. Says whether there was such a lease.
+/// Removes a lease and deletes its keys in order, in one revision (none if it has no keys). Returns whether the lease
+/// existed.
 fn end_lease(state: &mut State, id: i64) -> bool {
     let Some(keys) = state.leases.end(id) else { return false };
     let before = state.store.revision();

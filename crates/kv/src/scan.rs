@@ -1,5 +1,5 @@
-//! A range that is too large to be answered at once. It is read in parts, from the state at one
-//! moment, so that a slow client costs little memory however large its range is.
+//! Streams a large range in parts from a snapshot, so that a slow client costs little memory regardless of the size
+//! of the range.
 
 use crate::command::{KeyRange, KeyValue, RangeQuery, RangeReply};
 use crate::pair::Pair;
@@ -11,13 +11,13 @@ use base::Revision;
 use base::limits::{RANGE_BYTES_AT_ONCE, RANGE_PAIRS_AT_ONCE};
 use bytes::Bytes;
 
-/// What is still to be read of a range. A clone reads on by itself, from the same state.
+/// A cursor over the unread part of a range. A clone advances independently over the same snapshot.
 #[derive(Clone, Debug)]
 pub struct Scan {
     store: Store,
     at: Revision,
     range: KeyRange,
-    /// At most so many pairs are still to come.
+    /// The maximum number of pairs still to return.
     left: u64,
     keys_only: bool,
     revision: Revision,
@@ -26,7 +26,7 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Of a query for which [`is_plain`] holds, as of `at`; the whole range has `count` pairs.
+    /// Starts a scan at revision `at` of a range with `count` pairs. `query` must satisfy [`is_plain`].
     fn new(store: &Store, query: &RangeQuery, at: Revision, count: u64) -> Self {
         let left = if query.limit == 0 { count } else { count.min(query.limit) };
         Self {
@@ -59,7 +59,7 @@ impl Scan {
         self.more
     }
 
-    /// The next pairs, up to the first with which they have so many bytes; none at the end.
+    /// Returns the next pairs, stopping once their size reaches `bytes`. Empty at the end.
     pub fn next_part(&mut self, bytes: u64) -> Vec<KeyValue> {
         let (mut part, mut sum) = (Vec::new(), 0);
         for pair in self.store.pairs(&self.range, self.at) {
@@ -71,7 +71,7 @@ impl Scan {
             part.push(pair.clone());
         }
         if let Some(last) = part.last() {
-            // The smallest key behind it.
+            // The immediate successor of the last key.
             let start = Bytes::from([last.key(), &[0]].concat());
             self.store.forget_below(&start);
             self.range = match &self.range {
@@ -83,7 +83,7 @@ impl Scan {
     }
 }
 
-/// Two that are as far in the same state.
+/// Scans are equal if they are at the same position in the same state.
 impl PartialEq for Scan {
     fn eq(&self, other: &Self) -> bool {
         (self.revision, self.at, self.left) == (other.revision, other.at, other.left)
@@ -93,13 +93,13 @@ impl PartialEq for Scan {
 
 impl Eq for Scan {}
 
-/// Whether the pairs come as they stand in the store: only then can they be read in parts.
+/// Whether the query returns pairs unfiltered and in store order, which streaming requires.
 pub(crate) fn is_plain(query: &RangeQuery) -> bool {
     let unbounded = (query.modified, query.create) == ((0, 0), (0, 0));
     query.sort.is_none() && unbounded && !query.count_only && !query.range.is_one()
 }
 
-/// Answers `query`, or leaves it to be read in parts, if whoever asks can and it is large.
+/// Answers `query`, or returns a scan if the result is large and the caller can read it in parts.
 pub(crate) fn answer_or_scan(store: &Store, query: &RangeQuery) -> Result<RangeReply, Box<Scan>> {
     let newest = store.revision();
     if !query.in_parts || !is_plain(query) {

@@ -1,16 +1,13 @@
-//! A retry takes effect once: what each client said last, and what it was told.
+//! Deduplicates retries by caching each client's last sequence number and reply.
 //!
-//! A client numbers its commands 1, 2, 3 and so on. The one after its last is
-//! new; its last one again is answered as it was, and applied no more; any
-//! other is refused. A gap is refused too: whoever lost a command on the way
-//! must not believe that everything up to a later one took effect.
+//! A client numbers its commands 1, 2, 3 and so on. The next number is applied, a repeat of the last number gets the
+//! cached reply, and any other number is rejected. That includes gaps: a client whose command was lost must not
+//! conclude from a later success that all earlier commands took effect.
 //!
-//! The table is bounded, by clients and by bytes, and forgets the client who
-//! was silent for longest, in the order of the log, so that replicas forget
-//! alike. A client who was forgotten is told of a gap that only 1 would fill:
-//! it must begin as a new client, and treat what it had under way as unknown.
-//! Only the very first command of a client could so take effect twice; it may
-//! be a harmless one, by which the client learns that its id is free.
+//! The table is bounded in clients and in bytes. It evicts the least recently active client in log order, so all
+//! replicas evict alike. An evicted client gets a gap error that expects 1: it must restart as a new client and treat
+//! its in-flight command as having an unknown outcome. Only a client's very first command could thus be applied
+//! twice, so a client may start with a harmless one that confirms that its id is free.
 
 use crate::command::{KeyValue, KvError, OpReply, Reply, TxnReply};
 use crate::hash::digest;
@@ -19,7 +16,7 @@ use alloc::sync::Arc;
 use base::Index;
 use base::limits::{SEQUENCE_BYTES_MAX, SEQUENCE_REPLY_BYTES_MAX, SEQUENCES_MAX};
 
-/// What a client's place takes beside the reply.
+/// The overhead of a client's entry on top of its reply.
 const CLIENT_COST: u64 = 256;
 
 /// The last command of a client.
@@ -27,14 +24,14 @@ const CLIENT_COST: u64 = 256;
 struct Last {
     client: u64,
     sequence: u64,
-    /// Where it stands in the log.
+    /// The command's log index.
     index: Index,
-    /// What was answered, unless it was too large to keep.
+    /// The reply, unless it was too large to cache.
     reply: Option<Arc<Reply>>,
     bytes: u64,
 }
 
-/// Who spoke when.
+/// An entry of the eviction order: a client, keyed by the index of its last command.
 #[derive(Clone, Debug)]
 struct Spoke {
     index: Index,
@@ -75,23 +72,23 @@ impl Item for Spoke {
     }
 }
 
-/// What is to be done with a command that carries a number.
+/// The result of checking a command's sequence number.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Turn {
     /// It is new: apply it.
     New,
-    /// It took effect before, and this was the answer.
+    /// It is a duplicate, with this cached reply.
     Again(Reply),
-    /// Neither.
+    /// It is too old or leaves a gap.
     Error(KvError),
 }
 
-/// What a client said last, and what it was told, unless that was too large.
+/// A client's last sequence number and cached reply, as snapshots store them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LastWrite {
     pub(crate) client: u64,
     pub(crate) sequence: u64,
-    /// Where it stands in the log: who spoke first is forgotten first.
+    /// The command's log index. The lowest is evicted first.
     pub(crate) index: Index,
     pub(crate) reply: Option<Arc<Reply>>,
 }
@@ -121,7 +118,7 @@ impl Sequences {
         }
     }
 
-    /// Remembers what a new command was answered.
+    /// Records a newly applied command and its reply.
     pub(crate) fn note(&mut self, (client, sequence): (u64, u64), index: Index, reply: &Reply) {
         let last_write = self.clients.get(&client).map_or(0, |last| last.sequence);
         base::invariant!(I67, last_write + 1 == sequence);
@@ -142,7 +139,7 @@ impl Sequences {
         self.spoke.insert(Spoke { index, client });
     }
 
-    /// What the clients from this one on said last.
+    /// The last write of each client, ascending from `client`.
     pub(crate) fn last_write_from(&self, client: u64) -> impl Iterator<Item = LastWrite> + '_ {
         self.clients.iter_from(&client).map(|last| LastWrite {
             client: last.client,
@@ -152,8 +149,8 @@ impl Sequences {
         })
     }
 
-    /// Takes in what was told by [`Sequences::last_write_from`]; says whether there
-    /// is a place for it.
+    /// Inserts an item from [`Sequences::last_write_from`]. Returns whether it is valid and the table is within its
+    /// limits.
     pub(crate) fn restore(&mut self, last_write: LastWrite) -> bool {
         let LastWrite { client, sequence, index, reply } = last_write;
         let kept = reply.as_deref().map_or(0, reply_bytes) <= SEQUENCE_REPLY_BYTES_MAX;
@@ -193,7 +190,7 @@ impl Sequences {
         self.bytes
     }
 
-    /// Both views name the same clients, and the sums are theirs.
+    /// Asserts that both trees hold the same clients and that the totals match.
     pub(crate) fn validate(&self) {
         self.clients.validate();
         self.spoke.validate();
@@ -217,7 +214,7 @@ impl Last {
     }
 }
 
-/// About what a reply takes.
+/// The approximate size of a reply in memory.
 fn reply_bytes(reply: &Reply) -> u64 {
     reply.result.as_ref().map_or(0, op_bytes)
 }

@@ -1,19 +1,15 @@
-//! The state of a keyspace as bytes, and made anew of them.
+//! Serialises the state of a keyspace and restores it.
 //!
-//! A [`Frozen`] state is told in *chunks*, in one order: the head, which says
-//! what must come out of all of them; leases; what clients said last; and the
-//! versions of the keys that can still be read or watched. A [`SnapshotRestore`] takes
-//! them in the same order and makes a [`Machine`] that nobody can tell from the
-//! first one.
+//! A [`Frozen`] state yields *chunks* in a fixed order: the head with the expected totals, the leases, each client's
+//! last write, and the key versions that can still be read or watched. A [`SnapshotRestore`] consumes them in the
+//! same order and builds a [`Machine`] indistinguishable from the original.
 //!
-//! The chunks are decided by the entries that were applied and by nothing else:
-//! not by the shape of a tree, by how far a sweep has come, or by whether a
-//! machine was itself thawed. So every replica makes the same ones, and what
-//! one lacks another can give it, chunk by chunk.
+//! The chunks depend only on the applied entries, not on tree shape, sweep progress, or whether the machine was
+//! itself restored. Every replica therefore produces identical chunks and can supply any chunk that another one
+//! lacks.
 //!
-//! What follows from other parts is not told: which keys hang on a lease, what
-//! happened at a revision, all digests and sums of bytes. What they must come
-//! to stands in the head, so that no part can be missing or be another one.
+//! Derived data is not stored: the keys attached to each lease, the changes of each revision, digests and byte
+//! counts. The totals in the head detect a missing or substituted chunk.
 
 mod ahead;
 mod chunk;

@@ -1,19 +1,19 @@
-//! What the commands of a keyspace work on.
+//! The replicated state that commands operate on.
 
 use crate::alarm::Alarms;
 use crate::lease::Leases;
 use crate::store::Store;
 
-/// The state that entries decide; a clone costs nothing.
+/// The state that log entries determine. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct State {
     /// Pairs and their history.
     pub(crate) store: Store,
-    /// Leases and the keys that hang on them (I63).
+    /// Leases and their attached keys (I63).
     pub(crate) leases: Leases,
-    /// What is wrong.
+    /// The active alarms.
     pub(crate) alarms: Alarms,
-    /// The least revision of the users against which callers must have been checked.
+    /// The minimum auth revision at which a request must have been authorised.
     pub(crate) fence: u64,
 }
 
@@ -27,7 +27,7 @@ impl State {
         self.store.bytes_held() + self.leases.bytes_held()
     }
 
-    /// Everything that [`crate::machine::Machine::validate`] asks of the state.
+    /// The state's part of [`crate::machine::Machine::validate`].
     pub(crate) fn validate(&self) {
         self.store.validate();
         self.leases.validate(&self.store);

@@ -1,19 +1,17 @@
-//! The versions of a keyspace and its history, in memory, in persistent ordered trees.
+//! The in-memory MVCC store: key versions and change history in persistent ordered trees.
 //!
-//! A revision is built by [`Store::put`] and [`Store::delete`], one change at a time, and becomes
-//! history by [`Store::seal`]. Reads name the revision that they want to see, so what is built is
-//! seen by the transaction that made it (it reads at the coming revision) and by nobody who reads
-//! at the current one.
+//! [`Store::put`] and [`Store::delete`] build a revision one change at a time, and [`Store::seal`] appends it to the
+//! history. Every read names a revision, so unsealed changes are visible to their own transaction, which reads at the
+//! next revision, and not to readers at the current one.
 //!
-//! Two views of the same pairs, each for one kind of question:
+//! Two trees index the same pairs:
 //!
 //! ```text
 //! lines     key       -> its versions, the newest at hand   reads and counts
 //! history   revision  -> its changes, in order              watches
 //! ```
 //!
-//! A pair in both is one allocation. Clones share everything until one of
-//! them is written to.
+//! Both trees share each pair's allocation. Clones are copy-on-write.
 
 mod audit;
 mod cost;
@@ -50,9 +48,9 @@ const _: () = assert!(
     "the cost covers a change"
 );
 
-/// A keyspace. `create <= modified <= newest` for each pair (I51).
+/// The versioned pairs of a keyspace. `create <= modified <= newest` for each pair (I51).
 ///
-/// A clone is the state as it is now, for a reader who is slower than the writers, and costs nothing.
+/// A clone is a cheap snapshot, for readers that are slower than the writers.
 #[derive(Clone, Debug)]
 pub struct Store {
     lines: Tree<Line>,
@@ -69,8 +67,8 @@ pub struct Store {
     sweep: Sweep,
 }
 
-/// What has to be known of the compacted revision, to tell in constant time
-/// what is kept. It does not depend on how far the sweep has come.
+/// The totals at the compacted revision, which give the digest and size of the retained data in constant time. They
+/// do not depend on sweep progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Floor {
     /// The digest and the bytes of the pairs that existed then.
@@ -133,9 +131,8 @@ impl Store {
         lines.filter_map(move |line| line.at(at))
     }
 
-    /// Writes `key` in the revision that is being built: `make` is given the
-    /// pair that is there and the place of the change in the revision, and says
-    /// what the pair becomes.
+    /// Writes `key` in the revision that is being built. `make` gets the current pair and the sub-revision of the
+    /// change, and returns the new pair.
     pub fn put(&mut self, key: &[u8], make: impl FnOnce(Option<&Pair>, u32) -> Pair) -> Change {
         self.newest = self.revision.next();
         let (revision, place) = (self.newest, self.drafted);
@@ -193,8 +190,8 @@ impl Store {
         self.history.insert(Record { revision, changes, sums: self.sums });
     }
 
-    /// From now on nothing below `revision` is read, and no watch starts there.
-    /// It is above the last such revision, and exists or is zero.
+    /// Makes revisions below `revision` unavailable to reads and watches. `revision` must be above the last
+    /// compaction, and must exist or be zero.
     pub fn compact(&mut self, revision: Revision) {
         base::invariant!(I61, revision <= self.revision);
         base::invariant!(I61, self.compacted.is_none_or(|last| last < revision));
@@ -215,28 +212,27 @@ impl Store {
         });
     }
 
-    /// The next revision is the one behind this, which never was. Nothing below can be read
-    /// any more.
+    /// Jumps to `revision` without recording it in the history; the next write gets the revision after it. Older
+    /// revisions can no longer be read.
     pub fn pass(&mut self, revision: Revision) {
         base::invariant!(I61, revision >= self.revision && self.is_swept());
         (self.revision, self.newest) = (revision, revision);
     }
 
-    /// The sums with a revision that is kept, or with the empty one.
+    /// The running totals up to and including `revision`, which must be retained or the initial one.
     fn sums_at(&self, revision: Revision) -> Sums {
         let record = self.history.get(&revision);
         base::invariant!(I61, record.is_some() || revision <= REVISION_EMPTY);
         record.map_or_else(Sums::default, |record| record.sums)
     }
 
-    /// Takes out what compactions made unreadable, by about `budget` changes;
-    /// says whether there is more. Nothing that can be read depends on it.
+    /// Frees about `budget` compacted changes and returns whether more remain. Reads are unaffected.
     pub fn sweep(&mut self, budget: usize) -> bool {
         let Some(to) = self.compacted else { return false };
         self.sweep.go_on(to, &mut self.lines, &mut self.history, budget)
     }
 
-    /// Whether nothing unreadable is left.
+    /// Whether all compacted versions have been freed.
     #[must_use]
     pub fn is_swept(&self) -> bool {
         self.compacted.is_none_or(|to| self.sweep.reached(to, &self.history))
@@ -260,28 +256,25 @@ impl Store {
         self.compacted
     }
 
-    /// What was changed from revision `from` on, whole revisions in order.
-    /// Nothing below the compacted revision may be asked for.
+    /// The changes from revision `from` on, as whole revisions in order. `from` must not be below the compacted
+    /// revision.
     pub fn since(&self, from: Revision) -> impl Iterator<Item = Changes> + '_ {
         self.history.iter_from(&from).map(Record::changes)
     }
 
-    /// What data and history take, in bytes. Decided by the history alone, so
-    /// that replicas agree; see the costs in `cost`.
+    /// The accounted bytes of data and history (see `cost`). They depend only on the history, so replicas agree.
     #[must_use]
     pub const fn bytes_held(&self) -> u64 {
         self.floor.live_bytes + self.sums.written_bytes - self.floor.written_bytes
     }
 
-    /// What of [`Store::bytes_held`] is not the pairs that exist: history, as far
-    /// as it was not compacted.
+    /// The part of [`Store::bytes_held`] that is uncompacted history rather than live pairs.
     #[must_use]
     pub const fn bytes_of_history(&self) -> u64 {
         self.bytes_held() - self.sums.live_bytes
     }
 
-    /// The revision in the middle of the history by its bytes: who compacts it
-    /// halves the history.
+    /// The revision at which a compaction halves the bytes of the history.
     #[must_use]
     pub fn middle(&self) -> Revision {
         let oldest = self.compacted.unwrap_or_default().max(REVISION_EMPTY).min(self.revision);
@@ -304,15 +297,13 @@ impl Store {
         self.lines.weight()
     }
 
-    /// Equal in two stores that had the same pairs at revision `at`, which can be read,
-    /// however far each is compacted.
+    /// A hash of the live pairs at the readable revision `at`, independent of compaction.
     #[must_use]
     pub fn hash_of_pairs(&self, at: Revision) -> u64 {
         digest(&[at.0, self.sums_at(at).live])
     }
 
-    /// Equal in two stores that keep the same versions up to revision `at`,
-    /// which can be read, whatever their insides.
+    /// A hash of the retained versions up to the readable revision `at`, independent of internal layout.
     #[must_use]
     pub fn hash(&self, at: Revision) -> u64 {
         let sums = if at == self.revision { self.sums } else { self.sums_at(at) };

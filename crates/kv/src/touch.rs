@@ -1,5 +1,4 @@
-//! The keys that a command or a query looks at, and the leases that it uses: needed before it is
-//! known who serves it, and whether its caller may have it.
+//! Lists the keys and leases that a command or query accesses, for routing and authorisation.
 
 use crate::command::{Command, DeleteRange, KeyRange, Put, Query, RangeQuery, Txn, TxnOp};
 use crate::scan::is_plain;
@@ -7,33 +6,33 @@ use alloc::borrow::Cow;
 use alloc::vec::Vec;
 use base::limits::RANGE_PAIRS_AT_ONCE;
 
-/// What is done with some keys.
+/// The kind of access to a set of keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Access {
-    /// Somebody sees them, or learns something of them.
+    /// The caller learns something about the keys.
     pub read: bool,
-    /// They change.
+    /// The keys are modified.
     pub write: bool,
 }
 
 impl Access {
-    /// They are only looked at.
+    /// Read-only access.
     pub const READ: Self = Self { read: true, write: false };
-    /// They only change.
+    /// Write-only access.
     pub const WRITE: Self = Self { read: false, write: true };
 
-    /// They change, and the caller may want to see what they were.
+    /// Write access, plus read access if the caller wants the previous pairs.
     const fn change(want_previous: bool) -> Self {
         Self { read: want_previous, write: true }
     }
 }
 
-/// A right without which a caller gets nothing.
+/// A permission that a request requires.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Need<'a> {
-    /// To do this with all keys of a range, whether they exist or not.
+    /// Access to all keys of a range, whether or not they exist.
     Keys(Cow<'a, KeyRange>, Access),
-    /// To do this with all keys that are attached to a lease.
+    /// Access to all keys attached to a lease.
     Lease(i64, Access),
     /// To be authenticated.
     User,
@@ -44,7 +43,7 @@ pub enum Need<'a> {
 }
 
 impl Command {
-    /// Tells each right that its caller must have.
+    /// Calls `need` for each required permission.
     pub fn each_need<'a>(&'a self, mut need: impl FnMut(Need<'a>)) {
         match self {
             Self::LeaseGrant(_) => need(Need::User),
@@ -55,13 +54,13 @@ impl Command {
             }
             Self::Put(_) | Self::DeleteRange(_) | Self::Txn(_) => {
                 self.each_range(|range, access| need(Need::Keys(range, access)));
-                // Whoever puts a key on a lease has it deleted with the others.
+                // A key attached to a lease is deleted together with the lease's other keys.
                 self.leases().into_iter().for_each(|id| need(Need::Lease(id, Access::WRITE)));
             }
         }
     }
 
-    /// What it does, in a word or two.
+    /// The name of the operation.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -95,7 +94,7 @@ impl Command {
         ranges
     }
 
-    /// Every lease that it hangs keys on.
+    /// The leases to which the command attaches keys.
     #[must_use]
     pub fn leases(&self) -> Vec<i64> {
         let mut leases = Vec::new();
@@ -136,7 +135,7 @@ impl Query {
         matches!(self, Self::Range(query) if query.in_parts && is_plain(query))
     }
 
-    /// Tells each right that its caller must have.
+    /// Calls `need` for each required permission.
     pub fn each_need<'a>(&'a self, mut need: impl FnMut(Need<'a>)) {
         self.each_range(|range, access| need(Need::Keys(range, access)));
     }
@@ -172,7 +171,7 @@ fn much_of_txn(txn: &Txn) -> bool {
 }
 
 fn of_put<'a>(put: &'a Put, visit: &mut impl FnMut(Cow<'a, KeyRange>, Access)) {
-    // Who keeps the value that is there changes it all the same.
+    // A put that keeps the current value is still a write.
     visit(Cow::Owned(KeyRange::One(put.key.clone())), Access::change(put.want_previous));
 }
 

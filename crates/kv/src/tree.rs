@@ -1,11 +1,8 @@
-//! An ordered tree whose clones cost nothing and whose ranges are counted in
-//! logarithmic time.
+//! A persistent ordered tree with constant-time clones and logarithmic range counts.
 //!
-//! A B+tree (Comer, "The ubiquitous B-tree", 1979) of shared nodes. A clone
-//! shares the root; who writes copies the nodes on the way to the change that
-//! somebody else holds too, and changes the others in place. Each branch knows
-//! the weight of everything below it, so that the weight of a range is that
-//! before its end without that before its start.
+//! It is a copy-on-write B+tree (Comer, "The ubiquitous B-tree", 1979). A clone shares the root. A write copies the
+//! shared nodes on its path and modifies the others in place. Each branch stores the weight of its subtree, so the
+//! weight of a range is the difference of two prefix sums.
 //!
 //! ```text
 //! branch   fence <= every key below, and > every key of the branch before
@@ -58,7 +55,7 @@ impl<T: Item> Tree<T> {
         self.iter().next()
     }
 
-    /// Finds the place of `key` once and lets `change` decide what becomes of it.
+    /// Looks up `key` once and lets `change` keep, set or remove its item.
     pub(crate) fn alter<R>(
         &mut self,
         key: &T::Key,
@@ -75,19 +72,19 @@ impl<T: Item> Tree<T> {
         done.answer
     }
 
-    /// Puts an item in its place; whatever has its key is replaced.
+    /// Inserts an item, replacing any item with the same key.
     pub(crate) fn insert(&mut self, item: T) {
         let fence = item.fence();
         self.alter(core::borrow::Borrow::borrow(&fence), |_| (Change::Set(item), ()));
     }
 
-    /// Takes the item with this key out; says whether there was one.
+    /// Removes the item with this key and returns whether it existed.
     pub(crate) fn remove(&mut self, key: &T::Key) -> bool {
         self.alter(key, |item| (Change::Remove, item.is_some()))
     }
 
-    /// Lets go of what lies below `key`, but for a leaf of it: who walks through a
-    /// clone need not hold what it has seen.
+    /// Releases the items below `key`, except for one leaf, so that an iteration over a clone does not pin visited
+    /// items.
     pub(crate) fn forget_below(&mut self, key: &T::Key) {
         if self.root.is_inner() {
             Arc::make_mut(&mut self.root).forget_below(key);
@@ -124,7 +121,7 @@ impl<T: Item> Tree<T> {
         end.saturating_sub(start)
     }
 
-    /// Stops the process if the tree does not fit together.
+    /// Stops the process if a tree invariant is violated.
     pub(crate) fn validate(&self) {
         self.root.validate(None, None);
     }

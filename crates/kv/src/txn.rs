@@ -1,5 +1,5 @@
-//! Transactions: first everything is decided and checked on the state before,
-//! then the operations of the taken branches run in order.
+//! Executes transactions in two phases: it evaluates all comparisons and checks against the initial state, then runs
+//! the operations of the selected branches in order.
 //!
 //! So nothing can fail half way, and there is nothing to undo.
 
@@ -17,8 +17,7 @@ use base::Revision;
 use core::cmp::Ordering;
 
 impl Txn {
-    /// Whether it can change nothing, whichever branch is taken: such a one
-    /// needs no log entry.
+    /// Whether both branches are read-only, in which case the transaction needs no log entry.
     #[must_use]
     pub fn is_read(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|op| match op {
@@ -42,8 +41,7 @@ enum Step<'a> {
     Txn(Plan<'a>),
 }
 
-/// Chooses the branches, nested ones too, and makes the checks of the taken
-/// ones, all on the state before.
+/// Selects the branches, including nested ones, and checks their operations, all against the initial state.
 pub(crate) fn plan<'a>(state: &State, txn: &'a Txn) -> Result<Plan<'a>, KvError> {
     let succeeded = txn.compare.iter().all(|compare| holds(&state.store, compare));
     let taken = if succeeded { &txn.success } else { &txn.failure };
@@ -66,8 +64,7 @@ fn step<'a>(state: &State, op: &'a TxnOp) -> Result<Step<'a>, KvError> {
     })
 }
 
-/// What a put needs of the state: the key, if it keeps a part of the pair, and
-/// the lease.
+/// Checks that the lease exists, and that the key exists if the put keeps its value or lease.
 pub(crate) fn check_put(state: &State, put: &Put) -> Result<(), KvError> {
     let keeps = put.value.is_none() || put.lease.is_none();
     if keeps && state.store.get(&put.key, state.store.revision()).is_none() {
@@ -112,9 +109,8 @@ pub(crate) fn run_delete(draft: &mut Draft<'_>, delete: &DeleteRange) -> OpReply
     OpReply::DeleteRange { deleted, previous: previous.map(KeyValue::from).collect() }
 }
 
-/// Whether a condition holds for every key of its range. A range without a key
-/// counts as one pair of zeros; a value that does not exist compares with
-/// nothing, not even as different.
+/// Whether a comparison holds for every key of its range. A range without keys counts as one all-zero pair, except
+/// that every value comparison fails, even `NotEqual`.
 fn holds(store: &Store, compare: &Compare) -> bool {
     let page = store.range(&compare.range, store.revision(), usize::MAX);
     if page.pairs.is_empty() {
@@ -149,7 +145,7 @@ fn holds_for(compare: &Compare, kv: &Fields<'_>) -> bool {
     }
 }
 
-/// Clients may ask about negative numbers; no stored one is.
+/// The client's operand may be negative; stored numbers never are.
 fn signed(stored: u64, given: i64) -> Ordering {
     i128::from(stored).cmp(&i128::from(given))
 }

@@ -1,4 +1,4 @@
-//! What a watch is told: pages of history, read by a cursor.
+//! Reads filtered pages of history for watches.
 
 use crate::command::{Change, Changes, KeyRange};
 use crate::pair::Pair;
@@ -8,16 +8,16 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::limits::WATCH_BATCH_BYTES_MAX;
 
-/// Which changes a watch wants. The order means nothing.
+/// Selects the changes that a watch receives. The `Ord` implementation is arbitrary.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct WatchFilter {
-    /// Of which keys.
+    /// The watched keys.
     pub range: KeyRange,
-    /// Not the writes.
+    /// Exclude puts.
     pub no_put: bool,
-    /// Not the deletions.
+    /// Exclude deletions.
     pub no_delete: bool,
-    /// With the pair as it was before.
+    /// Include the previous pair.
     pub want_previous: bool,
 }
 
@@ -29,8 +29,8 @@ impl WatchFilter {
         !unwanted && self.range.contains(change.kv.key())
     }
 
-    /// What the watch wants of a revision: the revision's own list where all
-    /// of it fits, so that a thousand watches share it; `None` if nothing.
+    /// The matching changes of a revision, or `None`. If the filter removes nothing, returns the revision's own list,
+    /// so that all such watches share it.
     #[must_use]
     pub fn select(&self, changes: &Changes) -> Option<Changes> {
         let as_is = |change: &Change| {
@@ -57,27 +57,26 @@ impl WatchFilter {
     }
 }
 
-/// A stretch of history as one watch sees it.
+/// A page of history, filtered for one watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangesPage {
     /// Revisions with at least one wanted change, whole, in ascending order.
     pub batches: Vec<Changes>,
-    /// Where to go on. Beyond the current revision if everything was seen,
-    /// even if nothing of it was wanted.
+    /// The revision at which to resume. It is above the current revision once all history was examined, even if
+    /// nothing matched.
     pub next: Revision,
 }
 
-/// The history that is asked for is no longer kept.
+/// The requested history has been compacted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compacted {
     /// The oldest revision that can be watched.
     pub oldest: Revision,
 }
 
-/// The wanted changes of at most `revisions_max` (at least one) revisions from
-/// `from` on. The bound is on revisions looked at, wanted or not, so that a
-/// page has a bounded price; a page may thus be empty though more is to come.
-/// It ends early where its bytes would be too many for a client.
+/// The matching changes of at most `revisions_max` (at least one) revisions from `from` on. The limit counts examined
+/// revisions, matching or not, to bound the cost, so a page may be empty although more follow. A page also ends at
+/// `WATCH_BATCH_BYTES_MAX`.
 pub(crate) fn changes(
     store: &Store,
     filter: &WatchFilter,
@@ -106,7 +105,7 @@ pub(crate) fn changes(
     Ok(page)
 }
 
-/// Bytes of the keys and values that a client is told.
+/// The bytes of keys and values that are sent to the client.
 fn size(changes: &Changes) -> u64 {
     let of = |change: &Change| {
         change.kv.bytes().saturating_add(change.previous.as_ref().map_or(0, Pair::bytes))

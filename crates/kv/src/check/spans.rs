@@ -7,14 +7,14 @@ use crate::command::KeyRange;
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::Bound;
 
-/// A range of keys; `end` of `None` is open.
+/// A non-empty range of keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Span<'a> {
     start: &'a [u8],
     end: End<'a>,
 }
 
-/// Where a span ends, in ascending order for one key.
+/// The upper bound of a span. For the same key, the variants are in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End<'a> {
     Before(&'a [u8]),
@@ -83,8 +83,7 @@ impl<'a> Spans<'a> {
         self.0.iter().map(|(start, end)| Span { start, end: *end })
     }
 
-    /// Adds a span and joins it with those that it meets. Each insertion
-    /// removes what it swallows, so the work is paid by earlier insertions.
+    /// Adds a span and merges it with the spans that it overlaps. Merged spans are removed, so the cost is amortised.
     pub(super) fn insert(&mut self, span: Span<'a>) {
         let Span { mut start, mut end } = span;
         if let Some((before, its)) = self.0.range(..=start).next_back()

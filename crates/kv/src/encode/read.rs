@@ -1,8 +1,7 @@
-//! Bytes to commands; `write` is the mirror, line by line.
+//! Decodes commands. Mirrors `write` line by line.
 //!
-//! The bytes may say anything: what is counted is bounded by what is there,
-//! what nests is bounded by the limits, and every value that the format does
-//! not give is an error that names its field.
+//! The input is untrusted. Counts are bounded by the remaining bytes, nesting is bounded by the limits, and any
+//! undefined value is an error that names its field.
 
 use super::{FORMAT, kind, put, query, span, target};
 use crate::command::{
@@ -108,9 +107,8 @@ fn read_txn(reader: &mut Reader, depth: usize) -> Read<Txn> {
     })
 }
 
-/// A count and so many items. Each item takes at least a byte, so a count
-/// beyond the bytes that are left is refused; and room is made ahead only for
-/// what an honest transaction holds.
+/// Reads a count-prefixed list. Each item takes at least one byte, so a count above the remaining length is rejected.
+/// Preallocation is capped at the size of a valid transaction.
 fn read_list<T>(reader: &mut Reader, mut item: impl FnMut(&mut Reader) -> Read<T>) -> Read<Vec<T>> {
     let count = reader.varint()?;
     let wanted = usize::try_from(count).unwrap_or(usize::MAX);

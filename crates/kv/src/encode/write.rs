@@ -1,4 +1,4 @@
-//! Commands to bytes; `read` is the mirror, line by line.
+//! Encodes commands. Mirrors `read` line by line.
 
 use super::{FORMAT, kind, put, query, span, target};
 use crate::command::{

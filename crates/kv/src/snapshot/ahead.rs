@@ -1,17 +1,16 @@
-//! Looking ahead, so that memory is waited for less often.
+//! Prefetches versions to hide memory latency while a snapshot is written.
 //!
-//! Pairs lie wherever they were written: a walk in the order of the keys waits
-//! for memory twice for each one, which takes longer than all else. Waiting for
-//! many at once takes hardly longer than for one.
+//! Pairs are scattered over the heap, so iterating in key order takes two cache misses per pair, which dominates the
+//! cost. Many overlapping misses take hardly longer than one.
 
 use crate::store::Kept;
 use alloc::vec::{IntoIter, Vec};
 use core::hint::black_box;
 
-/// How many are looked at together.
+/// The number of versions prefetched together.
 const BATCH: usize = 32;
 
-/// The same versions, each looked at before its turn comes.
+/// An iterator adapter that touches each batch of versions before it yields them.
 pub(super) struct Ahead<'a, I> {
     versions: I,
     batch: IntoIter<Kept<'a>>,

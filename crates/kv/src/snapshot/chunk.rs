@@ -1,19 +1,16 @@
-//! What every chunk begins and ends with, and where one ends and the next begins.
+//! Chunk framing and content-defined chunk boundaries.
 //!
 //! ```text
 //! chunk     "TRIMKV" | format u8 = 1 | kind u8 | items to the end | check u64
 //! check     hash64 of everything before it
 //! ```
 //!
-//! Where chunks are cut decides how many of them stay as they are when
-//! something changes: those can be shared with an older checkpoint, or need not
-//! be sent. Cuts at fixed sizes would all move when an early item grows, so each
-//! item decides for itself: one of n bytes begins a chunk in n of
-//! [`MEAN_BYTES`] cases, by a hash of its own. So chunks are as long on average
-//! whatever the size of the items, and a cut depends on its item alone, but for
-//! two bounds: no cut before [`LEAST_BYTES`], since each chunk is a file, and
-//! always one before the aim is passed. Where a change moves such a forced cut,
-//! old and new cuts fall together again at the next one that both allow.
+//! The boundaries decide how many chunks survive a change unmodified; those can be shared with an older checkpoint
+//! and need not be sent. Fixed-size boundaries would all shift when an early item grows. Instead, an item of n bytes
+//! starts a chunk with probability n / [`MEAN_BYTES`], decided by its hash. The mean chunk size is thus independent
+//! of item size, and a boundary depends only on its item, with two exceptions: there is none before [`LEAST_BYTES`],
+//! because each chunk is a file, and one is forced before `CHUNK_BYTES_AIM` is exceeded. If a change moves a forced
+//! boundary, old and new boundaries realign at the next one that both allow.
 
 use super::error::SnapshotError;
 use alloc::vec::Vec;
@@ -22,39 +19,39 @@ use base::codec::{Reader, Writer};
 use base::limits::{CHUNK_BYTES_AIM, CHUNK_BYTES_MAX};
 use bytes::Bytes;
 
-/// What a chunk of a keyspace begins with.
+/// The first bytes of every chunk.
 const MAGIC: &[u8; 6] = b"TRIMKV";
 
 /// The format that is written. A reader refuses every other one.
 const FORMAT: u8 = 1;
 
-/// What all chunks together come to.
+/// The head, with the expected totals.
 pub(super) const HEAD: u8 = 1;
 /// Leases, by id.
 pub(super) const LEASES: u8 = 2;
-/// What clients said last, by client.
+/// Last writes, by client.
 pub(super) const SEQUENCES: u8 = 3;
 /// Versions, by key and revision.
 pub(super) const KEYS: u8 = 4;
 
 /// Magic, format and kind.
 const HEAD_BYTES: usize = MAGIC.len() + 2;
-/// The check at the end.
+/// The trailing checksum.
 const CHECK_BYTES: usize = 8;
 
-/// No chunk is cut by choice before it has so many bytes.
+/// The minimum chunk size for a content-defined boundary.
 const LEAST_BYTES: usize = 64 << 10;
 
-/// An item of so many bytes would always begin a chunk.
+/// An item of this size always qualifies as a boundary.
 const MEAN_BYTES: u64 = 256 << 10;
 
 const _: () = assert!(LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM, "few cuts are forced");
 
 /// A chunk that is being filled.
 pub(super) struct Filling {
-    /// With the item that is being written at the end.
+    /// The chunk so far, followed by the item being written.
     pub(super) bytes: Vec<u8>,
-    /// Where that begins.
+    /// The offset of the item being written.
     kept: usize,
 }
 
@@ -72,8 +69,7 @@ impl Filling {
         self.kept == HEAD_BYTES
     }
 
-    /// The item that was just written stays here, or, if it begins the next
-    /// chunk, is taken back; says which. Its hash decides for it.
+    /// Keeps the item that was just written, or removes it if it starts the next chunk. Returns whether it was kept.
     pub(super) fn keep(&mut self, hash: u64) -> bool {
         let size = self.bytes.len() - self.kept;
         let stays = self.is_empty() || !self.is_cut(hash, size);
@@ -96,14 +92,13 @@ impl Filling {
         let check = hash64(&bytes);
         bytes.put_u64(check);
         base::invariant!(I90, bytes.len() <= CHUNK_BYTES_MAX, "{} bytes", bytes.len());
-        // Most were given more room than they needed.
+        // Releases the spare capacity.
         bytes.into_boxed_slice().into()
     }
 }
 
-/// Writes items from the first on into one chunk, each by `write`, which is
-/// told whether it is the first there and gives its hash. Returns the chunk, if
-/// there was anything to write, and the item with which the next one begins.
+/// Fills one chunk from `items`. `write` encodes an item, given whether it is the chunk's first, and returns its
+/// hash. Returns the chunk, unless it is empty, and the first item of the next chunk.
 pub(super) fn fill<T>(
     kind: u8,
     items: impl Iterator<Item = T>,

@@ -1,50 +1,49 @@
-//! Why chunks do not make a state.
+//! Errors from restoring a snapshot.
 
 use base::codec::CodecError;
 use core::fmt;
 
-/// Chunks were refused. Nothing was made of them, and nothing will be: a thaw
-/// that refused one chunk refuses all that follow.
+/// Why a snapshot was rejected. The error is sticky: a restore that rejected one chunk rejects all later ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotError {
-    /// These bytes are no chunk of a keyspace.
+    /// The magic number is wrong.
     NotOurs,
-    /// The chunk is not what was written.
+    /// The chunk is truncated or fails its checksum.
     Damaged,
     /// A newer build wrote the chunk.
     Format {
-        /// In this format.
+        /// The chunk's format.
         got: u8,
     },
     /// The chunk is of a kind that this build does not know.
     Kind {
-        /// This one.
+        /// The chunk's kind.
         got: u8,
     },
-    /// A chunk of this kind cannot stand here.
+    /// A chunk of this kind is not allowed at this position.
     OutOfOrder {
         /// The kind.
         kind: u8,
     },
-    /// The state of another keyspace.
+    /// The snapshot belongs to another keyspace.
     Keyspace {
-        /// Of this one.
+        /// The snapshot's keyspace.
         got: u64,
     },
-    /// A field does not say what was expected.
+    /// A field cannot be decoded.
     Field(CodecError),
-    /// Parts that cannot both be true.
+    /// The contents are inconsistent.
     Contradiction {
         /// What is wrong.
         what: &'static str,
     },
-    /// All parts together do not come to what the head says.
+    /// The restored state does not match the totals in the head.
     Incomplete {
         /// What was counted.
         what: &'static str,
-        /// What the head says.
+        /// The total in the head.
         expected: u64,
-        /// What came out.
+        /// The total of the restored state.
         got: u64,
     },
 }

@@ -8,15 +8,15 @@ use bytes::Bytes;
 
 pub(super) type Read<T> = Result<T, CodecError>;
 
-/// The largest number that counts something over a keyspace's life: clients
-/// know these as signed ones, and a next one must always be there.
+/// The maximum of a counter such as a revision: clients see it as a signed number, and incrementing it must not
+/// overflow.
 const NUMBER_MAX: u64 = i64::MAX as u64;
 
 pub(super) fn invalid<T>(what: &'static str, got: u64) -> Read<T> {
     Err(CodecError::Invalid { what, got })
 }
 
-/// Eight bytes that count something.
+/// Reads an eight-byte counter.
 pub(super) fn read_number(reader: &mut Reader, what: &'static str) -> Read<u64> {
     match reader.u64()? {
         number if number <= NUMBER_MAX => Ok(number),
@@ -29,7 +29,7 @@ pub(super) fn read_flags(reader: &mut Reader, known: u8, what: &'static str) -> 
     if flags & !known == 0 { Ok(flags) } else { invalid(what, u64::from(flags)) }
 }
 
-/// A count and so many items, each of which takes at least a byte.
+/// Reads a count-prefixed list. Each item takes at least one byte.
 pub(super) fn read_list<T>(
     reader: &mut Reader,
     mut item: impl FnMut(&mut Reader) -> Read<T>,
@@ -76,7 +76,7 @@ pub(super) fn write_pair(out: &mut Vec<u8>, kv: &KeyValue) {
     out.put_bytes(&kv.extension);
 }
 
-/// What is read is a copy: a slice would hold the whole chunk.
+/// Copies the bytes, because a slice would keep the whole chunk alive.
 pub(super) fn read_pair(reader: &mut Reader) -> Read<KeyValue> {
     let copied = |bytes: Bytes| Bytes::copy_from_slice(&bytes);
     Ok(KeyValue {

@@ -1,4 +1,4 @@
-//! A state that stands still while its machine goes on, told chunk by chunk.
+//! Serialises a point-in-time snapshot chunk by chunk while the machine keeps applying entries.
 
 use super::ahead::Ahead;
 use super::chunk::{KEYS, LEASES, SEQUENCES, fill};
@@ -14,26 +14,25 @@ use base::{Index, Revision};
 use bytes::Bytes;
 use core::fmt;
 
-/// The state of a machine at one index, and how much of it was told.
+/// A snapshot of a machine at one index, with a serialisation cursor.
 ///
-/// It shares everything with the machine that the machine has not changed
-/// since, and may be told and dropped on another thread. What was told it lets go
-/// of: what the machine replaces meanwhile is kept twice only until then.
+/// It shares all unmodified data with the machine and may be serialised and dropped on another thread. It releases
+/// keys as it serialises them, so overwritten data is held twice only until then.
 #[derive(Clone)]
 pub struct Frozen {
     machine: Machine,
-    /// How many keys exist in it, told or not.
+    /// The total number of keys, including those already released.
     keys: u64,
     next: Next,
 }
 
-/// What comes next.
+/// The start of the next chunk.
 #[derive(Clone, Debug)]
 enum Next {
     Head,
     /// Leases, from this id on.
     Leases(i64),
-    /// What clients said, from this one on.
+    /// Last writes, from this client on.
     Sequences(u64),
     /// Versions, from this one on.
     Keys(Spot),
@@ -41,7 +40,7 @@ enum Next {
 }
 
 impl Machine {
-    /// The state as it is now, to be told in chunks; it costs nothing to ask.
+    /// Takes a cheap copy-on-write snapshot for serialisation.
     #[must_use]
     pub fn freeze(&self) -> Frozen {
         let state = State { store: self.state.store.at_rest(), ..self.state.clone() };
@@ -71,15 +70,13 @@ impl Frozen {
         self.keys
     }
 
-    /// What it takes in memory: an upper bound, in practice, of what all
-    /// chunks take together.
+    /// The accounted size in memory. In practice this bounds the total size of the chunks.
     #[must_use]
     pub const fn bytes_held(&self) -> u64 {
         self.machine.bytes_held()
     }
 
-    /// The next chunk; `None` after the last. Each is a slice of work of its
-    /// own: what is between two calls costs nothing.
+    /// Encodes the next chunk; `None` after the last. No work happens between calls.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         loop {
             let (chunk, next) = match &self.next {
@@ -135,7 +132,7 @@ impl Frozen {
     }
 }
 
-/// A whole state is too much to read.
+/// Omits the state, which is too large to print.
 impl fmt::Debug for Frozen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Frozen")

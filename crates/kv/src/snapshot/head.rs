@@ -1,4 +1,4 @@
-//! The first chunk: where the state stands, and what all chunks must come to.
+//! The first chunk of a snapshot: its log position and the expected totals.
 
 use super::chunk::{Filling, HEAD};
 use super::error::SnapshotError;
@@ -10,7 +10,7 @@ use base::codec::{Reader, Writer};
 use base::{Index, Revision, mutant};
 use bytes::Bytes;
 
-/// What the head says.
+/// The contents of the head chunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Head {
     pub(super) keyspace: u64,
@@ -20,13 +20,12 @@ pub(super) struct Head {
     pub(super) compacted: Option<Revision>,
     pub(super) totals: Totals,
     pub(super) alarms: Vec<Alarm>,
-    /// Written only if it is not 0: a keyspace without users looks as it always did.
+    /// Omitted if 0, so that the encoding of a keyspace without users is unchanged.
     pub(super) fence: u64,
 }
 
-/// What a machine that was made of the chunks must come to. Versions are not
-/// counted, since only a walk could tell how many of them a compaction has left;
-/// but each one is in the hash.
+/// The totals that a restored machine must match. Versions are not counted, because that needs a full scan after a
+/// compaction, but the hash covers each of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Totals {
     keys: u64,
@@ -106,7 +105,7 @@ impl Totals {
         }
     }
 
-    /// Whether the machine came to what the head says.
+    /// Compares a restored machine with these totals.
     pub(super) fn check(&self, machine: &Machine) -> Result<(), SnapshotError> {
         let got = Self::of(machine);
         let same = |what, expected, got| {

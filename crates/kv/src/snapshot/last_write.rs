@@ -1,4 +1,4 @@
-//! Leases, and what clients said last.
+//! The snapshot encoding of leases and of each client's last write.
 //!
 //! ```text
 //! lease     id i64 | seconds v, 2^40 more if it is fixed | clock from which it counts v

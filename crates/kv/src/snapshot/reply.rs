@@ -1,4 +1,4 @@
-//! A reply that is kept for a client who asks again, or told to another node.
+//! The encoding of replies that are cached for retries or sent to another node.
 //!
 //! ```text
 //! reply     revision v | 0 and why u8, number v? | 1 and an answer
@@ -38,7 +38,7 @@ pub fn write(out: &mut Vec<u8>, reply: &Reply) {
     }
 }
 
-/// The mirror of [`write`].
+/// The inverse of [`write`].
 pub fn read(reader: &mut Reader) -> Read<Reply> {
     let revision = Revision(reader.varint()?);
     let result = match reader.u8()? {

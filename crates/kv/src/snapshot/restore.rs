@@ -1,4 +1,4 @@
-//! A machine made anew of chunks, which may say anything.
+//! Rebuilds a machine from untrusted snapshot chunks.
 
 use super::chunk::{self, HEAD, LEASES, SEQUENCES};
 use super::error::SnapshotError;
@@ -16,11 +16,10 @@ use bytes::Bytes;
 
 type Checked = Result<(), SnapshotError>;
 
-/// A machine that is being made of chunks. Nothing is believed: what is
-/// damaged, missing, twice there or out of order is refused.
+/// A restore in progress. It rejects corrupt, missing, duplicate and out-of-order chunks.
 ///
-/// About a third of the time goes into [`Thaw::finish`], the rest into [`Thaw::add`]:
-/// neither is for a thread that must answer.
+/// [`SnapshotRestore::finish`] takes about a third of the time and [`SnapshotRestore::add`] the rest. Neither should
+/// run on a latency-sensitive thread.
 #[derive(Debug)]
 pub struct SnapshotRestore {
     keyspace: KeyspaceId,
@@ -29,15 +28,15 @@ pub struct SnapshotRestore {
 
 #[derive(Debug)]
 enum Stage {
-    /// Nothing was said yet.
+    /// No chunk has been added.
     Empty,
-    /// The head was, and perhaps more.
+    /// The head has been read.
     Begun(alloc::boxed::Box<Begun>),
-    /// Something was wrong.
+    /// A chunk was rejected.
     Error(SnapshotError),
 }
 
-/// What was made so far.
+/// The state restored so far.
 #[derive(Debug)]
 struct Begun {
     head: Head,
@@ -46,20 +45,20 @@ struct Begun {
     /// With everything but the store.
     machine: Machine,
     store: StoreRestore,
-    /// The lease of the newest pair of the key that is being told, or 0.
+    /// The lease of the current key's newest version, or 0.
     lease: i64,
     last_lease: Option<i64>,
     last_client: Option<u64>,
 }
 
 impl SnapshotRestore {
-    /// Waits for the first chunk of this keyspace's state.
+    /// Starts restoring `keyspace`.
     #[must_use]
     pub const fn new(keyspace: KeyspaceId) -> Self {
         Self { keyspace, stage: Stage::Empty }
     }
 
-    /// Takes the next chunk in, in the order in which [`super::Frozen`] tells them.
+    /// Adds the next chunk, in the order in which [`super::Frozen`] produces them.
     pub fn add(&mut self, chunk: &Bytes) -> Checked {
         let done = self.try_add(chunk);
         if let Err(why) = done {
@@ -68,7 +67,7 @@ impl SnapshotRestore {
         done
     }
 
-    /// That was all: the machine, if the chunks make one.
+    /// Verifies that the snapshot is complete and returns the machine.
     pub fn finish(self) -> Result<Machine, SnapshotError> {
         match self.stage {
             Stage::Begun(begun) => begun.finish(),
@@ -164,7 +163,7 @@ impl Begun {
         Ok(())
     }
 
-    /// The key that was told hangs on the lease that its newest pair names.
+    /// Attaches the completed key to the lease of its newest version.
     fn hang(&mut self) -> Checked {
         let lease = core::mem::take(&mut self.lease);
         let leases = &mut self.machine.state.leases;

@@ -1,4 +1,4 @@
-//! One version of a key.
+//! The snapshot encoding of one version of a key.
 //!
 //! ```text
 //! version   flags u8 | key b, unless SAME | revision v | place v?
@@ -6,8 +6,8 @@
 //!           | value b, unless DELETED
 //! ```
 //!
-//! What stands in a flag takes no bytes where it is as usual: the first change
-//! of its revision, the first version of its pair, without lease or extension.
+//! Optional fields take no bytes at their defaults: first change of the revision, first version of the key, no lease,
+//! no extension.
 
 use super::fields::{Read, invalid, read_flags};
 use crate::store::{Kept, Restored, RestoredPair};
@@ -26,14 +26,14 @@ const CREATED: u8 = 16;
 const LEASE: u8 = 32;
 const EXTENSION: u8 = 64;
 
-/// Whose version it is.
+/// The key that a version belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Whose {
-    /// Of the key before.
+    /// The key of the previous version.
     Same,
-    /// Of this key, which the chunk before ended with.
+    /// The key with which the previous chunk ended.
     Continued(Bytes),
-    /// Of this key, which is new.
+    /// A new key.
     New(Bytes),
 }
 
@@ -73,7 +73,7 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &Kept<'_>, opening: bool) {
     }
 }
 
-/// The flags and whose version follows.
+/// Reads a version's flags and key.
 pub(super) fn read_whose(reader: &mut Reader) -> Read<(u8, Whose)> {
     let known = SAME | CONTINUED | DELETED | PLACE | CREATED | LEASE | EXTENSION;
     let flags = read_flags(reader, known, "flags of a version")?;
@@ -111,7 +111,7 @@ pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<Restored> {
     Ok(Restored { revision, place, kv: Some(kv) })
 }
 
-// What a flag stands for is told only if it is not as usual: one state has one encoding.
+// An optional field must not hold its default value, so that each state has exactly one encoding.
 
 fn read_place(reader: &mut Reader) -> Read<u32> {
     match reader.varint()? {

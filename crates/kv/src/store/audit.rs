@@ -1,4 +1,4 @@
-//! A walk over everything that is kept, to see that it fits together.
+//! Checks the store's invariants with a full scan.
 
 use super::cost;
 use super::line::Line;
@@ -9,7 +9,7 @@ use crate::tree::Item;
 use base::Revision;
 
 impl super::Store {
-    /// The views say the same, and so do the running sums.
+    /// Asserts that the key index, the history and the running totals agree.
     pub fn validate(&self) {
         self.lines.validate();
         self.history.validate();
@@ -26,9 +26,8 @@ impl super::Store {
         base::invariant!(I58, written.written_bytes == counted);
     }
 
-    /// Dense, from the compacted revision at the latest, and each change is a
-    /// version. Returns the digest from the compacted revision on, and the
-    /// bytes behind it.
+    /// Asserts that the history has no gaps, reaches back to the compacted revision, and has a stored version for
+    /// each change. Returns the digest from the compacted revision on and the bytes after it.
     fn validate_history(&self) -> Sums {
         let mut sums = Sums::default();
         let compacted = self.compacted.unwrap_or(Revision::ZERO);
@@ -61,7 +60,7 @@ impl super::Store {
         base::invariant!(I57, change.deleted == change.kv.is_deleted(), "{change:?}");
     }
 
-    /// In order, and once the sweep is through, without anything unreadable.
+    /// Asserts that a key's versions are ordered and that a finished sweep left no compacted ones.
     fn validate_line(&self, line: &Line) {
         let mut last = None;
         let mut old = 0;

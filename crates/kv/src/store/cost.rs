@@ -1,18 +1,16 @@
-//! What things take in memory, in fixed numbers: every replica must come to
-//! the same sum on every machine and build. They are an upper bound: a key with
-//! its first version and its change takes 265 bytes beside key and value at a
-//! million keys, where these say 448, and 145 once its history is compacted.
+//! Memory accounting. The costs are constants because all replicas must compute the same total on every platform and
+//! build. They are upper bounds: at a million keys, a key with its first version and change has 265 bytes of overhead
+//! (accounted as 448), and 145 once its history is compacted.
 
 use crate::pair::Pair;
 
-/// A version beside its bytes: the head of its pair and its place in the tree,
-/// with what tree and allocator leave unused.
+/// The overhead of a version: the pair's header, its tree slot, and slack in the tree and the allocator.
 pub(super) const VERSION: u64 = 320;
 
-/// A change in the history beside its version: itself and its revision's record.
+/// The overhead of a change in the history, including its revision's record.
 pub(super) const CHANGE: u64 = 128;
 
-/// What a version takes; a deletion is one without a value.
+/// The cost of a version. A tombstone is a version without a value.
 pub(super) fn of_version(kv: &Pair) -> u64 {
     VERSION + kv.bytes()
 }

@@ -1,4 +1,4 @@
-//! What a store tells of itself for a snapshot, and is made of again.
+//! The types in which a store exports versions to a snapshot and imports them again.
 
 use crate::pair::Pair;
 use alloc::vec::Vec;
@@ -10,13 +10,13 @@ use bytes::Bytes;
 pub(crate) struct Kept<'a> {
     /// Whether it is the first of its key that is kept.
     pub(crate) first: bool,
-    /// Which change of its revision it is; 0 where that cannot be watched any more.
+    /// The position of the change in its revision; 0 if that revision can no longer be watched.
     pub(crate) place: u32,
     /// The version itself.
     pub(crate) version: &'a Pair,
 }
 
-/// A version that is to be kept again, of a key that is known.
+/// A decoded version of the key that is being restored.
 #[derive(Debug)]
 pub(crate) struct Restored {
     pub(crate) revision: Revision,
@@ -25,8 +25,7 @@ pub(crate) struct Restored {
     pub(crate) kv: Option<RestoredPair>,
 }
 
-/// What a version says beside key and revision. The bytes are copied when they
-/// are kept.
+/// The fields of a decoded version other than key and revision. The store copies the bytes.
 #[derive(Debug)]
 pub(crate) struct RestoredPair {
     pub(crate) create: Revision,
@@ -36,13 +35,13 @@ pub(crate) struct RestoredPair {
     pub(crate) value: Bytes,
 }
 
-/// Where a walk over the versions goes on: at this version of this key.
+/// The key and revision at which an iteration over versions resumes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Spot {
     pub(crate) key: Vec<u8>,
     pub(crate) revision: Revision,
 }
 
-/// What was told of a store cannot be so, for this reason.
+/// The reason why restored data is inconsistent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Contradiction(pub(crate) &'static str);

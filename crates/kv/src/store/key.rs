@@ -1,12 +1,10 @@
-//! A key as the tree compares it: short ones lie in the node itself, so that a
-//! search does not leave it.
+//! Tree keys. Short keys are stored inline, so that a search follows no pointer out of the node.
 
 use alloc::sync::Arc;
 use core::borrow::Borrow;
 use core::fmt;
 
-/// The longest key that lies in the node; with it a line of the tree is as
-/// large as one line of a processor's cache.
+/// The longest inline key, chosen so that an entry of the key index is the size of a cache line.
 const SHORT_MAX: usize = 37;
 
 /// A short key.
@@ -29,12 +27,12 @@ impl Short {
     }
 }
 
-/// A key that holds no value alive.
+/// An owned key that does not keep a value's allocation alive.
 #[derive(Clone)]
 pub(super) enum Key {
-    /// In place.
+    /// Stored inline.
     Short(Short),
-    /// A longer one, in memory of its own.
+    /// Stored in a separate allocation.
     Long(Arc<[u8]>),
 }
 

@@ -1,4 +1,4 @@
-//! One key and all its versions that are kept.
+//! An entry of the key index: one key and its retained versions.
 
 use super::key::{Key, Short};
 use crate::pair::Pair;
@@ -32,7 +32,7 @@ impl Item for Older {
 /// The versions of one key. Most keys have one, which then needs no tree.
 #[derive(Clone, Debug)]
 pub(super) struct Line {
-    /// The key, if it is short; a longer one is that of the newest version.
+    /// The key, if it fits inline. A longer key is read from the newest version.
     short: Option<Short>,
     /// Whether the key exists: the newest version is no deletion.
     live: bool,
@@ -81,7 +81,7 @@ impl Line {
         self.older.as_ref()?.floor(&at).map(|older| &older.pair)
     }
 
-    /// Takes a newer version.
+    /// Appends a newer version.
     pub(super) fn push(&mut self, version: Pair) {
         let revision = self.last.modified();
         base::invariant!(I56, version.modified() > revision, "{version:?} after {revision}");
@@ -90,9 +90,8 @@ impl Line {
         self.older.get_or_insert_default().insert(Older { revision, pair });
     }
 
-    /// Drops what nobody can read any more when nothing below `revision` is
-    /// read: the versions before, and the one at it if it is a deletion that
-    /// no watch may start at. Says whether anything of the key is left.
+    /// Drops the versions before `revision`, and with `drop_deletion` also the tombstone at it, which no watch can
+    /// see any more. Returns whether any version remains.
     pub(super) fn trim(&mut self, revision: Revision, drop_deletion: bool) -> bool {
         if let Some(older) = &mut self.older {
             while let Some(first) = older.first().map(|first| first.revision)
@@ -115,7 +114,7 @@ impl Line {
     }
 }
 
-/// What becomes of a line that was trimmed.
+/// Keeps a trimmed entry if it still has versions.
 pub(super) const fn keep_if(left: bool) -> Change<Line> {
     if left { Change::Keep } else { Change::Remove }
 }

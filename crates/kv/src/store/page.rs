@@ -1,10 +1,10 @@
-//! What is read of a range.
+//! The result of reading a range from the store.
 
 use crate::pair::Pair;
 use alloc::vec::Vec;
 use base::Revision;
 
-/// The revision of a keyspace that nobody has written to.
+/// The revision of a keyspace before its first write.
 pub const REVISION_EMPTY: Revision = Revision(1);
 
 /// Some pairs of a range, and how many there are.

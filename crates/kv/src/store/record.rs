@@ -1,4 +1,4 @@
-//! One revision in the history, and the sums up to it.
+//! A history record: the changes of one revision and the running totals up to it.
 
 use super::cost;
 use crate::command::{Change, Changes};
@@ -7,21 +7,20 @@ use crate::tree::Item;
 use alloc::sync::Arc;
 use base::Revision;
 
-/// What was added up from the beginning to some revision. The difference of
-/// two of these tells about any stretch of history without a walk.
+/// Prefix sums up to a revision. Subtracting two gives the totals of any interval of the history without a scan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Sums {
     /// The digest of every change ever made.
     pub(super) written: u64,
     /// The digest of the pairs that exist.
     pub(super) live: u64,
-    /// What every change ever made took.
+    /// The accounted bytes of every change ever made.
     pub(super) written_bytes: u64,
-    /// What the pairs that exist take.
+    /// The accounted bytes of the live pairs.
     pub(super) live_bytes: u64,
 }
 
-/// What a version brings into the sums.
+/// A version's contribution to the sums.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Weight {
     pub(super) digest: u64,
@@ -35,7 +34,7 @@ impl Weight {
 }
 
 impl Sums {
-    /// A version was written, over a pair or over nothing.
+    /// Accounts for a new version, which replaces `over` if the key existed.
     pub(super) fn add(&mut self, new: Weight, deleted: bool, over: Option<Weight>) {
         self.add_written(new);
         if let Some(over) = over {
@@ -63,7 +62,7 @@ impl Sums {
 pub(super) struct Record {
     pub(super) revision: Revision,
     pub(super) changes: Arc<[Change]>,
-    /// With this revision.
+    /// The sums including this revision.
     pub(super) sums: Sums,
 }
 
@@ -89,7 +88,7 @@ impl Record {
         Changes { revision: self.revision, changes: Arc::clone(&self.changes) }
     }
 
-    /// Without the pairs before: those of the oldest revision are compacted.
+    /// Drops the previous pairs, which are compacted once this is the oldest revision.
     pub(super) fn forget_previous(&mut self) {
         let bare = |change: &Change| Change { previous: None, ..change.clone() };
         self.changes = self.changes.iter().map(bare).collect();

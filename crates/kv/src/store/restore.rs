@@ -1,9 +1,8 @@
-//! A store made anew of the versions that another one kept.
+//! Rebuilds a store from the versions in a snapshot.
 //!
-//! What comes in may say anything, so every step asks whether it can be: the
-//! result fits together as if the commands had made it. History is not told
-//! apart: each version from the compacted revision on is a change, and knows
-//! its revision and its place in it.
+//! The input is untrusted, so every step validates it: the result is as consistent as a store built by commands. The
+//! snapshot has no separate history. Each version from the compacted revision on is a change and carries its revision
+//! and sub-revision.
 
 use super::kept::{Contradiction, Restored, RestoredPair};
 use super::line::Line;
@@ -21,7 +20,7 @@ use core::iter::Peekable;
 
 type Checked<T> = Result<T, Contradiction>;
 
-/// A change on its way into the history.
+/// A change that is not yet in the history.
 #[derive(Debug)]
 struct Noted {
     change: Change,
@@ -30,28 +29,28 @@ struct Noted {
     over: Option<Weight>,
 }
 
-/// Where a change belongs. Sorted apart from the changes: it is smaller.
+/// A change's position in the history. These are sorted instead of the changes because they are smaller.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Belongs {
     revision: Revision,
     place: u32,
-    /// Which of the changes it is.
+    /// The index into `changes`.
     at: usize,
 }
 
-/// A store that is not whole yet.
+/// A partially restored store.
 #[derive(Debug)]
 pub(crate) struct StoreRestore {
     revision: Revision,
     compacted: Option<Revision>,
     lines: Builder<Line>,
-    /// The key whose versions come; none is empty.
+    /// The key being restored; empty before the first.
     key: Vec<u8>,
     /// Its versions so far.
     open: Option<Line>,
     changes: Vec<Option<Noted>>,
     order: Vec<Belongs>,
-    /// The sums with the compacted revision.
+    /// The sums up to and including the compacted revision.
     floor: Sums,
 }
 
@@ -105,7 +104,7 @@ impl StoreRestore {
         Ok(())
     }
 
-    /// The version of the open key that says this.
+    /// Builds the pair for a version of the current key.
     fn pair(&self, version: &Restored) -> Pair {
         let Restored { revision, place, kv } = version;
         let Some(RestoredPair { create, version, lease, extension, value }) = kv else {
@@ -171,7 +170,7 @@ impl StoreRestore {
             floor: Floor {
                 live: self.floor.live,
                 live_bytes: self.floor.live_bytes,
-                // Everything that was ever written counts from here on.
+                // The restored sums start at the compacted revision.
                 written_before: 0,
                 written_bytes: self.floor.written_bytes,
             },
@@ -179,7 +178,7 @@ impl StoreRestore {
         })
     }
 
-    /// The changes of a revision, the first in `order`.
+    /// Takes the changes of `revision` from the front of `order`.
     fn revision_of(
         &mut self,
         revision: Revision,
@@ -220,7 +219,7 @@ impl StoreRestore {
     }
 }
 
-/// What a pair can be whose versions before are not known.
+/// Whether a pair whose earlier versions were compacted has plausible metadata.
 fn is_old(kv: &Fields<'_>) -> bool {
     let since = kv.modified.0.checked_sub(kv.create.0);
     let writes = kv.version.checked_sub(1);
@@ -229,7 +228,7 @@ fn is_old(kv: &Fields<'_>) -> bool {
     kv.create > REVISION_EMPTY && writes <= since && (writes > 0) == (since > 0)
 }
 
-/// What a pair must be that was written over another one, or over nothing.
+/// Whether `kv` is a valid successor of `before`, or a valid first version.
 fn follows(kv: &Fields<'_>, before: Option<Fields<'_>>) -> bool {
     let wanted = before.map_or((kv.modified, 0), |before| (before.create, before.version));
     (Some(kv.version), kv.create) == (wanted.1.checked_add(1), wanted.0)

@@ -1,14 +1,12 @@
-//! Taking out what a compaction made unreadable, in slices.
+//! Incremental garbage collection of compacted versions.
 //!
-//! A compaction counts at once; what it leaves behind is found through the
-//! history itself. Each change at or below the compacted revision says which
-//! key lost a version there, so the price is that of what goes, not of what
-//! stays. The history is taken out behind the walk, up to the compacted
-//! revision itself, where a watch may still start.
+//! A compaction takes effect at once, and the sweep finds the garbage through the history. Each change at or below
+//! the compacted revision names a key whose older version is obsolete, so the cost is proportional to the garbage,
+//! not to the live data. The sweep removes history records as it passes them, except that of the compacted revision,
+//! where a watch may still start.
 //!
-//! A walk keeps pace with the writers, however small its slices are meant to be:
-//! for every change that is written meanwhile it owes two. So it is through
-//! before half as much is written again as it takes out.
+//! The sweep keeps up with writers however small its budget is: each new change adds two changes to its debt. It
+//! therefore finishes before writers have added half as much as it removes.
 
 use super::line::{Line, keep_if};
 use super::record::Record;
@@ -17,17 +15,17 @@ use crate::tree::{Change, Tree};
 use base::Revision;
 use base::limits::SWEEP_SLICE_MAX;
 
-/// Changes that a walk owes for each that is written meanwhile.
+/// The debt, in changes to sweep, that each new change adds.
 const OWED: usize = 2;
 
-/// How far the walk has come.
+/// The progress of the sweep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Sweep {
-    /// The last revision of which nothing is left to do.
+    /// The last fully swept revision.
     done: Revision,
-    /// Changes seen of the next one.
+    /// The changes already swept in the next revision.
     seen: usize,
-    /// Changes to see because of what was written meanwhile.
+    /// The debt from concurrent writes, in changes.
     owed: usize,
 }
 
@@ -37,18 +35,18 @@ impl Sweep {
         Self { done, seen: 0, owed: 0 }
     }
 
-    /// The compacted revision has moved: what was kept for watches at the old
-    /// one goes now, in whatever part of it was seen already.
+    /// Restarts the current revision after a new compaction, because the tombstones that were kept in it for watches
+    /// are now garbage too.
     pub(super) const fn begin_again(&mut self) {
         self.seen = 0;
     }
 
-    /// So many changes were written.
+    /// Adds the debt for newly written changes.
     pub(super) const fn owe(&mut self, changes: usize) {
         self.owed = self.owed.saturating_add(changes.saturating_mul(OWED));
     }
 
-    /// Nothing is to be taken out, so nothing is owed.
+    /// Called when there is no garbage.
     pub(super) const fn owe_nothing(&mut self) {
         self.owed = 0;
     }
@@ -58,8 +56,8 @@ impl Sweep {
         self.done >= to || history.first().is_none_or(|record| record.revision > to)
     }
 
-    /// Goes on by `budget` changes, at least one, and more if it owes more, up to
-    /// a bound; says whether there is more.
+    /// Sweeps `budget` changes (at least one), or the debt up to `SWEEP_SLICE_MAX` if that is more. Returns whether
+    /// work remains.
     pub(super) fn go_on(
         &mut self,
         to: Revision,

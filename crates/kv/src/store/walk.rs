@@ -1,5 +1,4 @@
-//! The versions that can still be read or watched, whether or not a sweep has
-//! taken out the others.
+//! Iterates over the versions that can still be read or watched, regardless of sweep progress.
 
 use super::Store;
 use super::kept::{Kept, Spot};
@@ -8,31 +7,31 @@ use crate::tree::Tree;
 use base::Revision;
 
 impl Store {
-    /// The same for a walk over what is kept and nothing else. History would pin what a compaction
-    /// takes out meanwhile, and is not walked over.
+    /// A clone for iteration only. It omits the history, which iteration does not need and which would pin versions
+    /// that are compacted meanwhile.
     pub(crate) fn at_rest(&self) -> Self {
         Self { history: Tree::default(), ..self.clone() }
     }
 
-    /// Of a store at rest, what lies below the key is not walked over again.
+    /// Releases the keys below `key` from a clone whose iteration has passed them.
     pub(crate) fn forget_below(&mut self, key: &[u8]) {
         self.lines.forget_below(key);
     }
 
-    /// Every version that can still be read or watched, by key and revision, from a spot on: equal
-    /// in two stores that keep the same, however far each has swept.
+    /// The retained versions in order of key and revision, starting at `spot`. Sweep progress does not affect the
+    /// result.
     pub(crate) fn kept_from<'a>(&'a self, spot: &Spot) -> impl Iterator<Item = Kept<'a>> + use<'a> {
         let compacted = self.compacted;
         let lines = self.lines.iter_from(&spot.key);
         let mut from = spot.revision;
         lines.flat_map(move |line| {
-            // Only in the first line does the walk begin behind its start.
+            // The start revision applies only to the first key.
             kept_of(line, core::mem::take(&mut from), compacted)
         })
     }
 }
 
-/// The versions of a line from `from` on, of those that are kept.
+/// The retained versions of one key from `from` on.
 fn kept_of(
     line: &Line,
     from: Revision,
@@ -51,8 +50,8 @@ fn kept_of(
     })
 }
 
-/// From where on the versions of a line are kept: from the one that stood at
-/// the compacted revision, or from the next if that is an older deletion.
+/// The revision from which a key's versions are retained: that of the version visible at the compacted revision, or
+/// the next if that version is an older tombstone.
 fn reach(line: &Line, compacted: Revision) -> Revision {
     match line.version_at(compacted) {
         Some(version) if !version.is_deleted() || version.modified() == compacted => {

@@ -1,12 +1,11 @@
-//! A tree made of items that come in order: nothing is searched, and every
-//! node but the last of its level is full.
+//! Bulk-loads a tree from sorted items without searching. Every node but the last of each level is full.
 
 use super::item::Item;
 use super::node::{Branch, INNER_MAX, LEAF_MAX, Node};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// A tree that grows at its end.
+/// An append-only tree under construction.
 #[derive(Debug)]
 pub(crate) struct Builder<T: Item> {
     leaf: Vec<T>,

@@ -1,29 +1,28 @@
-//! What a tree holds, and what may become of it.
+//! The trait for tree items, and the edits that can be applied to one.
 
 use core::borrow::Borrow;
 use core::fmt::Debug;
 
-/// Something with a key of its own.
+/// A value that contains its own key.
 pub(crate) trait Item: Clone {
-    /// By what it is ordered.
+    /// The sort key.
     type Key: Ord + ?Sized;
-    /// A key that a branch can keep for itself. It must not hold more alive
-    /// than the key: it may outlive the item by far.
+    /// An owned separator key for branches. It may long outlive the item, so it must keep only the key alive.
     type Fence: Borrow<Self::Key> + Clone + Debug;
     /// Its key; it never changes while the item is in a tree.
     fn key(&self) -> &Self::Key;
-    /// Its key, to keep.
+    /// An owned copy of the key.
     fn fence(&self) -> Self::Fence;
     /// How much it counts in the weight of a range.
     fn weight(&self) -> u64;
 }
 
-/// What becomes of the place that was looked for.
+/// The edit to apply to a slot after a lookup.
 pub(crate) enum Change<T> {
-    /// It stays as it is now: changed in place, or empty.
+    /// Leave the slot as it is: empty, or modified in place.
     Keep,
-    /// It holds this.
+    /// Insert or replace the item.
     Set(T),
-    /// It is empty.
+    /// Remove the item.
     Remove,
 }

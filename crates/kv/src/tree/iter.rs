@@ -1,4 +1,4 @@
-//! A walk over a tree in order.
+//! In-order iteration over a tree.
 
 use super::item::Item;
 use super::node::{Branch, Node};

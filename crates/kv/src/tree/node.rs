@@ -21,7 +21,7 @@ pub(super) enum Node<T: Item> {
     Inner(Vec<Branch<T>>),
 }
 
-/// A node below another.
+/// A child pointer with its separator key and subtree weight.
 #[derive(Clone, Debug)]
 pub(super) struct Branch<T: Item> {
     /// At or below every key in the node, above every key of the branch before.
@@ -41,16 +41,16 @@ impl<T: Item> Branch<T> {
     }
 }
 
-/// What came of a change.
+/// The result of editing a subtree.
 pub(super) struct Done<T: Item, R> {
     pub(super) answer: R,
     /// By how much the weight grew, modulo 2^64.
     grown: u64,
-    /// The right half, where the node became two.
+    /// The right half, if the node was split.
     pub(super) split: Option<Branch<T>>,
 }
 
-/// A copy is made to be written to: it gets as much room as the original had.
+/// Preserves the capacity, because a node is cloned only to be modified.
 impl<T: Item> Clone for Node<T> {
     fn clone(&self) -> Self {
         match self {
@@ -71,10 +71,10 @@ impl<T: Item> Node<T> {
         Self::Leaf(Vec::new())
     }
 
-    /// The new root over an old one that became two.
+    /// The new root after a root split.
     pub(super) fn above(left: Arc<Self>, right: Branch<T>) -> Self {
         let (fence, weight) = (right.fence.clone(), left.weight());
-        // The first fence of a node is never asked.
+        // The first fence of a node is never read.
         Self::Inner(Vec::from([Branch { fence, weight, node: left }, right]))
     }
 
@@ -87,7 +87,7 @@ impl<T: Item> Node<T> {
         }
     }
 
-    /// The branch in whose reach the key lies.
+    /// The index of the branch that covers `key`.
     pub(super) fn child(branches: &[Branch<T>], key: &T::Key) -> usize {
         let above = branches.get(1..).unwrap_or_default();
         above.partition_point(|branch| branch.fence.borrow() <= key)
@@ -128,7 +128,7 @@ impl<T: Item> Node<T> {
         }
     }
 
-    /// The weight of the items below `key`, with the one at it or without.
+    /// The weight of the items below `key`, including the item at `key` if `with` is set.
     pub(super) fn weight_before(&self, key: &T::Key, with: bool) -> u64 {
         let (mut node, mut before) = (self, 0);
         loop {
@@ -162,7 +162,7 @@ impl<T: Item> Node<T> {
         matches!(self, Self::Inner(_))
     }
 
-    /// Drops the branches that lie below `key` as a whole; says what they weighed.
+    /// Drops the branches that are entirely below `key` and returns their weight.
     pub(super) fn forget_below(&mut self, key: &T::Key) -> u64 {
         let Self::Inner(branches) = self else { return 0 };
         let at = Self::child(branches, key);
@@ -182,12 +182,12 @@ impl<T: Item> Node<T> {
         }
     }
 
-    /// Takes in the node to the right, all of whose keys are at `fence` or above.
+    /// Merges the right sibling, whose keys are all at or above `fence`.
     fn join(&mut self, right: Self, fence: T::Fence) {
         match (self, right) {
             (Self::Leaf(items), Self::Leaf(mut more)) => items.append(&mut more),
             (Self::Inner(branches), Self::Inner(mut more)) => {
-                // What was first, and never asked, is first no more.
+                // The sibling's first fence was unused and must now be valid.
                 if let Some(first) = more.first_mut() {
                     first.fence = fence;
                 }
@@ -197,7 +197,7 @@ impl<T: Item> Node<T> {
         }
     }
 
-    /// Order, weights, fences, and one depth for all leaves, which is returned.
+    /// Checks order, weights and fences, and returns the depth, which must be equal for all leaves.
     pub(super) fn validate(&self, low: Option<&T::Key>, high: Option<&T::Key>) -> usize {
         match self {
             Self::Leaf(items) => {
@@ -287,9 +287,8 @@ fn insert_branch<T: Item>(
     Some(Branch { fence, weight, node: Arc::new(Node::Inner(right)) })
 }
 
-/// Makes room for one more at `at`, if all `max` places are taken: the right
-/// half, and where in it the new one goes, if there. What grows at its end
-/// is left full, since more will come there.
+/// Splits a full node before an insertion at `at`. Returns the right half and, if the new element belongs there, its
+/// index in it. An append leaves the left node full, because more appends are likely.
 fn split<E>(all: &mut Vec<E>, at: usize, max: usize) -> Option<(Vec<E>, Option<usize>)> {
     if all.len() < max {
         return None;
@@ -324,8 +323,7 @@ fn alter_inner<T: Item, R>(
     Done { answer, grown, split }
 }
 
-/// Drops the child at `at` if it is empty, or joins it with a neighbour where
-/// the two leave room.
+/// Drops the child at `at` if it is empty, or merges it with a sibling if together they fill at most half a node.
 fn shrink<T: Item>(branches: &mut Vec<Branch<T>>, at: usize) {
     if branches.get(at).is_some_and(|branch| branch.node.len() == 0) {
         branches.remove(at);

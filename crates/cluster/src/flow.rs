@@ -1,17 +1,15 @@
-//! The cheapest way to bring as much as possible from one place to another, where every
-//! way has room for so much and some cost one: primal and dual in turn, with the greatest
-//! flow among the cheapest ways at each step (Ahuja, Magnanti and Orlin, "Network flows",
-//! 9.8).
+//! Computes a minimum-cost maximum flow with the primal-dual algorithm: each phase finds the shortest paths by cost
+//! and sends a maximum flow along them (Ahuja, Magnanti and Orlin, "Network flows", 9.8).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-/// Places, and ways between them.
+/// A residual graph with capacities and costs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Network {
-    /// By place, its ways in the order in which they were made: the first is tried first.
+    /// The outgoing edges of each vertex. They are tried in insertion order.
     from: Vec<Vec<usize>>,
-    /// Each way is followed by the one back.
+    /// Each edge is followed by its reverse edge.
     ways: Vec<Way>,
 }
 
@@ -22,7 +20,7 @@ struct Way {
     cost: i32,
 }
 
-/// What it comes to.
+/// The value and total cost of a flow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Flow {
     pub(crate) amount: u32,
@@ -32,13 +30,13 @@ pub(crate) struct Flow {
 const FAR: i32 = i32::MAX / 2;
 
 impl Network {
-    /// Another place; says its number.
+    /// Adds a vertex and returns its index.
     pub(crate) fn place(&mut self) -> usize {
         self.from.push(Vec::new());
         self.from.len() - 1
     }
 
-    /// Another way; says its number.
+    /// Adds an edge and returns its index.
     pub(crate) fn way(&mut self, from: usize, to: usize, room: u32, cost: i32) -> usize {
         let number = self.ways.len();
         for (at, way) in
@@ -52,12 +50,11 @@ impl Network {
         number
     }
 
-    /// How much goes over a way.
     pub(crate) fn over(&self, way: usize) -> u32 {
         self.ways.get(way + 1).map_or(0, |back| back.room)
     }
 
-    /// Brings as much as possible from one place to the other, as cheaply as possible.
+    /// Sends the maximum flow from `from` to `to` at minimum cost.
     pub(crate) fn fill(&mut self, from: usize, to: usize) -> Flow {
         let mut flow = Flow::default();
         loop {
@@ -89,7 +86,7 @@ impl Network {
         ways.iter().filter_map(|way| self.ways.get(*way).copied()).filter(|way| way.room > 0)
     }
 
-    /// What it costs at the least to get to each place.
+    /// The cost of the cheapest path to each vertex (Bellman-Ford with a queue).
     fn costs(&self, from: usize) -> Vec<i32> {
         let mut costs = alloc::vec![FAR; self.from.len()];
         let mut waits = alloc::vec![false; self.from.len()];
@@ -118,7 +115,7 @@ impl Network {
         costs
     }
 
-    /// How many steps it takes to each place over the cheapest ways alone.
+    /// The breadth-first level of each vertex, using only edges on cheapest paths.
     fn steps(&self, from: usize, costs: &[i32]) -> Vec<usize> {
         let mut steps = alloc::vec![usize::MAX; self.from.len()];
         let mut queue = VecDeque::from([from]);
@@ -140,8 +137,7 @@ impl Network {
         steps
     }
 
-    /// Sends what fits over one way that leads nearer at every step. What was tried in vain
-    /// is not tried again.
+    /// Augments the flow along one path of the level graph. `tried` skips edges that led to a dead end.
     fn send(
         &mut self,
         at: usize,

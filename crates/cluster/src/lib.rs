@@ -1,13 +1,12 @@
-//! Where data belongs: keys are hashed to slots, slots belong to shards, and shards have their
-//! replicas on nodes.
+//! Data placement: hashes keys to slots, maps slots to shards, and assigns the replicas of shards to nodes.
 //!
 //! ```text
-//!   key --hash--> slot --table--> shard --plan--> nodes       who leads
+//!   key --hash--> slot --table--> shard --plan--> nodes       leader
 //!                 16,384          1 to 4,096      3 of them   one of these
 //! ```
 //!
-//! Everything here is a function of its arguments: whoever is told the same computes the
-//! same. What a plan says comes true only through the log.
+//! All functions are pure, so the same input gives the same result on every node. A plan takes effect only through
+//! the log.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

@@ -1,35 +1,35 @@
-//! The shard map: from a key to the nodes that hold it, without a search.
+//! The shard map: finds the nodes that hold a key in constant time.
 
 use crate::place::Placed;
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use core::fmt;
 
-/// How many slots a keyspace has. A power of two, so that a hash names one.
+/// The number of slots in a keyspace. It is a power of two, so that masking a hash selects a slot.
 pub const SLOTS: usize = 1 << 14;
 
 /// How many shards a keyspace may have.
 pub const SHARDS_MAX: usize = 1 << 12;
 
-/// Which slot a key is in: the same for ever and on every machine.
+/// The slot of a key. Stable across versions and platforms.
 #[must_use]
 pub fn slot(key: &[u8]) -> usize {
     // Any bits of the hash are as good as the others.
     hash64(key) as usize & (SLOTS - 1)
 }
 
-/// Which shard a slot belongs to, and where the shards are.
+/// Maps slots to shards and shards to nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardMap {
-    /// Grows with every change: the newer map counts.
+    /// Increases with every change. The higher version wins.
     pub version: u64,
-    /// `SLOTS` of them, each the number of a shard.
+    /// The shard number of each of the `SLOTS` slots.
     slots: Vec<u16>,
     /// In order of their numbers.
     shards: Vec<Placed>,
 }
 
-/// Why there is no such map.
+/// The shard count is out of range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShardsError(pub usize);
 
@@ -42,7 +42,7 @@ impl fmt::Display for ShardsError {
 impl core::error::Error for ShardsError {}
 
 impl ShardMap {
-    /// The first map: every shard has as many slots as the others, or one more.
+    /// Creates the initial map, which divides the slots evenly among the shards.
     pub fn new(shards: Vec<Placed>) -> Result<Self, ShardsError> {
         let count = shards.len();
         if !(1..=SHARDS_MAX).contains(&count) {
@@ -58,7 +58,7 @@ impl ShardMap {
         self.slots.get(slot(key)).copied().unwrap_or_default().into()
     }
 
-    /// Where a key is.
+    /// The placement of a key's shard.
     #[must_use]
     pub fn locate(&self, key: &[u8]) -> Option<&Placed> {
         self.shards.get(self.shard(key))
@@ -82,7 +82,7 @@ impl ShardMap {
         sizes
     }
 
-    /// The same slots and other places.
+    /// The next version of the map, with the same slots and new placements.
     #[must_use]
     pub fn moved(&self, shards: Vec<Placed>) -> Self {
         base::invariant!(I146, shards.len() == self.shards.len(), "{} shards", shards.len());

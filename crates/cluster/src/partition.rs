@@ -1,5 +1,4 @@
-//! Which part of a key decides where it is: all of it, or what it begins with, so that keys
-//! which belong together share a shard.
+//! Selects the part of a key that is hashed: the whole key, or a prefix so that related keys share a shard.
 //!
 //! ```text
 //!   depth 0           orders/7/line/1    all of it
@@ -9,37 +8,35 @@
 
 use crate::map::{SLOTS, slot};
 
-/// Up to where a key is hashed.
+/// The rule that selects the hashed prefix of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Partition {
-    /// What ends a part of a key.
+    /// The byte that ends a key component.
     pub delimiter: u8,
-    /// So many parts are hashed, with what ends them; a key that has fewer, and any key if
-    /// this is 0, is hashed whole.
+    /// The number of components that are hashed, including their delimiters. The whole key is hashed if it has fewer
+    /// components or if this is 0.
     pub depth: u8,
 }
 
 impl Partition {
-    /// What is hashed of a key.
+    /// The hashed part of `key`.
     #[must_use]
     pub fn part<'k>(&self, key: &'k [u8]) -> &'k [u8] {
         self.end(key).and_then(|end| key.get(..end)).unwrap_or(key)
     }
 
-    /// Where the hashed part ends, if the key goes on or may.
+    /// The length of the hashed prefix; `None` if the key has no complete prefix.
     fn end(&self, key: &[u8]) -> Option<usize> {
         let last = usize::from(self.depth).checked_sub(1)?;
         let mut ends = key.iter().enumerate().filter(|(_, byte)| **byte == self.delimiter);
         ends.nth(last).map(|(at, _)| at + 1)
     }
 
-    /// What is hashed of every key from `start` on that is below `end`, if that is the same
-    /// for all of them.
+    /// The hashed prefix that all keys in `start..end` share, if there is one.
     #[must_use]
     pub fn common<'k>(&self, start: &'k [u8], end: &[u8]) -> Option<&'k [u8]> {
         let part = start.get(..self.end(start)?)?;
-        // Every key below `end` begins with the part: `end` does too, or is the first key
-        // behind all that do.
+        // All keys in the range have the prefix if `end` has it too, or is the first key after all keys that have it.
         let (last, before) = part.split_last()?;
         let behind = end.split_last().is_some_and(|(end, rest)| {
             rest == before && last.checked_add(1).is_some_and(|next| next == *end)
@@ -48,8 +45,7 @@ impl Partition {
     }
 }
 
-/// The number of the shard of these hashed bytes, of so many shards that share the slots
-/// evenly.
+/// The shard number for a key's hashed part, when `shards` shards divide the slots evenly.
 #[must_use]
 pub fn shard(part: &[u8], shards: usize) -> usize {
     slot(part) * shards / SLOTS

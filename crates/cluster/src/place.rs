@@ -1,41 +1,40 @@
-//! What a plan is about: nodes, and shards that have their place on some of them.
+//! The inputs of placement planning: nodes and shard placements.
 
 use alloc::vec::Vec;
 pub use base::NodeId;
 use core::fmt;
 
-/// A node as a plan sees it.
+/// A node as input to the planner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Node {
     /// Its id.
     pub id: NodeId,
-    /// How much it takes, compared with the others; at least 1.
+    /// The capacity relative to other nodes; at least 1.
     pub weight: u32,
-    /// What fails together has the same: a machine, a rack, a zone.
+    /// The failure domain, such as a machine, rack or zone.
     pub domain: u32,
-    /// Whether it is to keep anything: one that is drained or dead is not.
+    /// Whether the node may hold replicas. False if it is drained or dead.
     pub stays: bool,
 }
 
-/// Where a shard is.
+/// The placement of a shard.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Placed {
     /// The nodes that hold it; none if it is new.
     pub replicas: Vec<NodeId>,
-    /// Who of them leads.
+    /// The replica that leads.
     pub leader: Option<NodeId>,
 }
 
 /// The greatest weight of a node.
 pub const WEIGHT_MAX: u32 = 10_000;
 
-/// How far above its share somebody may be, in thousandths of the share; whole things are
-/// rounded up.
+/// A node's maximum load in thousandths of its fair share. The resulting count is rounded up.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Excess(pub u32);
 
 impl Excess {
-    /// What every plan allows, so that not everything moves for one more node.
+    /// The slack that every plan allows, so that adding one node does not move everything.
     pub const USUAL: Self = Self(1_050);
 }
 

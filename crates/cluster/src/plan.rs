@@ -1,24 +1,22 @@
-//! Which nodes hold which shard, and who of them leads: from what is there to what should
-//! be, with as little as possible on the move.
+//! Plans the placement of replicas and leaders, with as few moves from the current placement as possible.
 //!
 //! ```text
-//!   a plan keeps                                               and if that cannot be
+//!   a plan keeps                                               fallback
 //!   one replica of a shard on a node                           always
 //!   one in a failure domain, as long as there are enough       as few as possible in one
 //!   no node above 1.05 times its share of replicas             as little above it as possible
 //!   no node below 0.95 times its share                         as near to it as possible
-//!   as many replicas where they are as these four allow        always: it is a cheapest flow
+//!   as many replicas where they are as these four allow        always: it is a minimum-cost flow
 //!   the same for leaders, among the replicas                   the same
-//!   few different sets of nodes                                a wish
+//!   few different sets of nodes                                best effort
 //! ```
 //!
-//! A share goes by weight. How far above it somebody must be is found by trying: a flow
-//! through the network of shards, domains and nodes either brings every replica somewhere
-//! or does not. The cheapest of these flows moves the least.
+//! A node's share is proportional to its weight. A binary search finds the smallest excess at which a flow through
+//! the network of shards, domains and nodes places every replica. The minimum-cost flow makes the fewest moves.
 //!
-//! Few sets of nodes hold shards together because each shard asks for neighbours on one of
-//! a few rings: when three nodes are lost at once, most likely no shard had all its replicas
-//! there (Cidon et al., "Copysets", 2013).
+//! Each shard prefers nodes that are neighbours on one of a few rings, which keeps the number of distinct replica
+//! sets small. When three nodes fail at once, it is then unlikely that any shard loses all its replicas (Cidon et
+//! al., "Copysets", 2013).
 
 mod domains;
 mod lead;
@@ -30,38 +28,38 @@ use alloc::vec::Vec;
 use base::NodeId;
 use core::fmt;
 
-/// A replica that must be made.
+/// A replica that must be created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Copy {
     /// The number of the shard.
     pub shard: usize,
-    /// Where it is made.
+    /// The node that gets the replica.
     pub to: NodeId,
-    /// Which one goes when it is there; none for a new shard, or one that lacked some.
+    /// The replica to remove afterwards; `None` for a new or under-replicated shard.
     pub instead_of: Option<NodeId>,
 }
 
-/// What should be, and what it takes.
+/// The target placement and the moves that reach it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
     /// Where the shards will be, in the order in which they were given.
     pub shards: Vec<Placed>,
     /// The replicas that must be made, shard by shard.
     pub copies: Vec<Copy>,
-    /// The shards that get another leader, though the one they have stays a replica.
+    /// The shards whose leadership moves although the current leader remains a replica.
     pub handovers: Vec<usize>,
     /// How far above its share of replicas a node may be.
     pub replicas: Excess,
-    /// The same of leaders.
+    /// How far above its share of leaders a node may be.
     pub leaders: Excess,
 }
 
-/// Why there is no plan. Nothing was changed.
+/// Why planning failed. Nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlanError {
-    /// A shard needs a replica.
+    /// The replication factor is 0.
     NoReplicas,
-    /// So many replicas are wanted, and fewer nodes are there to hold them.
+    /// The replication factor exceeds the number of eligible nodes.
     TooFewNodes {
         /// Replicas of each shard.
         replicas: usize,
@@ -70,7 +68,7 @@ pub enum PlanError {
     },
     /// A node is named twice.
     Twice(NodeId),
-    /// A node that stays weighs nothing, or more than `WEIGHT_MAX`.
+    /// An eligible node's weight is 0 or above `WEIGHT_MAX`.
     Weight(NodeId),
 }
 
@@ -93,7 +91,7 @@ impl fmt::Display for PlanError {
 
 impl core::error::Error for PlanError {}
 
-/// Where so many replicas of each shard should be.
+/// Plans the placement of `replicas` replicas of each shard.
 pub fn plan(nodes: &[Node], shards: &[Placed], replicas: usize) -> Result<Plan, PlanError> {
     let mut nodes = nodes.to_vec();
     nodes.sort_unstable_by_key(|node| node.id);
@@ -133,7 +131,7 @@ fn check(nodes: &[Node], replicas: usize) -> Result<(), PlanError> {
     Ok(())
 }
 
-/// What is new, each with one that goes for it.
+/// Pairs each new replica with the replica that it replaces, if any.
 fn copies_of(shard: usize, old: &[NodeId], new: &[NodeId]) -> Vec<Copy> {
     let mut gone = old.iter().filter(|node| !new.contains(node));
     let comes = new.iter().filter(|node| !old.contains(node));

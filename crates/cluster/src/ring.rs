@@ -1,5 +1,5 @@
-//! Consistent hashing: nodes stand on a ring at many points each, and a key belongs to the
-//! one that comes next (Karger et al., "Consistent hashing and random trees", 1997).
+//! Consistent hashing: each node has many points on a ring, and a key belongs to the node of the next point (Karger
+//! et al., "Consistent hashing and random trees", 1997).
 //!
 //! ```text
 //!        n1    n2 n1  n3      n2   n3
@@ -7,29 +7,27 @@
 //!                   x                           copy to n2; without n3 both to n2, n1
 //! ```
 //!
-//! A node that comes or goes changes the owner of its own part of the keys, and of no
-//! other. How even the parts are depends on the number of points: with 128 for each node
-//! the largest of sixteen is about 1.2 times the average. Where that is not enough, a
-//! [`crate::plan`] counts.
+//! Adding or removing a node moves only that node's keys. The balance depends on the number of points: with 128 per
+//! node, the largest of sixteen shares is about 1.2 times the average. Use [`crate::plan`] for a tighter balance.
 
 use alloc::vec::Vec;
 use base::NodeId;
 use base::checksum::hash64;
 
-/// Points of a node whose weight is 1, unless something else is asked for.
+/// The default number of points per unit of weight.
 pub const POINTS: u32 = 128;
 
-/// The most points that a ring has of one node.
+/// The maximum number of points per node.
 pub const POINTS_MAX: u32 = 1 << 20;
 
-/// Nodes on a ring.
+/// A consistent hash ring.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ring {
     /// In ascending order; no node twice at one point.
     points: Vec<(u64, NodeId)>,
     /// Points of a node for each unit of its weight.
     each: u32,
-    /// Rings of different salt are in different order.
+    /// Different salts order the nodes differently.
     salt: u64,
 }
 
@@ -40,13 +38,13 @@ impl Default for Ring {
 }
 
 impl Ring {
-    /// An empty ring that gives a node so many points for each unit of its weight.
+    /// An empty ring with `each` points per unit of a node's weight.
     #[must_use]
     pub const fn new(each: u32) -> Self {
         Self::salted(each, 0)
     }
 
-    /// The same in another order.
+    /// Like [`Ring::new`], with a salt that changes the order of the nodes.
     #[must_use]
     pub const fn salted(each: u32, salt: u64) -> Self {
         Self { points: Vec::new(), each, salt }
@@ -61,35 +59,34 @@ impl Ring {
         self.points.sort_unstable();
     }
 
-    /// Takes a node off the ring; says whether it was there.
+    /// Removes a node and returns whether it was on the ring.
     pub fn remove_node(&mut self, node: NodeId) -> bool {
         let before = self.points.len();
         self.points.retain(|(_, other)| *other != node);
         self.points.len() < before
     }
 
-    /// Whom a key belongs to; nobody if the ring is empty.
+    /// The owner of a key; `None` if the ring is empty.
     #[must_use]
     pub fn locate(&self, key: &[u8]) -> Option<NodeId> {
         let next = self.points.get(self.first(hash64(key))).or_else(|| self.points.first());
         next.map(|(_, node)| *node)
     }
 
-    /// The nodes that hold the copies of a key, the first owner first; fewer if there are
-    /// not so many.
+    /// The first `copies` nodes for a key, starting with its owner; fewer if the ring has too few nodes.
     #[must_use]
     pub fn owners(&self, key: &[u8], copies: usize) -> Vec<NodeId> {
         self.walk(hash64(key)).take(copies).collect()
     }
 
-    /// Every node once, in the order in which they come after `at`. Whoever wants bounded
-    /// loads or different failure domains passes over those that do not fit.
+    /// Yields every node once, in ring order from `at`. Callers can skip nodes to bound load or to separate failure
+    /// domains.
     #[must_use]
     pub fn walk(&self, at: u64) -> Walk<'_> {
         Walk { ring: self, next: self.first(at), left: self.points.len(), seen: Vec::new() }
     }
 
-    /// Which point comes next.
+    /// The index of the first point at or after `at`.
     fn first(&self, at: u64) -> usize {
         self.points.partition_point(|(point, _)| *point < at)
     }

@@ -1,5 +1,5 @@
-//! The smallest service: a number to which clients add, and which they watch. It is an example and a
-//! test of the interface; no client API offers it.
+//! A minimal service: a counter that clients add to and watch. It is an example and a test of the service interface;
+//! no client API exposes it.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -9,17 +9,17 @@ use bytes::Bytes;
 use kv::command::Envelope;
 use kv::watch::Compacted;
 
-/// What a snapshot of a counter begins with.
+/// The first bytes of a counter's snapshot.
 pub(crate) const MAGIC: &[u8; 6] = b"TRIMCT";
 
-/// So many of the newest changes can be watched.
+/// The number of recent changes that can be watched.
 const HISTORY_MAX: usize = 256;
 
 /// Adds to a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Add(pub i64);
 
-/// How far a counter has counted.
+/// The value of a counter at one revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Count {
     /// It grows by one with every change.
@@ -48,7 +48,6 @@ impl Add {
 }
 
 impl Counter {
-    /// A counter that nobody has added to.
     pub(crate) const fn new(keyspace: KeyspaceId) -> Self {
         let now = Count { revision: Revision::ZERO, sum: 0 };
         Self { keyspace, applied: Index::ZERO, now, history: VecDeque::new() }
@@ -88,7 +87,7 @@ impl Counter {
         Ok(self.now)
     }
 
-    /// The changes from `from` on, at most so many.
+    /// At most `most` changes from revision `from` on.
     pub(crate) fn changes(&self, from: Revision, most: usize) -> Result<Vec<Count>, Compacted> {
         let oldest = self.history.front().map_or(self.now.revision.next(), |first| first.revision);
         if from < oldest && from > Revision::ZERO {
@@ -98,7 +97,7 @@ impl Counter {
         Ok(wanted.take(most.max(1)).copied().collect())
     }
 
-    /// The same sum at a revision that nobody has heard of.
+    /// Bumps the revision and discards the history, keeping the sum.
     pub(crate) fn raise(&mut self, by: u64) {
         self.now.revision = Revision(self.now.revision.0.saturating_add(by));
         self.history.clear();

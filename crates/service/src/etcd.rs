@@ -1,4 +1,4 @@
-//! etcd's data model as a service: what [`kv`] leaves to the node that runs it.
+//! Adapts [`kv`] to the service interface and adds the node-local tasks that it needs.
 
 pub(crate) mod compactor;
 pub(crate) mod leases;
@@ -32,7 +32,7 @@ pub(crate) fn query(machine: &Machine, query: &Query) -> Option<Answer> {
             let at = at.unwrap_or(revision);
             Some(Answer::HashKv { revision, hash: machine.hash_at(at), at, compacted })
         }
-        // Only the leader knows the first, and no keyspace of etcd the second.
+        // Only the leader can answer `Lease`, and `Count` belongs to another service.
         Query::Lease(_) | Query::Count => None,
     }
 }

@@ -1,7 +1,7 @@
 //! The services that nodes replicate, and the only interface through which `node` knows them.
 //!
-//! A service is a deterministic state machine with its own data model. `node` gives it entries of
-//! a log and passes requests and answers through, without knowing what they say:
+//! A service is a deterministic state machine with its own data model. `node` feeds it log entries and passes
+//! requests and responses through without interpreting them:
 //!
 //! ```text
 //!   request     Command, Query    which shards they need, how answers of several are merged

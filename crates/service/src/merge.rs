@@ -1,4 +1,4 @@
-//! One answer, merged from those of several shards.
+//! Merges the responses of several shards to a scatter-gather query.
 
 use crate::request::{Answer, Query};
 use alloc::vec::Vec;
@@ -10,26 +10,26 @@ use kv::command::{
     SortTarget,
 };
 
-/// Something that several shards answer.
+/// A scatter-gather query in progress.
 #[derive(Debug)]
 pub struct Merge {
-    /// Who waits for it.
+    /// The request that waits for the result.
     pub id: RequestId,
-    /// So many shards have not answered yet.
+    /// The number of shards that have not responded yet.
     left: usize,
     /// The greatest term in which one of them answered.
     term: u64,
     sum: Sum,
 }
 
-/// What they have answered so far.
+/// The responses merged so far.
 #[derive(Debug)]
 enum Sum {
     Range {
         query: RangeQuery,
         sum: RangeReply,
     },
-    /// A lease lives in one shard, which says how long, and has keys in all of them.
+    /// The owning shard reports a lease's TTL. Any shard may have keys attached to it.
     Lease {
         status: LeaseStatus,
         keys: Vec<Bytes>,
@@ -38,8 +38,7 @@ enum Sum {
 }
 
 impl Merge {
-    /// Whether a range can be put together from its parts: revisions of different shards
-    /// cannot be compared, so nothing may depend on them.
+    /// Whether a range query can be merged. It must not depend on revisions, which are not comparable across shards.
     pub fn can(query: &RangeQuery) -> bool {
         let by_revision = |target| matches!(target, SortTarget::Create | SortTarget::Modified);
         let sorted = match query.sort {
@@ -50,7 +49,7 @@ impl Merge {
         sorted && query.revision.is_none() && query.modified == (0, 0) && query.create == (0, 0)
     }
 
-    /// Nothing yet, of so many shards; `None` if this is nothing that several can answer.
+    /// Starts a merge over `shards` responses; `None` if this kind of query cannot be merged.
     pub fn new(id: RequestId, query: &Query, shards: usize) -> Option<Self> {
         let sum = match query {
             Query::Kv(kv::command::Query::Range(query)) => {
@@ -63,8 +62,7 @@ impl Merge {
         Some(Self { id, left: shards, term: 1, sum })
     }
 
-    /// One shard has answered. Returns the merged answer when it was the last. An error of one shard
-    /// is the answer at once.
+    /// Adds one shard's response. Returns the merged result after the last one, or a shard's error immediately.
     pub fn add(&mut self, term: u64, answer: Answer) -> Option<Answer> {
         self.left = self.left.saturating_sub(1);
         self.term = self.term.max(term);
@@ -90,7 +88,7 @@ impl Merge {
         (self.left == 0).then(|| self.finish())
     }
 
-    /// The term for people.
+    /// The highest term among the responses. Informational only.
     pub const fn term(&self) -> u64 {
         self.term
     }
@@ -102,7 +100,7 @@ impl Merge {
                 Answer::Kv(Reply { revision: REVISION_OF_SEVERAL, result })
             }
             Sum::Lease { status, mut keys } => {
-                // What still hangs on one that is over is about to go.
+                // Keys still attached to an ended lease are about to be deleted.
                 keys.retain(|_| status.ttl_s > 0);
                 keys.sort_unstable();
                 Answer::Lease { status, keys }
@@ -115,7 +113,7 @@ impl Merge {
     }
 }
 
-/// All pairs, sorted and cut as the query wants it.
+/// Applies the query's sort order and limit to the merged pairs.
 fn in_order(query: &RangeQuery, mut sum: RangeReply) -> RangeReply {
     let sort = query.sort.and_then(|(_, sort)| sort);
     let sort = sort.unwrap_or(Sort { target: SortTarget::Key, descending: false });

@@ -1,4 +1,4 @@
-//! What a shard must know of another one: today the leases of other shards to which its keys are attached.
+//! Maintains cross-shard references. Currently these are leases that one shard owns and another shard's keys use.
 //!
 //! ```text
 //!   put k with lease L       -- has L ended? -->          the shard of L
@@ -8,9 +8,9 @@
 //!                                    <- L --  and the keys of L are deleted
 //! ```
 //!
-//! A lease lives in the shard that its id hashes to: there its time is counted and renewed. Where else a
-//! key is attached to it, the shard has a *reference*. The cluster gives each lease its id, and never the same
-//! one twice: so one that has ended has ended for ever, and no message about that can come too late.
+//! The shard that a lease's id hashes to owns the lease, renews it and expires it. Any other shard with an attached
+//! key holds a *reference*. The cluster assigns lease ids and never reuses one, so an ended lease stays ended and a
+//! delayed message about that is still correct.
 
 use crate::request::{Answer, Command, Query};
 use crate::shards::Shards;
@@ -21,18 +21,18 @@ use base::limits::LEASES_PER_EXPIRE_MAX;
 use base::{GroupId, Revision};
 use kv::command::{Command as Kv, KvError, LeaseGrant, Reply};
 
-/// References of a shard that are verified at one time.
+/// The number of a shard's references that one round verifies.
 const VERIFIED_AT_ONCE: usize = 4096;
 
-/// References that are known to be there; to forget them costs a message each.
+/// The capacity of the cache of known references. A miss costs one message.
 const KNOWN_MAX: usize = 1 << 16;
 
-/// What a node knows of the references of the shards to which it sends writes.
+/// A node's cache of the references that shards hold, and its progress in verifying them.
 #[derive(Debug, Default)]
 pub struct References {
-    /// Shards with the leases that they have references to, or had until these ended.
+    /// The (shard, lease) references known to exist, or to have existed until the lease ended.
     known: BTreeSet<(GroupId, i64)>,
-    /// Up to where the references of a shard were verified.
+    /// The last verified lease id of each shard.
     verified: BTreeMap<GroupId, i64>,
 }
 
@@ -44,14 +44,14 @@ pub struct Missing {
     left: Vec<(i64, usize)>,
 }
 
-/// What follows from an answer about a missing reference.
+/// The next step in resolving a missing reference.
 #[derive(Debug)]
 pub enum Step {
-    /// The shard that lacks it must apply this first.
+    /// The shard must apply this command, which creates the reference.
     Write(Command),
-    /// It is there: go on with [`Missing::next`].
+    /// The reference exists. Continue with [`Missing::next`].
     Next,
-    /// The write cannot be done, and this is its answer.
+    /// The write fails with this response.
     Refused(Answer),
 }
 
@@ -71,8 +71,8 @@ impl References {
         (!left.is_empty()).then_some(Missing { group, left })
     }
 
-    /// What the leader of a shard asks other shards about its references, by their numbers. Each call
-    /// goes on where the last one ended.
+    /// The queries, by shard number, with which a shard's leader checks whether its referenced leases have ended.
+    /// Each call resumes where the last one stopped.
     pub fn verify(
         &mut self,
         shards: &Shards,
@@ -93,21 +93,21 @@ impl References {
         by_home.into_iter().map(|(home, ids)| (home, Query::EndedLeases(ids))).collect()
     }
 
-    /// This node does not lead a shard any more.
+    /// Resets the verification progress of a shard that this node no longer leads.
     pub fn stop_verifying(&mut self, group: GroupId) {
         self.verified.remove(&group);
     }
 }
 
 impl Missing {
-    /// What is to be asked next, and which shard; nothing if no reference is missing any more.
+    /// The next shard to query and the query; `None` when all references exist.
     #[must_use]
     pub fn next(&self) -> Option<(usize, Query)> {
         let (lease, home) = self.left.last()?;
         Some((*home, Query::EndedLeases(Vec::from([*lease]))))
     }
 
-    /// The answer to [`Missing::next`], or to the [`Step::Write`] that followed.
+    /// Handles the response to [`Missing::next`], or to the [`Step::Write`] that followed it.
     pub fn on_answer(&mut self, references: &mut References, answer: Answer) -> Step {
         let Some((lease, _)) = self.left.last().copied() else { return Step::Next };
         match answer {
@@ -132,7 +132,7 @@ impl Missing {
     }
 }
 
-/// What a shard must apply after the answer to a question of [`References::verify`].
+/// The commands that expire the leases which a [`References::verify`] query reported as ended.
 #[must_use]
 pub fn after_verifying(answer: &Answer) -> Vec<Command> {
     let Answer::Leases(ended) = answer else { return Vec::new() };

@@ -1,4 +1,4 @@
-//! Commands, queries and answers as one node sends them to another, to the byte (docs/formats.md).
+//! The wire encoding of commands, queries and responses that nodes forward to each other (docs/formats.md).
 
 use crate::counter::{Add, Count};
 use crate::request::{Answer, Command, Envelope, LeaseAsk, Query};
@@ -20,9 +20,9 @@ const ENDED_LEASES: u8 = 8;
 const ALARMS: u8 = 9;
 const COUNT: u8 = 10;
 const ADD: u8 = 11;
-/// Added to a read that need not be fresh.
+/// Flag: the read may be stale.
 const SERIALIZABLE: u8 = 0x80;
-/// Added to a question about leases and the like if there are users.
+/// Flag on lease and similar queries: an auth revision follows.
 const CHECKED: u8 = 0x40;
 
 const KV_ANSWER: u8 = 0;
@@ -31,22 +31,22 @@ const LEASES_ANSWER: u8 = 3;
 const ALARMS_ANSWER: u8 = 4;
 const COUNT_ANSWER: u8 = 5;
 
-/// What another node is to do.
+/// An operation that is forwarded to another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operation {
-    /// This change.
+    /// A write.
     Write(Command),
-    /// This read.
+    /// A read.
     Read {
-        /// What is read.
+        /// The query.
         query: Query,
-        /// The state of the node that answers is fresh enough.
+        /// Whether the receiving node may answer from possibly stale local state.
         serializable: bool,
     },
 }
 
 impl Operation {
-    /// Its bytes; `None` if it is only for the node that was asked.
+    /// Encodes the operation; `None` if it cannot be forwarded.
     #[must_use]
     pub fn encode(&self, envelope: &Envelope) -> Option<Bytes> {
         let (kind, command) = match self {
@@ -75,7 +75,7 @@ impl Operation {
         Some(bytes.into())
     }
 
-    /// The mirror of [`Operation::encode`].
+    /// The inverse of [`Operation::encode`].
     pub fn decode(body: &Bytes) -> Result<(Envelope, Self), CodecError> {
         let mut reader = Reader::new(body.clone());
         let kind = reader.u8()?;
@@ -106,7 +106,7 @@ impl Operation {
 }
 
 impl Query {
-    /// Whether another node may answer it as well as the one that was asked.
+    /// Whether a node other than the one that received the query may answer it.
     #[must_use]
     pub const fn can_be_forwarded(&self) -> bool {
         !matches!(self, Self::HashKv(_))
@@ -120,14 +120,14 @@ impl Query {
         }
     }
 
-    /// The mirror of [`Query::put_for_leader`].
+    /// The inverse of [`Query::put_for_leader`].
     pub fn take_for_leader(reader: &mut Reader) -> Result<Self, CodecError> {
         let (id, renew) = (reader.u64()?.cast_signed(), reader.u8()? != 0);
         Ok(Self::Lease(LeaseAsk { id, renew }))
     }
 }
 
-/// Kind, keyspace, caller, the revision of the users by which that was checked, ids.
+/// Layout: kind, keyspace, caller, auth revision if `CHECKED`, ids.
 fn encode_query(envelope: &Envelope, query: &Query) -> Option<Bytes> {
     let (kind, ids) = match query {
         Query::Lease(ask) => {
@@ -191,10 +191,10 @@ fn take_ids(reader: &mut Reader) -> Result<Vec<i64>, CodecError> {
 }
 
 impl Answer {
-    /// Number 1 is that of an error of the node.
+    /// The kind byte that is reserved for node-level errors.
     pub const ERROR: u8 = 1;
 
-    /// Appends it, with the number of its kind first; says whether it can leave the node.
+    /// Appends the kind byte and the response. Returns `false` if it cannot be sent to another node.
     #[must_use]
     pub fn put(&self, bytes: &mut Vec<u8>) -> bool {
         match self {
@@ -228,7 +228,7 @@ impl Answer {
         true
     }
 
-    /// The mirror of [`Answer::put`], behind the number of the kind.
+    /// The inverse of [`Answer::put`]. The caller has already read the kind byte.
     pub fn take(kind: u8, reader: &mut Reader) -> Result<Self, CodecError> {
         Ok(match kind {
             KV_ANSWER => Self::Kv(reply::read(reader)?),
@@ -241,7 +241,7 @@ impl Answer {
                 let status =
                     LeaseStatus { ttl_s: reader.varint()?, remaining_ms: reader.varint()? };
                 let count = reader.varint()?;
-                // Each has a length, so no count is believed that has no bytes.
+                // Each key has a length prefix, so a bogus count fails when the input runs out.
                 let keys = (0..count).map(|_| reader.bytes()).collect::<Result<_, _>>()?;
                 Self::Lease { status, keys }
             }
@@ -261,7 +261,7 @@ impl Answer {
         }
     }
 
-    /// The mirror of [`Answer::put_of_leader`].
+    /// The inverse of [`Answer::put_of_leader`].
     pub fn take_of_leader(reader: &mut Reader) -> Result<Self, CodecError> {
         let status = LeaseStatus { ttl_s: reader.u64()?, remaining_ms: reader.u64()? };
         Ok(Self::Lease { status, keys: Vec::new() })

@@ -1,4 +1,4 @@
-//! What clients want of a service, and what it answers.
+//! The request and response types of all services.
 
 use crate::counter::{self, Count};
 use alloc::borrow::Cow;
@@ -10,67 +10,67 @@ use base::prng::Prng;
 use bytes::Bytes;
 pub use kv::command::LeaseStatus;
 use kv::command::{Alarm, Changes, KvError, LeaseGrant, Reply};
-/// What every service has in common.
+/// Types that all services share.
 pub use kv::command::{Envelope, KeyRange, Level, RequestError};
 pub use kv::machine::name_of_keys;
 use kv::scan::Scan;
 pub use kv::touch::{Access, Need};
 use kv::watch::WatchFilter;
 
-/// A change of a service's state: what an entry of its log holds.
+/// A change to a service's state: the content of a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
-    /// Of etcd's data model.
+    /// An etcd command.
     Etcd(kv::command::Command),
-    /// Of a counter.
+    /// An addition to a counter.
     Counter(counter::Add),
 }
 
-/// A question to a service's state.
+/// A read request to a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Query {
     /// etcd: pairs.
     Kv(kv::command::Query),
-    /// etcd: renew a lease, or say how long it lives still. Only the leader knows.
+    /// etcd: renews a lease or reads its remaining TTL. Only the leader can answer.
     Lease(LeaseAsk),
-    /// etcd: the keys that are attached to a lease, beside what its leader has answered.
+    /// etcd: the keys attached to a lease, returned together with the status that the leader reported.
     LeaseKeys(LeaseAsk, LeaseStatus),
     /// etcd: the ids of all leases.
     Leases,
-    /// etcd: those of these leases that have ended, or never were. Shards ask each other.
+    /// etcd: which of these leases have ended or never existed. Sent between shards.
     EndedLeases(Vec<i64>),
     /// etcd: the alarms that are raised.
     Alarms,
     /// etcd: a hash of the pairs as of a revision; `None` is the newest.
     HashKv(Option<Revision>),
-    /// A counter: how far it has counted.
+    /// Counter: the current value.
     Count,
 }
 
-/// Where keys of leases are asked for: those of all leases. No lease has this id.
+/// The wildcard id that selects the keys of all leases. No lease has this id.
 pub const ALL_LEASES: i64 = 0;
 
-/// What is asked about a lease.
+/// A keep-alive or time-to-live request for a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseAsk {
-    /// Its id.
+    /// The lease id.
     pub id: i64,
-    /// Give it its full time again.
+    /// Whether to restart the TTL.
     pub renew: bool,
 }
 
-/// What a service answers.
+/// A service's response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
     /// etcd: the reply to a command or a read.
     Kv(Reply),
-    /// etcd: a range that is to be read in parts, as was asked for.
+    /// etcd: a large range, which the caller reads in parts.
     Scan(Box<Scan>),
     /// etcd: a lease, renewed or not.
     Lease {
-        /// What the leader knows of it.
+        /// The status according to the leader.
         status: LeaseStatus,
-        /// The keys that are attached to it, in order; none if it was to be renewed.
+        /// The attached keys in order; empty for a renewal.
         keys: Vec<Bytes>,
     },
     /// etcd: the ids of leases.
@@ -88,25 +88,25 @@ pub enum Answer {
         /// The revision of the last compaction, if there was one.
         compacted: Option<Revision>,
     },
-    /// A counter: how far it has counted.
+    /// Counter: the current value.
     Count(Count),
 }
 
-/// Which changes a watch wants. The order means nothing.
+/// Selects the changes that a watch receives. The `Ord` implementation is arbitrary.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Filter {
-    /// Of etcd's data model.
+    /// Changes to etcd keys.
     Etcd(WatchFilter),
     /// Every change of a counter.
     Counter,
 }
 
-/// What a watch is notified of: whole revisions in order; shared by all that get the same.
+/// A batch of watch events: whole revisions in order, shared by all watches that receive the same batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchChanges {
-    /// Of etcd's data model.
+    /// Changes to etcd keys.
     Etcd(Arc<[Changes]>),
-    /// Of a counter.
+    /// Successive values of a counter.
     Counter(Arc<[Count]>),
 }
 
@@ -120,22 +120,21 @@ impl Command {
         }
     }
 
-    /// Decides what must be the same on every replica and the client left open: a lease without an id gets
-    /// a random one, and none lives for less than `lease_floor_s` seconds.
+    /// Fills in what the client left open and replicas must agree on: a lease without an id gets a random one, and
+    /// its TTL is raised to at least `lease_floor_s` seconds.
     pub fn complete(&mut self, prng: &mut Prng, lease_floor_s: u64) {
         if let Self::Etcd(kv::command::Command::LeaseGrant(LeaseGrant { id, ttl_s })) = self {
             if *id == 0 {
                 *id = new_lease(prng);
             }
-            // The time of a lease of another shard is counted there.
+            // A TTL of 0 marks a reference to a lease that another shard times.
             if *ttl_s > 0 {
                 *ttl_s = (*ttl_s).max(lease_floor_s);
             }
         }
     }
 
-    /// The same where a keyspace has several shards: there the id says in which of them a lease lives, so
-    /// the cluster gives it, and nobody else.
+    /// Assigns the lease id in a sharded keyspace. The id determines the owning shard, so clients may not choose it.
     pub fn complete_for_shards(&mut self, prng: &mut Prng) -> Result<(), RequestError> {
         if let Self::Etcd(kv::command::Command::LeaseGrant(LeaseGrant { id, .. })) = self {
             if *id != 0 {
@@ -146,7 +145,7 @@ impl Command {
         Ok(())
     }
 
-    /// Tells each right that its caller must have.
+    /// Calls `need` for each required permission.
     pub fn each_need(&self, mut need: impl FnMut(Need)) {
         match self {
             Self::Etcd(command) => command.each_need(need),
@@ -154,7 +153,7 @@ impl Command {
         }
     }
 
-    /// What it does, in a word or two.
+    /// The name of the operation.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -163,19 +162,19 @@ impl Command {
         }
     }
 
-    /// From here on, who was checked before this revision of the users is refused.
+    /// A command that rejects all later requests that were authorised before this auth revision.
     #[must_use]
     pub const fn fence(revision: u64) -> Self {
         Self::Etcd(kv::command::Command::Fence { revision })
     }
 
-    /// Whether it is one of these.
+    /// Whether this is a [`Command::fence`].
     #[must_use]
     pub const fn is_fence(&self) -> bool {
         matches!(self, Self::Etcd(kv::command::Command::Fence { .. }))
     }
 
-    /// The lease that it ends, if it ends one.
+    /// The lease that the command revokes, if any.
     #[must_use]
     pub const fn ends_lease(&self) -> Option<i64> {
         match self {
@@ -184,7 +183,7 @@ impl Command {
         }
     }
 
-    /// Whether it takes no space, and is done where nothing more is allowed.
+    /// Whether the command needs no space and so runs even when the quota is exhausted.
     #[must_use]
     pub fn is_free(&self) -> bool {
         match self {
@@ -193,7 +192,7 @@ impl Command {
         }
     }
 
-    /// Whether its answer waits until the space that it frees is free.
+    /// Whether the response waits until the compacted data has been freed.
     #[must_use]
     pub const fn waits_for_sweep(&self) -> bool {
         matches!(self, Self::Etcd(kv::command::Command::Compact(compact)) if compact.physical)
@@ -206,13 +205,13 @@ impl Command {
     }
 }
 
-/// An id that no lease has or had.
+/// A fresh random lease id.
 fn new_lease(prng: &mut Prng) -> i64 {
     (prng.next() >> 1).max(1).cast_signed()
 }
 
 impl Query {
-    /// Tells each right that its caller must have.
+    /// Calls `need` for each required permission.
     pub fn each_need(&self, mut need: impl FnMut(Need)) {
         match self {
             Self::Kv(query) => query.each_need(need),
@@ -231,7 +230,7 @@ impl Query {
         matches!(self, Self::Lease(_))
     }
 
-    /// What is to be read beside what the leader has answered; nothing if that is all.
+    /// The follow-up query that completes the leader's response, if one is needed.
     #[must_use]
     pub fn after_leader(&self, answer: &Answer) -> Option<Self> {
         match (self, answer) {
@@ -242,8 +241,7 @@ impl Query {
         }
     }
 
-    /// Whether the answer may be as large as the whole state and comes whole. `in_parts`: a large
-    /// range may be read in parts.
+    /// Whether a single response may be as large as the whole state. `in_parts`: large ranges can be streamed.
     #[must_use]
     pub fn answers_much(&self, in_parts: bool) -> bool {
         let Self::Kv(query) = self else { return false };
@@ -252,7 +250,7 @@ impl Query {
 }
 
 impl Filter {
-    /// Tells each right that whoever watches must have.
+    /// Calls `need` for each permission that the watch requires.
     pub fn each_need(&self, mut need: impl FnMut(Need)) {
         match self {
             Self::Etcd(filter) => need(Need::Keys(Cow::Borrowed(&filter.range), Access::READ)),

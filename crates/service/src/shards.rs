@@ -1,4 +1,4 @@
-//! Which shards of a keyspace have what a request is about.
+//! Routes requests to the shards of a keyspace.
 
 use crate::merge::Merge;
 use crate::request::{Command, LeaseAsk, Query, RequestError};
@@ -11,23 +11,23 @@ use kv::watch::WatchFilter;
 /// How a keyspace is spread over shards, which are numbered from 0 on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Shards {
-    /// Which part of a key decides where it is.
+    /// The part of a key that selects its shard.
     pub partition: Partition,
-    /// How many there are.
+    /// The number of shards.
     pub count: usize,
 }
 
-/// Where a request goes.
+/// The destination of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Route {
     /// To one shard.
     One(usize),
-    /// To each of these; that which answers most is first.
+    /// To each of these shards. For a lease, the owning shard is first.
     Many(Vec<usize>),
 }
 
 impl Shards {
-    /// Where a command goes. Only one shard can do it.
+    /// Routes a command. Fails unless it belongs to exactly one shard.
     pub fn route_command(&self, command: &Command) -> Result<Route, RequestError> {
         use kv::command::Command::{LeaseGrant as Grant, LeaseRevoke};
         match command {
@@ -40,7 +40,7 @@ impl Shards {
         }
     }
 
-    /// Where a query goes.
+    /// Routes a query.
     pub fn route_query(&self, query: &Query) -> Result<Route, RequestError> {
         match query {
             _ if self.count == 1 => Ok(Route::One(0)),
@@ -60,12 +60,12 @@ impl Shards {
             }
             Query::Kv(query) => self.one(&query.ranges()),
             Query::Count => Ok(Route::One(0)),
-            // What is about the whole keyspace cannot be merged from several shards.
+            // The remaining keyspace-wide queries cannot be merged across shards.
             _ => Err(RequestError::SeveralShards),
         }
     }
 
-    /// The shard that has everything that a watch with this filter is notified of.
+    /// The single shard that covers a watch filter, if there is one.
     #[must_use]
     pub fn of_filter(&self, filter: &crate::request::Filter) -> Option<usize> {
         match filter {
@@ -75,7 +75,7 @@ impl Shards {
         }
     }
 
-    /// The shard in which a lease lives: its id says so.
+    /// The shard that owns a lease.
     pub(crate) fn of_lease(&self, id: i64) -> usize {
         shard(&id.to_be_bytes(), self.count)
     }
@@ -109,13 +109,13 @@ impl Shards {
 }
 
 impl Query {
-    /// What one of several shards is asked; `first`: the one that [`Route::Many`] names first.
+    /// The subquery for one of several shards. `first` marks the first shard of [`Route::Many`].
     #[must_use]
     pub fn part(&self, first: bool) -> Self {
         match self.clone() {
             Self::Lease(ask) if !first => Self::LeaseKeys(ask, LeaseStatus::default()),
             Self::Kv(kv::command::Query::Range(mut range)) => {
-                // What is merged must be here.
+                // Merging needs the complete reply, not a scan.
                 range.in_parts = false;
                 Self::Kv(kv::command::Query::Range(range))
             }

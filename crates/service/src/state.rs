@@ -1,4 +1,4 @@
-//! The replicated half of a service: the same on every replica that has applied as much.
+//! The replicated state of a service, identical on all replicas at the same applied index.
 
 use crate::counter::{self, Counter};
 use crate::etcd;
@@ -15,7 +15,7 @@ use kv::machine::Machine;
 use kv::snapshot::SnapshotError;
 pub use kv::watch::Compacted;
 
-/// Which service a keyspace is of. The numbers stand in the metadata of the cluster.
+/// The service that a keyspace runs. The discriminants are stored in the cluster metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 #[repr(u8)]
 pub enum ServiceKind {
@@ -29,7 +29,7 @@ pub enum ServiceKind {
 /// The state of one shard.
 #[derive(Clone, Debug)]
 pub enum State {
-    /// Of etcd's data model.
+    /// An etcd keyspace.
     Etcd(Box<Machine>),
     /// A counter.
     Counter(Counter),
@@ -39,7 +39,7 @@ pub enum State {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UnknownCommand;
 
-/// What a state comes to, for people and for those who decide where shards go.
+/// Statistics of a state, for operators and for shard placement.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Summary {
     /// It grows with every change that can be watched.
@@ -48,24 +48,23 @@ pub struct Summary {
     pub keys: u64,
     /// Bytes that the state holds.
     pub bytes: u64,
-    /// What of these is history: a compaction frees it.
+    /// The part of `bytes` that is history, which a compaction frees.
     pub history: u64,
-    /// The alarms that are raised: writes that need space are refused, or all.
+    /// The active alarms. They block either writes that need space or all writes.
     pub alarms: Vec<Alarm>,
 }
 
-/// A part of the history, as one watch wants it.
+/// A page of history, filtered for one watch.
 #[derive(Clone, Debug)]
 pub struct Page {
-    /// What it is notified of.
+    /// The matching changes.
     pub changes: WatchChanges,
-    /// Where to go on. Beyond the current revision if everything was seen.
+    /// The revision at which to resume; above the current revision once all history was examined.
     pub next: Revision,
 }
 
 impl Summary {
-    /// The alarms that are raised, and "no space" for each of these nodes, whose disks are full: that one
-    /// ends by itself.
+    /// The active alarms, plus `NoSpace` for each node whose disk is `full`. The latter clear automatically.
     #[must_use]
     pub fn alarms_with_disks(&self, full: &[NodeId]) -> Vec<Alarm> {
         let disks = full.iter().map(|node| Alarm { member: node.0, kind: AlarmKind::NoSpace });
@@ -77,7 +76,7 @@ impl Summary {
 }
 
 impl ServiceKind {
-    /// The one with this number.
+    /// The kind with this discriminant.
     #[must_use]
     pub const fn from_u8(number: u8) -> Option<Self> {
         match number {
@@ -107,7 +106,7 @@ impl State {
         }
     }
 
-    /// Applies the command at `index`, whose leader's clock said `clock`.
+    /// Applies the command at `index`, which the leader stamped with `clock`.
     pub fn apply(
         &mut self,
         index: Index,
@@ -129,8 +128,8 @@ impl State {
         }
     }
 
-    /// Whether a body takes no space; `None` if [`State::apply`] will not understand it. An entry that is
-    /// not understood stops every replica, so this is asked before somebody else's is proposed.
+    /// Whether an encoded command needs no space; `None` if [`State::apply`] could not decode it. An undecodable
+    /// entry stops every replica, so call this before proposing a body from another node.
     #[must_use]
     pub fn is_free(&self, body: &Bytes) -> Option<bool> {
         match self {
@@ -158,8 +157,8 @@ impl State {
         }
     }
 
-    /// Why a command of this service ([`State::takes`]) is refused without an entry in the log: it breaks a rule,
-    /// or has no space.
+    /// The error response for a command of this service ([`State::takes`]) that is rejected without a log entry,
+    /// because it is invalid or lacks space.
     #[must_use]
     pub fn refusal(&self, command: &Command, has_space: bool) -> Option<Answer> {
         match (self, command) {
@@ -175,7 +174,7 @@ impl State {
         }
     }
 
-    /// Whether this is a command for this service, and a write number can be used for it if there is one.
+    /// Whether the command is for this service and, if it is `numbered`, the service supports sequence numbers.
     #[must_use]
     pub const fn takes(&self, command: &Command, numbered: bool) -> bool {
         match (self, command) {
@@ -185,8 +184,7 @@ impl State {
         }
     }
 
-    /// What a watch with this filter is notified of from revision `from` on, looking at no more than
-    /// `most` revisions.
+    /// The changes that match `filter` from revision `from` on. Examines at most `most` revisions.
     pub fn changes(&self, filter: &Filter, from: Revision, most: usize) -> Result<Page, Compacted> {
         match (self, filter) {
             (Self::Etcd(machine), Filter::Etcd(filter)) => {
@@ -220,7 +218,7 @@ impl State {
         )
     }
 
-    /// The least revision of the users against which callers must have been checked.
+    /// The minimum auth revision at which a request must have been authorised.
     #[must_use]
     pub const fn fence(&self) -> u64 {
         match self {
@@ -238,7 +236,7 @@ impl State {
         }
     }
 
-    /// What it comes to.
+    /// The current statistics.
     #[must_use]
     pub fn summary(&self) -> Summary {
         match self {
@@ -255,8 +253,8 @@ impl State {
         }
     }
 
-    /// Frees what nobody can read any more, by about `budget` changes. Replicas may do it at any time and
-    /// pace: no answer depends on it.
+    /// Frees about `budget` compacted changes and returns whether more remain. Replicas may sweep at any time and
+    /// rate: no response depends on it.
     pub fn sweep(&mut self, budget: usize) -> bool {
         match self {
             Self::Etcd(machine) => machine.sweep(budget),
@@ -273,8 +271,8 @@ impl State {
         }
     }
 
-    /// The same data at revisions that nobody has heard of, `by` above the newest. For a state whose newest
-    /// writes are lost, and were told to clients.
+    /// Bumps the revision by at least `by`, keeping the data. Used when acknowledged writes were lost, so that
+    /// revisions which clients have seen are not reused.
     pub fn raise(&mut self, by: u64) {
         match self {
             Self::Etcd(machine) => machine.raise(by),
@@ -282,14 +280,14 @@ impl State {
         }
     }
 
-    /// This is the beginning of another cluster, with users of its own.
+    /// Resets the auth fence when this state seeds a new cluster with its own users.
     pub fn lift_fence(&mut self) {
         if let Self::Etcd(machine) = self {
             machine.lift_fence();
         }
     }
 
-    /// A hash of everything applied: equal on every replica that applied as much.
+    /// A hash of the state, equal on all replicas at the same applied index.
     #[must_use]
     pub fn hash(&self) -> u64 {
         match self {
@@ -298,7 +296,7 @@ impl State {
         }
     }
 
-    /// The state as it is now, for a slow reader; costs nearly nothing.
+    /// Takes a cheap snapshot for a slow reader.
     #[must_use]
     pub fn freeze(&self) -> Frozen {
         match self {
@@ -311,10 +309,10 @@ impl State {
     }
 }
 
-/// A state at rest that is turned into chunks.
+/// A snapshot of a state, serialised chunk by chunk.
 #[derive(Clone, Debug)]
 pub enum Frozen {
-    /// Of etcd's data model.
+    /// An etcd keyspace.
     Etcd(Box<kv::snapshot::Frozen>),
     /// A counter.
     Counter {
@@ -353,21 +351,21 @@ impl Frozen {
     }
 }
 
-/// A state that is restored from chunks. The first one says of which service it is.
+/// A restore in progress. The first chunk determines the service.
 #[derive(Debug)]
 pub enum Restore {
-    /// Of etcd's data model, or nothing yet.
+    /// An etcd keyspace. Also the variant before the first chunk.
     Etcd(Box<kv::snapshot::SnapshotRestore>),
     /// A counter.
     Counter(Counter),
 }
 
-/// Why chunks make no state.
+/// Why a snapshot could not be restored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RestoreError {
-    /// Of etcd's data model.
+    /// An etcd snapshot is invalid.
     Etcd(SnapshotError),
-    /// Of a counter.
+    /// A counter's snapshot is invalid.
     Counter(CodecError),
 }
 
@@ -383,13 +381,13 @@ impl fmt::Display for RestoreError {
 impl core::error::Error for RestoreError {}
 
 impl Restore {
-    /// Nothing yet, of this keyspace.
+    /// Starts restoring `keyspace`.
     #[must_use]
     pub fn new(keyspace: KeyspaceId) -> Self {
         Self::Etcd(Box::new(kv::snapshot::SnapshotRestore::new(keyspace)))
     }
 
-    /// The next chunk, in canonical order.
+    /// Adds the next chunk, in canonical order.
     pub fn add(&mut self, keyspace: KeyspaceId, chunk: &Bytes) -> Result<(), RestoreError> {
         match self {
             _ if chunk.starts_with(counter::MAGIC) => {
@@ -406,7 +404,7 @@ impl Restore {
         }
     }
 
-    /// That was all: the state, if the chunks make one.
+    /// Verifies that the snapshot is complete and returns the state.
     pub fn finish(self) -> Result<State, RestoreError> {
         match self {
             Self::Etcd(restore) => {

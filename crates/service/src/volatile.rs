@@ -1,5 +1,4 @@
-//! The half of a service that is not replicated: what a node keeps in memory and does beside applying the
-//! log, most of it while it leads.
+//! The unreplicated part of a service: a node's in-memory state and background tasks, most of them on the leader.
 
 use crate::etcd;
 use crate::request::{Answer, Command, Query};
@@ -10,40 +9,41 @@ use base::{NodeId, Time};
 use bytes::Bytes;
 use core::time::Duration;
 
-/// What a keyspace may take.
+/// The storage limits of a keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// Bytes of data and history; `None` is no limit.
     pub quota: Option<u64>,
-    /// How long history is kept; `None` until somebody compacts it.
+    /// The history retention period; `None` disables auto-compaction.
     pub keep_history: Option<Duration>,
 }
 
-/// What a node keeps for one shard. `W` names who waits for an answer.
+/// A node's unreplicated state for one shard. `W` identifies a waiting request.
 ///
-/// The leader may have to write to the log before it can answer a query that only it can answer, or because
-/// time has passed: those are the *proposals* of this type.
+/// The leader may need a log entry before it can answer a leader-only query, or because a timer expired. This type
+/// produces those entries as *proposals*.
 #[derive(Debug)]
 pub enum Volatile<W> {
     /// For etcd's data model.
     Etcd(Box<etcd::volatile::Volatile<W>>),
-    /// A service that needs nothing of the kind.
+    /// A service without unreplicated state.
     None,
 }
 
-/// What the leader says to a query that only it can answer.
+/// The outcome of a query that only the leader can answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LeaderAnswer<W> {
-    /// This, to whom it concerns.
+    /// The waiter and its response.
     Answer(W, Answer),
-    /// Nothing yet: ask again.
+    /// The query must be retried later.
     Later(W),
-    /// Nothing before a proposal is committed; then [`Volatile::on_committed`] returns the query.
+    /// The query waits for a proposal; [`Volatile::on_committed`] will return it.
     Waits,
 }
 
 impl<W> Volatile<W> {
-    /// For a state that may be replaced by another one of the same service.
+    /// Creates the unreplicated part for `state`. It stays valid if another state of the same service replaces that
+    /// one.
     #[must_use]
     pub fn new(state: &State, limits: Limits) -> Self {
         match state {
@@ -58,7 +58,7 @@ impl<W> Volatile<W> {
         matches!(self, Self::Etcd(_)) == matches!(state, State::Etcd(_))
     }
 
-    /// Whether the quota has space for a command; if not, that is to be proposed as housekeeping.
+    /// Whether a command fits in the quota. If not, the next housekeeping proposes an alarm.
     pub fn has_space(&mut self, state: &State, command: &Command) -> bool {
         match (self, state, command) {
             (Self::Etcd(it), State::Etcd(machine), Command::Etcd(command)) => {
@@ -68,7 +68,7 @@ impl<W> Volatile<W> {
         }
     }
 
-    /// Whether it has nothing to do, and will have nothing to do as time passes.
+    /// Whether no work is pending or will become due over time.
     #[must_use]
     pub fn is_idle(&self, state: &State) -> bool {
         match (self, state) {
@@ -77,7 +77,7 @@ impl<W> Volatile<W> {
         }
     }
 
-    /// How long it can go without [`Volatile::housekeeping`].
+    /// The longest allowed time between calls to [`Volatile::housekeeping`].
     #[must_use]
     pub fn longest_rest(&self) -> Duration {
         match self {
@@ -86,7 +86,7 @@ impl<W> Volatile<W> {
         }
     }
 
-    /// What this node has to propose, whoever leads; `clock` is the node's time.
+    /// The next housekeeping proposal of this node, leader or not. `clock` is the node's time.
     pub fn housekeeping(
         &mut self,
         state: &State,
@@ -100,14 +100,15 @@ impl<W> Volatile<W> {
         }
     }
 
-    /// An entry was applied.
+    /// Must be called after each applied entry.
     pub fn on_applied(&mut self, state: &State, now: Time) {
         if let (Self::Etcd(it), State::Etcd(machine)) = (self, state) {
             it.on_applied(machine, now);
         }
     }
 
-    /// Answers a query that only the leader can answer, after a round of leadership that began after it.
+    /// Answers a leader-only query. Leadership must have been confirmed by a round that started after the query
+    /// arrived.
     pub fn answer(&mut self, state: &State, who: W, query: &Query, now: Time) -> LeaderAnswer<W> {
         match (self, state, query) {
             (Self::Etcd(it), State::Etcd(machine), Query::Lease(ask)) => {
@@ -117,7 +118,7 @@ impl<W> Volatile<W> {
         }
     }
 
-    /// This node does not lead, or not yet. Returns the queries that wait for a leader's answer.
+    /// Drops the leader's state because this node is not the leader. Returns the waiting queries.
     pub fn stop_leading(&mut self) -> Vec<(W, Query)> {
         match self {
             Self::Etcd(it) => it.stop_leading(),
@@ -125,8 +126,7 @@ impl<W> Volatile<W> {
         }
     }
 
-    /// What the leader is to propose now, with the number of the proposal. `lag` is how far the time that
-    /// the log knows may always be behind.
+    /// The leader's next proposal, with its number. The log clock may always be behind by `lag`.
     pub fn propose(&mut self, state: &State, lag: Duration, now: Time) -> Option<(u64, Bytes)> {
         match (self, state) {
             (Self::Etcd(it), State::Etcd(machine)) => it.propose(machine, lag, now),
@@ -134,7 +134,7 @@ impl<W> Volatile<W> {
         }
     }
 
-    /// A proposal is applied. Returns the queries that can be answered now.
+    /// Handles an applied proposal. Returns the queries that can now be answered.
     pub fn on_committed(&mut self, state: &State, number: u64, now: Time) -> Vec<(W, Query)> {
         match (self, state) {
             (Self::Etcd(it), State::Etcd(machine)) => it.on_committed(machine, number, now),
@@ -142,21 +142,21 @@ impl<W> Volatile<W> {
         }
     }
 
-    /// A proposal will never be committed: it may be made again from then on.
+    /// Handles a proposal that will never be committed. It may be retried at `again`.
     pub fn on_dropped(&mut self, number: u64, again: Time) {
         if let Self::Etcd(it) = self {
             it.on_dropped(number, again);
         }
     }
 
-    /// These do not wait any more.
+    /// Drops the queries whose waiters are gone.
     pub fn forget(&mut self, gone: impl Fn(&W) -> bool) {
         if let Self::Etcd(it) = self {
             it.forget(gone);
         }
     }
 
-    /// When something is to be proposed.
+    /// When the next proposal is due.
     #[must_use]
     pub fn deadline(&self, state: &State, lag: Duration) -> Option<Time> {
         match (self, state) {

@@ -1,10 +1,9 @@
-//! How many replicas of a shard may fail together.
+//! Limits the replicas of a shard per failure domain.
 
 use crate::place::Node;
 use alloc::collections::BTreeMap;
 
-/// How many of so many replicas a domain gets at the most: one as long as there are enough
-/// domains, else as few as possible.
+/// The maximum number of a shard's replicas in one domain: one if there are enough domains, else as few as possible.
 pub(super) fn most(nodes: &[Node], replicas: usize) -> usize {
     let mut sizes: BTreeMap<u32, usize> = BTreeMap::new();
     nodes.iter().for_each(|node| *sizes.entry(node.domain).or_default() += 1);

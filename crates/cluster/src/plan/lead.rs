@@ -1,4 +1,4 @@
-//! Who leads each shard: the same flow, from the shards to the nodes that hold them.
+//! Assigns leaders with a minimum-cost flow from the shards to the nodes that hold them.
 
 use super::room::{MOVE, least, seats};
 use crate::flow::Network;
@@ -6,11 +6,10 @@ use crate::place::{Excess, Node, Placed};
 use alloc::vec::Vec;
 use base::NodeId;
 
-/// What it adds that the next leader must get the log first.
+/// The extra cost of a leader that must first receive the log.
 const NEW: i32 = 2;
 
-/// The leader of every shard among those who will hold it, and how far above its share one
-/// may be.
+/// Picks each shard's leader among its planned replicas. Also returns the excess that this needs.
 pub(super) fn lead(
     nodes: &[Node],
     shards: &[Placed],
@@ -32,7 +31,7 @@ fn attempt(
     for (number, (shard, held)) in shards.iter().zip(held).enumerate() {
         let from = net.place();
         net.way(source, from, 1, 0);
-        // Not the first of them for every shard.
+        // Rotate the candidates, so that ties do not always go to the first replica.
         let turn = number % held.len().max(1);
         let order = held.iter().skip(turn).chain(held.iter().take(turn));
         let way = |node: &NodeId| {
@@ -50,7 +49,7 @@ fn attempt(
     ways.into_iter().map(leads).collect()
 }
 
-/// Who leads goes on; who has the log already is better than who gets it.
+/// Prefers the current leader, then an existing replica, then a new one.
 fn cost(shard: &Placed, node: NodeId) -> i32 {
     if shard.leader == Some(node) {
         0

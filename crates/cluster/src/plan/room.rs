@@ -1,4 +1,4 @@
-//! How much a node may have.
+//! Computes each node's minimum, fair and maximum load, and models them in the flow network.
 
 use crate::flow::Network;
 use crate::place::{Excess, Node};
@@ -6,17 +6,17 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::NodeId;
 
-/// What it costs to have more than one's share, within the room: so little that nothing
-/// moves for it, and what moves goes where there is least.
+/// The cost of each unit above a node's fair share. It is too small to cause a move, but steers necessary moves to
+/// less loaded nodes.
 const CROWDED: i32 = 1;
 
-/// What it is worth not to leave somebody almost idle: any moves.
+/// The reward for each unit up to a node's minimum load. It outweighs the moves that this takes.
 const EMPTY: i32 = 100 * MOVE;
 
-/// The cost of a move: more than everybody's crowding together.
+/// The cost of a move. It exceeds all over-share costs together.
 pub(super) const MOVE: i32 = 100_000;
 
-/// The nodes as places of a network, each with a way to the sink for what it has room for.
+/// Adds a vertex for each node, with edges to the sink that total its capacity.
 pub(super) fn seats(
     net: &mut Network,
     sink: usize,
@@ -37,7 +37,7 @@ pub(super) fn seats(
     seats.collect()
 }
 
-/// How many each node gets at the least, if that can be: 0.95 times its share.
+/// The minimum load of each node, where achievable: 0.95 times its share.
 fn few(nodes: &[Node], all: usize, shards: usize) -> Vec<u32> {
     let whole: u64 = nodes.iter().map(|node| u64::from(node.weight)).sum();
     let few = |node: &Node| {
@@ -47,7 +47,7 @@ fn few(nodes: &[Node], all: usize, shards: usize) -> Vec<u32> {
     nodes.iter().map(few).collect()
 }
 
-/// How many of `all` things each node has room for, when none can have two of one shard.
+/// How many of `all` replicas or leaders each node may hold, at most one per shard.
 fn rooms(nodes: &[Node], all: usize, shards: usize, excess: Excess) -> Vec<u32> {
     let whole: u64 = nodes.iter().map(|node| u64::from(node.weight)).sum();
     let room = |node: &Node| {
@@ -58,7 +58,7 @@ fn rooms(nodes: &[Node], all: usize, shards: usize, excess: Excess) -> Vec<u32> 
     nodes.iter().map(room).collect()
 }
 
-/// The least excess, not below the usual, with which there is an answer, and that.
+/// Finds the smallest excess from [`Excess::USUAL`] up at which `fits` succeeds, and returns it with the solution.
 pub(super) fn least<T>(fits: impl Fn(Excess) -> Option<T>) -> Option<(Excess, T)> {
     let mut found = fits(Excess::USUAL).map(|it| (Excess::USUAL, it));
     let (mut low, mut high) = (Excess::USUAL.0, Excess::USUAL.0);

@@ -1,4 +1,4 @@
-//! Which nodes hold each shard: a cheapest flow from the shards through domains to nodes.
+//! Assigns replicas with a minimum-cost flow from shards through failure domains to nodes.
 
 use super::domains;
 use super::room::{MOVE, least, seats};
@@ -10,11 +10,10 @@ use alloc::vec::Vec;
 use base::NodeId;
 use base::checksum::hash64;
 
-/// On how many rings nodes have neighbours: with three replicas a node shares shards with
-/// about six others.
+/// The number of rings. With three replicas, a node shares shards with about six others.
 const RINGS: u64 = 3;
 
-/// The nodes of every shard, those that it has first, and how far above its share one may be.
+/// Picks the nodes of each shard, listing existing replicas first. Also returns the excess that this needs.
 pub(super) fn spread(
     nodes: &[Node],
     shards: &[Placed],
@@ -25,7 +24,7 @@ pub(super) fn spread(
         (0..shards.len()).map(|it| neighbours(nodes, &rings, it)).collect();
     let most = domains::most(nodes, replicas);
     let fits = |excess| Attempt { nodes, shards, replicas, most, excess }.run(&order);
-    // With room for every shard on every node there is an answer.
+    // A solution exists once every node has capacity for every shard.
     least(fits).unwrap_or((Excess(u32::MAX), Vec::new()))
 }
 
@@ -36,7 +35,7 @@ fn ring(nodes: &[Node], salt: u64) -> Ring {
     ring
 }
 
-/// All nodes in the order in which a shard would like them.
+/// All nodes in a shard's order of preference.
 fn neighbours<'a>(nodes: &'a [Node], rings: &[Ring], shard: usize) -> Vec<&'a Node> {
     let at = hash64(&(shard as u64).to_le_bytes());
     let ring = usize::try_from(at % RINGS).unwrap_or(0);
@@ -50,7 +49,7 @@ struct Attempt<'a> {
     nodes: &'a [Node],
     shards: &'a [Placed],
     replicas: usize,
-    /// Replicas of one shard in one domain.
+    /// The maximum number of a shard's replicas in one domain.
     most: usize,
     excess: Excess,
 }

@@ -1,10 +1,8 @@
-//! When history is compacted by itself: a keyspace keeps a period of it, less
-//! only when it takes too much room.
+//! The auto-compaction policy: a keyspace retains history for a fixed period, or less if it takes too much space.
 //!
-//! Too much is half of what the data leaves of the quota; then the older half of
-//! the history goes. So between two such compactions a quarter of that room is
-//! written, however fast, and what is left for the log to carry out the compaction
-//! is half of it.
+//! When history exceeds half of the quota that live data leaves free, its older half is compacted. At any write rate,
+//! a quarter of that free space is thus written between two such compactions, and half of it remains as headroom
+//! while the compaction goes through the log.
 
 use alloc::collections::VecDeque;
 use base::{Revision, Time};
@@ -13,33 +11,30 @@ use core::time::Duration;
 /// Samples per period: history is kept for the period and at most a tenth more.
 const SAMPLES: u32 = 10;
 
-/// Of the quota, what history may take in any case: 1 part of so many. Where data
-/// leaves less than twice that, writes may be refused rather than nearly all
-/// history go with every few of them.
+/// History may always use `1 / HISTORY_MIN` of the quota. If data leaves less than twice that, rejecting writes is
+/// preferable to discarding nearly all history every few writes.
 const HISTORY_MIN: u64 = 128;
 
-/// Which revision was the newest, and when.
+/// Samples the current revision over time to find the history that has expired.
 #[derive(Debug)]
 pub(crate) struct Compactor {
-    /// `None`: history is kept until somebody compacts it.
+    /// The retention period; `None` disables auto-compaction.
     period: Option<Duration>,
     samples: VecDeque<(Time, Revision)>,
     next: Time,
 }
 
 impl Compactor {
-    /// Keeps a period of history.
     pub(crate) const fn new(period: Option<Duration>) -> Self {
         Self { period, samples: VecDeque::new(), next: Time::ZERO }
     }
 
-    /// How long it can go on without a tick.
+    /// The longest allowed time between ticks.
     pub(crate) fn patience(&self) -> Duration {
         self.period.map_or(Duration::MAX, |period| period / SAMPLES)
     }
 
-    /// Takes a sample if it is time for one. Says up to where history is old, if
-    /// some is.
+    /// Takes a sample if one is due. Returns the revision up to which history has expired, if any.
     pub(crate) fn tick(&mut self, now: Time, newest: Revision) -> Option<Revision> {
         let period = self.period?;
         if now < self.next {
@@ -57,8 +52,7 @@ impl Compactor {
         revision
     }
 
-    /// Whether history takes too much of the quota, of which `held` is taken by
-    /// history and data.
+    /// Whether history uses too much of the quota. `held` is the size of data and history together.
     pub(crate) fn is_too_large(&self, quota: u64, held: u64, history: u64) -> bool {
         let room = quota.saturating_sub(held.saturating_sub(history));
         let most = (room / 2).max(quota / HISTORY_MIN);

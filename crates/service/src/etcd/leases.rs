@@ -1,11 +1,10 @@
-//! The leader's count of the time of leases, and what it must write to the log for that.
+//! Runs the leader's lease timers and proposes the log entries that they require.
 //!
-//! A renewal changes the leader's memory and no log. So the next leader cannot know which
-//! leases were renewed, and must not end one early; nor may it give all of them their full time
-//! again each time, or the lock of a dead holder never ends where leaders change often. So a
-//! leader that finds leases of others begins with an entry from which these count, renewed or
-//! not, and the first renewal of each under this leader is an entry as well. All further ones
-//! are not (docs/decisions/0033-lease-time.md).
+//! A renewal normally changes only the leader's memory, so the next leader cannot know which leases were renewed. It
+//! must not expire one early. It also must not restart every TTL after each election, or a dead holder's lock would
+//! never expire under frequent leader changes. A leader that inherits leases therefore first logs an entry that fixes
+//! when their TTLs start. It also logs its first renewal of each, but no later ones
+//! (docs/decisions/0033-lease-time.md).
 
 use crate::request::LeaseAsk;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,53 +17,51 @@ use kv::command::{Command, LeaseStatus};
 use kv::expiry::Expiry;
 use kv::machine::Machine;
 
-/// Of a leader's time, what the log may not know when it dies: 1 part of so many.
+/// The log clock may lag by `1 / LOST_PART` of a leader's tenure. That time is lost if the leader fails.
 const LOST_PART: u32 = 16;
 
-/// What the leader knows of a lease.
+/// The leader's result for a lease query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Known {
-    /// This.
     Status(LeaseStatus),
-    /// Its end is proposed and not committed: ask again later.
+    /// The expiry is proposed but not committed. Retry later.
     Ending,
-    /// Nothing before another entry is in the log.
+    /// The query must wait for another log entry.
     NeedsEntry,
 }
 
-/// A leader's count.
+/// The timers of one leader's tenure.
 #[derive(Debug)]
 struct Count {
     expiry: Expiry,
-    /// When it began, and when the log last took an entry, which tells the next leader the time.
+    /// When the timers started, and when the last entry recorded the clock for the next leader.
     since: Time,
     stamped: Time,
 }
 
-/// What was proposed about leases.
+/// An in-flight lease proposal.
 #[derive(Debug)]
 enum Proposal<W> {
-    /// These are over.
+    /// Expires these leases.
     End(Vec<i64>),
-    /// These count from now on, and the questions can be answered then.
+    /// Logs renewals. The queries can be answered once it is applied.
     Renew(Vec<(W, LeaseAsk)>),
 }
 
-/// The leases of one keyspace, as a node counts their time. `W` names who waits for an answer.
+/// Manages the renewal and expiry of one keyspace's leases on a node. `W` identifies a waiting request.
 #[derive(Debug)]
 pub(crate) struct Leases<W> {
-    /// Only while this node leads, and the log knows from when on the leases of others count.
+    /// Set only while this node leads and the log has fixed the start times of inherited leases.
     count: Option<Count>,
     proposed: BTreeMap<u64, Proposal<W>>,
     proposals: u64,
-    /// Questions that wait for an entry that is not proposed yet.
+    /// Queries that wait for an entry that has not been proposed yet.
     unlogged: Vec<(W, LeaseAsk)>,
     /// When the next entry may be proposed.
     patient_until: Time,
 }
 
 impl<W> Leases<W> {
-    /// None yet.
     pub(crate) const fn new() -> Self {
         Self {
             count: None,
@@ -75,7 +72,7 @@ impl<W> Leases<W> {
         }
     }
 
-    /// This node does not lead, or not yet. Says who waits for a leader's answer.
+    /// Stops the timers because this node is not the leader. Returns the waiting queries.
     pub(crate) fn stop(&mut self) -> Vec<(W, LeaseAsk)> {
         self.count = None;
         let mut asks = core::mem::take(&mut self.unlogged);
@@ -87,20 +84,20 @@ impl<W> Leases<W> {
         asks
     }
 
-    /// An entry was applied.
+    /// Updates the timers of the leases that the last applied entry touched.
     pub(crate) fn on_applied(&mut self, machine: &Machine, now: Time) {
         let Some(Count { expiry, stamped, .. }) = &mut self.count else { return };
         *stamped = now;
         for id in machine.touched_leases() {
             match machine.lease_time(*id) {
                 Some(lease) if lease.ttl_s > 0 => expiry.counts(lease, machine.clock(), now),
-                // The time of one that lives in another shard is counted there.
+                // A remote lease is timed by the shard that owns it.
                 _ => base::mutant!(RenewedAfterRevoke, expiry.revoked(*id), ()),
             }
         }
     }
 
-    /// Answers a question, after a round of leadership that began after it.
+    /// Answers a query. Leadership must have been confirmed by a round that started after the query arrived.
     pub(crate) fn answer(&mut self, ask: LeaseAsk, machine: &Machine, now: Time) -> Known {
         let Some(Count { expiry, .. }) = &mut self.count else { return Known::NeedsEntry };
         let Some(remaining) = expiry.remaining(ask.id, now) else {
@@ -124,13 +121,12 @@ impl<W> Leases<W> {
         status(ttl_s, expiry.remaining(ask.id, now).unwrap_or_default())
     }
 
-    /// The answer to a question waits until the log says what it must.
+    /// Queues a query until the entry that it needs is applied.
     pub(crate) fn wait(&mut self, who: W, ask: LeaseAsk) {
         self.unlogged.push((who, ask));
     }
 
-    /// What the leader is to propose now, with the number of the proposal. `lag` is how
-    /// far the log's time may always be behind.
+    /// The next command to propose, with its proposal number. The log clock may always be behind by `lag`.
     pub(crate) fn next(
         &mut self,
         machine: &Machine,
@@ -165,7 +161,7 @@ impl<W> Leases<W> {
         None
     }
 
-    /// The first questions that wait for an entry, and that entry.
+    /// Builds the renewal entry for the oldest queued queries.
     fn renew(&mut self, new_leader: bool) -> (u64, Command) {
         let rest = self.unlogged.split_off(self.unlogged.len().min(LEASES_PER_EXPIRE_MAX));
         let asks = core::mem::replace(&mut self.unlogged, rest);
@@ -187,7 +183,7 @@ impl<W> Leases<W> {
         self.count = Some(Count { expiry, since: now, stamped: now });
     }
 
-    /// An entry that was proposed is applied. Says whose questions can be answered now.
+    /// Handles an applied proposal. Returns the queries that can now be answered.
     pub(crate) fn on_done(
         &mut self,
         number: u64,
@@ -201,7 +197,7 @@ impl<W> Leases<W> {
         asks
     }
 
-    /// It is certain never to be: it is proposed again, after a while.
+    /// Handles a proposal that will never be committed. It is retried at `again`.
     pub(crate) fn on_void(&mut self, number: u64, again: Time) {
         match self.proposed.remove(&number) {
             Some(Proposal::End(ids)) => {
@@ -213,7 +209,7 @@ impl<W> Leases<W> {
         self.patient_until = again;
     }
 
-    /// These do not wait any more.
+    /// Drops the queries whose waiters are gone.
     pub(crate) fn forget(&mut self, gone: impl Fn(&W) -> bool) {
         self.unlogged.retain(|(who, _)| !gone(who));
         for proposal in self.proposed.values_mut() {
@@ -223,7 +219,7 @@ impl<W> Leases<W> {
         }
     }
 
-    /// When something is to be proposed.
+    /// When the next proposal is due.
     pub(crate) fn deadline(&self, machine: Option<&Machine>, lag: Duration) -> Option<Time> {
         let due = self.count.as_ref().zip(machine).and_then(|(count, machine)| {
             let waits = (!self.unlogged.is_empty()).then_some(Time::ZERO);
@@ -235,7 +231,7 @@ impl<W> Leases<W> {
 }
 
 impl Count {
-    /// When the log must be told the time, if the next leader has to know it.
+    /// When an entry must advance the log clock. The next leader needs that only if there are fixed leases.
     fn stamp_due(&self, machine: &Machine, lag: Duration) -> Option<Time> {
         let lag = lag.max(self.stamped.since(self.since) / LOST_PART);
         (machine.fixed_leases() > 0).then(|| self.stamped + lag)

@@ -1,5 +1,4 @@
-//! What a node does for a keyspace of etcd beside applying its log: it counts the time of leases, compacts
-//! old history and watches the quota.
+//! The node-local tasks of an etcd keyspace: lease timers, auto-compaction and quota enforcement.
 
 use super::compactor::Compactor;
 use super::leases::{Known, Leases};
@@ -12,7 +11,7 @@ use core::time::Duration;
 use kv::command::{Alarm, AlarmChange, AlarmKind, Command, Compact};
 use kv::machine::Machine;
 
-/// What it keeps in memory for that.
+/// The unreplicated state of an etcd keyspace on one node.
 #[derive(Debug)]
 pub struct Volatile<W> {
     quota: Option<u64>,
@@ -36,7 +35,7 @@ impl<W> Volatile<W> {
         fits
     }
 
-    /// Whether it has nothing to do, and will have nothing to do as time passes.
+    /// Whether no work is pending or will become due over time.
     pub(crate) fn is_idle(&self, machine: &Machine) -> bool {
         !self.alarm && machine.leases().next().is_none()
     }
@@ -45,7 +44,7 @@ impl<W> Volatile<W> {
         self.compactor.patience()
     }
 
-    /// What a node has to propose: the alarm "no space", or a compaction if it leads.
+    /// The next housekeeping proposal: a `NoSpace` alarm or, on the leader, a compaction.
     pub(crate) fn housekeeping(
         &mut self,
         machine: &Machine,
@@ -56,7 +55,7 @@ impl<W> Volatile<W> {
         self.alarm_to_raise(machine, me).or_else(|| self.old_history(machine, leads, clock))
     }
 
-    /// The alarm "no space", if this node found it so and it is not raised yet.
+    /// A `NoSpace` alarm, if this node hit the quota and has not raised one yet.
     fn alarm_to_raise(&mut self, machine: &Machine, me: NodeId) -> Option<Bytes> {
         if !core::mem::take(&mut self.alarm) {
             return None;
@@ -76,8 +75,8 @@ impl<W> Volatile<W> {
         (news && leads).then(|| encode(machine, &Command::Compact(compact)))
     }
 
-    /// Up to where history goes because it takes too much space. Not before what
-    /// went before it is out of memory, or memory would fill instead.
+    /// The revision to compact because history is too large. Waits until the previous compaction is swept, because
+    /// garbage would otherwise fill memory.
     fn history_over_quota(&self, machine: &Machine, leads: bool) -> Option<Revision> {
         let (held, history) = (machine.bytes_held(), machine.bytes_of_history());
         let too_large =

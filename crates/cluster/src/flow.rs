@@ -6,17 +6,17 @@ use alloc::vec::Vec;
 
 /// A residual graph with capacities and costs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Network {
+pub(crate) struct FlowNetwork {
     /// The outgoing edges of each vertex. They are tried in insertion order.
     from: Vec<Vec<usize>>,
     /// Each edge is followed by its reverse edge.
-    ways: Vec<Way>,
+    edges: Vec<Edge>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Way {
+struct Edge {
     to: usize,
-    room: u32,
+    capacity: u32,
     cost: i32,
 }
 
@@ -27,50 +27,50 @@ pub(crate) struct Flow {
     pub(crate) cost: i64,
 }
 
-const FAR: i32 = i32::MAX / 2;
+const UNREACHABLE: i32 = i32::MAX / 2;
 
-impl Network {
+impl FlowNetwork {
     /// Adds a vertex and returns its index.
-    pub(crate) fn place(&mut self) -> usize {
+    pub(crate) fn add_vertex(&mut self) -> usize {
         self.from.push(Vec::new());
         self.from.len() - 1
     }
 
     /// Adds an edge and returns its index.
-    pub(crate) fn way(&mut self, from: usize, to: usize, room: u32, cost: i32) -> usize {
-        let number = self.ways.len();
-        for (at, way) in
-            [(from, Way { to, room, cost }), (to, Way { to: from, room: 0, cost: -cost })]
+    pub(crate) fn add_edge(&mut self, from: usize, to: usize, capacity: u32, cost: i32) -> usize {
+        let number = self.edges.len();
+        for (at, edge) in
+            [(from, Edge { to, capacity, cost }), (to, Edge { to: from, capacity: 0, cost: -cost })]
         {
-            if let Some(ways) = self.from.get_mut(at) {
-                ways.push(self.ways.len());
+            if let Some(edges) = self.from.get_mut(at) {
+                edges.push(self.edges.len());
             }
-            self.ways.push(way);
+            self.edges.push(edge);
         }
         number
     }
 
-    pub(crate) fn over(&self, way: usize) -> u32 {
-        self.ways.get(way + 1).map_or(0, |back| back.room)
+    pub(crate) fn flow_on(&self, edge: usize) -> u32 {
+        self.edges.get(edge + 1).map_or(0, |back| back.capacity)
     }
 
     /// Sends the maximum flow from `from` to `to` at minimum cost.
-    pub(crate) fn fill(&mut self, from: usize, to: usize) -> Flow {
+    pub(crate) fn min_cost_max_flow(&mut self, from: usize, to: usize) -> Flow {
         let mut flow = Flow::default();
         loop {
             let costs = self.costs(from);
-            let cost = costs.get(to).copied().unwrap_or(FAR);
-            if cost >= FAR {
+            let cost = costs.get(to).copied().unwrap_or(UNREACHABLE);
+            if cost >= UNREACHABLE {
                 return flow;
             }
             loop {
-                let steps = self.steps(from, &costs);
-                if steps.get(to).is_none_or(|steps| *steps == usize::MAX) {
+                let levels = self.levels(from, &costs);
+                if levels.get(to).is_none_or(|levels| *levels == usize::MAX) {
                     break;
                 }
                 let mut tried = alloc::vec![0; self.from.len()];
                 loop {
-                    let sent = self.send(from, to, u32::MAX, (&costs, &steps), &mut tried);
+                    let sent = self.augment(from, to, u32::MAX, (&costs, &levels), &mut tried);
                     if sent == 0 {
                         break;
                     }
@@ -81,33 +81,33 @@ impl Network {
         }
     }
 
-    fn ways_from(&self, at: usize) -> impl Iterator<Item = Way> {
-        let ways = self.from.get(at).map(Vec::as_slice).unwrap_or_default();
-        ways.iter().filter_map(|way| self.ways.get(*way).copied()).filter(|way| way.room > 0)
+    fn edges_from(&self, at: usize) -> impl Iterator<Item = Edge> {
+        let edges = self.from.get(at).map(Vec::as_slice).unwrap_or_default();
+        edges.iter().filter_map(|edge| self.edges.get(*edge).copied()).filter(|edge| edge.capacity > 0)
     }
 
     /// The cost of the cheapest path to each vertex (Bellman-Ford with a queue).
     fn costs(&self, from: usize) -> Vec<i32> {
-        let mut costs = alloc::vec![FAR; self.from.len()];
-        let mut waits = alloc::vec![false; self.from.len()];
+        let mut costs = alloc::vec![UNREACHABLE; self.from.len()];
+        let mut queued = alloc::vec![false; self.from.len()];
         let mut queue = VecDeque::from([from]);
         if let Some(cost) = costs.get_mut(from) {
             *cost = 0;
         }
         while let Some(at) = queue.pop_front() {
-            let cost = costs.get(at).copied().unwrap_or(FAR);
-            if let Some(waits) = waits.get_mut(at) {
-                *waits = false;
+            let cost = costs.get(at).copied().unwrap_or(UNREACHABLE);
+            if let Some(queued) = queued.get_mut(at) {
+                *queued = false;
             }
-            for way in self.ways_from(at) {
-                let (Some(known), Some(waits)) = (costs.get_mut(way.to), waits.get_mut(way.to))
+            for edge in self.edges_from(at) {
+                let (Some(known), Some(queued)) = (costs.get_mut(edge.to), queued.get_mut(edge.to))
                 else {
                     continue;
                 };
-                if cost + way.cost < *known {
-                    *known = cost + way.cost;
-                    if !core::mem::replace(waits, true) {
-                        queue.push_back(way.to);
+                if cost + edge.cost < *known {
+                    *known = cost + edge.cost;
+                    if !core::mem::replace(queued, true) {
+                        queue.push_back(edge.to);
                     }
                 }
             }
@@ -116,29 +116,29 @@ impl Network {
     }
 
     /// The breadth-first level of each vertex, using only edges on cheapest paths.
-    fn steps(&self, from: usize, costs: &[i32]) -> Vec<usize> {
-        let mut steps = alloc::vec![usize::MAX; self.from.len()];
+    fn levels(&self, from: usize, costs: &[i32]) -> Vec<usize> {
+        let mut levels = alloc::vec![usize::MAX; self.from.len()];
         let mut queue = VecDeque::from([from]);
-        if let Some(steps) = steps.get_mut(from) {
-            *steps = 0;
+        if let Some(levels) = levels.get_mut(from) {
+            *levels = 0;
         }
         while let Some(at) = queue.pop_front() {
-            let next = steps.get(at).copied().unwrap_or_default() + 1;
-            for way in self.ways_from(at) {
-                let cheapest = is_cheapest(costs, at, way);
-                if let Some(steps) =
-                    steps.get_mut(way.to).filter(|it| cheapest && **it == usize::MAX)
+            let next = levels.get(at).copied().unwrap_or_default() + 1;
+            for edge in self.edges_from(at) {
+                let cheapest = is_cheapest(costs, at, edge);
+                if let Some(levels) =
+                    levels.get_mut(edge.to).filter(|it| cheapest && **it == usize::MAX)
                 {
-                    *steps = next;
-                    queue.push_back(way.to);
+                    *levels = next;
+                    queue.push_back(edge.to);
                 }
             }
         }
-        steps
+        levels
     }
 
     /// Augments the flow along one path of the level graph. `tried` skips edges that led to a dead end.
-    fn send(
+    fn augment(
         &mut self,
         at: usize,
         to: usize,
@@ -149,14 +149,14 @@ impl Network {
         if at == to {
             return most;
         }
-        let (costs, steps) = known;
+        let (costs, levels) = known;
         while let Some(number) =
             tried.get(at).and_then(|tried| self.from.get(at)?.get(*tried)).copied()
         {
-            let Some(way) = self.ways.get(number).copied() else { return 0 };
-            let nearer = steps.get(way.to).copied() == steps.get(at).map(|steps| steps + 1);
-            if way.room > 0 && nearer && is_cheapest(costs, at, way) {
-                let sent = self.send(way.to, to, most.min(way.room), known, tried);
+            let Some(edge) = self.edges.get(number).copied() else { return 0 };
+            let nearer = levels.get(edge.to).copied() == levels.get(at).map(|levels| levels + 1);
+            if edge.capacity > 0 && nearer && is_cheapest(costs, at, edge) {
+                let sent = self.augment(edge.to, to, most.min(edge.capacity), known, tried);
                 if sent > 0 {
                     self.shift(number, sent);
                     return sent;
@@ -170,18 +170,18 @@ impl Network {
     }
 
     fn shift(&mut self, number: usize, amount: u32) {
-        if let Some(way) = self.ways.get_mut(number) {
-            way.room -= amount;
+        if let Some(edge) = self.edges.get_mut(number) {
+            edge.capacity -= amount;
         }
-        if let Some(back) = self.ways.get_mut(number ^ 1) {
-            back.room += amount;
+        if let Some(back) = self.edges.get_mut(number ^ 1) {
+            back.capacity += amount;
         }
     }
 }
 
-fn is_cheapest(costs: &[i32], at: usize, way: Way) -> bool {
-    let cost = |place: usize| costs.get(place).copied().unwrap_or(FAR);
-    cost(at) < FAR && cost(way.to) == cost(at) + way.cost
+fn is_cheapest(costs: &[i32], at: usize, edge: Edge) -> bool {
+    let cost = |vertex: usize| costs.get(vertex).copied().unwrap_or(UNREACHABLE);
+    cost(at) < UNREACHABLE && cost(edge.to) == cost(at) + edge.cost
 }
 
 #[cfg(test)]
@@ -190,32 +190,32 @@ mod tests {
 
     #[test]
     fn the_cheap_way_first_and_a_detour_when_it_is_full() {
-        let mut net = Network::default();
-        let [s, a, b, t] = [(); 4].map(|()| net.place());
-        let cheap = net.way(s, a, 2, 0);
-        net.way(s, b, 2, 1);
-        net.way(a, t, 1, 0);
-        let across = net.way(a, b, 1, 0);
-        net.way(b, t, 2, 0);
-        assert_eq!(net.fill(s, t), Flow { amount: 3, cost: 1 });
-        assert_eq!((net.over(cheap), net.over(across)), (2, 1));
+        let mut net = FlowNetwork::default();
+        let [s, a, b, t] = [(); 4].map(|()| net.add_vertex());
+        let cheap = net.add_edge(s, a, 2, 0);
+        net.add_edge(s, b, 2, 1);
+        net.add_edge(a, t, 1, 0);
+        let across = net.add_edge(a, b, 1, 0);
+        net.add_edge(b, t, 2, 0);
+        assert_eq!(net.min_cost_max_flow(s, t), Flow { amount: 3, cost: 1 });
+        assert_eq!((net.flow_on(cheap), net.flow_on(across)), (2, 1));
     }
 
-    /// The second needs the place that the first took: the first gives way.
+    /// The second needs the vertex that the first took: the first gives way.
     #[test]
     fn what_was_decided_is_taken_back_where_it_pays() {
-        let mut net = Network::default();
-        let [s, a, b, x, y, t] = [(); 6].map(|()| net.place());
+        let mut net = FlowNetwork::default();
+        let [s, a, b, x, y, t] = [(); 6].map(|()| net.add_vertex());
         for from in [a, b] {
-            net.way(s, from, 1, 0);
+            net.add_edge(s, from, 1, 0);
         }
-        let first = net.way(a, x, 1, 0);
-        net.way(a, y, 1, 1);
-        net.way(b, x, 1, 0);
+        let first = net.add_edge(a, x, 1, 0);
+        net.add_edge(a, y, 1, 1);
+        net.add_edge(b, x, 1, 0);
         for to in [x, y] {
-            net.way(to, t, 1, 0);
+            net.add_edge(to, t, 1, 0);
         }
-        assert_eq!(net.fill(s, t), Flow { amount: 2, cost: 1 });
-        assert_eq!(net.over(first), 0);
+        assert_eq!(net.min_cost_max_flow(s, t), Flow { amount: 2, cost: 1 });
+        assert_eq!(net.flow_on(first), 0);
     }
 }

@@ -20,7 +20,7 @@
 
 mod domains;
 mod lead;
-mod room;
+mod capacity;
 mod spread;
 
 use crate::place::{Excess, Node, Placed, WEIGHT_MAX};
@@ -30,7 +30,7 @@ use core::fmt;
 
 /// A replica that must be created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Copy {
+pub struct ReplicaCopy {
     /// The number of the shard.
     pub shard: usize,
     /// The node that gets the replica.
@@ -45,7 +45,7 @@ pub struct Plan {
     /// Where the shards will be, in the order in which they were given.
     pub shards: Vec<Placed>,
     /// The replicas that must be made, shard by shard.
-    pub copies: Vec<Copy>,
+    pub copies: Vec<ReplicaCopy>,
     /// The shards whose leadership moves although the current leader remains a replica.
     pub handovers: Vec<usize>,
     /// How far above its share of replicas a node may be.
@@ -132,8 +132,8 @@ fn check(nodes: &[Node], replicas: usize) -> Result<(), PlanError> {
 }
 
 /// Pairs each new replica with the replica that it replaces, if any.
-fn copies_of(shard: usize, old: &[NodeId], new: &[NodeId]) -> Vec<Copy> {
+fn copies_of(shard: usize, old: &[NodeId], new: &[NodeId]) -> Vec<ReplicaCopy> {
     let mut gone = old.iter().filter(|node| !new.contains(node));
-    let comes = new.iter().filter(|node| !old.contains(node));
-    comes.map(|to| Copy { shard, to: *to, instead_of: gone.next().copied() }).collect()
+    let added = new.iter().filter(|node| !old.contains(node));
+    added.map(|to| ReplicaCopy { shard, to: *to, instead_of: gone.next().copied() }).collect()
 }

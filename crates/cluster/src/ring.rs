@@ -26,7 +26,7 @@ pub struct Ring {
     /// In ascending order; no node twice at one point.
     points: Vec<(u64, NodeId)>,
     /// Points of a node for each unit of its weight.
-    each: u32,
+    points_per_weight: u32,
     /// Different salts order the nodes differently.
     salt: u64,
 }
@@ -38,24 +38,24 @@ impl Default for Ring {
 }
 
 impl Ring {
-    /// An empty ring with `each` points per unit of a node's weight.
+    /// An empty ring with `points_per_weight` points per unit of a node's weight.
     #[must_use]
-    pub const fn new(each: u32) -> Self {
-        Self::salted(each, 0)
+    pub const fn new(points_per_weight: u32) -> Self {
+        Self::salted(points_per_weight, 0)
     }
 
     /// Like [`Ring::new`], with a salt that changes the order of the nodes.
     #[must_use]
-    pub const fn salted(each: u32, salt: u64) -> Self {
-        Self { points: Vec::new(), each, salt }
+    pub const fn salted(points_per_weight: u32, salt: u64) -> Self {
+        Self { points: Vec::new(), points_per_weight, salt }
     }
 
     /// Puts a node on the ring, or gives it another weight. One of weight 0 owns nothing.
     pub fn add_node(&mut self, node: NodeId, weight: u32) {
         self.remove_node(node);
-        let count = self.each.saturating_mul(weight).min(POINTS_MAX);
-        let (each, salt) = (0..count, self.salt);
-        self.points.extend(each.map(|number| (point(salt, node, number), node)));
+        let count = self.points_per_weight.saturating_mul(weight).min(POINTS_MAX);
+        let (numbers, salt) = (0..count, self.salt);
+        self.points.extend(numbers.map(|number| (point(salt, node, number), node)));
         self.points.sort_unstable();
     }
 

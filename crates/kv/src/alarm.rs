@@ -36,7 +36,7 @@ impl Alarms {
     }
 
     /// Whether any member has an alarm of this kind.
-    pub(crate) fn stands(&self, kind: AlarmKind) -> bool {
+    pub(crate) fn is_active(&self, kind: AlarmKind) -> bool {
         self.0.iter().any(|alarm| alarm.kind == kind)
     }
 
@@ -45,9 +45,9 @@ impl Alarms {
     pub(crate) fn admit(&self, command: &Command) -> Result<(), KvError> {
         if self.0.is_empty() {
             Ok(())
-        } else if self.stands(AlarmKind::Corrupt) && writes(command) {
+        } else if self.is_active(AlarmKind::Corrupt) && writes(command) {
             Err(KvError::Corrupt)
-        } else if self.stands(AlarmKind::NoSpace) && cost(command) > 0 {
+        } else if self.is_active(AlarmKind::NoSpace) && cost(command) > 0 {
             Err(KvError::NoSpace)
         } else {
             Ok(())

@@ -8,7 +8,7 @@ mod spans;
 use crate::command::{Command, KeyRange, KvError, LeaseGrant, Txn, TxnOp};
 use alloc::collections::BTreeSet;
 use base::limits::{LEASE_TTL_S_MAX, TXN_DEPTH_MAX, TXN_OPS_MAX};
-use spans::Spans;
+use spans::SpanSet;
 
 /// Refuses a command that no state would accept.
 pub fn check(command: &Command) -> Result<(), KvError> {
@@ -53,9 +53,9 @@ fn check_key(key: &[u8]) -> Result<(), KvError> {
 }
 
 /// A transaction's size is the length of its longest list. A nested transaction gets the remaining budget.
-fn check_size(txn: &Txn, room: usize, depth: usize) -> Result<(), KvError> {
+fn check_size(txn: &Txn, budget: usize, depth: usize) -> Result<(), KvError> {
     let size = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
-    let left = room.checked_sub(size).ok_or(KvError::TooManyOps)?;
+    let left = budget.checked_sub(size).ok_or(KvError::TooManyOps)?;
     let deeper = depth.checked_sub(1).ok_or(KvError::TooManyOps)?;
     txn.compare.iter().try_for_each(|compare| check_range(&compare.range))?;
     txn.success.iter().chain(&txn.failure).try_for_each(|op| match op {
@@ -68,27 +68,27 @@ fn check_size(txn: &Txn, room: usize, depth: usize) -> Result<(), KvError> {
 
 /// The keys that a list of operations puts and the ranges that it deletes.
 #[derive(Default)]
-struct Writes<'a> {
+struct WriteSet<'a> {
     puts: BTreeSet<&'a [u8]>,
-    deletes: Spans<'a>,
+    deletes: SpanSet<'a>,
 }
 
 /// The writes of both branches. Only one of them runs, so they may share keys.
-fn writes(txn: &Txn) -> Result<Writes<'_>, KvError> {
+fn writes(txn: &Txn) -> Result<WriteSet<'_>, KvError> {
     let mut either = branch(&txn.success)?;
     either.add(branch(&txn.failure)?);
     Ok(either)
 }
 
 /// The writes of one branch. No key may be put twice, or both put and deleted, in any order. Deletions may overlap.
-fn branch(ops: &[TxnOp]) -> Result<Writes<'_>, KvError> {
-    let mut all = Writes::default();
+fn branch(ops: &[TxnOp]) -> Result<WriteSet<'_>, KvError> {
+    let mut all = WriteSet::default();
     for op in ops {
         let part = match op {
             TxnOp::Range(_) => continue,
-            TxnOp::Put(put) => Writes { puts: [&put.key[..]].into(), ..Writes::default() },
+            TxnOp::Put(put) => WriteSet { puts: [&put.key[..]].into(), ..WriteSet::default() },
             TxnOp::DeleteRange(delete) => {
-                Writes { deletes: Spans::of(&delete.range), ..Writes::default() }
+                WriteSet { deletes: SpanSet::of(&delete.range), ..WriteSet::default() }
             }
             TxnOp::Txn(txn) => writes(txn)?,
         };
@@ -100,7 +100,7 @@ fn branch(ops: &[TxnOp]) -> Result<Writes<'_>, KvError> {
     Ok(all)
 }
 
-impl<'a> Writes<'a> {
+impl<'a> WriteSet<'a> {
     fn collides(&self, part: &Self) -> bool {
         part.puts.iter().any(|key| self.puts.contains(key) || self.deletes.contains(key))
             || part.deletes.iter().any(|span| span.first_of(&self.puts).is_some())

@@ -13,7 +13,7 @@ use base::limits::LEASES_PER_EXPIRE_MAX;
 use core::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Watched {
+struct LeaseTimer {
     ttl: Duration,
     deadline: Time,
     /// The expiry has been proposed, so the lease can no longer be renewed.
@@ -23,7 +23,7 @@ struct Watched {
 /// The deadlines of a keyspace's leases.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Expiry {
-    leases: BTreeMap<i64, Watched>,
+    leases: BTreeMap<i64, LeaseTimer>,
     /// The leases that are not `ending`, earliest deadline first.
     queue: BTreeSet<(Time, i64)>,
 }
@@ -36,19 +36,19 @@ impl Expiry {
     }
 
     /// Starts or restarts the timer of a lease from its logged time. At `now` the log clock is at least `clock`.
-    pub fn counts(&mut self, lease: LeaseTime, clock: u64, now: Time) {
+    pub fn start_timer(&mut self, lease: LeaseTime, clock: u64, now: Time) {
         self.revoked(lease.id);
         let left = Duration::from_millis(lease.end().saturating_sub(clock));
         let ttl = Duration::from_secs(lease.ttl_s);
-        let watched = Watched { ttl, deadline: now + left, ending: false };
-        self.queue.insert((watched.deadline, lease.id));
-        self.leases.insert(lease.id, watched);
+        let timer = LeaseTimer { ttl, deadline: now + left, ending: false };
+        self.queue.insert((timer.deadline, lease.id));
+        self.leases.insert(lease.id, timer);
     }
 
     /// Stops tracking a lease that was revoked or has expired.
     pub fn revoked(&mut self, id: i64) {
-        if let Some(watched) = self.leases.remove(&id) {
-            self.queue.remove(&(watched.deadline, id));
+        if let Some(timer) = self.leases.remove(&id) {
+            self.queue.remove(&(timer.deadline, id));
         }
     }
 
@@ -56,16 +56,16 @@ impl Expiry {
     /// its expiry has been proposed. The renewal must not be acknowledged until the node has subsequently confirmed
     /// its leadership.
     pub fn renewed(&mut self, id: i64, now: Time) -> Option<u64> {
-        let watched = self
+        let timer = self
             .leases
             .get_mut(&id)
-            .filter(|watched| base::mutant!(RenewedWhileEnding, !watched.ending, true))?;
-        self.queue.remove(&(watched.deadline, id));
+            .filter(|timer| base::mutant!(RenewedWhileEnding, !timer.ending, true))?;
+        self.queue.remove(&(timer.deadline, id));
         base::sometimes!(LeaseRenewed);
         // A delayed renewal must not move the deadline backwards.
-        watched.deadline = watched.deadline.max(now + watched.ttl);
-        self.queue.insert((watched.deadline, id));
-        Some(watched.ttl.as_secs())
+        timer.deadline = timer.deadline.max(now + timer.ttl);
+        self.queue.insert((timer.deadline, id));
+        Some(timer.ttl.as_secs())
     }
 
     /// Returns expired leases, most overdue first: at most `max`, and no more than fit in one entry. The caller must
@@ -77,10 +77,10 @@ impl Expiry {
             && let Some(next) = self.queue.first().copied().filter(|(deadline, _)| *deadline <= now)
         {
             self.queue.remove(&next);
-            let watched = self.leases.get_mut(&next.1);
-            base::invariant!(I64, watched.as_ref().is_some_and(|it| it.deadline == next.0));
-            if let Some(watched) = watched {
-                watched.ending = true;
+            let timer = self.leases.get_mut(&next.1);
+            base::invariant!(I64, timer.as_ref().is_some_and(|it| it.deadline == next.0));
+            if let Some(timer) = timer {
+                timer.ending = true;
             }
             ids.push(next.1);
         }
@@ -90,9 +90,9 @@ impl Expiry {
     /// Requeues leases whose proposed expiry will never be committed.
     pub fn withdrawn(&mut self, ids: &[i64]) {
         for id in ids {
-            if let Some(watched) = self.leases.get_mut(id) {
-                watched.ending = false;
-                self.queue.insert((watched.deadline, *id));
+            if let Some(timer) = self.leases.get_mut(id) {
+                timer.ending = false;
+                self.queue.insert((timer.deadline, *id));
             }
         }
     }
@@ -106,7 +106,7 @@ impl Expiry {
     /// The time that a lease has left; zero if it is ending.
     #[must_use]
     pub fn remaining(&self, id: i64, now: Time) -> Option<Duration> {
-        self.leases.get(&id).map(|watched| watched.deadline.since(now))
+        self.leases.get(&id).map(|timer| timer.deadline.since(now))
     }
 }
 
@@ -122,7 +122,7 @@ mod tests {
     const CLOCK: u64 = 7_000;
 
     fn grant(expiry: &mut Expiry, id: i64, ttl_s: u64, now: Time) {
-        expiry.counts(LeaseTime { id, ttl_s, since: CLOCK, fixed: false }, CLOCK, now);
+        expiry.start_timer(LeaseTime { id, ttl_s, since: CLOCK, fixed: false }, CLOCK, now);
     }
 
     fn sample() -> Expiry {
@@ -175,8 +175,8 @@ mod tests {
     fn a_lease_has_the_rest_of_its_time() {
         let mut expiry = Expiry::new();
         let lease = |id| LeaseTime { id, ttl_s: 10, since: CLOCK, fixed: true };
-        expiry.counts(lease(1), CLOCK + 4_000, at(200));
-        expiry.counts(lease(2), CLOCK + 11_000, at(200));
+        expiry.start_timer(lease(1), CLOCK + 4_000, at(200));
+        expiry.start_timer(lease(2), CLOCK + 11_000, at(200));
         assert_eq!(expiry.due(at(205), 10), [2], "over while nobody counted");
         assert_eq!(expiry.due(at(206), 10), [1]);
     }

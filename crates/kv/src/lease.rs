@@ -7,7 +7,7 @@
 use crate::command::{KeyRange, KvError, LeaseGrant};
 use crate::lease_time::{Lease, LeaseTime};
 use crate::store::Store;
-use crate::tree::{Builder, Change, Item, Tree};
+use crate::tree::{Builder, Edit, Item, Tree};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
@@ -17,16 +17,16 @@ const KEY_COST: u64 = 128;
 
 /// A lease and its keys. The id is never 0.
 #[derive(Clone, Debug)]
-struct Held {
+struct LeaseEntry {
     time: LeaseTime,
-    keys: Tree<Hanging>,
+    keys: Tree<AttachedKey>,
 }
 
 /// A key attached to a lease. It is a copy, so that it does not keep the value's allocation alive.
 #[derive(Clone, Debug)]
-struct Hanging(Bytes);
+struct AttachedKey(Bytes);
 
-impl Item for Held {
+impl Item for LeaseEntry {
     type Key = i64;
     type Fence = i64;
 
@@ -43,7 +43,7 @@ impl Item for Held {
     }
 }
 
-impl Item for Hanging {
+impl Item for AttachedKey {
     type Key = [u8];
     type Fence = Bytes;
 
@@ -60,7 +60,7 @@ impl Item for Hanging {
     }
 }
 
-impl Held {
+impl LeaseEntry {
     fn keys(&self) -> Vec<Bytes> {
         self.keys.iter().map(|key| key.0.clone()).collect()
     }
@@ -69,7 +69,7 @@ impl Held {
 /// All leases of a keyspace.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leases {
-    held: Tree<Held>,
+    held: Tree<LeaseEntry>,
     /// The number of leases with [`LeaseTime::fixed`] set.
     fixed: u64,
     /// Those that the last entry granted, renewed or ended.
@@ -103,7 +103,7 @@ impl Leases {
         }
         self.add(&time);
         self.bytes += LEASE_COST;
-        self.held.insert(Held { time, keys: Tree::default() });
+        self.held.insert(LeaseEntry { time, keys: Tree::default() });
         Ok(())
     }
 
@@ -123,7 +123,7 @@ impl Leases {
         let Some(before) = self.time(id).filter(|time| time.ttl_s > 0) else { return };
         let time = LeaseTime { since: clock, fixed: false, ..before };
         self.held
-            .alter(&id, |held| (Change::Keep, held.into_iter().for_each(|held| held.time = time)));
+            .alter(&id, |held| (Edit::Keep, held.into_iter().for_each(|held| held.time = time)));
         self.subtract(&before);
         self.add(&time);
         self.touched.push(id);
@@ -134,14 +134,14 @@ impl Leases {
     pub(crate) fn fix(&mut self, clock: u64) {
         let mut all = Builder::default();
         for held in core::mem::take(&mut self.held).iter() {
-            let Held { mut time, keys } = held.clone();
+            let LeaseEntry { mut time, keys } = held.clone();
             if time.ttl_s > 0 && !time.fixed {
                 self.subtract(&time);
                 let since = base::mutant!(LeaseNotExtended, clock, time.since);
                 time = LeaseTime { since, fixed: true, ..time };
                 self.add(&time);
             }
-            all.push(Held { time, keys });
+            all.push(LeaseEntry { time, keys });
         }
         self.held = all.into();
     }
@@ -166,9 +166,9 @@ impl Leases {
             self.bytes -= cost(key);
         }
         if to != 0 {
-            let hanging = Hanging(Bytes::copy_from_slice(key));
+            let attached = AttachedKey(Bytes::copy_from_slice(key));
             let done = self.change(to, |keys| {
-                keys.insert(hanging);
+                keys.insert(attached);
                 true
             });
             base::invariant!(I63, done, "{key:?} on {to}");
@@ -176,8 +176,8 @@ impl Leases {
         }
     }
 
-    fn change(&mut self, id: i64, change: impl FnOnce(&mut Tree<Hanging>) -> bool) -> bool {
-        self.held.alter(&id, |held| (Change::Keep, held.is_some_and(|held| change(&mut held.keys))))
+    fn change(&mut self, id: i64, change: impl FnOnce(&mut Tree<AttachedKey>) -> bool) -> bool {
+        self.held.alter(&id, |held| (Edit::Keep, held.is_some_and(|held| change(&mut held.keys))))
     }
 
     pub(crate) fn holds(&self, id: i64) -> bool {
@@ -228,10 +228,10 @@ impl Leases {
     /// Asserts that the attached keys are exactly those of the pairs that have a lease.
     pub(crate) fn validate(&self, store: &Store) {
         self.held.validate();
-        let (mut hanging, mut fixed, mut bytes, mut sum) = (0, 0, 0, 0u64);
+        let (mut attached, mut fixed, mut bytes, mut sum) = (0, 0, 0, 0u64);
         for held in self.held.iter() {
             held.keys.validate();
-            hanging += held.keys.weight();
+            attached += held.keys.weight();
             bytes += LEASE_COST;
             fixed += u64::from(held.time.fixed);
             sum = sum.wrapping_add(held.time.digest());
@@ -244,7 +244,7 @@ impl Leases {
         let everything = KeyRange::From(Bytes::new());
         let pairs = store.range(&everything, store.revision(), usize::MAX).pairs;
         let leased = pairs.iter().filter(|kv| kv.lease() != 0).count() as u64;
-        base::invariant!(I63, hanging == leased, "{hanging} keys hang, {leased} pairs say so");
+        base::invariant!(I63, attached == leased, "{attached} keys hang, {leased} pairs say so");
         base::invariant!(I58, (bytes, fixed, sum) == (self.bytes, self.fixed, self.digest));
     }
 }

@@ -14,7 +14,7 @@ use crate::hash::digest;
 use crate::range;
 use crate::run;
 use crate::scan::{self, Scan};
-use crate::sequence::{Sequences, Turn};
+use crate::sequence::{Sequences, SequenceCheck};
 use crate::state::State;
 use crate::store::Store;
 use crate::watch::{self, ChangesPage, Compacted, WatchFilter};
@@ -41,7 +41,7 @@ pub struct UnknownCommand {
 
 /// A fingerprint of a sorted set of keys.
 #[must_use]
-pub fn name_of_keys(keys: &[Bytes]) -> u64 {
+pub fn fingerprint_keys(keys: &[Bytes]) -> u64 {
     keys.iter().fold(0, |sum, key| digest(&[sum, hash64(key)]))
 }
 
@@ -94,8 +94,8 @@ impl Machine {
         }
         let sequence = base::mutant!(SequenceForgotten, envelope.sequence, None);
         let Some(sequence) = sequence else { return Ok(self.run(&command)) };
-        Ok(match self.sequences.turn(sequence) {
-            Turn::Again(reply) => {
+        Ok(match self.sequences.check_sequence(sequence) {
+            SequenceCheck::Duplicate(reply) => {
                 base::sometimes!(SequenceRepeated);
                 if let Ok(OpReply::LeaseGrant { id, .. }) = &reply.result {
                     // The client sees the repeated reply as a fresh grant and measures the TTL from it.
@@ -103,11 +103,11 @@ impl Machine {
                 }
                 reply
             }
-            Turn::Error(why) => self.reply(Err(why)),
-            Turn::New => {
+            SequenceCheck::Error(why) => self.reply(Err(why)),
+            SequenceCheck::New => {
                 let reply = self.run(&command);
                 if reply.result.is_ok() || base::mutant!(RefusalNotRemembered, true, false) {
-                    self.sequences.note(sequence, index, &reply);
+                    self.sequences.record(sequence, index, &reply);
                 }
                 reply
             }
@@ -143,7 +143,7 @@ impl Machine {
     /// A fingerprint of the keys attached to a lease.
     #[must_use]
     pub fn keys_on_lease(&self, id: i64) -> u64 {
-        name_of_keys(&self.lease(id).map(|lease| lease.keys).unwrap_or_default())
+        fingerprint_keys(&self.lease(id).map(|lease| lease.keys).unwrap_or_default())
     }
 
     /// The quota cost of an encoded command ([`crate::quota::cost`]), or `None` if [`Machine::apply`] could not
@@ -237,7 +237,7 @@ impl Machine {
     pub fn raise(&mut self, by: u64) {
         self.lift_fence();
         self.forget_history();
-        self.state.store.pass(Revision(self.revision().0.saturating_add(by)));
+        self.state.store.jump_to(Revision(self.revision().0.saturating_add(by)));
         // Every revision needs a change, so write a key and delete it again.
         let key = Bytes::from_static(RAISED);
         let (value, lease) = (Some(Bytes::new()), Some(0));

@@ -1,7 +1,7 @@
 //! The in-memory form of one version of a key: a single immutable, shared allocation.
 //!
 //! ```text
-//! pair      flags u8 | modified u64 | digest u64 | key length v | place v?
+//! pair      flags u8 | modified u64 | digest u64 | key length v | sub-revision v?
 //!           | age v?, version v? | lease u64? | extension length v?
 //!           | key | extension | value
 //! ```
@@ -20,7 +20,7 @@ use core::fmt;
 
 /// The version is a tombstone.
 const DELETED: u8 = 1;
-const PLACE: u8 = 2;
+const SUB_REVISION: u8 = 2;
 /// It is not the first version since its creation.
 const WRITTEN: u8 = 4;
 const LEASE: u8 = 8;
@@ -92,36 +92,36 @@ fn digest_of(kv: &Fields<'_>, deleted: bool) -> u64 {
 
 impl Pair {
     /// Creates the pair for change number `sub_revision` of its revision.
-    pub(crate) fn new(fields: &Fields<'_>, place: u32) -> Self {
-        Self::of(fields, place, 0)
+    pub(crate) fn new(fields: &Fields<'_>, sub_revision: u32) -> Self {
+        Self::of(fields, sub_revision, 0)
     }
 
     /// Creates the tombstone for change number `sub_revision` of its revision.
-    pub(crate) fn deletion(key: &[u8], modified: Revision, place: u32) -> Self {
+    pub(crate) fn deletion(key: &[u8], modified: Revision, sub_revision: u32) -> Self {
         let (create, version, lease) = (Revision::ZERO, 0, 0);
         let (value, extension) = (&[][..], &[][..]);
         let fields = Fields { key, create, modified, version, lease, value, extension };
-        Self::of(&fields, place, DELETED)
+        Self::of(&fields, sub_revision, DELETED)
     }
 
     /// Copies key and value. A slice would pin the whole entry body: one byte from a large transaction would keep all
     /// of it alive after log truncation, unseen by memory accounting.
-    fn of(fields: &Fields<'_>, place: u32, deleted: u8) -> Self {
+    fn of(fields: &Fields<'_>, sub_revision: u32, deleted: u8) -> Self {
         let Fields { key, create, modified, version, lease, value, extension } = *fields;
         let written = create != modified || version != 1;
         let flags = deleted
-            | flag(place != 0, PLACE)
+            | flag(sub_revision != 0, SUB_REVISION)
             | flag(written, WRITTEN)
             | flag(lease != 0, LEASE)
             | flag(!extension.is_empty(), EXTENSION);
-        let room = HEAD_BYTES_MAX + key.len() + extension.len() + value.len();
-        let mut bytes = Vec::with_capacity(room);
+        let capacity = HEAD_BYTES_MAX + key.len() + extension.len() + value.len();
+        let mut bytes = Vec::with_capacity(capacity);
         bytes.put_u8(flags);
         bytes.put_u64(modified.0);
         bytes.put_u64(digest_of(fields, deleted != 0));
         bytes.put_varint(key.len() as u64);
-        if place != 0 {
-            bytes.put_varint(u64::from(place));
+        if sub_revision != 0 {
+            bytes.put_varint(u64::from(sub_revision));
         }
         if written {
             bytes.put_varint(modified.0.wrapping_sub(create.0));
@@ -167,8 +167,8 @@ impl Pair {
 
     /// The zero-based position of this change in its revision (I91). Meaningless once the revision can no longer be
     /// watched.
-    pub(crate) fn place(&self) -> u32 {
-        if self.flags() & PLACE == 0 { 0 } else { self.head().place }
+    pub(crate) fn sub_revision(&self) -> u32 {
+        if self.flags() & SUB_REVISION == 0 { 0 } else { self.head().sub_revision }
     }
 
     /// This pair's contribution to the store's digest.
@@ -214,26 +214,26 @@ impl Pair {
     }
 
     fn number(&self, at: usize) -> u64 {
-        Left(self.0.get(at..).unwrap_or_default()).u64()
+        TrustedReader(self.0.get(at..).unwrap_or_default()).u64()
     }
 
-    fn head(&self) -> Head<'_> {
+    fn head(&self) -> PairHeader<'_> {
         let flags = self.flags();
-        let mut left = Left(self.0.get(FIXED_BYTES..).unwrap_or_default());
-        let key = left.length();
-        let place = if flags & PLACE == 0 { 0 } else { left.varint() as u32 };
+        let mut reader = TrustedReader(self.0.get(FIXED_BYTES..).unwrap_or_default());
+        let key = reader.length();
+        let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { reader.varint() as u32 };
         let (age, version) =
-            if flags & WRITTEN == 0 { (0, 1) } else { (left.varint(), left.varint()) };
-        let lease = if flags & LEASE == 0 { 0 } else { left.u64().cast_signed() };
-        let extension = if flags & EXTENSION == 0 { 0 } else { left.length() };
-        Head { key, place, age, version, lease, extension, rest: left.0 }
+            if flags & WRITTEN == 0 { (0, 1) } else { (reader.varint(), reader.varint()) };
+        let lease = if flags & LEASE == 0 { 0 } else { reader.u64().cast_signed() };
+        let extension = if flags & EXTENSION == 0 { 0 } else { reader.length() };
+        PairHeader { key, sub_revision, age, version, lease, extension, rest: reader.0 }
     }
 }
 
 /// The decoded header. `rest` holds the key, extension and value.
-struct Head<'a> {
+struct PairHeader<'a> {
     key: usize,
-    place: u32,
+    sub_revision: u32,
     age: u64,
     version: u64,
     lease: i64,
@@ -242,9 +242,9 @@ struct Head<'a> {
 }
 
 /// An infallible reader for bytes that this module encoded. They are trusted, so missing bytes read as zero.
-struct Left<'a>(&'a [u8]);
+struct TrustedReader<'a>(&'a [u8]);
 
-impl Left<'_> {
+impl TrustedReader<'_> {
     fn u64(&mut self) -> u64 {
         let Some((first, rest)) = self.0.split_first_chunk() else { return 0 };
         self.0 = rest;
@@ -283,7 +283,7 @@ impl AsRef<[u8]> for Pair {
 impl From<Pair> for KeyValue {
     fn from(pair: Pair) -> Self {
         let (modified, head) = (pair.modified(), pair.head());
-        let Head { key, age, version, lease, extension, rest, .. } = head;
+        let PairHeader { key, age, version, lease, extension, rest, .. } = head;
         let create = Revision(modified.0.wrapping_sub(age));
         let skipped = pair.0.len() - rest.len();
         let mut value = Bytes::from_owner(pair);
@@ -354,20 +354,20 @@ mod tests {
         fn a_pair_says_what_it_was_told(
             (key, value, extension) in (bytes(200), bytes(600), bytes(200)),
             (create, modified, version) in (any::<u64>(), any::<u64>(), any::<u64>()),
-            (lease, place) in (any::<i64>(), any::<u32>()),
+            (lease, sub_revision) in (any::<i64>(), any::<u32>()),
             usual in any::<[bool; 4]>(),
         ) {
             let create = Revision(if usual[0] { modified } else { create });
             let version = if usual[1] { 1 } else { version };
             let lease = if usual[2] { 0 } else { lease };
-            let place = if usual[3] { 0 } else { place };
+            let sub_revision = if usual[3] { 0 } else { sub_revision };
             let (key, value, extension) = (&key[..], &value[..], &extension[..]);
             let modified = Revision(modified);
             let fields = Fields { key, create, modified, version, lease, value, extension };
-            let pair = Pair::new(&fields, place);
+            let pair = Pair::new(&fields, sub_revision);
             prop_assert_eq!(pair.fields(), fields);
             prop_assert_eq!((pair.key(), pair.modified(), pair.lease()), (key, modified, lease));
-            prop_assert_eq!((pair.place(), pair.is_deleted()), (place, false));
+            prop_assert_eq!((pair.sub_revision(), pair.is_deleted()), (sub_revision, false));
             prop_assert_eq!(pair.digest(), digest_of(&fields, false));
             let kv = KeyValue::from(pair.clone());
             prop_assert_eq!(kv.fields(), fields);
@@ -406,7 +406,7 @@ mod tests {
     fn a_deletion_says_of_what_and_when() {
         let pair = Pair::deletion(b"k", Revision(9), 300);
         assert!(pair.is_deleted());
-        assert_eq!((pair.key(), pair.modified(), pair.place()), (&b"k"[..], Revision(9), 300));
+        assert_eq!((pair.key(), pair.modified(), pair.sub_revision()), (&b"k"[..], Revision(9), 300));
         assert_eq!(pair.digest(), digest_of(&pair.fields(), true));
     }
 

@@ -2,7 +2,7 @@
 
 use crate::command::{KeyRange, KeyValue, KvError, RangeQuery, RangeReply, SortTarget};
 use crate::pair::{Fields, Pair};
-use crate::store::{Page, Store};
+use crate::store::{RangePage, Store};
 use alloc::vec;
 use alloc::vec::Vec;
 use base::Revision;
@@ -41,7 +41,7 @@ pub(crate) fn evaluate(store: &Store, query: &RangeQuery, newest: Revision) -> R
 }
 
 /// Builds the reply from the fetched pairs and their count.
-pub(crate) fn reply(page: Page, query: &RangeQuery) -> RangeReply {
+pub(crate) fn reply(page: RangePage, query: &RangeQuery) -> RangeReply {
     let looked = if query.count_only { page.count } else { page.pairs.len() as u64 };
     let count = base::mutant!(CountStopsAtLimit, page.count, looked);
     let mut pairs = page.pairs;

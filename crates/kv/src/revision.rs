@@ -8,12 +8,12 @@ use alloc::vec::Vec;
 use base::Revision;
 
 /// The revision that a command is building.
-pub(crate) struct Draft<'a> {
+pub(crate) struct RevisionDraft<'a> {
     state: &'a mut State,
     changes: Vec<Change>,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> RevisionDraft<'a> {
     pub(crate) const fn begin(state: &'a mut State) -> Self {
         Self { state, changes: Vec::new() }
     }
@@ -31,7 +31,7 @@ impl<'a> Draft<'a> {
     /// Writes a key and returns the previous pair.
     pub(crate) fn put(&mut self, put: &Put) -> Option<Pair> {
         let revision = self.revision();
-        let change = self.state.store.put(&put.key, |old, place| pair(put, old, revision, place));
+        let change = self.state.store.put(&put.key, |old, sub_revision| pair(put, old, revision, sub_revision));
         let previous = change.previous.clone();
         let lease = (previous.as_ref().map_or(0, Pair::lease), change.kv.lease());
         self.state.leases.move_key(&put.key, lease.0, lease.1);
@@ -68,7 +68,7 @@ impl<'a> Draft<'a> {
 }
 
 /// The pair that results from applying `put` to `old`.
-fn pair(put: &Put, old: Option<&Pair>, revision: Revision, place: u32) -> Pair {
+fn pair(put: &Put, old: Option<&Pair>, revision: Revision, sub_revision: u32) -> Pair {
     let old = old.map(Pair::fields);
     let value = put.value.as_deref().or(old.map(|old| old.value));
     let kept = old.map_or(0, |old| old.lease);
@@ -81,5 +81,5 @@ fn pair(put: &Put, old: Option<&Pair>, revision: Revision, place: u32) -> Pair {
         value: value.unwrap_or_default(),
         extension: old.map_or(&[], |old| old.extension),
     };
-    Pair::new(&fields, place)
+    Pair::new(&fields, sub_revision)
 }

@@ -1,7 +1,7 @@
 //! Executes commands against the state.
 
 use crate::command::{AlarmKind, Command, Compact, KvError, OpReply, Put, Txn};
-use crate::revision::Draft;
+use crate::revision::RevisionDraft;
 use crate::state::State;
 use crate::txn;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ pub(crate) fn run(state: &mut State, command: &Command, clock: u64) -> Result<Op
         Command::Put(put) => run_put(state, put),
         Command::Txn(txn) => run_txn(state, txn),
         Command::DeleteRange(delete) => {
-            let mut draft = Draft::begin(state);
+            let mut draft = RevisionDraft::begin(state);
             let reply = txn::run_delete(&mut draft, delete);
             draft.seal();
             Ok(reply)
@@ -45,7 +45,7 @@ pub(crate) fn run(state: &mut State, command: &Command, clock: u64) -> Result<Op
 
 fn run_put(state: &mut State, put: &Put) -> Result<OpReply, KvError> {
     txn::check_put(state, put)?;
-    let mut draft = Draft::begin(state);
+    let mut draft = RevisionDraft::begin(state);
     let reply = txn::run_put(&mut draft, put);
     draft.seal();
     Ok(reply)
@@ -54,7 +54,7 @@ fn run_put(state: &mut State, put: &Put) -> Result<OpReply, KvError> {
 /// Also for a transaction that only reads: then the state stays as it is.
 pub(crate) fn run_txn(state: &mut State, txn: &Txn) -> Result<OpReply, KvError> {
     let plan = txn::plan(state, txn)?;
-    let mut draft = Draft::begin(state);
+    let mut draft = RevisionDraft::begin(state);
     let reply = txn::run(&mut draft, &plan);
     draft.seal();
     Ok(OpReply::Txn(reply))
@@ -69,7 +69,7 @@ fn run_compact(state: &mut State, compact: &Compact) -> Result<OpReply, KvError>
     let State { store, alarms, .. } = state;
     let newest =
         store.revision() == compact.revision && store.compacted() == Some(store.revision());
-    if newest && alarms.stands(AlarmKind::NoSpace) {
+    if newest && alarms.is_active(AlarmKind::NoSpace) {
         return Ok(OpReply::Compact);
     }
     if store.compacted().is_some_and(|last| compact.revision <= last) {
@@ -105,7 +105,7 @@ fn run_expire(state: &mut State, ids: &[i64], clock: u64) -> Vec<i64> {
 fn end_lease(state: &mut State, id: i64) -> bool {
     let Some(keys) = state.leases.end(id) else { return false };
     let before = state.store.revision();
-    let mut draft = Draft::begin(state);
+    let mut draft = RevisionDraft::begin(state);
     for key in &keys {
         let gone = draft.delete_key(key);
         base::invariant!(I63, gone.is_some_and(|kv| kv.lease() == id));

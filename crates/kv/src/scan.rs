@@ -30,7 +30,7 @@ impl Scan {
     fn new(store: &Store, query: &RangeQuery, at: Revision, count: u64) -> Self {
         let left = if query.limit == 0 { count } else { count.min(query.limit) };
         Self {
-            store: store.at_rest(),
+            store: store.without_history(),
             at,
             range: query.range.clone(),
             left,

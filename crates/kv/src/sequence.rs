@@ -21,7 +21,7 @@ const CLIENT_COST: u64 = 256;
 
 /// The last command of a client.
 #[derive(Clone, Debug)]
-struct Last {
+struct ClientEntry {
     client: u64,
     sequence: u64,
     /// The command's log index.
@@ -33,12 +33,12 @@ struct Last {
 
 /// An entry of the eviction order: a client, keyed by the index of its last command.
 #[derive(Clone, Debug)]
-struct Spoke {
+struct Recency {
     index: Index,
     client: u64,
 }
 
-impl Item for Last {
+impl Item for ClientEntry {
     type Key = u64;
     type Fence = u64;
 
@@ -55,7 +55,7 @@ impl Item for Last {
     }
 }
 
-impl Item for Spoke {
+impl Item for Recency {
     type Key = Index;
     type Fence = Index;
 
@@ -74,11 +74,11 @@ impl Item for Spoke {
 
 /// The result of checking a command's sequence number.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Turn {
+pub(crate) enum SequenceCheck {
     /// It is new: apply it.
     New,
     /// It is a duplicate, with this cached reply.
-    Again(Reply),
+    Duplicate(Reply),
     /// It is too old or leaves a gap.
     Error(KvError),
 }
@@ -96,30 +96,30 @@ pub(crate) struct LastWrite {
 /// The last command of each client that is remembered (I67).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sequences {
-    clients: Tree<Last>,
-    spoke: Tree<Spoke>,
+    clients: Tree<ClientEntry>,
+    recency: Tree<Recency>,
     digest: u64,
     bytes: u64,
 }
 
 impl Sequences {
-    pub(crate) fn turn(&self, (client, sequence): (u64, u64)) -> Turn {
+    pub(crate) fn check_sequence(&self, (client, sequence): (u64, u64)) -> SequenceCheck {
         let last = self.clients.get(&client);
         let last_write = last.map_or(0, |last| last.sequence);
         if Some(sequence) == last_write.checked_add(1) {
-            return Turn::New;
+            return SequenceCheck::New;
         }
         if sequence > last_write || sequence == 0 {
-            return Turn::Error(KvError::SequenceGap { expected: last_write.saturating_add(1) });
+            return SequenceCheck::Error(KvError::SequenceGap { expected: last_write.saturating_add(1) });
         }
         match last.filter(|_| sequence == last_write).and_then(|last| last.reply.as_deref()) {
-            Some(reply) => Turn::Again(reply.clone()),
-            None => Turn::Error(KvError::SequenceOld { last: last_write }),
+            Some(reply) => SequenceCheck::Duplicate(reply.clone()),
+            None => SequenceCheck::Error(KvError::SequenceOld { last: last_write }),
         }
     }
 
     /// Records a newly applied command and its reply.
-    pub(crate) fn note(&mut self, (client, sequence): (u64, u64), index: Index, reply: &Reply) {
+    pub(crate) fn record(&mut self, (client, sequence): (u64, u64), index: Index, reply: &Reply) {
         let last_write = self.clients.get(&client).map_or(0, |last| last.sequence);
         base::invariant!(I67, last_write + 1 == sequence);
         self.forget(client);
@@ -127,16 +127,16 @@ impl Sequences {
         let kept = size <= SEQUENCE_REPLY_BYTES_MAX;
         let reply = kept.then(|| Arc::new(reply.clone()));
         self.remember(client, sequence, index, reply);
-        self.forget_the_silent();
+        self.evict_oldest();
     }
 
     fn remember(&mut self, client: u64, sequence: u64, index: Index, reply: Option<Arc<Reply>>) {
         let bytes = CLIENT_COST + reply.as_deref().map_or(0, reply_bytes);
-        let last = Last { client, sequence, index, reply, bytes };
+        let last = ClientEntry { client, sequence, index, reply, bytes };
         self.bytes += bytes;
         self.digest = self.digest.wrapping_add(last.digest());
         self.clients.insert(last);
-        self.spoke.insert(Spoke { index, client });
+        self.recency.insert(Recency { index, client });
     }
 
     /// The last write of each client, ascending from `client`.
@@ -154,7 +154,7 @@ impl Sequences {
     pub(crate) fn restore(&mut self, last_write: LastWrite) -> bool {
         let LastWrite { client, sequence, index, reply } = last_write;
         let kept = reply.as_deref().map_or(0, reply_bytes) <= SEQUENCE_REPLY_BYTES_MAX;
-        let free = self.clients.get(&client).is_none() && self.spoke.get(&index).is_none();
+        let free = self.clients.get(&client).is_none() && self.recency.get(&index).is_none();
         let fits = kept && free && sequence > 0;
         if fits {
             self.remember(client, sequence, index, reply);
@@ -167,9 +167,9 @@ impl Sequences {
         self.clients.weight()
     }
 
-    fn forget_the_silent(&mut self) {
+    fn evict_oldest(&mut self) {
         while self.clients.weight() > SEQUENCES_MAX as u64 || self.bytes > SEQUENCE_BYTES_MAX {
-            let Some(client) = self.spoke.first().map(|spoke| spoke.client) else { return };
+            let Some(client) = self.recency.first().map(|recency| recency.client) else { return };
             self.forget(client);
         }
     }
@@ -177,7 +177,7 @@ impl Sequences {
     fn forget(&mut self, client: u64) {
         let Some(last) = self.clients.get(&client).cloned() else { return };
         self.clients.remove(&client);
-        self.spoke.remove(&last.index);
+        self.recency.remove(&last.index);
         self.digest = self.digest.wrapping_sub(last.digest());
         self.bytes -= last.bytes;
     }
@@ -193,21 +193,21 @@ impl Sequences {
     /// Asserts that both trees hold the same clients and that the totals match.
     pub(crate) fn validate(&self) {
         self.clients.validate();
-        self.spoke.validate();
+        self.recency.validate();
         let (mut bytes, mut sum) = (0, 0u64);
-        for spoke in self.spoke.iter() {
-            let last = self.clients.get(&spoke.client).filter(|last| last.index == spoke.index);
+        for recency in self.recency.iter() {
+            let last = self.clients.get(&recency.client).filter(|last| last.index == recency.index);
             base::invariant!(I67, last.is_some());
             bytes += last.map_or(0, |last| last.bytes);
-            sum = sum.wrapping_add(last.map_or(0, Last::digest));
+            sum = sum.wrapping_add(last.map_or(0, ClientEntry::digest));
         }
-        base::invariant!(I67, self.clients.weight() == self.spoke.weight());
+        base::invariant!(I67, self.clients.weight() == self.recency.weight());
         base::invariant!(I67, self.clients.weight() <= SEQUENCES_MAX as u64);
         base::invariant!(I67, (bytes, sum) == (self.bytes, self.digest));
     }
 }
 
-impl Last {
+impl ClientEntry {
     fn digest(&self) -> u64 {
         let revision = self.reply.as_ref().map_or(0, |reply| reply.revision.0);
         digest(&[self.client, self.sequence, self.index.0, revision, self.bytes])
@@ -250,24 +250,24 @@ mod tests {
         Reply { revision: Revision(revision), result: Ok(OpReply::Put { previous: None }) }
     }
 
-    fn gap(expected: u64) -> Turn {
-        Turn::Error(KvError::SequenceGap { expected })
+    fn gap(expected: u64) -> SequenceCheck {
+        SequenceCheck::Error(KvError::SequenceGap { expected })
     }
 
     #[test]
     fn a_client_counts_from_one_without_gaps() {
         let mut sequences = Sequences::default();
         for wrong in [0, 2, 9, u64::MAX] {
-            assert_eq!(sequences.turn((7, wrong)), gap(1));
+            assert_eq!(sequences.check_sequence((7, wrong)), gap(1));
         }
         for sequence in 1..=3 {
-            assert_eq!(sequences.turn((7, sequence)), Turn::New);
-            sequences.note((7, sequence), Index(sequence), &reply(sequence));
+            assert_eq!(sequences.check_sequence((7, sequence)), SequenceCheck::New);
+            sequences.record((7, sequence), Index(sequence), &reply(sequence));
         }
-        assert_eq!(sequences.turn((7, 3)), Turn::Again(reply(3)));
-        assert_eq!(sequences.turn((7, 2)), Turn::Error(KvError::SequenceOld { last: 3 }));
-        assert_eq!(sequences.turn((7, 5)), gap(4));
-        assert_eq!(sequences.turn((8, 1)), Turn::New, "another client");
+        assert_eq!(sequences.check_sequence((7, 3)), SequenceCheck::Duplicate(reply(3)));
+        assert_eq!(sequences.check_sequence((7, 2)), SequenceCheck::Error(KvError::SequenceOld { last: 3 }));
+        assert_eq!(sequences.check_sequence((7, 5)), gap(4));
+        assert_eq!(sequences.check_sequence((8, 1)), SequenceCheck::New, "another client");
         sequences.validate();
     }
 
@@ -275,14 +275,14 @@ mod tests {
     fn the_client_silent_for_longest_is_forgotten() {
         let mut sequences = Sequences::default();
         let clients = SEQUENCES_MAX as u64;
-        (1..=clients).for_each(|it| sequences.note((it, 1), Index(it), &reply(it)));
-        sequences.note((1, 2), Index(clients + 1), &reply(1));
-        sequences.note((clients + 1, 1), Index(clients + 2), &reply(1));
+        (1..=clients).for_each(|it| sequences.record((it, 1), Index(it), &reply(it)));
+        sequences.record((1, 2), Index(clients + 1), &reply(1));
+        sequences.record((clients + 1, 1), Index(clients + 2), &reply(1));
         sequences.validate();
-        assert_eq!(sequences.turn((2, 1)), Turn::New, "forgotten");
-        assert_eq!(sequences.turn((2, 2)), gap(1), "it must not go on as if nothing was");
-        assert_eq!(sequences.turn((1, 2)), Turn::Again(reply(1)), "it spoke again");
-        assert_eq!(sequences.turn((3, 1)), Turn::Again(reply(3)));
+        assert_eq!(sequences.check_sequence((2, 1)), SequenceCheck::New, "forgotten");
+        assert_eq!(sequences.check_sequence((2, 2)), gap(1), "it must not go on as if nothing was");
+        assert_eq!(sequences.check_sequence((1, 2)), SequenceCheck::Duplicate(reply(1)), "it spoke again");
+        assert_eq!(sequences.check_sequence((3, 1)), SequenceCheck::Duplicate(reply(3)));
     }
 
     #[test]
@@ -290,8 +290,8 @@ mod tests {
         let mut sequences = Sequences::default();
         let ended = vec![0; SEQUENCE_REPLY_BYTES_MAX as usize];
         let large = Reply { result: Ok(OpReply::LeaseExpire { ended }), ..reply(1) };
-        sequences.note((1, 1), Index(1), &large);
-        assert_eq!(sequences.turn((1, 1)), Turn::Error(KvError::SequenceOld { last: 1 }));
+        sequences.record((1, 1), Index(1), &large);
+        assert_eq!(sequences.check_sequence((1, 1)), SequenceCheck::Error(KvError::SequenceOld { last: 1 }));
         assert!(sequences.bytes_held() < 1000);
         sequences.validate();
     }

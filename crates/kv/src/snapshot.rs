@@ -11,7 +11,7 @@
 //! Derived data is not stored: the keys attached to each lease, the changes of each revision, digests and byte
 //! counts. The totals in the head detect a missing or substituted chunk.
 
-mod ahead;
+mod prefetch;
 mod chunk;
 mod error;
 mod fields;

@@ -7,7 +7,7 @@
 //! Two trees index the same pairs:
 //!
 //! ```text
-//! lines     key       -> its versions, the newest at hand   reads and counts
+//! index     key       -> its versions, the newest inline    reads and counts
 //! history   revision  -> its changes, in order              watches
 //! ```
 //!
@@ -17,7 +17,7 @@ mod audit;
 mod cost;
 mod kept;
 mod key;
-mod line;
+mod key_versions;
 mod page;
 mod record;
 pub(crate) mod restore;
@@ -31,20 +31,20 @@ use crate::tree::{self, Tree};
 use alloc::vec::Vec;
 use base::Revision;
 use core::mem::size_of;
-pub(crate) use kept::{Contradiction, Kept, Restored, RestoredPair, Spot};
-use line::{Line, Older};
-pub use page::{Page, REVISION_EMPTY};
-use record::{Record, Sums, Weight};
+pub(crate) use kept::{Contradiction, KeptVersion, RestoredVersion, RestoredPair, VersionCursor};
+use key_versions::{KeyVersions, Older};
+pub use page::{RangePage, REVISION_EMPTY};
+use record::{RevisionRecord, Sums, Contribution};
 use sweep::Sweep;
 
 const _: () = assert!(
-    2 * (size_of::<Line>() + size_of::<Pair>()) <= cost::VERSION as usize,
+    2 * (size_of::<KeyVersions>() + size_of::<Pair>()) <= cost::VERSION as usize,
     "the cost covers a version"
 );
-const _: () = assert!(size_of::<Line>() == 64, "a line of the cache");
-const _: () = assert!(size_of::<Older>() < size_of::<Line>(), "an older version takes less");
+const _: () = assert!(size_of::<KeyVersions>() == 64, "a line of the cache");
+const _: () = assert!(size_of::<Older>() < size_of::<KeyVersions>(), "an older version takes less");
 const _: () = assert!(
-    size_of::<Record>() + size_of::<Change>() + size_of::<[usize; 2]>() <= cost::CHANGE as usize,
+    size_of::<RevisionRecord>() + size_of::<Change>() + size_of::<[usize; 2]>() <= cost::CHANGE as usize,
     "the cost covers a change"
 );
 
@@ -53,8 +53,8 @@ const _: () = assert!(
 /// A clone is a cheap snapshot, for readers that are slower than the writers.
 #[derive(Clone, Debug)]
 pub struct Store {
-    lines: Tree<Line>,
-    history: Tree<Record>,
+    index: Tree<KeyVersions>,
+    history: Tree<RevisionRecord>,
     /// The newest sealed revision.
     revision: Revision,
     /// The newest revision in the trees: `revision`, or the one being built.
@@ -63,14 +63,14 @@ pub struct Store {
     drafted: u32,
     sums: Sums,
     compacted: Option<Revision>,
-    floor: Floor,
+    floor: CompactedSums,
     sweep: Sweep,
 }
 
 /// The totals at the compacted revision, which give the digest and size of the retained data in constant time. They
 /// do not depend on sweep progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Floor {
+struct CompactedSums {
     /// The digest and the bytes of the pairs that existed then.
     live: u64,
     live_bytes: u64,
@@ -84,14 +84,14 @@ impl Store {
     /// An empty store.
     pub(crate) fn new() -> Self {
         Self {
-            lines: Tree::default(),
+            index: Tree::default(),
             history: Tree::default(),
             revision: REVISION_EMPTY,
             newest: REVISION_EMPTY,
             drafted: 0,
             sums: Sums::default(),
             compacted: None,
-            floor: Floor::default(),
+            floor: CompactedSums::default(),
             sweep: Sweep::default(),
         }
     }
@@ -99,25 +99,25 @@ impl Store {
     /// The pair of `key` as it was at revision `at`.
     #[must_use]
     pub fn get(&self, key: &[u8], at: Revision) -> Option<&Pair> {
-        self.lines.get(key)?.at(at)
+        self.index.get(key)?.at(at)
     }
 
     /// The first `limit` pairs of the range as it was at revision `at`, and
     /// the count of all of them.
     #[must_use]
-    pub fn range(&self, range: &KeyRange, at: Revision, limit: usize) -> Page {
+    pub fn range(&self, range: &KeyRange, at: Revision, limit: usize) -> RangePage {
         if let KeyRange::One(key) = range {
             return page(self.get(key, at).into_iter(), limit);
         }
         if range.is_empty() {
-            return Page::default();
+            return RangePage::default();
         }
         let pairs = self.pairs(range, at);
         if at < self.newest {
             return page(pairs, limit);
         }
         let pairs = pairs.take(limit).cloned().collect();
-        Page { pairs, count: self.lines.weight_of(range.bounds()) }
+        RangePage { pairs, count: self.index.weight_of(range.bounds()) }
     }
 
     /// The pairs of the range as it was at revision `at`, in the order of their keys.
@@ -126,26 +126,26 @@ impl Store {
         range: &'a KeyRange,
         at: Revision,
     ) -> impl Iterator<Item = &'a Pair> {
-        let lines = self.lines.iter_from(range.start());
-        let lines = lines.take_while(|line| range.contains(tree::Item::key(*line)));
-        lines.filter_map(move |line| line.at(at))
+        let index = self.index.iter_from(range.start());
+        let index = index.take_while(|entry| range.contains(tree::Item::key(*entry)));
+        index.filter_map(move |entry| entry.at(at))
     }
 
     /// Writes `key` in the revision that is being built. `make` gets the current pair and the sub-revision of the
     /// change, and returns the new pair.
     pub fn put(&mut self, key: &[u8], make: impl FnOnce(Option<&Pair>, u32) -> Pair) -> Change {
         self.newest = self.revision.next();
-        let (revision, place) = (self.newest, self.drafted);
-        let change = self.lines.alter(key, |line| {
-            let previous = line.as_ref().and_then(|line| line.now().cloned());
-            let kv = make(previous.as_ref(), place);
+        let (revision, sub_revision) = (self.newest, self.drafted);
+        let change = self.index.alter(key, |entry| {
+            let previous = entry.as_ref().and_then(|entry| entry.now().cloned());
+            let kv = make(previous.as_ref(), sub_revision);
             check(&kv, revision);
-            let made = match line {
-                Some(line) => {
-                    line.push(kv.clone());
-                    tree::Change::Keep
+            let made = match entry {
+                Some(entry) => {
+                    entry.push(kv.clone());
+                    tree::Edit::Keep
                 }
-                None => tree::Change::Set(Line::new(kv.clone())),
+                None => tree::Edit::Set(KeyVersions::new(kv.clone())),
             };
             (made, Change { kv, deleted: false, previous })
         });
@@ -156,15 +156,15 @@ impl Store {
 
     /// Deletes `key` in the revision that is being built, if it exists.
     pub fn delete(&mut self, key: &[u8]) -> Option<Change> {
-        let (revision, place) = (self.revision.next(), self.drafted);
-        let change = self.lines.alter(key, |line| {
-            let done = line.and_then(|line| {
-                let previous = line.now()?.clone();
-                let kv = Pair::deletion(key, revision, place);
-                line.push(kv.clone());
+        let (revision, sub_revision) = (self.revision.next(), self.drafted);
+        let change = self.index.alter(key, |entry| {
+            let done = entry.and_then(|entry| {
+                let previous = entry.now()?.clone();
+                let kv = Pair::deletion(key, revision, sub_revision);
+                entry.push(kv.clone());
                 Some(Change { kv, deleted: true, previous: Some(previous) })
             });
-            (tree::Change::Keep, done)
+            (tree::Edit::Keep, done)
         })?;
         self.newest = revision;
         self.drafted += 1;
@@ -173,8 +173,8 @@ impl Store {
     }
 
     fn count(&mut self, change: &Change) {
-        let over = change.previous.as_ref().map(Weight::of);
-        self.sums.add(Weight::of(&change.kv), change.deleted, over);
+        let over = change.previous.as_ref().map(Contribution::of);
+        self.sums.add(Contribution::of(&change.kv), change.deleted, over);
     }
 
     /// Ends the revision that is being built: all its changes, in order.
@@ -184,10 +184,10 @@ impl Store {
         let Changes { revision, changes } = changes;
         base::invariant!(I50, self.newest == revision);
         base::invariant!(I91, changes.len() == self.drafted as usize);
-        self.sweep.owe(changes.len());
+        self.sweep.add_debt(changes.len());
         self.drafted = 0;
         self.revision = revision;
-        self.history.insert(Record { revision, changes, sums: self.sums });
+        self.history.insert(RevisionRecord { revision, changes, sums: self.sums });
     }
 
     /// Makes revisions below `revision` unavailable to reads and watches. `revision` must be above the last
@@ -196,25 +196,25 @@ impl Store {
         base::invariant!(I61, revision <= self.revision);
         base::invariant!(I61, self.compacted.is_none_or(|last| last < revision));
         let (before, at) = (self.sums_at(revision.prev()), self.sums_at(revision));
-        self.floor = Floor {
+        self.floor = CompactedSums {
             live: at.live,
             live_bytes: at.live_bytes,
             written_before: before.written,
             written_bytes: at.written_bytes,
         };
         if self.is_swept() {
-            self.sweep.owe_nothing();
+            self.sweep.clear_debt();
         }
         self.compacted = Some(revision);
-        self.sweep.begin_again();
+        self.sweep.restart_revision();
         self.history.alter(&revision, |record| {
-            (tree::Change::Keep, record.into_iter().for_each(Record::forget_previous))
+            (tree::Edit::Keep, record.into_iter().for_each(RevisionRecord::forget_previous))
         });
     }
 
     /// Jumps to `revision` without recording it in the history; the next write gets the revision after it. Older
     /// revisions can no longer be read.
-    pub fn pass(&mut self, revision: Revision) {
+    pub fn jump_to(&mut self, revision: Revision) {
         base::invariant!(I61, revision >= self.revision && self.is_swept());
         (self.revision, self.newest) = (revision, revision);
     }
@@ -229,7 +229,7 @@ impl Store {
     /// Frees about `budget` compacted changes and returns whether more remain. Reads are unaffected.
     pub fn sweep(&mut self, budget: usize) -> bool {
         let Some(to) = self.compacted else { return false };
-        self.sweep.go_on(to, &mut self.lines, &mut self.history, budget)
+        self.sweep.advance(to, &mut self.index, &mut self.history, budget)
     }
 
     /// Whether all compacted versions have been freed.
@@ -259,7 +259,7 @@ impl Store {
     /// The changes from revision `from` on, as whole revisions in order. `from` must not be below the compacted
     /// revision.
     pub fn since(&self, from: Revision) -> impl Iterator<Item = Changes> + '_ {
-        self.history.iter_from(&from).map(Record::changes)
+        self.history.iter_from(&from).map(RevisionRecord::changes)
     }
 
     /// The accounted bytes of data and history (see `cost`). They depend only on the history, so replicas agree.
@@ -294,7 +294,7 @@ impl Store {
     /// How many keys exist.
     #[must_use]
     pub fn keys(&self) -> u64 {
-        self.lines.weight()
+        self.index.weight()
     }
 
     /// A hash of the live pairs at the readable revision `at`, independent of compaction.
@@ -319,8 +319,8 @@ fn check(kv: &Pair, revision: Revision) {
     base::invariant!(I52, kv.version >= 1);
 }
 
-fn page<'a>(mut pairs: impl Iterator<Item = &'a Pair>, limit: usize) -> Page {
+fn page<'a>(mut pairs: impl Iterator<Item = &'a Pair>, limit: usize) -> RangePage {
     let first: Vec<_> = pairs.by_ref().take(limit).cloned().collect();
     let count = (first.len() + pairs.count()) as u64;
-    Page { pairs: first, count }
+    RangePage { pairs: first, count }
 }

@@ -113,7 +113,7 @@ impl Command {
     pub fn answers_much(&self) -> bool {
         match self {
             Self::DeleteRange(delete) => delete.want_previous && !delete.range.is_one(),
-            Self::Txn(txn) => much_of_txn(txn),
+            Self::Txn(txn) => is_txn_unbounded(txn),
             _ => false,
         }
     }
@@ -124,8 +124,8 @@ impl Query {
     #[must_use]
     pub fn answers_much(&self) -> bool {
         match self {
-            Self::Range(query) => much_of_range(query),
-            Self::Txn(txn) => much_of_txn(txn),
+            Self::Range(query) => is_range_unbounded(query),
+            Self::Txn(txn) => is_txn_unbounded(txn),
         }
     }
 
@@ -156,17 +156,17 @@ impl Query {
     }
 }
 
-fn much_of_range(query: &RangeQuery) -> bool {
+fn is_range_unbounded(query: &RangeQuery) -> bool {
     let few = 1..=RANGE_PAIRS_AT_ONCE as u64;
     !(query.range.is_one() || query.count_only || few.contains(&query.limit))
 }
 
-fn much_of_txn(txn: &Txn) -> bool {
+fn is_txn_unbounded(txn: &Txn) -> bool {
     txn.success.iter().chain(&txn.failure).any(|op| match op {
         TxnOp::Put(_) => false,
-        TxnOp::Range(query) => much_of_range(query),
+        TxnOp::Range(query) => is_range_unbounded(query),
         TxnOp::DeleteRange(delete) => delete.want_previous && !delete.range.is_one(),
-        TxnOp::Txn(txn) => much_of_txn(txn),
+        TxnOp::Txn(txn) => is_txn_unbounded(txn),
     })
 }
 

@@ -17,19 +17,19 @@ mod node;
 use alloc::sync::Arc;
 pub(crate) use build::Builder;
 use core::ops::Bound;
-pub(crate) use item::{Change, Item};
+pub(crate) use item::{Edit, Item};
 pub(crate) use iter::Iter;
-use node::Node;
+use node::TreeNode;
 
 /// A persistent ordered set of items, each under its own key.
 #[derive(Clone, Debug)]
 pub(crate) struct Tree<T: Item> {
-    root: Arc<Node<T>>,
+    root: Arc<TreeNode<T>>,
 }
 
 impl<T: Item> Default for Tree<T> {
     fn default() -> Self {
-        Self { root: Arc::new(Node::empty()) }
+        Self { root: Arc::new(TreeNode::empty()) }
     }
 }
 
@@ -59,28 +59,28 @@ impl<T: Item> Tree<T> {
     pub(crate) fn alter<R>(
         &mut self,
         key: &T::Key,
-        change: impl FnOnce(Option<&mut T>) -> (Change<T>, R),
+        change: impl FnOnce(Option<&mut T>) -> (Edit<T>, R),
     ) -> R {
         let done = Arc::make_mut(&mut self.root).alter(key, change);
         if let Some(right) = done.split {
-            let left = core::mem::replace(&mut self.root, Arc::new(Node::empty()));
-            self.root = Arc::new(Node::above(left, right));
+            let left = core::mem::replace(&mut self.root, Arc::new(TreeNode::empty()));
+            self.root = Arc::new(TreeNode::above(left, right));
         }
         while let Some(only) = self.root.only_child() {
             self.root = only;
         }
-        done.answer
+        done.output
     }
 
     /// Inserts an item, replacing any item with the same key.
     pub(crate) fn insert(&mut self, item: T) {
         let fence = item.fence();
-        self.alter(core::borrow::Borrow::borrow(&fence), |_| (Change::Set(item), ()));
+        self.alter(core::borrow::Borrow::borrow(&fence), |_| (Edit::Set(item), ()));
     }
 
     /// Removes the item with this key and returns whether it existed.
     pub(crate) fn remove(&mut self, key: &T::Key) -> bool {
-        self.alter(key, |item| (Change::Remove, item.is_some()))
+        self.alter(key, |item| (Edit::Remove, item.is_some()))
     }
 
     /// Releases the items below `key`, except for one leaf, so that an iteration over a clone does not pin visited
@@ -210,9 +210,9 @@ mod tests {
         tree.alter(&key, |pair| match pair {
             Some(pair) => {
                 pair.1 = value;
-                (Change::Keep, true)
+                (Edit::Keep, true)
             }
-            None => (Change::Keep, false),
+            None => (Edit::Keep, false),
         })
     }
 

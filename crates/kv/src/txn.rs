@@ -9,7 +9,7 @@ use crate::command::{
 };
 use crate::pair::Fields;
 use crate::range;
-use crate::revision::Draft;
+use crate::revision::RevisionDraft;
 use crate::state::State;
 use crate::store::Store;
 use alloc::vec::Vec;
@@ -29,38 +29,38 @@ impl Txn {
 }
 
 /// A transaction whose branches are chosen and whose operations cannot fail.
-pub(crate) struct Plan<'a> {
+pub(crate) struct TxnPlan<'a> {
     succeeded: bool,
-    steps: Vec<Step<'a>>,
+    steps: Vec<TxnStep<'a>>,
 }
 
-enum Step<'a> {
+enum TxnStep<'a> {
     Range(&'a RangeQuery),
     Put(&'a Put),
     Delete(&'a DeleteRange),
-    Txn(Plan<'a>),
+    Txn(TxnPlan<'a>),
 }
 
 /// Selects the branches, including nested ones, and checks their operations, all against the initial state.
-pub(crate) fn plan<'a>(state: &State, txn: &'a Txn) -> Result<Plan<'a>, KvError> {
+pub(crate) fn plan<'a>(state: &State, txn: &'a Txn) -> Result<TxnPlan<'a>, KvError> {
     let succeeded = txn.compare.iter().all(|compare| holds(&state.store, compare));
     let taken = if succeeded { &txn.success } else { &txn.failure };
     let steps = taken.iter().map(|op| step(state, op)).collect::<Result<_, _>>()?;
-    Ok(Plan { succeeded, steps })
+    Ok(TxnPlan { succeeded, steps })
 }
 
-fn step<'a>(state: &State, op: &'a TxnOp) -> Result<Step<'a>, KvError> {
+fn step<'a>(state: &State, op: &'a TxnOp) -> Result<TxnStep<'a>, KvError> {
     Ok(match op {
         TxnOp::Range(query) => {
             range::check_window(&state.store, query)?;
-            Step::Range(query)
+            TxnStep::Range(query)
         }
         TxnOp::Put(put) => {
             check_put(state, put)?;
-            Step::Put(put)
+            TxnStep::Put(put)
         }
-        TxnOp::DeleteRange(delete) => Step::Delete(delete),
-        TxnOp::Txn(txn) => Step::Txn(plan(state, txn)?),
+        TxnOp::DeleteRange(delete) => TxnStep::Delete(delete),
+        TxnOp::Txn(txn) => TxnStep::Txn(plan(state, txn)?),
     })
 }
 
@@ -77,32 +77,32 @@ pub(crate) fn check_put(state: &State, put: &Put) -> Result<(), KvError> {
 }
 
 /// Runs a plan. Operations see what earlier ones did.
-pub(crate) fn run(draft: &mut Draft<'_>, plan: &Plan<'_>) -> TxnReply {
+pub(crate) fn run(draft: &mut RevisionDraft<'_>, plan: &TxnPlan<'_>) -> TxnReply {
     let replies = plan.steps.iter().map(|step| run_step(draft, step)).collect();
     TxnReply { succeeded: plan.succeeded, replies }
 }
 
-fn run_step(draft: &mut Draft<'_>, step: &Step<'_>) -> OpReply {
+fn run_step(draft: &mut RevisionDraft<'_>, step: &TxnStep<'_>) -> OpReply {
     match step {
-        Step::Range(query) => {
+        TxnStep::Range(query) => {
             let before = draft.store().revision();
             let newest = base::mutant!(TxnReadsBefore, draft.revision(), before);
             OpReply::Range(range::evaluate(draft.store(), query, newest))
         }
-        Step::Put(put) => run_put(draft, put),
-        Step::Delete(delete) => run_delete(draft, delete),
-        Step::Txn(plan) => OpReply::Txn(run(draft, plan)),
+        TxnStep::Put(put) => run_put(draft, put),
+        TxnStep::Delete(delete) => run_delete(draft, delete),
+        TxnStep::Txn(plan) => OpReply::Txn(run(draft, plan)),
     }
 }
 
 /// A put whose checks were made.
-pub(crate) fn run_put(draft: &mut Draft<'_>, put: &Put) -> OpReply {
+pub(crate) fn run_put(draft: &mut RevisionDraft<'_>, put: &Put) -> OpReply {
     let previous = draft.put(put).filter(|_| put.want_previous);
     OpReply::Put { previous: previous.map(KeyValue::from) }
 }
 
 /// A deletion; it has nothing to check.
-pub(crate) fn run_delete(draft: &mut Draft<'_>, delete: &DeleteRange) -> OpReply {
+pub(crate) fn run_delete(draft: &mut RevisionDraft<'_>, delete: &DeleteRange) -> OpReply {
     let gone = draft.delete(&delete.range);
     let deleted = gone.len() as u64;
     let previous = gone.into_iter().filter(|_| delete.want_previous);

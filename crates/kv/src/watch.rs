@@ -39,13 +39,13 @@ impl WatchFilter {
         if changes.changes.iter().all(as_is) {
             return Some(changes.clone());
         }
-        let chosen: Arc<[Change]> = changes
+        let selected: Arc<[Change]> = changes
             .changes
             .iter()
             .filter(|change| self.wants(change))
             .map(|c| self.trim(c))
             .collect();
-        (!chosen.is_empty()).then_some(Changes { revision: changes.revision, changes: chosen })
+        (!selected.is_empty()).then_some(Changes { revision: changes.revision, changes: selected })
     }
 
     fn trim(&self, change: &Change) -> Change {
@@ -94,8 +94,8 @@ pub(crate) fn changes(
     for (seen, changes) in store.since(from).enumerate() {
         let wanted = filter.select(&changes);
         bytes = bytes.saturating_add(wanted.as_ref().map_or(0, size));
-        let much = bytes > WATCH_BATCH_BYTES_MAX && !page.batches.is_empty();
-        if seen >= revisions_max.max(1) || much {
+        let full = bytes > WATCH_BATCH_BYTES_MAX && !page.batches.is_empty();
+        if seen >= revisions_max.max(1) || full {
             page.next = changes.revision;
             break;
         }

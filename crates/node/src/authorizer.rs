@@ -16,7 +16,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time, mutant};
 use core::time::Duration;
-use service::request::{ALL_LEASES, Access, LeaseAsk, LeaseStatus, Query, name_of_keys};
+use service::request::{ALL_LEASES, Access, LeaseAsk, LeaseStatus, Query, fingerprint_keys};
 
 /// A node trusts an unconfirmed copy of the users for this long. Watches end within a second after that.
 const RIGHTS_AGE_MAX: Duration = Duration::from_secs(4);
@@ -91,7 +91,7 @@ impl Authorizer {
         let ends_lease = matches!(body, Body::Write(command) if command.ends_lease().is_some());
         // With several shards, no single one has all keys of the lease.
         if ends_lease && host.keyspace(*keyspace).is_none_or(|it| it.spread().count == 1) {
-            request.lease_keys = Some(name_of_keys(&keys));
+            request.lease_keys = Some(fingerprint_keys(&keys));
         }
         if host.requests.finish(id)
             && let Err(why) = check_next_lease(host, subrequests, now, id, request, granted)

@@ -4,7 +4,7 @@
 use base::Revision;
 use bytes::Bytes;
 use consensus::entry::Place;
-use service::state::Frozen;
+use service::state::StateSnapshot;
 
 /// The state of a keyspace at one place of its log. Costs nothing until its
 /// chunks are taken, which is best done on a thread of the taker's own.
@@ -43,13 +43,13 @@ impl Snapshot {
     /// The keyspace's newest revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
-        self.source.service().map_or(Revision::ZERO, Frozen::revision)
+        self.source.service().map_or(Revision::ZERO, StateSnapshot::revision)
     }
 
     /// How many keys exist.
     #[must_use]
     pub fn keys(&self) -> u64 {
-        self.source.service().map_or(0, Frozen::keys)
+        self.source.service().map_or(0, StateSnapshot::keys)
     }
 
     /// The next chunk, in canonical order: what a checkpoint at this place consists of.
@@ -73,11 +73,11 @@ pub(crate) enum Source {
     /// The directory: one chunk, until it was taken.
     Metadata(Option<Bytes>),
     /// A service.
-    Service(Frozen),
+    Service(StateSnapshot),
 }
 
 impl Source {
-    fn service(&self) -> Option<&Frozen> {
+    fn service(&self) -> Option<&StateSnapshot> {
         match self {
             Self::Metadata(_) => None,
             Self::Service(frozen) => Some(frozen),

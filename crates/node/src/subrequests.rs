@@ -9,7 +9,7 @@ use crate::wire::CallId;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::{GroupId, NodeId, RequestId, WatchKey};
-use service::references::Missing;
+use service::references::MissingReferences;
 
 /// Set in the id of every subrequest, and in no id of a client's request.
 const SUBREQUEST: u64 = 1 << 63;
@@ -22,7 +22,7 @@ pub(crate) enum Continuation {
     /// It is one part of a range over several shards.
     Part(u64),
     /// A write continues that waits for references to other shards.
-    Reference { id: RequestId, request: Box<Request>, missing: Missing },
+    Reference { id: RequestId, request: Box<Request>, missing: MissingReferences },
     /// This shard has verified some of its references.
     Verification(GroupId),
     /// The users have changed as this request wanted; the fences come next.

@@ -174,7 +174,7 @@ impl Watches {
             Err(Compacted { oldest }) => {
                 self.end(cohort, &WatchEvent::Compacted { oldest }, term, work, out);
             }
-            Ok(state::Page { changes, next }) => {
+            Ok(state::WatchPage { changes, next }) => {
                 base::invariant!(I72, next > from, "{next:?} after {from:?}");
                 *work = work.saturating_sub(price(next, from));
                 if changes.is_empty() {

@@ -20,8 +20,8 @@ pub(crate) fn query(machine: &Machine, query: &Query) -> Option<Answer> {
             Some(Answer::Leases(ended.collect()))
         }
         Query::Alarms => Some(Answer::Alarms(machine.alarms())),
-        Query::LeaseKeys(ask, status) => {
-            let keys = match ask.id {
+        Query::LeaseKeys(request, status) => {
+            let keys = match request.id {
                 ALL_LEASES => machine.leased_keys(),
                 id => machine.lease(id).map(|it| it.keys).unwrap_or_default(),
             };

@@ -19,12 +19,12 @@ pub struct Merge {
     left: usize,
     /// The greatest term in which one of them answered.
     term: u64,
-    sum: Sum,
+    sum: Merged,
 }
 
 /// The responses merged so far.
 #[derive(Debug)]
-enum Sum {
+enum Merged {
     Range {
         query: RangeQuery,
         sum: RangeReply,
@@ -39,7 +39,7 @@ enum Sum {
 
 impl Merge {
     /// Whether a range query can be merged. It must not depend on revisions, which are not comparable across shards.
-    pub fn can(query: &RangeQuery) -> bool {
+    pub fn supports(query: &RangeQuery) -> bool {
         let by_revision = |target| matches!(target, SortTarget::Create | SortTarget::Modified);
         let sorted = match query.sort {
             None => true,
@@ -53,10 +53,10 @@ impl Merge {
     pub fn new(id: RequestId, query: &Query, shards: usize) -> Option<Self> {
         let sum = match query {
             Query::Kv(kv::command::Query::Range(query)) => {
-                Sum::Range { query: query.clone(), sum: RangeReply::default() }
+                Merged::Range { query: query.clone(), sum: RangeReply::default() }
             }
-            Query::Lease(_) => Sum::Lease { status: LeaseStatus::default(), keys: Vec::new() },
-            Query::Leases => Sum::Leases(Vec::new()),
+            Query::Lease(_) => Merged::Lease { status: LeaseStatus::default(), keys: Vec::new() },
+            Query::Leases => Merged::Leases(Vec::new()),
             _ => return None,
         };
         Some(Self { id, left: shards, term: 1, sum })
@@ -67,7 +67,7 @@ impl Merge {
         self.left = self.left.saturating_sub(1);
         self.term = self.term.max(term);
         match (&mut self.sum, answer) {
-            (Sum::Range { sum, .. }, Answer::Kv(Reply { revision, result })) => {
+            (Merged::Range { sum, .. }, Answer::Kv(Reply { revision, result })) => {
                 let part = match result {
                     Ok(OpReply::Range(part)) => part,
                     result => return Some(Answer::Kv(Reply { revision, result })),
@@ -76,13 +76,13 @@ impl Merge {
                 sum.more |= part.more;
                 sum.kvs.extend(part.kvs);
             }
-            (Sum::Lease { status, keys }, Answer::Lease { status: part, keys: more }) => {
+            (Merged::Lease { status, keys }, Answer::Lease { status: part, keys: more }) => {
                 if part.ttl_s > 0 {
                     *status = part;
                 }
                 keys.extend(more);
             }
-            (Sum::Leases(ids), Answer::Leases(more)) => ids.extend(more),
+            (Merged::Leases(ids), Answer::Leases(more)) => ids.extend(more),
             (_, other) => return Some(other),
         }
         (self.left == 0).then(|| self.finish())
@@ -94,18 +94,18 @@ impl Merge {
     }
 
     fn finish(&mut self) -> Answer {
-        match core::mem::replace(&mut self.sum, Sum::Leases(Vec::new())) {
-            Sum::Range { query, sum } => {
+        match core::mem::replace(&mut self.sum, Merged::Leases(Vec::new())) {
+            Merged::Range { query, sum } => {
                 let result = Ok(OpReply::Range(in_order(&query, sum)));
                 Answer::Kv(Reply { revision: REVISION_OF_SEVERAL, result })
             }
-            Sum::Lease { status, mut keys } => {
+            Merged::Lease { status, mut keys } => {
                 // Keys still attached to an ended lease are about to be deleted.
                 keys.retain(|_| status.ttl_s > 0);
                 keys.sort_unstable();
                 Answer::Lease { status, keys }
             }
-            Sum::Leases(mut ids) => {
+            Merged::Leases(mut ids) => {
                 ids.sort_unstable();
                 Answer::Leases(ids)
             }
@@ -165,8 +165,8 @@ mod tests {
     }
 
     fn keys(limit: u64, sort: Option<Sort>) -> (Vec<Bytes>, bool, u64) {
-        let ask = Query::Kv(kv::command::Query::Range(query(limit, sort)));
-        let mut merge = Merge::new(RequestId(1), &ask, 2).expect("a range");
+        let request = Query::Kv(kv::command::Query::Range(query(limit, sort)));
+        let mut merge = Merge::new(RequestId(1), &request, 2).expect("a range");
         let status = |revision, keys: &[&'static str]| {
             let result = Ok(OpReply::Range(part(keys)));
             Answer::Kv(Reply { revision: Revision(revision), result })
@@ -190,8 +190,8 @@ mod tests {
 
     #[test]
     fn a_lease_lives_in_one_shard_and_has_keys_in_all() {
-        let ask = LeaseAsk { id: 5, renew: false };
-        let lease = Query::Lease(ask);
+        let request = LeaseAsk { id: 5, renew: false };
+        let lease = Query::Lease(request);
         let status = |ttl_s, remaining_ms| LeaseStatus { ttl_s, remaining_ms };
         let of = |status, keys: &[&'static str]| Answer::Lease {
             status,
@@ -210,9 +210,9 @@ mod tests {
     #[test]
     fn nothing_may_depend_on_revisions() {
         let of = |target| Some(Sort { target, descending: false });
-        assert!(Merge::can(&query(0, None)) && Merge::can(&query(0, of(SortTarget::Value))));
-        assert!(!Merge::can(&query(0, of(SortTarget::Modified))));
-        assert!(!Merge::can(&RangeQuery { revision: Some(Revision(3)), ..query(0, None) }));
-        assert!(!Merge::can(&RangeQuery { modified: (1, 0), ..query(0, None) }));
+        assert!(Merge::supports(&query(0, None)) && Merge::supports(&query(0, of(SortTarget::Value))));
+        assert!(!Merge::supports(&query(0, of(SortTarget::Modified))));
+        assert!(!Merge::supports(&RangeQuery { revision: Some(Revision(3)), ..query(0, None) }));
+        assert!(!Merge::supports(&RangeQuery { modified: (1, 0), ..query(0, None) }));
     }
 }

@@ -38,7 +38,7 @@ pub struct References {
 
 /// The references that a shard lacks before it can do a write.
 #[derive(Debug)]
-pub struct Missing {
+pub struct MissingReferences {
     group: GroupId,
     /// The leases, each with the number of its shard.
     left: Vec<(i64, usize)>,
@@ -46,10 +46,10 @@ pub struct Missing {
 
 /// The next step in resolving a missing reference.
 #[derive(Debug)]
-pub enum Step {
+pub enum ReferenceStep {
     /// The shard must apply this command, which creates the reference.
     Write(Command),
-    /// The reference exists. Continue with [`Missing::next`].
+    /// The reference exists. Continue with [`MissingReferences::next`].
     Next,
     /// The write fails with this response.
     Refused(Answer),
@@ -63,12 +63,12 @@ impl References {
         shards: &Shards,
         (own, group): (usize, GroupId),
         command: &Command,
-    ) -> Option<Missing> {
+    ) -> Option<MissingReferences> {
         let Command::Etcd(command) = command else { return None };
         let leases = command.leases().into_iter().map(|id| (id, shards.of_lease(id)));
         let lacks = |(id, home): &(i64, usize)| *home != own && !self.known.contains(&(group, *id));
         let left: Vec<(i64, usize)> = leases.filter(lacks).collect();
-        (!left.is_empty()).then_some(Missing { group, left })
+        (!left.is_empty()).then_some(MissingReferences { group, left })
     }
 
     /// The queries, by shard number, with which a shard's leader checks whether its referenced leases have ended.
@@ -99,7 +99,7 @@ impl References {
     }
 }
 
-impl Missing {
+impl MissingReferences {
     /// The next shard to query and the query; `None` when all references exist.
     #[must_use]
     pub fn next(&self) -> Option<(usize, Query)> {
@@ -107,16 +107,16 @@ impl Missing {
         Some((*home, Query::EndedLeases(Vec::from([*lease]))))
     }
 
-    /// Handles the response to [`Missing::next`], or to the [`Step::Write`] that followed it.
-    pub fn on_answer(&mut self, references: &mut References, answer: Answer) -> Step {
-        let Some((lease, _)) = self.left.last().copied() else { return Step::Next };
+    /// Handles the response to [`MissingReferences::next`], or to the [`ReferenceStep::Write`] that followed it.
+    pub fn on_answer(&mut self, references: &mut References, answer: Answer) -> ReferenceStep {
+        let Some((lease, _)) = self.left.last().copied() else { return ReferenceStep::Next };
         match answer {
             Answer::Leases(ended) if ended.is_empty() => {
-                Step::Write(Command::Etcd(Kv::LeaseGrant(LeaseGrant { id: lease, ttl_s: 0 })))
+                ReferenceStep::Write(Command::Etcd(Kv::LeaseGrant(LeaseGrant { id: lease, ttl_s: 0 })))
             }
             Answer::Leases(_) => {
                 let result = Err(KvError::LeaseNotFound);
-                Step::Refused(Answer::Kv(Reply { revision: Revision::ZERO, result }))
+                ReferenceStep::Refused(Answer::Kv(Reply { revision: Revision::ZERO, result }))
             }
             Answer::Kv(Reply { result: Ok(_) | Err(KvError::LeaseExists), .. }) => {
                 base::sometimes!(LeaseIsRemoteLease);
@@ -125,9 +125,9 @@ impl Missing {
                     references.known.clear();
                 }
                 references.known.insert((self.group, lease));
-                Step::Next
+                ReferenceStep::Next
             }
-            other => Step::Refused(other),
+            other => ReferenceStep::Refused(other),
         }
     }
 }

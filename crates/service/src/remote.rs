@@ -114,9 +114,9 @@ impl Query {
 
     /// Appends a query that only the leader can answer.
     pub fn put_for_leader(&self, bytes: &mut Vec<u8>) {
-        if let Self::Lease(ask) = self {
-            bytes.put_u64(ask.id.cast_unsigned());
-            bytes.put_u8(u8::from(ask.renew));
+        if let Self::Lease(request) = self {
+            bytes.put_u64(request.id.cast_unsigned());
+            bytes.put_u8(u8::from(request.renew));
         }
     }
 
@@ -130,12 +130,12 @@ impl Query {
 /// Layout: kind, keyspace, caller, auth revision if `CHECKED`, ids.
 fn encode_query(envelope: &Envelope, query: &Query) -> Option<Bytes> {
     let (kind, ids) = match query {
-        Query::Lease(ask) => {
-            (if ask.renew { RENEW } else { REMAINS }, core::slice::from_ref(&ask.id))
+        Query::Lease(request) => {
+            (if request.renew { RENEW } else { REMAINS }, core::slice::from_ref(&request.id))
         }
         Query::Leases => (LEASES, [].as_slice()),
         Query::Alarms => (ALARMS, [].as_slice()),
-        Query::LeaseKeys(ask, _) => (LEASE_KEYS, core::slice::from_ref(&ask.id)),
+        Query::LeaseKeys(request, _) => (LEASE_KEYS, core::slice::from_ref(&request.id)),
         Query::EndedLeases(ids) => (ENDED_LEASES, ids.as_slice()),
         Query::Count => (COUNT, [].as_slice()),
         Query::Kv(_) | Query::HashKv(_) => return None,

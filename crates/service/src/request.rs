@@ -12,7 +12,7 @@ pub use kv::command::LeaseStatus;
 use kv::command::{Alarm, Changes, KvError, LeaseGrant, Reply};
 /// Types that all services share.
 pub use kv::command::{Envelope, KeyRange, Level, RequestError};
-pub use kv::machine::name_of_keys;
+pub use kv::machine::fingerprint_keys;
 use kv::scan::Scan;
 pub use kv::touch::{Access, Need};
 use kv::watch::WatchFilter;
@@ -234,8 +234,8 @@ impl Query {
     #[must_use]
     pub fn after_leader(&self, answer: &Answer) -> Option<Self> {
         match (self, answer) {
-            (Self::Lease(ask), Answer::Lease { status, .. }) if !ask.renew && status.ttl_s > 0 => {
-                Some(Self::LeaseKeys(*ask, *status))
+            (Self::Lease(request), Answer::Lease { status, .. }) if !request.renew && status.ttl_s > 0 => {
+                Some(Self::LeaseKeys(*request, *status))
             }
             _ => None,
         }

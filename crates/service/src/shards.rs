@@ -51,7 +51,7 @@ impl Shards {
                 Ok(Route::Many(core::iter::once(home).chain(others).collect()))
             }
             Query::Leases => Ok(Route::Many((0..self.count).collect())),
-            Query::Kv(kv::command::Query::Range(range)) if Merge::can(range) => {
+            Query::Kv(kv::command::Query::Range(range)) if Merge::supports(range) => {
                 let mut shards = self.of_ranges(core::slice::from_ref(&range.range));
                 if shards.len() > 1 {
                     return Ok(Route::Many(shards.into_iter().collect()));
@@ -113,7 +113,7 @@ impl Query {
     #[must_use]
     pub fn part(&self, first: bool) -> Self {
         match self.clone() {
-            Self::Lease(ask) if !first => Self::LeaseKeys(ask, LeaseStatus::default()),
+            Self::Lease(request) if !first => Self::LeaseKeys(request, LeaseStatus::default()),
             Self::Kv(kv::command::Query::Range(mut range)) => {
                 // Merging needs the complete reply, not a scan.
                 range.in_parts = false;

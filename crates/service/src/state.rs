@@ -56,7 +56,7 @@ pub struct Summary {
 
 /// A page of history, filtered for one watch.
 #[derive(Clone, Debug)]
-pub struct Page {
+pub struct WatchPage {
     /// The matching changes.
     pub changes: WatchChanges,
     /// The revision at which to resume; above the current revision once all history was examined.
@@ -185,20 +185,20 @@ impl State {
     }
 
     /// The changes that match `filter` from revision `from` on. Examines at most `most` revisions.
-    pub fn changes(&self, filter: &Filter, from: Revision, most: usize) -> Result<Page, Compacted> {
+    pub fn changes(&self, filter: &Filter, from: Revision, most: usize) -> Result<WatchPage, Compacted> {
         match (self, filter) {
             (Self::Etcd(machine), Filter::Etcd(filter)) => {
                 let page = machine.changes(filter, from, most)?;
-                Ok(Page { changes: WatchChanges::Etcd(page.batches.into()), next: page.next })
+                Ok(WatchPage { changes: WatchChanges::Etcd(page.batches.into()), next: page.next })
             }
             (Self::Counter(counter), Filter::Counter) => {
                 let changes = counter.changes(from, most)?;
                 let next = changes.last().map_or(counter.count().revision, |last| last.revision);
                 let next = next.next().max(from);
-                Ok(Page { changes: WatchChanges::Counter(changes.into()), next })
+                Ok(WatchPage { changes: WatchChanges::Counter(changes.into()), next })
             }
             _ => {
-                Ok(Page { changes: WatchChanges::Etcd(Arc::new([])), next: self.revision().next() })
+                Ok(WatchPage { changes: WatchChanges::Etcd(Arc::new([])), next: self.revision().next() })
             }
         }
     }
@@ -298,10 +298,10 @@ impl State {
 
     /// Takes a cheap snapshot for a slow reader.
     #[must_use]
-    pub fn freeze(&self) -> Frozen {
+    pub fn freeze(&self) -> StateSnapshot {
         match self {
-            Self::Etcd(machine) => Frozen::Etcd(Box::new(machine.freeze())),
-            Self::Counter(counter) => Frozen::Counter {
+            Self::Etcd(machine) => StateSnapshot::Etcd(Box::new(machine.freeze())),
+            Self::Counter(counter) => StateSnapshot::Counter {
                 revision: counter.count().revision,
                 chunk: Some(counter.encode()),
             },
@@ -311,7 +311,7 @@ impl State {
 
 /// A snapshot of a state, serialised chunk by chunk.
 #[derive(Clone, Debug)]
-pub enum Frozen {
+pub enum StateSnapshot {
     /// An etcd keyspace.
     Etcd(Box<kv::snapshot::Frozen>),
     /// A counter.
@@ -323,7 +323,7 @@ pub enum Frozen {
     },
 }
 
-impl Frozen {
+impl StateSnapshot {
     /// The newest revision.
     #[must_use]
     pub fn revision(&self) -> Revision {

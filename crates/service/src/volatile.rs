@@ -25,7 +25,7 @@ pub struct Limits {
 #[derive(Debug)]
 pub enum Volatile<W> {
     /// For etcd's data model.
-    Etcd(Box<etcd::volatile::Volatile<W>>),
+    Etcd(Box<etcd::volatile::EtcdVolatile<W>>),
     /// A service without unreplicated state.
     None,
 }
@@ -47,7 +47,7 @@ impl<W> Volatile<W> {
     #[must_use]
     pub fn new(state: &State, limits: Limits) -> Self {
         match state {
-            State::Etcd(_) => Self::Etcd(Box::new(etcd::volatile::Volatile::new(limits))),
+            State::Etcd(_) => Self::Etcd(Box::new(etcd::volatile::EtcdVolatile::new(limits))),
             State::Counter(_) => Self::None,
         }
     }
@@ -79,9 +79,9 @@ impl<W> Volatile<W> {
 
     /// The longest allowed time between calls to [`Volatile::housekeeping`].
     #[must_use]
-    pub fn longest_rest(&self) -> Duration {
+    pub fn housekeeping_interval(&self) -> Duration {
         match self {
-            Self::Etcd(it) => it.longest_rest(),
+            Self::Etcd(it) => it.housekeeping_interval(),
             Self::None => Duration::MAX,
         }
     }
@@ -109,12 +109,12 @@ impl<W> Volatile<W> {
 
     /// Answers a leader-only query. Leadership must have been confirmed by a round that started after the query
     /// arrived.
-    pub fn answer(&mut self, state: &State, who: W, query: &Query, now: Time) -> LeaderAnswer<W> {
+    pub fn answer(&mut self, state: &State, waiter: W, query: &Query, now: Time) -> LeaderAnswer<W> {
         match (self, state, query) {
-            (Self::Etcd(it), State::Etcd(machine), Query::Lease(ask)) => {
-                it.answer(machine, who, *ask, now)
+            (Self::Etcd(it), State::Etcd(machine), Query::Lease(request)) => {
+                it.answer(machine, waiter, *request, now)
             }
-            _ => LeaderAnswer::Later(who),
+            _ => LeaderAnswer::Later(waiter),
         }
     }
 

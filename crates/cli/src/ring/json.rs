@@ -2,7 +2,7 @@
 
 use super::change::Change;
 use cluster::place::Placed;
-use cluster::plan::{Copy, Plan};
+use cluster::plan::{ReplicaCopy, Plan};
 use serde_json::{Value, json};
 
 pub(super) fn json(change: &Change) -> String {
@@ -16,7 +16,7 @@ fn plan(change: &Change, plan: &Plan) -> Value {
         let replicas: Vec<_> = shard.replicas.iter().map(|node| name(*node)).collect();
         json!({ "replicas": replicas, "leader": shard.leader.map(name) })
     };
-    let copy = |copy: &Copy| json!({ "shard": copy.shard, "to": name(copy.to), "instead_of": copy.instead_of.map(name) });
+    let copy = |copy: &ReplicaCopy| json!({ "shard": copy.shard, "to": name(copy.to), "instead_of": copy.instead_of.map(name) });
     json!({
         "shards": plan.shards.iter().map(shard).collect::<Vec<_>>(),
         "copies": plan.copies.iter().map(copy).collect::<Vec<_>>(),

@@ -4,10 +4,10 @@ use crate::place::Node;
 use alloc::collections::BTreeMap;
 
 /// The maximum number of a shard's replicas in one domain: one if there are enough domains, else as few as possible.
-pub(super) fn most(nodes: &[Node], replicas: usize) -> usize {
+pub(super) fn per_domain_max(nodes: &[Node], replicas: usize) -> usize {
     let mut sizes: BTreeMap<u32, usize> = BTreeMap::new();
     nodes.iter().for_each(|node| *sizes.entry(node.domain).or_default() += 1);
-    let holds = |most: &usize| sizes.values().map(|size| size.min(most)).sum::<usize>() >= replicas;
+    let holds = |per_domain_max: &usize| sizes.values().map(|size| size.min(per_domain_max)).sum::<usize>() >= replicas;
     (1..replicas).find(holds).unwrap_or(replicas)
 }
 
@@ -34,7 +34,7 @@ mod tests {
             (&[7, 7, 7], 3, 3),
             (&[7, 7, 7], 1, 1),
         ] {
-            assert_eq!(most(&nodes(domains), replicas), expected, "{domains:?}");
+            assert_eq!(per_domain_max(&nodes(domains), replicas), expected, "{domains:?}");
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Assigns replicas with a minimum-cost flow from shards through failure domains to nodes.
 
 use super::domains;
-use super::room::{MOVE, least, seats};
-use crate::flow::Network;
+use super::capacity::{MOVE_COST, smallest_excess, node_vertices};
+use crate::flow::FlowNetwork;
 use crate::place::{Excess, Node, Placed};
 use crate::ring::Ring;
 use alloc::collections::BTreeMap;
@@ -22,10 +22,10 @@ pub(super) fn spread(
     let rings: Vec<Ring> = (0..RINGS).map(|salt| ring(nodes, salt)).collect();
     let order: Vec<Vec<&Node>> =
         (0..shards.len()).map(|it| neighbours(nodes, &rings, it)).collect();
-    let most = domains::most(nodes, replicas);
-    let fits = |excess| Attempt { nodes, shards, replicas, most, excess }.run(&order);
+    let per_domain_max = domains::per_domain_max(nodes, replicas);
+    let fits = |excess| Attempt { nodes, shards, replicas, per_domain_max, excess }.run(&order);
     // A solution exists once every node has capacity for every shard.
-    least(fits).unwrap_or((Excess(u32::MAX), Vec::new()))
+    smallest_excess(fits).unwrap_or((Excess(u32::MAX), Vec::new()))
 }
 
 /// One point for each node, whatever its weight: only the order matters.
@@ -50,45 +50,45 @@ struct Attempt<'a> {
     shards: &'a [Placed],
     replicas: usize,
     /// The maximum number of a shard's replicas in one domain.
-    most: usize,
+    per_domain_max: usize,
     excess: Excess,
 }
 
 impl Attempt<'_> {
     fn run(&self, order: &[Vec<&Node>]) -> Option<Vec<Vec<NodeId>>> {
-        let mut net = Network::default();
-        let (source, sink) = (net.place(), net.place());
+        let mut net = FlowNetwork::default();
+        let (source, sink) = (net.add_vertex(), net.add_vertex());
         let all = (self.shards.len() * self.replicas, self.shards.len());
-        let places = seats(&mut net, sink, self.nodes, all, self.excess);
-        let mut ways = Vec::new();
+        let vertices = node_vertices(&mut net, sink, self.nodes, all, self.excess);
+        let mut edges = Vec::new();
         for (shard, order) in self.shards.iter().zip(order) {
-            let from = net.place();
-            net.way(source, from, count(self.replicas), 0);
+            let from = net.add_vertex();
+            net.add_edge(source, from, count(self.replicas), 0);
             let mut domains: BTreeMap<u32, usize> = BTreeMap::new();
-            let mut chosen = Vec::with_capacity(order.len());
+            let mut candidates = Vec::with_capacity(order.len());
             for node in order {
                 let domain = *domains.entry(node.domain).or_insert_with(|| {
-                    let domain = net.place();
-                    net.way(from, domain, count(self.most), 0);
+                    let domain = net.add_vertex();
+                    net.add_edge(from, domain, count(self.per_domain_max), 0);
                     domain
                 });
-                let cost = if shard.replicas.contains(&node.id) { 0 } else { MOVE };
-                let to = places.get(&node.id).copied().unwrap_or(sink);
-                chosen.push((net.way(domain, to, 1, cost), node.id));
+                let cost = if shard.replicas.contains(&node.id) { 0 } else { MOVE_COST };
+                let to = vertices.get(&node.id).copied().unwrap_or(sink);
+                candidates.push((net.add_edge(domain, to, 1, cost), node.id));
             }
-            ways.push(chosen);
+            edges.push(candidates);
         }
-        if net.fill(source, sink).amount < count(all.0) {
+        if net.min_cost_max_flow(source, sink).amount < count(all.0) {
             return None;
         }
-        let held = |(shard, ways): (&Placed, Vec<(usize, NodeId)>)| {
-            let has = |(way, node)| (net.over(way) > 0).then_some(node);
-            let held: Vec<NodeId> = ways.into_iter().filter_map(has).collect();
+        let held = |(shard, edges): (&Placed, Vec<(usize, NodeId)>)| {
+            let has = |(edge, node)| (net.flow_on(edge) > 0).then_some(node);
+            let held: Vec<NodeId> = edges.into_iter().filter_map(has).collect();
             let stay = shard.replicas.iter().copied().filter(|node| held.contains(node));
-            let comes = held.iter().copied().filter(|node| !shard.replicas.contains(node));
-            stay.chain(comes).collect()
+            let added = held.iter().copied().filter(|node| !shard.replicas.contains(node));
+            stay.chain(added).collect()
         };
-        Some(self.shards.iter().zip(ways).map(held).collect())
+        Some(self.shards.iter().zip(edges).map(held).collect())
     }
 }
 

@@ -11,18 +11,18 @@ use core::ops::Bound;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Span<'a> {
     start: &'a [u8],
-    end: End<'a>,
+    end: SpanEnd<'a>,
 }
 
 /// The upper bound of a span. For the same key, the variants are in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum End<'a> {
+enum SpanEnd<'a> {
     Before(&'a [u8]),
     At(&'a [u8]),
     Never,
 }
 
-impl<'a> End<'a> {
+impl<'a> SpanEnd<'a> {
     /// Whether `key` lies before the end.
     fn admits(self, key: &[u8]) -> bool {
         match self {
@@ -59,14 +59,14 @@ impl<'a> Span<'a> {
 
 /// Spans that do not overlap, by their start.
 #[derive(Default, Debug)]
-pub(super) struct Spans<'a>(BTreeMap<&'a [u8], End<'a>>);
+pub(super) struct SpanSet<'a>(BTreeMap<&'a [u8], SpanEnd<'a>>);
 
-impl<'a> Spans<'a> {
+impl<'a> SpanSet<'a> {
     pub(super) fn of(range: &'a KeyRange) -> Self {
         let end = match range {
-            KeyRange::One(key) => End::At(key),
-            KeyRange::Span { end, .. } => End::Before(end),
-            KeyRange::From(_) => End::Never,
+            KeyRange::One(key) => SpanEnd::At(key),
+            KeyRange::Span { end, .. } => SpanEnd::Before(end),
+            KeyRange::From(_) => SpanEnd::Never,
         };
         let mut spans = Self::default();
         if !range.is_empty() {

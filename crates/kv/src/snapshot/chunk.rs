@@ -48,14 +48,14 @@ const MEAN_BYTES: u64 = 256 << 10;
 const _: () = assert!(LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM, "few cuts are forced");
 
 /// A chunk that is being filled.
-pub(super) struct Filling {
+pub(super) struct ChunkBuilder {
     /// The chunk so far, followed by the item being written.
     pub(super) bytes: Vec<u8>,
     /// The offset of the item being written.
     kept: usize,
 }
 
-impl Filling {
+impl ChunkBuilder {
     pub(super) fn begin(kind: u8) -> Self {
         let mut bytes = Vec::with_capacity(CHUNK_BYTES_AIM);
         bytes.extend_from_slice(MAGIC);
@@ -83,8 +83,8 @@ impl Filling {
 
     fn is_cut(&self, hash: u64, size: usize) -> bool {
         let drawn = (u128::from(hash) * u128::from(MEAN_BYTES)) >> 64;
-        let chosen = self.kept >= LEAST_BYTES && drawn < size as u128;
-        chosen || self.bytes.len() + CHECK_BYTES > CHUNK_BYTES_AIM
+        let by_hash = self.kept >= LEAST_BYTES && drawn < size as u128;
+        by_hash || self.bytes.len() + CHECK_BYTES > CHUNK_BYTES_AIM
     }
 
     pub(super) fn seal(self) -> Bytes {
@@ -104,15 +104,15 @@ pub(super) fn fill<T>(
     items: impl Iterator<Item = T>,
     mut write: impl FnMut(&mut Vec<u8>, &T, bool) -> u64,
 ) -> (Option<Bytes>, Option<T>) {
-    let mut filling = Filling::begin(kind);
+    let mut builder = ChunkBuilder::begin(kind);
     for item in items {
-        let first = filling.is_empty();
-        let hash = write(&mut filling.bytes, &item, first);
-        if !filling.keep(hash) {
-            return (Some(filling.seal()), Some(item));
+        let first = builder.is_empty();
+        let hash = write(&mut builder.bytes, &item, first);
+        if !builder.keep(hash) {
+            return (Some(builder.seal()), Some(item));
         }
     }
-    let chunk = (!filling.is_empty()).then(|| filling.seal());
+    let chunk = (!builder.is_empty()).then(|| builder.seal());
     (chunk, None)
 }
 

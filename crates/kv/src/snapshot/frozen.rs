@@ -1,14 +1,14 @@
 //! Serialises a point-in-time snapshot chunk by chunk while the machine keeps applying entries.
 
-use super::ahead::Ahead;
+use super::prefetch::Prefetch;
 use super::chunk::{KEYS, LEASES, SEQUENCES, fill};
-use super::head::Head;
+use super::head::SnapshotHead;
 use super::last_write::{write_last_write, write_lease};
 use super::version;
 use crate::machine::Machine;
 use crate::sequence::Sequences;
 use crate::state::State;
-use crate::store::Spot;
+use crate::store::VersionCursor;
 use base::checksum::hash64;
 use base::{Index, Revision};
 use bytes::Bytes;
@@ -23,19 +23,19 @@ pub struct Frozen {
     machine: Machine,
     /// The total number of keys, including those already released.
     keys: u64,
-    next: Next,
+    next: NextChunk,
 }
 
 /// The start of the next chunk.
 #[derive(Clone, Debug)]
-enum Next {
+enum NextChunk {
     Head,
     /// Leases, from this id on.
     Leases(i64),
     /// Last writes, from this client on.
     Sequences(u64),
     /// Versions, from this one on.
-    Keys(Spot),
+    Keys(VersionCursor),
     End,
 }
 
@@ -43,11 +43,11 @@ impl Machine {
     /// Takes a cheap copy-on-write snapshot for serialisation.
     #[must_use]
     pub fn freeze(&self) -> Frozen {
-        let state = State { store: self.state.store.at_rest(), ..self.state.clone() };
+        let state = State { store: self.state.store.without_history(), ..self.state.clone() };
         let machine = Self { state, sequences: self.sequences.clone(), ..*self };
         let without = || Self { sequences: Sequences::default(), ..self.clone() };
         let machine = base::mutant!(SnapshotWithoutSequences, machine, without());
-        Frozen { machine, keys: self.keys(), next: Next::Head }
+        Frozen { machine, keys: self.keys(), next: NextChunk::Head }
     }
 }
 
@@ -80,13 +80,13 @@ impl Frozen {
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         loop {
             let (chunk, next) = match &self.next {
-                Next::Head => (Some(Head::of(&self.machine).chunk()), Next::Leases(i64::MIN)),
-                Next::Leases(from) => self.leases(*from),
-                Next::Sequences(from) => self.sequences(*from),
-                Next::Keys(from) => self.versions(from),
-                Next::End => return None,
+                NextChunk::Head => (Some(SnapshotHead::of(&self.machine).chunk()), NextChunk::Leases(i64::MIN)),
+                NextChunk::Leases(from) => self.leases(*from),
+                NextChunk::Sequences(from) => self.sequences(*from),
+                NextChunk::Keys(from) => self.versions(from),
+                NextChunk::End => return None,
             };
-            if let Next::Keys(from) = &next {
+            if let NextChunk::Keys(from) = &next {
                 self.machine.state.store.forget_below(&from.key);
             }
             self.next = next;
@@ -96,16 +96,16 @@ impl Frozen {
         }
     }
 
-    fn leases(&self, from: i64) -> (Option<Bytes>, Next) {
+    fn leases(&self, from: i64) -> (Option<Bytes>, NextChunk) {
         let leases = self.machine.state.leases.times_from(from);
         let (chunk, next) = fill(LEASES, leases, |out, lease, _| {
             write_lease(out, lease);
             hash64(&lease.id.to_le_bytes())
         });
-        (chunk, next.map_or(Next::Sequences(0), |lease| Next::Leases(lease.id)))
+        (chunk, next.map_or(NextChunk::Sequences(0), |lease| NextChunk::Leases(lease.id)))
     }
 
-    fn sequences(&self, from: u64) -> (Option<Bytes>, Next) {
+    fn sequences(&self, from: u64) -> (Option<Bytes>, NextChunk) {
         let clients = self.machine.sequences.last_write_from(from);
         let (chunk, next) = fill(SEQUENCES, clients, |out, last_write, _| {
             write_last_write(out, last_write);
@@ -113,22 +113,22 @@ impl Frozen {
         });
         (
             chunk,
-            next.map_or(Next::Keys(Spot::default()), |last_write| {
-                Next::Sequences(last_write.client)
+            next.map_or(NextChunk::Keys(VersionCursor::default()), |last_write| {
+                NextChunk::Sequences(last_write.client)
             }),
         )
     }
 
     /// The digest of a version serves as its hash: nothing is hashed here.
-    fn versions(&self, from: &Spot) -> (Option<Bytes>, Next) {
-        let versions = Ahead::new(self.machine.state.store.kept_from(from));
+    fn versions(&self, from: &VersionCursor) -> (Option<Bytes>, NextChunk) {
+        let versions = Prefetch::new(self.machine.state.store.kept_from(from));
         let (chunk, next) = fill(KEYS, versions, |out, kept, first| {
             version::write(out, kept, first);
             kept.version.digest()
         });
-        let spot = next
-            .map(|kept| Spot { key: kept.version.key().into(), revision: kept.version.modified() });
-        (chunk, spot.map_or(Next::End, Next::Keys))
+        let cursor = next
+            .map(|kept| VersionCursor { key: kept.version.key().into(), revision: kept.version.modified() });
+        (chunk, cursor.map_or(NextChunk::End, NextChunk::Keys))
     }
 }
 

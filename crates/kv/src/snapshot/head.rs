@@ -1,6 +1,6 @@
 //! The first chunk of a snapshot: its log position and the expected totals.
 
-use super::chunk::{Filling, HEAD};
+use super::chunk::{ChunkBuilder, HEAD};
 use super::error::SnapshotError;
 use super::fields::{read_alarm, read_list, read_number, write_alarm, write_list};
 use crate::command::Alarm;
@@ -12,13 +12,13 @@ use bytes::Bytes;
 
 /// The contents of the head chunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Head {
+pub(super) struct SnapshotHead {
     pub(super) keyspace: u64,
     pub(super) applied: Index,
     pub(super) clock: u64,
     pub(super) revision: Revision,
     pub(super) compacted: Option<Revision>,
-    pub(super) totals: Totals,
+    pub(super) totals: SnapshotTotals,
     pub(super) alarms: Vec<Alarm>,
     /// Omitted if 0, so that the encoding of a keyspace without users is unchanged.
     pub(super) fence: u64,
@@ -27,14 +27,14 @@ pub(super) struct Head {
 /// The totals that a restored machine must match. Versions are not counted, because that needs a full scan after a
 /// compaction, but the hash covers each of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Totals {
+pub(super) struct SnapshotTotals {
     keys: u64,
     leases: u64,
     clients: u64,
     state_hash: u64,
 }
 
-impl Head {
+impl SnapshotHead {
     pub(super) fn of(machine: &Machine) -> Self {
         Self {
             keyspace: machine.keyspace.0,
@@ -42,17 +42,17 @@ impl Head {
             clock: machine.clock,
             revision: machine.revision(),
             compacted: machine.compacted(),
-            totals: Totals::of(machine),
+            totals: SnapshotTotals::of(machine),
             alarms: machine.alarms(),
             fence: machine.fence(),
         }
     }
 
     pub(super) fn chunk(&self) -> Bytes {
-        let mut filling = Filling::begin(HEAD);
-        let out = &mut filling.bytes;
+        let mut builder = ChunkBuilder::begin(HEAD);
+        let out = &mut builder.bytes;
         let compacted = self.compacted.map_or(0, |revision| revision.next().0);
-        let Totals { keys, leases, clients, state_hash } = self.totals;
+        let SnapshotTotals { keys, leases, clients, state_hash } = self.totals;
         let place = [self.keyspace, self.applied.0, self.clock, self.revision.0, compacted];
         let totals = [keys, leases, clients, state_hash];
         place.iter().chain(&totals).for_each(|number| out.put_u64(*number));
@@ -60,7 +60,7 @@ impl Head {
         if self.fence > 0 {
             out.put_varint(self.fence);
         }
-        filling.seal()
+        builder.seal()
     }
 
     pub(super) fn read(reader: &mut Reader) -> Result<Self, SnapshotError> {
@@ -70,7 +70,7 @@ impl Head {
             clock: reader.u64()?,
             revision: Revision(read_number(reader, "revision")?),
             compacted: read_number(reader, "compacted revision")?.checked_sub(1).map(Revision),
-            totals: Totals {
+            totals: SnapshotTotals {
                 keys: reader.u64()?,
                 leases: reader.u64()?,
                 clients: reader.u64()?,
@@ -95,7 +95,7 @@ impl Head {
     }
 }
 
-impl Totals {
+impl SnapshotTotals {
     fn of(machine: &Machine) -> Self {
         Self {
             keys: machine.keys(),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! lease     id i64 | seconds v, 2^40 more if it is fixed | clock from which it counts v
-//! said      client u64 | sequence v | index v | 0, or 1 and the reply
+//! write     client u64 | sequence v | index v | 0, or 1 and the reply
 //! ```
 
 use super::fields::{Read, read_flags};

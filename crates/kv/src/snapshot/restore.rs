@@ -2,9 +2,9 @@
 
 use super::chunk::{self, HEAD, LEASES, SEQUENCES};
 use super::error::SnapshotError;
-use super::head::Head;
+use super::head::SnapshotHead;
 use super::last_write::{read_last_write, read_lease};
-use super::version::{self, Whose};
+use super::version::{self, VersionKey};
 use crate::check::check;
 use crate::command::{AlarmChange, Command, LeaseGrant};
 use crate::machine::Machine;
@@ -23,23 +23,23 @@ type Checked = Result<(), SnapshotError>;
 #[derive(Debug)]
 pub struct SnapshotRestore {
     keyspace: KeyspaceId,
-    stage: Stage,
+    stage: RestoreStage,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum RestoreStage {
     /// No chunk has been added.
     Empty,
     /// The head has been read.
-    Begun(alloc::boxed::Box<Begun>),
+    Started(alloc::boxed::Box<PartialMachine>),
     /// A chunk was rejected.
     Error(SnapshotError),
 }
 
 /// The state restored so far.
 #[derive(Debug)]
-struct Begun {
-    head: Head,
+struct PartialMachine {
+    head: SnapshotHead,
     /// The kind of the last chunk: kinds come in order.
     kind: u8,
     /// With everything but the store.
@@ -55,14 +55,14 @@ impl SnapshotRestore {
     /// Starts restoring `keyspace`.
     #[must_use]
     pub const fn new(keyspace: KeyspaceId) -> Self {
-        Self { keyspace, stage: Stage::Empty }
+        Self { keyspace, stage: RestoreStage::Empty }
     }
 
     /// Adds the next chunk, in the order in which [`super::Frozen`] produces them.
     pub fn add(&mut self, chunk: &Bytes) -> Checked {
         let done = self.try_add(chunk);
         if let Err(why) = done {
-            self.stage = Stage::Error(why);
+            self.stage = RestoreStage::Error(why);
         }
         done
     }
@@ -70,37 +70,37 @@ impl SnapshotRestore {
     /// Verifies that the snapshot is complete and returns the machine.
     pub fn finish(self) -> Result<Machine, SnapshotError> {
         match self.stage {
-            Stage::Begun(begun) => begun.finish(),
-            Stage::Empty => Err(SnapshotError::Incomplete { what: "heads", expected: 1, got: 0 }),
-            Stage::Error(why) => Err(why),
+            RestoreStage::Started(partial) => partial.finish(),
+            RestoreStage::Empty => Err(SnapshotError::Incomplete { what: "heads", expected: 1, got: 0 }),
+            RestoreStage::Error(why) => Err(why),
         }
     }
 
     fn try_add(&mut self, chunk: &Bytes) -> Checked {
         let (kind, mut reader) = match &self.stage {
-            Stage::Error(why) => return Err(*why),
+            RestoreStage::Error(why) => return Err(*why),
             _ => chunk::open(chunk)?,
         };
         match (&mut self.stage, kind) {
-            (stage @ Stage::Empty, HEAD) => {
-                let head = Head::read(&mut reader)?;
+            (stage @ RestoreStage::Empty, HEAD) => {
+                let head = SnapshotHead::read(&mut reader)?;
                 reader.finish()?;
                 if head.keyspace != self.keyspace.0 {
                     return Err(SnapshotError::Keyspace { got: head.keyspace });
                 }
-                *stage = Stage::Begun(Begun::new(head, self.keyspace).into());
+                *stage = RestoreStage::Started(PartialMachine::new(head, self.keyspace).into());
                 Ok(())
             }
-            (Stage::Begun(begun), kind) if kind != HEAD && kind >= begun.kind => {
-                begun.add(kind, reader)
+            (RestoreStage::Started(partial), kind) if kind != HEAD && kind >= partial.kind => {
+                partial.add(kind, reader)
             }
             _ => Err(SnapshotError::OutOfOrder { kind }),
         }
     }
 }
 
-impl Begun {
-    fn new(head: Head, keyspace: KeyspaceId) -> Self {
+impl PartialMachine {
+    fn new(head: SnapshotHead, keyspace: KeyspaceId) -> Self {
         let mut machine = Machine::new(keyspace);
         (machine.applied, machine.clock) = (head.applied, head.clock);
         for alarm in &head.alarms {
@@ -145,14 +145,14 @@ impl Begun {
     }
 
     fn add_version(&mut self, reader: &mut Reader, opening: bool) -> Checked {
-        let (flags, whose) = version::read_whose(reader)?;
-        match whose {
-            Whose::New(key) => {
-                self.hang()?;
+        let (flags, version_key) = version::read_key(reader)?;
+        match version_key {
+            VersionKey::New(key) => {
+                self.attach_to_lease()?;
                 self.store.begin(&key)?;
             }
-            Whose::Same => refuse_if(opening, "a chunk begins without a key")?,
-            Whose::Continued(key) => {
+            VersionKey::Same => refuse_if(opening, "a chunk begins without a key")?,
+            VersionKey::Continued(key) => {
                 let continues = opening && self.store.key() == &key[..];
                 refuse_if(!continues, "a key goes on that did not begin")?;
             }
@@ -164,7 +164,7 @@ impl Begun {
     }
 
     /// Attaches the completed key to the lease of its newest version.
-    fn hang(&mut self) -> Checked {
+    fn attach_to_lease(&mut self) -> Checked {
         let lease = core::mem::take(&mut self.lease);
         let leases = &mut self.machine.state.leases;
         refuse_if(lease != 0 && !leases.holds(lease), "a pair hangs on no lease")?;
@@ -174,7 +174,7 @@ impl Begun {
     }
 
     fn finish(mut self) -> Result<Machine, SnapshotError> {
-        self.hang()?;
+        self.attach_to_lease()?;
         self.machine.state.store = self.store.finish()?;
         self.head.totals.check(&self.machine)?;
         Ok(self.machine)

@@ -1,7 +1,7 @@
 //! The snapshot encoding of one version of a key.
 //!
 //! ```text
-//! version   flags u8 | key b, unless SAME | revision v | place v?
+//! version   flags u8 | key b, unless SAME | revision v | sub-revision v?
 //!           | revision - create v?, version v? | lease i64? | extension b?
 //!           | value b, unless DELETED
 //! ```
@@ -10,7 +10,7 @@
 //! no extension.
 
 use super::fields::{Read, invalid, read_flags};
-use crate::store::{Kept, Restored, RestoredPair};
+use crate::store::{KeptVersion, RestoredVersion, RestoredPair};
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{Reader, Writer};
@@ -21,14 +21,14 @@ const SAME: u8 = 1;
 /// It is of the same key as the last version of the chunk before.
 const CONTINUED: u8 = 2;
 const DELETED: u8 = 4;
-const PLACE: u8 = 8;
+const SUB_REVISION: u8 = 8;
 const CREATED: u8 = 16;
 const LEASE: u8 = 32;
 const EXTENSION: u8 = 64;
 
 /// The key that a version belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Whose {
+pub(super) enum VersionKey {
     /// The key of the previous version.
     Same,
     /// The key with which the previous chunk ended.
@@ -37,7 +37,7 @@ pub(super) enum Whose {
     New(Bytes),
 }
 
-pub(super) fn write(out: &mut Vec<u8>, kept: &Kept<'_>, opening: bool) {
+pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
     let (same, kv) = (!kept.first && !opening, kept.version.fields());
     let lives = !kept.version.is_deleted();
     let created = lives && (kv.create != kv.modified || kv.version != 1);
@@ -46,7 +46,7 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &Kept<'_>, opening: bool) {
         flag(same, SAME)
             | flag(!kept.first && opening, CONTINUED)
             | flag(!lives, DELETED)
-            | flag(kept.place != 0, PLACE)
+            | flag(kept.sub_revision != 0, SUB_REVISION)
             | flag(created, CREATED)
             | flag(leased, LEASE)
             | flag(extended, EXTENSION),
@@ -55,8 +55,8 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &Kept<'_>, opening: bool) {
         out.put_bytes(kv.key);
     }
     out.put_varint(kv.modified.0);
-    if kept.place != 0 {
-        out.put_varint(u64::from(kept.place));
+    if kept.sub_revision != 0 {
+        out.put_varint(u64::from(kept.sub_revision));
     }
     if created {
         out.put_varint(kv.modified.0 - kv.create.0);
@@ -74,27 +74,27 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &Kept<'_>, opening: bool) {
 }
 
 /// Reads a version's flags and key.
-pub(super) fn read_whose(reader: &mut Reader) -> Read<(u8, Whose)> {
-    let known = SAME | CONTINUED | DELETED | PLACE | CREATED | LEASE | EXTENSION;
+pub(super) fn read_key(reader: &mut Reader) -> Read<(u8, VersionKey)> {
+    let known = SAME | CONTINUED | DELETED | SUB_REVISION | CREATED | LEASE | EXTENSION;
     let flags = read_flags(reader, known, "flags of a version")?;
-    let whose = match flags & (SAME | CONTINUED) {
-        0 => Whose::New(reader.bytes()?),
-        SAME => Whose::Same,
-        CONTINUED => Whose::Continued(reader.bytes()?),
+    let version_key = match flags & (SAME | CONTINUED) {
+        0 => VersionKey::New(reader.bytes()?),
+        SAME => VersionKey::Same,
+        CONTINUED => VersionKey::Continued(reader.bytes()?),
         both => return invalid("flags of a version", u64::from(both)),
     };
     if flags & DELETED != 0 && flags & (CREATED | LEASE | EXTENSION) != 0 {
         return invalid("flags of a deletion", u64::from(flags));
     }
-    Ok((flags, whose))
+    Ok((flags, version_key))
 }
 
 /// The rest of a version.
-pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<Restored> {
+pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<RestoredVersion> {
     let revision = Revision(reader.varint()?);
-    let place = if flags & PLACE == 0 { 0 } else { read_place(reader)? };
+    let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { read_sub_revision(reader)? };
     if flags & DELETED != 0 {
-        return Ok(Restored { revision, place, kv: None });
+        return Ok(RestoredVersion { revision, sub_revision, kv: None });
     }
     let (age, version) = match flags & CREATED {
         0 => (0, 1),
@@ -108,15 +108,15 @@ pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<Restored> {
     let extension = if flags & EXTENSION == 0 { Bytes::new() } else { read_extension(reader)? };
     let value = reader.bytes()?;
     let kv = RestoredPair { create, version, lease, extension, value };
-    Ok(Restored { revision, place, kv: Some(kv) })
+    Ok(RestoredVersion { revision, sub_revision, kv: Some(kv) })
 }
 
 // An optional field must not hold its default value, so that each state has exactly one encoding.
 
-fn read_place(reader: &mut Reader) -> Read<u32> {
+fn read_sub_revision(reader: &mut Reader) -> Read<u32> {
     match reader.varint()? {
         0 => invalid("place of a change", 0),
-        place => u32::try_from(place).or_else(|_| invalid("place of a change", place)),
+        sub_revision => u32::try_from(sub_revision).or_else(|_| invalid("place of a change", sub_revision)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks the store's invariants with a full scan.
 
 use super::cost;
-use super::line::Line;
+use super::key_versions::KeyVersions;
 use super::page::REVISION_EMPTY;
 use super::record::Sums;
 use crate::command::Change;
@@ -11,9 +11,9 @@ use base::Revision;
 impl super::Store {
     /// Asserts that the key index, the history and the running totals agree.
     pub fn validate(&self) {
-        self.lines.validate();
+        self.index.validate();
         self.history.validate();
-        self.lines.iter().for_each(|line| self.validate_line(line));
+        self.index.iter().for_each(|entry| self.validate_versions(entry));
         let written = self.validate_history();
         let floor = self.compacted.unwrap_or(Revision::ZERO);
         let (digest, bytes) = self.state_at(floor);
@@ -38,9 +38,9 @@ impl super::Store {
             base::invariant!(I53, record.revision == expected && !record.changes.is_empty());
             expected = expected.next();
             let changes = record.changes.iter().enumerate();
-            for (place, change) in changes.filter(|_| record.revision >= compacted) {
+            for (sub_revision, change) in changes.filter(|_| record.revision >= compacted) {
                 base::invariant!(I51, change.kv.modified() == record.revision);
-                self.validate_change(place, change);
+                self.validate_change(sub_revision, change);
                 sums.written = sums.written.wrapping_add(change.kv.computed_digest());
                 if record.revision > compacted {
                     sums.written_bytes += cost::of_version(&change.kv) + cost::CHANGE;
@@ -51,36 +51,36 @@ impl super::Store {
         sums
     }
 
-    fn validate_change(&self, place: usize, change: &Change) {
-        let line = self.lines.get(change.kv.key());
-        let version = line.and_then(|line| line.version_at(change.kv.modified()));
-        base::invariant!(I91, version.is_some_and(|it| it.place() as usize == place));
+    fn validate_change(&self, sub_revision: usize, change: &Change) {
+        let entry = self.index.get(change.kv.key());
+        let version = entry.and_then(|entry| entry.version_at(change.kv.modified()));
+        base::invariant!(I91, version.is_some_and(|it| it.sub_revision() as usize == sub_revision));
         let same = version.is_some_and(|version| version.is_shared(&change.kv));
         base::invariant!(I57, same, "{change:?}");
         base::invariant!(I57, change.deleted == change.kv.is_deleted(), "{change:?}");
     }
 
     /// Asserts that a key's versions are ordered and that a finished sweep left no compacted ones.
-    fn validate_line(&self, line: &Line) {
+    fn validate_versions(&self, entry: &KeyVersions) {
         let mut last = None;
         let mut old = 0;
         let compacted = self.compacted.unwrap_or(Revision::ZERO);
-        for version in line.versions() {
+        for version in entry.versions() {
             let revision = version.modified();
             base::invariant!(I57, last.is_none_or(|last| last < revision));
-            base::invariant!(I57, line.key() == version.key());
+            base::invariant!(I57, entry.key() == version.key());
             last = Some(revision);
             old += u32::from(revision <= compacted);
             let needed = !version.is_deleted() || revision >= compacted;
             base::invariant!(I62, needed || !self.is_swept(), "a deletion is kept: {version:?}");
         }
         base::invariant!(I62, old <= 1 || !self.is_swept(), "{old} old versions");
-        base::invariant!(I57, line.weight() == u64::from(!line.last.is_deleted()));
+        base::invariant!(I57, entry.weight() == u64::from(!entry.last.is_deleted()));
     }
 
     fn state_at(&self, at: Revision) -> (u64, u64) {
         let (mut digest, mut bytes) = (0u64, 0);
-        for kv in self.lines.iter().filter_map(|line| line.at(at)) {
+        for kv in self.index.iter().filter_map(|entry| entry.at(at)) {
             let fields = kv.fields();
             base::invariant!(I51, fields.create <= fields.modified && fields.modified <= at);
             base::invariant!(I52, fields.version >= 1);

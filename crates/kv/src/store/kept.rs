@@ -7,20 +7,20 @@ use bytes::Bytes;
 
 /// A version that can still be read or watched.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Kept<'a> {
+pub(crate) struct KeptVersion<'a> {
     /// Whether it is the first of its key that is kept.
     pub(crate) first: bool,
     /// The position of the change in its revision; 0 if that revision can no longer be watched.
-    pub(crate) place: u32,
+    pub(crate) sub_revision: u32,
     /// The version itself.
     pub(crate) version: &'a Pair,
 }
 
 /// A decoded version of the key that is being restored.
 #[derive(Debug)]
-pub(crate) struct Restored {
+pub(crate) struct RestoredVersion {
     pub(crate) revision: Revision,
-    pub(crate) place: u32,
+    pub(crate) sub_revision: u32,
     /// The pair; `None` where the key was deleted.
     pub(crate) kv: Option<RestoredPair>,
 }
@@ -37,7 +37,7 @@ pub(crate) struct RestoredPair {
 
 /// The key and revision at which an iteration over versions resumes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Spot {
+pub(crate) struct VersionCursor {
     pub(crate) key: Vec<u8>,
     pub(crate) revision: Revision,
 }

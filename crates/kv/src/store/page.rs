@@ -9,7 +9,7 @@ pub const REVISION_EMPTY: Revision = Revision(1);
 
 /// Some pairs of a range, and how many there are.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Page {
+pub struct RangePage {
     /// The first pairs in key order, as many as were asked for.
     pub pairs: Vec<Pair>,
     /// How many pairs the whole range has.

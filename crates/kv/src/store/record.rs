@@ -22,12 +22,12 @@ pub(super) struct Sums {
 
 /// A version's contribution to the sums.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Weight {
+pub(super) struct Contribution {
     pub(super) digest: u64,
     bytes: u64,
 }
 
-impl Weight {
+impl Contribution {
     pub(super) fn of(kv: &Pair) -> Self {
         Self { digest: kv.digest(), bytes: cost::of_version(kv) }
     }
@@ -35,7 +35,7 @@ impl Weight {
 
 impl Sums {
     /// Accounts for a new version, which replaces `over` if the key existed.
-    pub(super) fn add(&mut self, new: Weight, deleted: bool, over: Option<Weight>) {
+    pub(super) fn add(&mut self, new: Contribution, deleted: bool, over: Option<Contribution>) {
         self.add_written(new);
         if let Some(over) = over {
             self.live = self.live.wrapping_sub(over.digest);
@@ -46,12 +46,12 @@ impl Sums {
         }
     }
 
-    pub(super) const fn add_written(&mut self, new: Weight) {
+    pub(super) const fn add_written(&mut self, new: Contribution) {
         self.written = self.written.wrapping_add(new.digest);
         self.written_bytes += new.bytes + cost::CHANGE;
     }
 
-    pub(super) const fn add_live(&mut self, new: Weight) {
+    pub(super) const fn add_live(&mut self, new: Contribution) {
         self.live = self.live.wrapping_add(new.digest);
         self.live_bytes += new.bytes;
     }
@@ -59,14 +59,14 @@ impl Sums {
 
 /// One revision.
 #[derive(Clone, Debug)]
-pub(super) struct Record {
+pub(super) struct RevisionRecord {
     pub(super) revision: Revision,
     pub(super) changes: Arc<[Change]>,
     /// The sums including this revision.
     pub(super) sums: Sums,
 }
 
-impl Item for Record {
+impl Item for RevisionRecord {
     type Key = Revision;
     type Fence = Revision;
 
@@ -83,7 +83,7 @@ impl Item for Record {
     }
 }
 
-impl Record {
+impl RevisionRecord {
     pub(super) fn changes(&self) -> Changes {
         Changes { revision: self.revision, changes: Arc::clone(&self.changes) }
     }

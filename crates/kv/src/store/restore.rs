@@ -4,12 +4,12 @@
 //! snapshot has no separate history. Each version from the compacted revision on is a change and carries its revision
 //! and sub-revision.
 
-use super::kept::{Contradiction, Restored, RestoredPair};
-use super::line::Line;
+use super::kept::{Contradiction, RestoredVersion, RestoredPair};
+use super::key_versions::KeyVersions;
 use super::page::REVISION_EMPTY;
-use super::record::{Record, Sums, Weight};
+use super::record::{RevisionRecord, Sums, Contribution};
 use super::sweep::Sweep;
-use super::{Floor, Store};
+use super::{CompactedSums, Store};
 use crate::command::Change;
 use crate::pair::{Fields, Pair};
 use crate::tree::Builder;
@@ -22,18 +22,18 @@ type Checked<T> = Result<T, Contradiction>;
 
 /// A change that is not yet in the history.
 #[derive(Debug)]
-struct Noted {
+struct PendingChange {
     change: Change,
-    weight: Weight,
+    weight: Contribution,
     /// The pair before.
-    over: Option<Weight>,
+    over: Option<Contribution>,
 }
 
 /// A change's position in the history. These are sorted instead of the changes because they are smaller.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Belongs {
+struct ChangePosition {
     revision: Revision,
-    place: u32,
+    sub_revision: u32,
     /// The index into `changes`.
     at: usize,
 }
@@ -43,13 +43,13 @@ struct Belongs {
 pub(crate) struct StoreRestore {
     revision: Revision,
     compacted: Option<Revision>,
-    lines: Builder<Line>,
+    index: Builder<KeyVersions>,
     /// The key being restored; empty before the first.
     key: Vec<u8>,
     /// Its versions so far.
-    open: Option<Line>,
-    changes: Vec<Option<Noted>>,
-    order: Vec<Belongs>,
+    open: Option<KeyVersions>,
+    changes: Vec<Option<PendingChange>>,
+    order: Vec<ChangePosition>,
     /// The sums up to and including the compacted revision.
     floor: Sums,
 }
@@ -59,7 +59,7 @@ impl StoreRestore {
         Self {
             revision,
             compacted,
-            lines: Builder::default(),
+            index: Builder::default(),
             key: Vec::new(),
             open: None,
             changes: Vec::new(),
@@ -80,35 +80,35 @@ impl StoreRestore {
         Ok(())
     }
 
-    pub(crate) fn add(&mut self, version: Restored) -> Checked<()> {
+    pub(crate) fn add(&mut self, version: RestoredVersion) -> Checked<()> {
         let version = self.pair(&version);
         let (revision, deleted) = (version.modified(), version.is_deleted());
         self.check(&version)?;
         let compacted = self.compacted.unwrap_or_default();
-        let weight = Weight::of(&version);
+        let weight = Contribution::of(&version);
         if revision <= compacted && !deleted {
             self.floor.add_live(weight);
         }
         if revision >= compacted {
-            let previous = self.open.as_ref().and_then(|line| line.now().cloned());
-            let over = previous.as_ref().map(Weight::of);
+            let previous = self.open.as_ref().and_then(|entry| entry.now().cloned());
+            let over = previous.as_ref().map(Contribution::of);
             let previous = base::mutant!(PreviousNotThawed, previous, None);
             let change = Change { kv: version.clone(), deleted, previous };
-            self.order.push(Belongs { revision, place: version.place(), at: self.changes.len() });
-            self.changes.push(Some(Noted { change, weight, over }));
+            self.order.push(ChangePosition { revision, sub_revision: version.sub_revision(), at: self.changes.len() });
+            self.changes.push(Some(PendingChange { change, weight, over }));
         }
         match &mut self.open {
-            Some(line) => line.push(version),
-            none => *none = Some(Line::new(version)),
+            Some(entry) => entry.push(version),
+            none => *none = Some(KeyVersions::new(version)),
         }
         Ok(())
     }
 
     /// Builds the pair for a version of the current key.
-    fn pair(&self, version: &Restored) -> Pair {
-        let Restored { revision, place, kv } = version;
+    fn pair(&self, version: &RestoredVersion) -> Pair {
+        let RestoredVersion { revision, sub_revision, kv } = version;
         let Some(RestoredPair { create, version, lease, extension, value }) = kv else {
-            return Pair::deletion(&self.key, *revision, *place);
+            return Pair::deletion(&self.key, *revision, *sub_revision);
         };
         let fields = Fields {
             key: &self.key,
@@ -119,25 +119,25 @@ impl StoreRestore {
             value,
             extension,
         };
-        Pair::new(&fields, *place)
+        Pair::new(&fields, *sub_revision)
     }
 
     /// Whether this can be the next version of the key.
     fn check(&self, version: &Pair) -> Checked<()> {
         let (revision, deleted) = (version.modified(), version.is_deleted());
         let compacted = self.compacted.unwrap_or_default();
-        let last = self.open.as_ref().map(|line| line.last.modified());
+        let last = self.open.as_ref().map(|entry| entry.last.modified());
         check(!self.key.is_empty(), "a version has no key")?;
         check(last.is_none_or(|last| last < revision), "versions are not in order")?;
         check(revision > REVISION_EMPTY, "a version is from before the first")?;
         check(revision <= self.revision, "a version is from the future")?;
         check(last.is_none() || revision > compacted, "a version cannot be read any more")?;
         check(!deleted || revision >= compacted, "a deletion cannot be seen any more")?;
-        check(revision >= compacted || version.place() == 0, "a place cannot be watched any more")?;
-        let before = self.open.as_ref().and_then(Line::now);
+        check(revision >= compacted || version.sub_revision() == 0, "a place cannot be watched any more")?;
+        let before = self.open.as_ref().and_then(KeyVersions::now);
         let follows = match deleted {
             true => before.is_some() || revision == compacted,
-            false if revision <= compacted => is_old(&version.fields()),
+            false if revision <= compacted => is_plausible(&version.fields()),
             false => follows(&version.fields(), before.map(Pair::fields)),
         };
         check(follows, "a version does not follow on the one before")
@@ -156,18 +156,18 @@ impl StoreRestore {
             if revision == compacted {
                 self.floor = sums;
             }
-            history.push(Record { revision, changes, sums });
+            history.push(RevisionRecord { revision, changes, sums });
             revision = revision.next();
         }
         Ok(Store {
-            lines: self.lines.into(),
+            index: self.index.into(),
             history: history.into(),
             revision: self.revision,
             newest: self.revision,
             drafted: 0,
             sums,
             compacted: self.compacted,
-            floor: Floor {
+            floor: CompactedSums {
                 live: self.floor.live,
                 live_bytes: self.floor.live_bytes,
                 // The restored sums start at the compacted revision.
@@ -182,24 +182,24 @@ impl StoreRestore {
     fn revision_of(
         &mut self,
         revision: Revision,
-        order: &mut Peekable<impl Iterator<Item = Belongs>>,
+        order: &mut Peekable<impl Iterator<Item = ChangePosition>>,
         sums: &mut Sums,
     ) -> Checked<Arc<[Change]>> {
-        let mut next = |place| {
-            let belongs = order.next_if(|it| it.revision == revision)?;
-            let noted = self.changes.get_mut(belongs.at).and_then(Option::take);
-            noted.map(|noted| (belongs.place as usize == place, noted))
+        let mut next = |sub_revision| {
+            let position = order.next_if(|it| it.revision == revision)?;
+            let pending = self.changes.get_mut(position.at).and_then(Option::take);
+            pending.map(|pending| (position.sub_revision as usize == sub_revision, pending))
         };
-        let mut take = |place| {
-            let Some((fits, noted)) = next(place) else { return Ok(None) };
+        let mut take = |sub_revision| {
+            let Some((fits, pending)) = next(sub_revision) else { return Ok(None) };
             check(fits, "changes have no order")?;
             if Some(revision) == self.compacted {
                 // Its pairs are in the floor.
-                sums.add_written(noted.weight);
+                sums.add_written(pending.weight);
             } else {
-                sums.add(noted.weight, noted.change.deleted, noted.over);
+                sums.add(pending.weight, pending.change.deleted, pending.over);
             }
-            Ok(Some(noted.change))
+            Ok(Some(pending.change))
         };
         let first = take(0)?.ok_or(Contradiction("a revision has no change"))?;
         // Most revisions have one change.
@@ -212,15 +212,15 @@ impl StoreRestore {
     }
 
     fn close(&mut self) -> Checked<()> {
-        let line = self.open.take();
-        check(line.is_some() || self.key.is_empty(), "a key has no version")?;
-        line.into_iter().for_each(|line| self.lines.push(line));
+        let entry = self.open.take();
+        check(entry.is_some() || self.key.is_empty(), "a key has no version")?;
+        entry.into_iter().for_each(|entry| self.index.push(entry));
         Ok(())
     }
 }
 
 /// Whether a pair whose earlier versions were compacted has plausible metadata.
-fn is_old(kv: &Fields<'_>) -> bool {
+fn is_plausible(kv: &Fields<'_>) -> bool {
     let since = kv.modified.0.checked_sub(kv.create.0);
     let writes = kv.version.checked_sub(1);
     let (Some(since), Some(writes)) = (since, writes) else { return false };

@@ -8,15 +8,15 @@
 //! The sweep keeps up with writers however small its budget is: each new change adds two changes to its debt. It
 //! therefore finishes before writers have added half as much as it removes.
 
-use super::line::{Line, keep_if};
-use super::record::Record;
-use crate::command::Change as Written;
-use crate::tree::{Change, Tree};
+use super::key_versions::{KeyVersions, keep_if};
+use super::record::RevisionRecord;
+use crate::command::Change;
+use crate::tree::{Edit, Tree};
 use base::Revision;
 use base::limits::SWEEP_SLICE_MAX;
 
 /// The debt, in changes to sweep, that each new change adds.
-const OWED: usize = 2;
+const DEBT_PER_CHANGE: usize = 2;
 
 /// The progress of the sweep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -26,52 +26,52 @@ pub(super) struct Sweep {
     /// The changes already swept in the next revision.
     seen: usize,
     /// The debt from concurrent writes, in changes.
-    owed: usize,
+    debt: usize,
 }
 
 impl Sweep {
     /// Everything up to this revision is done.
     pub(super) const fn through(done: Revision) -> Self {
-        Self { done, seen: 0, owed: 0 }
+        Self { done, seen: 0, debt: 0 }
     }
 
     /// Restarts the current revision after a new compaction, because the tombstones that were kept in it for watches
     /// are now garbage too.
-    pub(super) const fn begin_again(&mut self) {
+    pub(super) const fn restart_revision(&mut self) {
         self.seen = 0;
     }
 
     /// Adds the debt for newly written changes.
-    pub(super) const fn owe(&mut self, changes: usize) {
-        self.owed = self.owed.saturating_add(changes.saturating_mul(OWED));
+    pub(super) const fn add_debt(&mut self, changes: usize) {
+        self.debt = self.debt.saturating_add(changes.saturating_mul(DEBT_PER_CHANGE));
     }
 
     /// Called when there is no garbage.
-    pub(super) const fn owe_nothing(&mut self) {
-        self.owed = 0;
+    pub(super) const fn clear_debt(&mut self) {
+        self.debt = 0;
     }
 
     /// Whether everything up to `to` is done.
-    pub(super) fn reached(&self, to: Revision, history: &Tree<Record>) -> bool {
+    pub(super) fn reached(&self, to: Revision, history: &Tree<RevisionRecord>) -> bool {
         self.done >= to || history.first().is_none_or(|record| record.revision > to)
     }
 
     /// Sweeps `budget` changes (at least one), or the debt up to `SWEEP_SLICE_MAX` if that is more. Returns whether
     /// work remains.
-    pub(super) fn go_on(
+    pub(super) fn advance(
         &mut self,
         to: Revision,
-        lines: &mut Tree<Line>,
-        history: &mut Tree<Record>,
+        index: &mut Tree<KeyVersions>,
+        history: &mut Tree<RevisionRecord>,
         budget: usize,
     ) -> bool {
-        let slice = budget.max(self.owed.min(SWEEP_SLICE_MAX)).max(1);
+        let slice = budget.max(self.debt.min(SWEEP_SLICE_MAX)).max(1);
         let mut left = slice;
         while left > 0 && !self.reached(to, history) {
             let Some(record) = history.first() else { break };
             let (revision, below) = (record.revision, record.revision < to);
             for change in record.changes.iter().skip(self.seen).take(left) {
-                trim(lines, change, below);
+                trim(index, change, below);
             }
             let seen = (self.seen + left).min(record.changes.len());
             left -= seen - self.seen;
@@ -80,13 +80,13 @@ impl Sweep {
                 self.end(revision, below, history);
             }
         }
-        self.owed = self.owed.saturating_sub(slice - left);
+        self.debt = self.debt.saturating_sub(slice - left);
         !self.reached(to, history)
     }
 
     /// A revision below the compacted one leaves the history; the compacted
     /// one stays, and a later sweep begins with it again.
-    fn end(&mut self, revision: Revision, below: bool, history: &mut Tree<Record>) {
+    fn end(&mut self, revision: Revision, below: bool, history: &mut Tree<RevisionRecord>) {
         self.seen = 0;
         if base::mutant!(CompactedRevisionLost, below, true) {
             history.remove(&revision);
@@ -96,10 +96,10 @@ impl Sweep {
     }
 }
 
-fn trim(lines: &mut Tree<Line>, written: &Written, below: bool) {
+fn trim(index: &mut Tree<KeyVersions>, written: &Change, below: bool) {
     let below = base::mutant!(DeletionSweptTooFar, below, true);
-    lines.alter(written.kv.key(), |line| match line {
-        Some(line) => (keep_if(line.trim(written.kv.modified(), written.deleted && below)), ()),
-        None => (Change::Keep, ()),
+    index.alter(written.kv.key(), |entry| match entry {
+        Some(entry) => (keep_if(entry.trim(written.kv.modified(), written.deleted && below)), ()),
+        None => (Edit::Keep, ()),
     });
 }

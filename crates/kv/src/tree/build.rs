@@ -1,7 +1,7 @@
 //! Bulk-loads a tree from sorted items without searching. Every node but the last of each level is full.
 
 use super::item::Item;
-use super::node::{Branch, INNER_MAX, LEAF_MAX, Node};
+use super::node::{Branch, INNER_MAX, LEAF_MAX, TreeNode};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -38,25 +38,25 @@ impl<T: Item> Builder<T> {
     }
 
     /// The root over all items.
-    pub(super) fn root(mut self) -> Arc<Node<T>> {
+    pub(super) fn root(mut self) -> Arc<TreeNode<T>> {
         self.end_leaf();
         let mut level = 0;
         loop {
             let top = level + 1 >= self.above.len();
             let Some(mut branches) = self.above.get_mut(level).map(core::mem::take) else {
-                return Arc::new(Node::empty());
+                return Arc::new(TreeNode::empty());
             };
             if top && branches.len() <= 1 {
-                return branches.pop().map_or_else(|| Arc::new(Node::empty()), |only| only.node);
+                return branches.pop().map_or_else(|| Arc::new(TreeNode::empty()), |only| only.node);
             }
             level += 1;
-            self.raise(level, Branch::to(Node::Inner(branches)));
+            self.raise(level, Branch::to(TreeNode::Inner(branches)));
         }
     }
 
     fn end_leaf(&mut self) {
         let leaf = core::mem::take(&mut self.leaf);
-        self.raise(0, Branch::to(Node::Leaf(leaf)));
+        self.raise(0, Branch::to(TreeNode::Leaf(leaf)));
     }
 
     /// Appends a branch to the open node of a level.
@@ -73,6 +73,6 @@ impl<T: Item> Builder<T> {
         let mut next = Vec::with_capacity(INNER_MAX);
         next.push(branch);
         let full = core::mem::replace(open, next);
-        self.raise(level + 1, Branch::to(Node::Inner(full)));
+        self.raise(level + 1, Branch::to(TreeNode::Inner(full)));
     }
 }

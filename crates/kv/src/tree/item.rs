@@ -18,7 +18,7 @@ pub(crate) trait Item: Clone {
 }
 
 /// The edit to apply to a slot after a lookup.
-pub(crate) enum Change<T> {
+pub(crate) enum Edit<T> {
     /// Leave the slot as it is: empty, or modified in place.
     Keep,
     /// Insert or replace the item.

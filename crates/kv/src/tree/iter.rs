@@ -1,7 +1,7 @@
 //! In-order iteration over a tree.
 
 use super::item::Item;
-use super::node::{Branch, Node};
+use super::node::{Branch, TreeNode};
 use alloc::vec::Vec;
 use core::slice;
 
@@ -14,24 +14,24 @@ pub(crate) struct Iter<'a, T: Item> {
 }
 
 impl<'a, T: Item> Iter<'a, T> {
-    pub(super) fn from_start(root: &'a Node<T>) -> Self {
+    pub(super) fn from_start(root: &'a TreeNode<T>) -> Self {
         let mut iter = Self { above: Vec::new(), leaf: [].iter() };
         iter.descend(root);
         iter
     }
 
-    pub(super) fn from(root: &'a Node<T>, key: &T::Key) -> Self {
+    pub(super) fn from(root: &'a TreeNode<T>, key: &T::Key) -> Self {
         let mut iter = Self { above: Vec::new(), leaf: [].iter() };
         let mut node = root;
         loop {
             match node {
-                Node::Leaf(items) => {
+                TreeNode::Leaf(items) => {
                     let at = items.partition_point(|item| item.key() < key);
                     iter.leaf = items.get(at..).unwrap_or_default().iter();
                     return iter;
                 }
-                Node::Inner(branches) => {
-                    let at = Node::child(branches, key);
+                TreeNode::Inner(branches) => {
+                    let at = TreeNode::child(branches, key);
                     let mut rest = branches.get(at..).unwrap_or_default().iter();
                     let Some(branch) = rest.next() else { return iter };
                     iter.above.push(rest);
@@ -41,14 +41,14 @@ impl<'a, T: Item> Iter<'a, T> {
         }
     }
 
-    fn descend(&mut self, mut node: &'a Node<T>) {
+    fn descend(&mut self, mut node: &'a TreeNode<T>) {
         loop {
             match node {
-                Node::Leaf(items) => {
+                TreeNode::Leaf(items) => {
                     self.leaf = items.iter();
                     return;
                 }
-                Node::Inner(branches) => {
+                TreeNode::Inner(branches) => {
                     let mut rest = branches.iter();
                     let Some(branch) = rest.next() else { return };
                     self.above.push(rest);

@@ -1,6 +1,6 @@
 //! The nodes of a tree: how they are searched, split and joined.
 
-use super::item::{Change, Item};
+use super::item::{Edit, Item};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -14,7 +14,7 @@ pub(super) const INNER_MAX: usize = 64;
 
 /// A node of a tree. Only the root may be empty.
 #[derive(Debug)]
-pub(super) enum Node<T: Item> {
+pub(super) enum TreeNode<T: Item> {
     /// Items in order.
     Leaf(Vec<T>),
     /// Nodes in order.
@@ -27,23 +27,23 @@ pub(super) struct Branch<T: Item> {
     /// At or below every key in the node, above every key of the branch before.
     fence: T::Fence,
     weight: u64,
-    pub(super) node: Arc<Node<T>>,
+    pub(super) node: Arc<TreeNode<T>>,
 }
 
 impl<T: Item> Branch<T> {
     /// The branch to a node that is not empty.
-    pub(super) fn to(node: Node<T>) -> Option<Self> {
+    pub(super) fn to(node: TreeNode<T>) -> Option<Self> {
         let fence = match &node {
-            Node::Leaf(items) => items.first()?.fence(),
-            Node::Inner(branches) => branches.first()?.fence.clone(),
+            TreeNode::Leaf(items) => items.first()?.fence(),
+            TreeNode::Inner(branches) => branches.first()?.fence.clone(),
         };
         Some(Self { fence, weight: node.weight(), node: Arc::new(node) })
     }
 }
 
 /// The result of editing a subtree.
-pub(super) struct Done<T: Item, R> {
-    pub(super) answer: R,
+pub(super) struct EditResult<T: Item, R> {
+    pub(super) output: R,
     /// By how much the weight grew, modulo 2^64.
     grown: u64,
     /// The right half, if the node was split.
@@ -51,22 +51,22 @@ pub(super) struct Done<T: Item, R> {
 }
 
 /// Preserves the capacity, because a node is cloned only to be modified.
-impl<T: Item> Clone for Node<T> {
+impl<T: Item> Clone for TreeNode<T> {
     fn clone(&self) -> Self {
         match self {
-            Self::Leaf(items) => Self::Leaf(roomy(items)),
-            Self::Inner(branches) => Self::Inner(roomy(branches)),
+            Self::Leaf(items) => Self::Leaf(clone_with_capacity(items)),
+            Self::Inner(branches) => Self::Inner(clone_with_capacity(branches)),
         }
     }
 }
 
-fn roomy<T: Clone>(old: &Vec<T>) -> Vec<T> {
+fn clone_with_capacity<T: Clone>(old: &Vec<T>) -> Vec<T> {
     let mut new = Vec::with_capacity(old.capacity());
     new.extend_from_slice(old);
     new
 }
 
-impl<T: Item> Node<T> {
+impl<T: Item> TreeNode<T> {
     pub(super) const fn empty() -> Self {
         Self::Leaf(Vec::new())
     }
@@ -150,8 +150,8 @@ impl<T: Item> Node<T> {
     pub(super) fn alter<R>(
         &mut self,
         key: &T::Key,
-        change: impl FnOnce(Option<&mut T>) -> (Change<T>, R),
-    ) -> Done<T, R> {
+        change: impl FnOnce(Option<&mut T>) -> (Edit<T>, R),
+    ) -> EditResult<T, R> {
         match self {
             Self::Leaf(items) => alter_leaf(items, key, change),
             Self::Inner(branches) => alter_inner(branches, key, change),
@@ -226,29 +226,29 @@ impl<T: Item> Node<T> {
 fn alter_leaf<T: Item, R>(
     items: &mut Vec<T>,
     key: &T::Key,
-    change: impl FnOnce(Option<&mut T>) -> (Change<T>, R),
-) -> Done<T, R> {
+    change: impl FnOnce(Option<&mut T>) -> (Edit<T>, R),
+) -> EditResult<T, R> {
     let place = items.binary_search_by(|item| item.key().cmp(key));
     let item = place.ok().and_then(|at| items.get_mut(at));
     let before = item.as_ref().map_or(0, |item| item.weight());
-    let (change, answer) = change(item);
+    let (change, output) = change(item);
     let (after, split) = match (place, change) {
-        (Ok(at), Change::Remove) => {
+        (Ok(at), Edit::Remove) => {
             items.remove(at);
             (0, None)
         }
-        (Ok(at), Change::Set(new)) => {
+        (Ok(at), Edit::Set(new)) => {
             let weight = new.weight();
             if let Some(item) = items.get_mut(at) {
                 *item = new;
             }
             (weight, None)
         }
-        (Ok(at), Change::Keep) => (items.get(at).map_or(0, T::weight), None),
-        (Err(at), Change::Set(new)) => (new.weight(), insert_item(items, at, new)),
-        (Err(_), Change::Keep | Change::Remove) => (0, None),
+        (Ok(at), Edit::Keep) => (items.get(at).map_or(0, T::weight), None),
+        (Err(at), Edit::Set(new)) => (new.weight(), insert_item(items, at, new)),
+        (Err(_), Edit::Keep | Edit::Remove) => (0, None),
     };
-    Done { answer, grown: after.wrapping_sub(before), split }
+    EditResult { output, grown: after.wrapping_sub(before), split }
 }
 
 fn insert_item<T: Item>(items: &mut Vec<T>, at: usize, new: T) -> Option<Branch<T>> {
@@ -266,7 +266,7 @@ fn insert_item<T: Item>(items: &mut Vec<T>, at: usize, new: T) -> Option<Branch<
     }
     let fence = right.first()?.fence();
     let weight = right.iter().map(T::weight).sum();
-    Some(Branch { fence, weight, node: Arc::new(Node::Leaf(right)) })
+    Some(Branch { fence, weight, node: Arc::new(TreeNode::Leaf(right)) })
 }
 
 fn insert_branch<T: Item>(
@@ -284,7 +284,7 @@ fn insert_branch<T: Item>(
     }
     let fence = right.first()?.fence.clone();
     let weight = right.iter().map(|branch| branch.weight).sum();
-    Some(Branch { fence, weight, node: Arc::new(Node::Inner(right)) })
+    Some(Branch { fence, weight, node: Arc::new(TreeNode::Inner(right)) })
 }
 
 /// Splits a full node before an insertion at `at`. Returns the right half and, if the new element belongs there, its
@@ -303,14 +303,14 @@ fn split<E>(all: &mut Vec<E>, at: usize, max: usize) -> Option<(Vec<E>, Option<u
 fn alter_inner<T: Item, R>(
     branches: &mut Vec<Branch<T>>,
     key: &T::Key,
-    change: impl FnOnce(Option<&mut T>) -> (Change<T>, R),
-) -> Done<T, R> {
-    let at = Node::child(branches, key);
+    change: impl FnOnce(Option<&mut T>) -> (Edit<T>, R),
+) -> EditResult<T, R> {
+    let at = TreeNode::child(branches, key);
     let Some(branch) = branches.get_mut(at) else {
         unreachable!("an inner node has a child");
     };
     let node = Arc::make_mut(&mut branch.node);
-    let Done { answer, grown, split } = node.alter(key, change);
+    let EditResult { output, grown, split } = node.alter(key, change);
     let left = node.len();
     branch.weight = branch.weight.wrapping_add(grown);
     if let Some(right) = &split {
@@ -320,7 +320,7 @@ fn alter_inner<T: Item, R>(
     if left < LEAF_MAX / 4 {
         shrink(branches, at);
     }
-    Done { answer, grown, split }
+    EditResult { output, grown, split }
 }
 
 /// Drops the child at `at` if it is empty, or merges it with a sibling if together they fill at most half a node.
@@ -331,7 +331,7 @@ fn shrink<T: Item>(branches: &mut Vec<Branch<T>>, at: usize) {
     }
     let left = at.min(branches.len().saturating_sub(2));
     let [one, other, ..] = branches.get(left..).unwrap_or_default() else { return };
-    let max = if matches!(*one.node, Node::Leaf(_)) { LEAF_MAX } else { INNER_MAX };
+    let max = if matches!(*one.node, TreeNode::Leaf(_)) { LEAF_MAX } else { INNER_MAX };
     if one.node.len() + other.node.len() > max / 2 {
         return;
     }

@@ -7,7 +7,7 @@ use crate::subrequests::{Continuation, Subrequests};
 use alloc::boxed::Box;
 use base::{GroupId, RequestId, Time};
 use core::time::Duration;
-use service::references::{self, Missing, References, Step};
+use service::references::{self, MissingReferences, References, ReferenceStep};
 use service::shards::Shards;
 
 /// How often the leader of a shard verifies its references.
@@ -27,7 +27,7 @@ impl ReferenceResolver {
         spread: &Shards,
         shard: (usize, GroupId),
         request: &Request,
-    ) -> Option<Missing> {
+    ) -> Option<MissingReferences> {
         let Body::Write(command) = &request.body else { return None };
         self.known.missing(spread, shard, command)
     }
@@ -39,15 +39,15 @@ impl ReferenceResolver {
         subrequests: &mut Subrequests,
         id: RequestId,
         request: Box<Request>,
-        mut missing: Missing,
+        mut missing: MissingReferences,
         (term, response): (u64, Response),
     ) {
         let Response::Service(answer) = response else {
             return host.requests.answer(id, term, response);
         };
         match missing.on_answer(&mut self.known, answer) {
-            Step::Next => resolve_next(host, subrequests, id, request, missing),
-            Step::Write(command) => {
+            ReferenceStep::Next => resolve_next(host, subrequests, id, request, missing),
+            ReferenceStep::Write(command) => {
                 let group = request.group();
                 let write = Request::of_node(group, Body::Write(command));
                 subrequests.submit_to(
@@ -56,7 +56,7 @@ impl ReferenceResolver {
                     Continuation::Reference { id, request, missing },
                 );
             }
-            Step::Refused(answer) => host.requests.answer(id, term, Response::Service(answer)),
+            ReferenceStep::Refused(answer) => host.requests.answer(id, term, Response::Service(answer)),
         }
     }
 
@@ -101,7 +101,7 @@ pub(super) fn resolve_next(
     subrequests: &mut Subrequests,
     id: RequestId,
     request: Box<Request>,
-    missing: Missing,
+    missing: MissingReferences,
 ) {
     let group = request.group();
     let Some((shard, query)) = missing.next() else {

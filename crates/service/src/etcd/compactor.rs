@@ -30,7 +30,7 @@ impl Compactor {
     }
 
     /// The longest allowed time between ticks.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn tick_interval(&self) -> Duration {
         self.period.map_or(Duration::MAX, |period| period / SAMPLES)
     }
 
@@ -54,8 +54,8 @@ impl Compactor {
 
     /// Whether history uses too much of the quota. `held` is the size of data and history together.
     pub(crate) fn is_too_large(&self, quota: u64, held: u64, history: u64) -> bool {
-        let room = quota.saturating_sub(held.saturating_sub(history));
-        let most = (room / 2).max(quota / HISTORY_MIN);
+        let free = quota.saturating_sub(held.saturating_sub(history));
+        let most = (free / 2).max(quota / HISTORY_MIN);
         self.period.is_some() && base::mutant!(CrowdNotSeen, history > most, false)
     }
 }
@@ -66,12 +66,12 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    fn ticks(compactor: &mut Compactor, count: u64) -> Vec<Option<u64>> {
+    fn ticks(compactor: &mut Compactor, timers: u64) -> Vec<Option<u64>> {
         let tick = |at: u64| {
             let now = Time::ZERO + HOUR / SAMPLES * u32::try_from(at).unwrap();
             compactor.tick(now, Revision(100 + at)).map(|it| it.0)
         };
-        (0..count).map(tick).collect()
+        (0..timers).map(tick).collect()
     }
 
     #[test]

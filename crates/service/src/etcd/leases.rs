@@ -17,12 +17,12 @@ use kv::command::{Command, LeaseStatus};
 use kv::expiry::Expiry;
 use kv::machine::Machine;
 
-/// The log clock may lag by `1 / LOST_PART` of a leader's tenure. That time is lost if the leader fails.
-const LOST_PART: u32 = 16;
+/// The log clock may lag by `1 / CLOCK_LAG_DIVISOR` of a leader's tenure. That time is lost if the leader fails.
+const CLOCK_LAG_DIVISOR: u32 = 16;
 
 /// The leader's result for a lease query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Known {
+pub(crate) enum LeaseOutcome {
     Status(LeaseStatus),
     /// The expiry is proposed but not committed. Retry later.
     Ending,
@@ -32,7 +32,7 @@ pub(crate) enum Known {
 
 /// The timers of one leader's tenure.
 #[derive(Debug)]
-struct Count {
+struct LeaseTimers {
     expiry: Expiry,
     /// When the timers started, and when the last entry recorded the clock for the next leader.
     since: Time,
@@ -50,47 +50,47 @@ enum Proposal<W> {
 
 /// Manages the renewal and expiry of one keyspace's leases on a node. `W` identifies a waiting request.
 #[derive(Debug)]
-pub(crate) struct Leases<W> {
+pub(crate) struct LeaseManager<W> {
     /// Set only while this node leads and the log has fixed the start times of inherited leases.
-    count: Option<Count>,
+    timers: Option<LeaseTimers>,
     proposed: BTreeMap<u64, Proposal<W>>,
     proposals: u64,
     /// Queries that wait for an entry that has not been proposed yet.
     unlogged: Vec<(W, LeaseAsk)>,
     /// When the next entry may be proposed.
-    patient_until: Time,
+    retry_at: Time,
 }
 
-impl<W> Leases<W> {
+impl<W> LeaseManager<W> {
     pub(crate) const fn new() -> Self {
         Self {
-            count: None,
+            timers: None,
             proposed: BTreeMap::new(),
             proposals: 0,
             unlogged: Vec::new(),
-            patient_until: Time::ZERO,
+            retry_at: Time::ZERO,
         }
     }
 
     /// Stops the timers because this node is not the leader. Returns the waiting queries.
     pub(crate) fn stop(&mut self) -> Vec<(W, LeaseAsk)> {
-        self.count = None;
-        let mut asks = core::mem::take(&mut self.unlogged);
+        self.timers = None;
+        let mut requests = core::mem::take(&mut self.unlogged);
         for proposal in core::mem::take(&mut self.proposed).into_values() {
             if let Proposal::Renew(waiting) = proposal {
-                asks.extend(waiting);
+                requests.extend(waiting);
             }
         }
-        asks
+        requests
     }
 
     /// Updates the timers of the leases that the last applied entry touched.
     pub(crate) fn on_applied(&mut self, machine: &Machine, now: Time) {
-        let Some(Count { expiry, stamped, .. }) = &mut self.count else { return };
+        let Some(LeaseTimers { expiry, stamped, .. }) = &mut self.timers else { return };
         *stamped = now;
         for id in machine.touched_leases() {
             match machine.lease_time(*id) {
-                Some(lease) if lease.ttl_s > 0 => expiry.counts(lease, machine.clock(), now),
+                Some(lease) if lease.ttl_s > 0 => expiry.start_timer(lease, machine.clock(), now),
                 // A remote lease is timed by the shard that owns it.
                 _ => base::mutant!(RenewedAfterRevoke, expiry.revoked(*id), ()),
             }
@@ -98,32 +98,32 @@ impl<W> Leases<W> {
     }
 
     /// Answers a query. Leadership must have been confirmed by a round that started after the query arrived.
-    pub(crate) fn answer(&mut self, ask: LeaseAsk, machine: &Machine, now: Time) -> Known {
-        let Some(Count { expiry, .. }) = &mut self.count else { return Known::NeedsEntry };
-        let Some(remaining) = expiry.remaining(ask.id, now) else {
-            return Known::Status(LeaseStatus { ttl_s: 0, remaining_ms: 0 });
+    pub(crate) fn answer(&mut self, request: LeaseAsk, machine: &Machine, now: Time) -> LeaseOutcome {
+        let Some(LeaseTimers { expiry, .. }) = &mut self.timers else { return LeaseOutcome::NeedsEntry };
+        let Some(remaining) = expiry.remaining(request.id, now) else {
+            return LeaseOutcome::Status(LeaseStatus { ttl_s: 0, remaining_ms: 0 });
         };
-        let lease = machine.lease_time(ask.id);
+        let lease = machine.lease_time(request.id);
         let status = |ttl_s, remaining: Duration| {
             let remaining_ms = u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX);
-            Known::Status(LeaseStatus { ttl_s, remaining_ms })
+            LeaseOutcome::Status(LeaseStatus { ttl_s, remaining_ms })
         };
-        if !ask.renew {
+        if !request.renew {
             return status(lease.map_or(0, |lease| lease.ttl_s), remaining);
         }
         if lease.is_some_and(|lease| lease.fixed) {
-            return Known::NeedsEntry;
+            return LeaseOutcome::NeedsEntry;
         }
-        let Some(ttl_s) = expiry.renewed(ask.id, now) else {
+        let Some(ttl_s) = expiry.renewed(request.id, now) else {
             base::sometimes!(LeaseEnding);
-            return Known::Ending;
+            return LeaseOutcome::Ending;
         };
-        status(ttl_s, expiry.remaining(ask.id, now).unwrap_or_default())
+        status(ttl_s, expiry.remaining(request.id, now).unwrap_or_default())
     }
 
     /// Queues a query until the entry that it needs is applied.
-    pub(crate) fn wait(&mut self, who: W, ask: LeaseAsk) {
-        self.unlogged.push((who, ask));
+    pub(crate) fn wait(&mut self, waiter: W, request: LeaseAsk) {
+        self.unlogged.push((waiter, request));
     }
 
     /// The next command to propose, with its proposal number. The log clock may always be behind by `lag`.
@@ -133,10 +133,10 @@ impl<W> Leases<W> {
         lag: Duration,
         now: Time,
     ) -> Option<(u64, Command)> {
-        if now < self.patient_until {
+        if now < self.retry_at {
             return None;
         }
-        let Some(count) = &mut self.count else {
+        let Some(timers) = &mut self.timers else {
             if !self.proposed.is_empty() {
                 return None;
             }
@@ -149,13 +149,13 @@ impl<W> Leases<W> {
         if !self.unlogged.is_empty() {
             return Some(self.renew(false));
         }
-        let ids = count.expiry.due(now, LEASES_PER_EXPIRE_MAX);
+        let ids = timers.expiry.due(now, LEASES_PER_EXPIRE_MAX);
         if !ids.is_empty() {
             let proposal = Proposal::End(ids.clone());
             return Some((self.propose(proposal), Command::LeaseExpire { ids }));
         }
-        if count.stamp_due(machine, lag).is_some_and(|due| due <= now) {
-            count.stamped = now;
+        if timers.stamp_due(machine, lag).is_some_and(|due| due <= now) {
+            timers.stamped = now;
             return Some(self.renew(false));
         }
         None
@@ -164,11 +164,11 @@ impl<W> Leases<W> {
     /// Builds the renewal entry for the oldest queued queries.
     fn renew(&mut self, new_leader: bool) -> (u64, Command) {
         let rest = self.unlogged.split_off(self.unlogged.len().min(LEASES_PER_EXPIRE_MAX));
-        let asks = core::mem::replace(&mut self.unlogged, rest);
+        let requests = core::mem::replace(&mut self.unlogged, rest);
         let ids: BTreeSet<i64> =
-            asks.iter().filter(|(_, ask)| ask.renew).map(|(_, ask)| ask.id).collect();
+            requests.iter().filter(|(_, request)| request.renew).map(|(_, request)| request.id).collect();
         let command = Command::LeaseRenew { new_leader, ids: ids.into_iter().collect() };
-        (self.propose(Proposal::Renew(asks)), command)
+        (self.propose(Proposal::Renew(requests)), command)
     }
 
     fn propose(&mut self, proposal: Proposal<W>) -> u64 {
@@ -179,61 +179,61 @@ impl<W> Leases<W> {
 
     fn begin(&mut self, machine: &Machine, now: Time) {
         let mut expiry = Expiry::new();
-        machine.leases().for_each(|lease| expiry.counts(lease, machine.clock(), now));
-        self.count = Some(Count { expiry, since: now, stamped: now });
+        machine.leases().for_each(|lease| expiry.start_timer(lease, machine.clock(), now));
+        self.timers = Some(LeaseTimers { expiry, since: now, stamped: now });
     }
 
     /// Handles an applied proposal. Returns the queries that can now be answered.
-    pub(crate) fn on_done(
+    pub(crate) fn on_committed(
         &mut self,
         number: u64,
         machine: &Machine,
         now: Time,
     ) -> Vec<(W, LeaseAsk)> {
-        let Some(Proposal::Renew(asks)) = self.proposed.remove(&number) else { return Vec::new() };
-        if self.count.is_none() {
+        let Some(Proposal::Renew(requests)) = self.proposed.remove(&number) else { return Vec::new() };
+        if self.timers.is_none() {
             self.begin(machine, now);
         }
-        asks
+        requests
     }
 
     /// Handles a proposal that will never be committed. It is retried at `again`.
-    pub(crate) fn on_void(&mut self, number: u64, again: Time) {
+    pub(crate) fn on_dropped(&mut self, number: u64, again: Time) {
         match self.proposed.remove(&number) {
             Some(Proposal::End(ids)) => {
-                self.count.iter_mut().for_each(|count| count.expiry.withdrawn(&ids));
+                self.timers.iter_mut().for_each(|timers| timers.expiry.withdrawn(&ids));
             }
-            Some(Proposal::Renew(asks)) => self.unlogged.extend(asks),
+            Some(Proposal::Renew(requests)) => self.unlogged.extend(requests),
             None => return,
         }
-        self.patient_until = again;
+        self.retry_at = again;
     }
 
     /// Drops the queries whose waiters are gone.
     pub(crate) fn forget(&mut self, gone: impl Fn(&W) -> bool) {
-        self.unlogged.retain(|(who, _)| !gone(who));
+        self.unlogged.retain(|(waiter, _)| !gone(waiter));
         for proposal in self.proposed.values_mut() {
-            if let Proposal::Renew(asks) = proposal {
-                asks.retain(|(who, _)| !gone(who));
+            if let Proposal::Renew(requests) = proposal {
+                requests.retain(|(waiter, _)| !gone(waiter));
             }
         }
     }
 
     /// When the next proposal is due.
     pub(crate) fn deadline(&self, machine: Option<&Machine>, lag: Duration) -> Option<Time> {
-        let due = self.count.as_ref().zip(machine).and_then(|(count, machine)| {
+        let due = self.timers.as_ref().zip(machine).and_then(|(timers, machine)| {
             let waits = (!self.unlogged.is_empty()).then_some(Time::ZERO);
-            let due = earliest(count.expiry.deadline(), count.stamp_due(machine, lag));
+            let due = earliest(timers.expiry.deadline(), timers.stamp_due(machine, lag));
             earliest(due, waits)
         });
-        due.map(|due| due.max(self.patient_until))
+        due.map(|due| due.max(self.retry_at))
     }
 }
 
-impl Count {
+impl LeaseTimers {
     /// When an entry must advance the log clock. The next leader needs that only if there are fixed leases.
     fn stamp_due(&self, machine: &Machine, lag: Duration) -> Option<Time> {
-        let lag = lag.max(self.stamped.since(self.since) / LOST_PART);
+        let lag = lag.max(self.stamped.since(self.since) / CLOCK_LAG_DIVISOR);
         (machine.fixed_leases() > 0).then(|| self.stamped + lag)
     }
 }
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn a_revoked_lease_is_forgotten_at_once() {
         let keyspace = KeyspaceId(1);
-        let (mut machine, mut leases) = (Machine::new(keyspace), Leases::<()>::new());
+        let (mut machine, mut leases) = (Machine::new(keyspace), LeaseManager::<()>::new());
         assert_eq!(leases.next(&machine, LAG, Time::ZERO), None);
         let mut counted = |command: &Command| {
             let envelope = Envelope { keyspace, ..Envelope::default() };

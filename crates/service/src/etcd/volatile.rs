@@ -1,7 +1,7 @@
 //! The node-local tasks of an etcd keyspace: lease timers, auto-compaction and quota enforcement.
 
 use super::compactor::Compactor;
-use super::leases::{Known, Leases};
+use super::leases::{LeaseOutcome, LeaseManager};
 use crate::request::{Answer, Envelope, LeaseAsk, Query};
 use crate::volatile::{LeaderAnswer, Limits};
 use alloc::vec::Vec;
@@ -13,17 +13,17 @@ use kv::machine::Machine;
 
 /// The unreplicated state of an etcd keyspace on one node.
 #[derive(Debug)]
-pub struct Volatile<W> {
+pub struct EtcdVolatile<W> {
     quota: Option<u64>,
-    leases: Leases<W>,
+    leases: LeaseManager<W>,
     compactor: Compactor,
     /// The quota is used up: an alarm is to be raised.
     alarm: bool,
 }
 
-impl<W> Volatile<W> {
+impl<W> EtcdVolatile<W> {
     pub(crate) fn new(limits: Limits) -> Self {
-        let (leases, compactor) = (Leases::new(), Compactor::new(limits.keep_history));
+        let (leases, compactor) = (LeaseManager::new(), Compactor::new(limits.keep_history));
         Self { quota: limits.quota, leases, compactor, alarm: false }
     }
 
@@ -40,8 +40,8 @@ impl<W> Volatile<W> {
         !self.alarm && machine.leases().next().is_none()
     }
 
-    pub(crate) fn longest_rest(&self) -> Duration {
-        self.compactor.patience()
+    pub(crate) fn housekeeping_interval(&self) -> Duration {
+        self.compactor.tick_interval()
     }
 
     /// The next housekeeping proposal: a `NoSpace` alarm or, on the leader, a compaction.
@@ -70,9 +70,9 @@ impl<W> Volatile<W> {
     fn old_history(&mut self, machine: &Machine, leads: bool, clock: Time) -> Option<Bytes> {
         let old = self.compactor.tick(clock, machine.revision());
         let revision = old.max(self.history_over_quota(machine, leads));
-        let news = machine.compacted().max(Some(Revision::ZERO)) < revision;
+        let advances = machine.compacted().max(Some(Revision::ZERO)) < revision;
         let compact = Compact { revision: revision?, physical: false };
-        (news && leads).then(|| encode(machine, &Command::Compact(compact)))
+        (advances && leads).then(|| encode(machine, &Command::Compact(compact)))
     }
 
     /// The revision to compact because history is too large. Waits until the previous compaction is swept, because
@@ -94,17 +94,17 @@ impl<W> Volatile<W> {
     pub(crate) fn answer(
         &mut self,
         machine: &Machine,
-        who: W,
-        ask: LeaseAsk,
+        waiter: W,
+        request: LeaseAsk,
         now: Time,
     ) -> LeaderAnswer<W> {
-        match self.leases.answer(ask, machine, now) {
-            Known::Status(status) => {
-                LeaderAnswer::Answer(who, Answer::Lease { status, keys: Vec::new() })
+        match self.leases.answer(request, machine, now) {
+            LeaseOutcome::Status(status) => {
+                LeaderAnswer::Answer(waiter, Answer::Lease { status, keys: Vec::new() })
             }
-            Known::Ending => LeaderAnswer::Later(who),
-            Known::NeedsEntry => {
-                self.leases.wait(who, ask);
+            LeaseOutcome::Ending => LeaderAnswer::Later(waiter),
+            LeaseOutcome::NeedsEntry => {
+                self.leases.wait(waiter, request);
                 LeaderAnswer::Waits
             }
         }
@@ -130,11 +130,11 @@ impl<W> Volatile<W> {
         number: u64,
         now: Time,
     ) -> Vec<(W, Query)> {
-        queries(self.leases.on_done(number, machine, now))
+        queries(self.leases.on_committed(number, machine, now))
     }
 
     pub(crate) fn on_dropped(&mut self, number: u64, again: Time) {
-        self.leases.on_void(number, again);
+        self.leases.on_dropped(number, again);
     }
 
     pub(crate) fn forget(&mut self, gone: impl Fn(&W) -> bool) {
@@ -146,8 +146,8 @@ impl<W> Volatile<W> {
     }
 }
 
-fn queries<W>(asks: Vec<(W, LeaseAsk)>) -> Vec<(W, Query)> {
-    asks.into_iter().map(|(who, ask)| (who, Query::Lease(ask))).collect()
+fn queries<W>(requests: Vec<(W, LeaseAsk)>) -> Vec<(W, Query)> {
+    requests.into_iter().map(|(waiter, request)| (waiter, Query::Lease(request))).collect()
 }
 
 fn encode(machine: &Machine, command: &Command) -> Bytes {

@@ -1,6 +1,6 @@
 //! Computes each node's minimum, fair and maximum load, and models them in the flow network.
 
-use crate::flow::Network;
+use crate::flow::FlowNetwork;
 use crate::place::{Excess, Node};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -8,58 +8,58 @@ use base::NodeId;
 
 /// The cost of each unit above a node's fair share. It is too small to cause a move, but steers necessary moves to
 /// less loaded nodes.
-const CROWDED: i32 = 1;
+const OVER_SHARE_COST: i32 = 1;
 
 /// The reward for each unit up to a node's minimum load. It outweighs the moves that this takes.
-const EMPTY: i32 = 100 * MOVE;
+const MINIMUM_LOAD_REWARD: i32 = 100 * MOVE_COST;
 
 /// The cost of a move. It exceeds all over-share costs together.
-pub(super) const MOVE: i32 = 100_000;
+pub(super) const MOVE_COST: i32 = 100_000;
 
 /// Adds a vertex for each node, with edges to the sink that total its capacity.
-pub(super) fn seats(
-    net: &mut Network,
+pub(super) fn node_vertices(
+    net: &mut FlowNetwork,
     sink: usize,
     nodes: &[Node],
     (all, shards): (usize, usize),
     excess: Excess,
 ) -> BTreeMap<NodeId, usize> {
-    let few = few(nodes, all, shards).into_iter();
-    let shares = rooms(nodes, all, shards, Excess(1_000));
-    let rooms = few.zip(shares).zip(rooms(nodes, all, shards, excess));
-    let seats = nodes.iter().zip(rooms).map(|(node, ((few, share), room))| {
-        let place = net.place();
-        net.way(place, sink, few, -EMPTY);
-        net.way(place, sink, share - few, 0);
-        net.way(place, sink, room - share, CROWDED);
-        (node.id, place)
+    let minimum_load = minimum_load(nodes, all, shards).into_iter();
+    let shares = capacities(nodes, all, shards, Excess(1_000));
+    let capacities = minimum_load.zip(shares).zip(capacities(nodes, all, shards, excess));
+    let node_vertices = nodes.iter().zip(capacities).map(|(node, ((minimum_load, share), capacity))| {
+        let vertex = net.add_vertex();
+        net.add_edge(vertex, sink, minimum_load, -MINIMUM_LOAD_REWARD);
+        net.add_edge(vertex, sink, share - minimum_load, 0);
+        net.add_edge(vertex, sink, capacity - share, OVER_SHARE_COST);
+        (node.id, vertex)
     });
-    seats.collect()
+    node_vertices.collect()
 }
 
 /// The minimum load of each node, where achievable: 0.95 times its share.
-fn few(nodes: &[Node], all: usize, shards: usize) -> Vec<u32> {
+fn minimum_load(nodes: &[Node], all: usize, shards: usize) -> Vec<u32> {
     let whole: u64 = nodes.iter().map(|node| u64::from(node.weight)).sum();
-    let few = |node: &Node| {
+    let minimum_load = |node: &Node| {
         let share = 950 * all as u64 * u64::from(node.weight);
         u32::try_from((share / (1_000 * whole.max(1))).min(shards as u64)).unwrap_or(u32::MAX)
     };
-    nodes.iter().map(few).collect()
+    nodes.iter().map(minimum_load).collect()
 }
 
 /// How many of `all` replicas or leaders each node may hold, at most one per shard.
-fn rooms(nodes: &[Node], all: usize, shards: usize, excess: Excess) -> Vec<u32> {
+fn capacities(nodes: &[Node], all: usize, shards: usize, excess: Excess) -> Vec<u32> {
     let whole: u64 = nodes.iter().map(|node| u64::from(node.weight)).sum();
-    let room = |node: &Node| {
+    let capacity = |node: &Node| {
         let share = u64::from(excess.0) * all as u64 * u64::from(node.weight);
-        let room = share.div_ceil(1_000 * whole.max(1)).min(shards as u64);
-        u32::try_from(room).unwrap_or(u32::MAX)
+        let capacity = share.div_ceil(1_000 * whole.max(1)).min(shards as u64);
+        u32::try_from(capacity).unwrap_or(u32::MAX)
     };
-    nodes.iter().map(room).collect()
+    nodes.iter().map(capacity).collect()
 }
 
 /// Finds the smallest excess from [`Excess::USUAL`] up at which `fits` succeeds, and returns it with the solution.
-pub(super) fn least<T>(fits: impl Fn(Excess) -> Option<T>) -> Option<(Excess, T)> {
+pub(super) fn smallest_excess<T>(fits: impl Fn(Excess) -> Option<T>) -> Option<(Excess, T)> {
     let mut found = fits(Excess::USUAL).map(|it| (Excess::USUAL, it));
     let (mut low, mut high) = (Excess::USUAL.0, Excess::USUAL.0);
     while found.is_none() {
@@ -88,24 +88,24 @@ mod tests {
     #[test]
     fn a_share_goes_by_weight_and_whole_things_are_rounded_up() {
         let nodes = [node(1, 1), node(2, 1), node(3, 2)];
-        assert_eq!(rooms(&nodes, 40, 40, Excess::USUAL), [11, 11, 21]);
+        assert_eq!(capacities(&nodes, 40, 40, Excess::USUAL), [11, 11, 21]);
         assert_eq!(
-            rooms(&nodes, 40, 15, Excess::USUAL),
+            capacities(&nodes, 40, 15, Excess::USUAL),
             [11, 11, 15],
             "one replica of a shard each"
         );
-        assert_eq!(rooms(&nodes, 1, 1, Excess::USUAL), [1, 1, 1]);
-        assert_eq!(few(&nodes, 40, 40), [9, 9, 19]);
-        assert_eq!(few(&nodes, 3, 3), [0, 0, 1]);
+        assert_eq!(capacities(&nodes, 1, 1, Excess::USUAL), [1, 1, 1]);
+        assert_eq!(minimum_load(&nodes, 40, 40), [9, 9, 19]);
+        assert_eq!(minimum_load(&nodes, 3, 3), [0, 0, 1]);
     }
 
     #[test]
     fn the_least_excess_is_found_to_a_thousandth() {
-        let fits = |least| move |excess: Excess| (excess.0 >= least).then_some(());
-        assert_eq!(least(fits(1)), Some((Excess::USUAL, ())));
-        assert_eq!(least(fits(1_051)), Some((Excess(1_051), ())));
-        assert_eq!(least(fits(77_777)), Some((Excess(77_777), ())));
-        assert_eq!(least(|_| None::<()>), None);
+        let fits = |smallest_excess| move |excess: Excess| (excess.0 >= smallest_excess).then_some(());
+        assert_eq!(smallest_excess(fits(1)), Some((Excess::USUAL, ())));
+        assert_eq!(smallest_excess(fits(1_051)), Some((Excess(1_051), ())));
+        assert_eq!(smallest_excess(fits(77_777)), Some((Excess(77_777), ())));
+        assert_eq!(smallest_excess(|_| None::<()>), None);
         assert_eq!(Excess(1_050).to_string(), "1.050");
     }
 }

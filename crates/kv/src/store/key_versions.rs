@@ -2,7 +2,7 @@
 
 use super::key::{Key, Short};
 use crate::pair::Pair;
-use crate::tree::{Change, Item, Tree};
+use crate::tree::{Edit, Item, Tree};
 use base::Revision;
 
 /// A version that is not the newest any more.
@@ -31,7 +31,7 @@ impl Item for Older {
 
 /// The versions of one key. Most keys have one, which then needs no tree.
 #[derive(Clone, Debug)]
-pub(super) struct Line {
+pub(super) struct KeyVersions {
     /// The key, if it fits inline. A longer key is read from the newest version.
     short: Option<Short>,
     /// Whether the key exists: the newest version is no deletion.
@@ -41,7 +41,7 @@ pub(super) struct Line {
 }
 
 /// It weighs 1 if the key exists, so that the weight of a range is its count.
-impl Item for Line {
+impl Item for KeyVersions {
     type Key = [u8];
     type Fence = Key;
 
@@ -58,7 +58,7 @@ impl Item for Line {
     }
 }
 
-impl Line {
+impl KeyVersions {
     pub(super) fn new(last: Pair) -> Self {
         let (short, live) = (Short::new(last.key()), !last.is_deleted());
         Self { short, live, last, older: None }
@@ -115,6 +115,6 @@ impl Line {
 }
 
 /// Keeps a trimmed entry if it still has versions.
-pub(super) const fn keep_if(left: bool) -> Change<Line> {
-    if left { Change::Keep } else { Change::Remove }
+pub(super) const fn keep_if(left: bool) -> Edit<KeyVersions> {
+    if left { Edit::Keep } else { Edit::Remove }
 }

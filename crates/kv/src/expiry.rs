@@ -1,10 +1,9 @@
-//! When a lease is due: the leader's own count, by its own clock.
+//! Tracks lease deadlines on the leader, using the leader's clock.
 //!
-//! The log knows that a lease exists, and how much of its time is left at least. How
-//! often it was renewed since is known to the leader alone. Nothing here changes the
-//! state: what is due is proposed, and only the entry in the log ends it. A new leader
-//! begins with what the log says, which gives a lease its full time again only if an
-//! earlier leader may have renewed it. So a lease never ends early; it may end late.
+//! The log records that a lease exists and a lower bound on its remaining TTL. Only the leader knows about later
+//! renewals. This module never changes the state: the leader proposes the expiry, and the log entry ends the lease. A
+//! new leader starts from the log, which restores the full TTL only if an earlier leader may have renewed the lease.
+//! A lease may therefore expire late, but never early.
 
 use crate::command::LeaseTime;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -13,89 +12,87 @@ use base::Time;
 use base::limits::LEASES_PER_EXPIRE_MAX;
 use core::time::Duration;
 
-/// A lease under the leader's eyes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Watched {
+struct LeaseTimer {
     ttl: Duration,
     deadline: Time,
-    /// Its end is proposed: it can be renewed no more.
+    /// The expiry has been proposed, so the lease can no longer be renewed.
     ending: bool,
 }
 
-/// The leases of a keyspace and when they are due.
+/// The deadlines of a keyspace's leases.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Expiry {
-    leases: BTreeMap<i64, Watched>,
-    /// Those that are not ending, the next one first.
+    leases: BTreeMap<i64, LeaseTimer>,
+    /// The leases that are not `ending`, earliest deadline first.
     queue: BTreeSet<(Time, i64)>,
 }
 
 impl Expiry {
-    /// Nothing to watch: that of a node that does not lead.
+    /// Creates a tracker without leases.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An entry says from when on a lease counts. The log's clock has passed `clock` by now.
-    pub fn counts(&mut self, lease: LeaseTime, clock: u64, now: Time) {
+    /// Starts or restarts the timer of a lease from its logged time. At `now` the log clock is at least `clock`.
+    pub fn start_timer(&mut self, lease: LeaseTime, clock: u64, now: Time) {
         self.revoked(lease.id);
         let left = Duration::from_millis(lease.end().saturating_sub(clock));
         let ttl = Duration::from_secs(lease.ttl_s);
-        let watched = Watched { ttl, deadline: now + left, ending: false };
-        self.queue.insert((watched.deadline, lease.id));
-        self.leases.insert(lease.id, watched);
+        let timer = LeaseTimer { ttl, deadline: now + left, ending: false };
+        self.queue.insert((timer.deadline, lease.id));
+        self.leases.insert(lease.id, timer);
     }
 
-    /// A lease has ended, by whatever entry.
+    /// Stops tracking a lease that was revoked or has expired.
     pub fn revoked(&mut self, id: i64) {
-        if let Some(watched) = self.leases.remove(&id) {
-            self.queue.remove(&(watched.deadline, id));
+        if let Some(timer) = self.leases.remove(&id) {
+            self.queue.remove(&(timer.deadline, id));
         }
     }
 
-    /// A client renews a lease; says its time in seconds. `None` if there is no
-    /// such lease, or its end is proposed already. The renewal counts from
-    /// `now`, and must be acknowledged only when the node has heard, after
-    /// this, that it still leads.
+    /// Restarts the TTL of a lease at `now` and returns it in seconds. Returns `None` if the lease does not exist or
+    /// its expiry has been proposed. The renewal must not be acknowledged until the node has subsequently confirmed
+    /// its leadership.
     pub fn renewed(&mut self, id: i64, now: Time) -> Option<u64> {
-        let watched = self
+        let timer = self
             .leases
             .get_mut(&id)
-            .filter(|watched| base::mutant!(RenewedWhileEnding, !watched.ending, true))?;
-        self.queue.remove(&(watched.deadline, id));
+            .filter(|timer| base::mutant!(RenewedWhileEnding, !timer.ending, true))?;
+        self.queue.remove(&(timer.deadline, id));
         base::sometimes!(LeaseRenewed);
-        // A renewal that arrives late must not take back an earlier one.
-        watched.deadline = watched.deadline.max(now + watched.ttl);
-        self.queue.insert((watched.deadline, id));
-        Some(watched.ttl.as_secs())
+        // A delayed renewal must not move the deadline backwards.
+        timer.deadline = timer.deadline.max(now + timer.ttl);
+        self.queue.insert((timer.deadline, id));
+        Some(timer.ttl.as_secs())
     }
 
-    /// Leases whose time is over, the most overdue first: at most `max`, and no
-    /// more than an entry holds. Their end is to be proposed at once; until
-    /// [`Expiry::revoked`] or [`Expiry::withdrawn`] they are not named again.
+    /// Returns expired leases, most overdue first: at most `max`, and no more than fit in one entry. The caller must
+    /// propose their expiry at once and report the outcome with [`Expiry::revoked`] or [`Expiry::withdrawn`]; until
+    /// then they are not returned again.
     pub fn due(&mut self, now: Time, max: usize) -> Vec<i64> {
         let mut ids = Vec::new();
         while ids.len() < max.min(LEASES_PER_EXPIRE_MAX)
             && let Some(next) = self.queue.first().copied().filter(|(deadline, _)| *deadline <= now)
         {
             self.queue.remove(&next);
-            let watched = self.leases.get_mut(&next.1);
-            base::invariant!(I64, watched.as_ref().is_some_and(|it| it.deadline == next.0));
-            if let Some(watched) = watched {
-                watched.ending = true;
+            let timer = self.leases.get_mut(&next.1);
+            base::invariant!(I64, timer.as_ref().is_some_and(|it| it.deadline == next.0));
+            if let Some(timer) = timer {
+                timer.ending = true;
             }
             ids.push(next.1);
         }
         ids
     }
 
-    /// The end of these leases will certainly not come to pass: they are due again.
+    /// Requeues leases whose proposed expiry will never be committed.
     pub fn withdrawn(&mut self, ids: &[i64]) {
         for id in ids {
-            if let Some(watched) = self.leases.get_mut(id) {
-                watched.ending = false;
-                self.queue.insert((watched.deadline, *id));
+            if let Some(timer) = self.leases.get_mut(id) {
+                timer.ending = false;
+                self.queue.insert((timer.deadline, *id));
             }
         }
     }
@@ -109,7 +106,7 @@ impl Expiry {
     /// The time that a lease has left; zero if it is ending.
     #[must_use]
     pub fn remaining(&self, id: i64, now: Time) -> Option<Duration> {
-        self.leases.get(&id).map(|watched| watched.deadline.since(now))
+        self.leases.get(&id).map(|timer| timer.deadline.since(now))
     }
 }
 
@@ -125,7 +122,7 @@ mod tests {
     const CLOCK: u64 = 7_000;
 
     fn grant(expiry: &mut Expiry, id: i64, ttl_s: u64, now: Time) {
-        expiry.counts(LeaseTime { id, ttl_s, since: CLOCK, fixed: false }, CLOCK, now);
+        expiry.start_timer(LeaseTime { id, ttl_s, since: CLOCK, fixed: false }, CLOCK, now);
     }
 
     fn sample() -> Expiry {
@@ -178,8 +175,8 @@ mod tests {
     fn a_lease_has_the_rest_of_its_time() {
         let mut expiry = Expiry::new();
         let lease = |id| LeaseTime { id, ttl_s: 10, since: CLOCK, fixed: true };
-        expiry.counts(lease(1), CLOCK + 4_000, at(200));
-        expiry.counts(lease(2), CLOCK + 11_000, at(200));
+        expiry.start_timer(lease(1), CLOCK + 4_000, at(200));
+        expiry.start_timer(lease(2), CLOCK + 11_000, at(200));
         assert_eq!(expiry.due(at(205), 10), [2], "over while nobody counted");
         assert_eq!(expiry.due(at(206), 10), [1]);
     }

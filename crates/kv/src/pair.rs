@@ -1,15 +1,13 @@
-//! A pair as it is kept: everything that is known of one version of a key, in
-//! one piece of memory of its own, that is shared and never changed.
+//! The in-memory form of one version of a key: a single immutable, shared allocation.
 //!
 //! ```text
-//! pair      flags u8 | modified u64 | digest u64 | key length v | place v?
+//! pair      flags u8 | modified u64 | digest u64 | key length v | sub-revision v?
 //!           | age v?, version v? | lease u64? | extension length v?
 //!           | key | extension | value
 //! ```
 //!
-//! A million small pairs are kept, and few are asked for. So what stands in a
-//! flag takes no bytes where it is as usual, and only who asks is given a
-//! [`KeyValue`], whose key and value are slices of the same memory.
+//! A store holds millions of small pairs and reads few of them. Optional fields therefore take no bytes at their
+//! default value, and a [`KeyValue`] is built only on demand, from slices of the same allocation.
 
 use crate::hash::digest;
 use alloc::sync::Arc;
@@ -20,23 +18,23 @@ use base::codec::Writer;
 use bytes::{Buf, Bytes};
 use core::fmt;
 
-/// The key was deleted: there is no pair from here on.
+/// The version is a tombstone.
 const DELETED: u8 = 1;
-const PLACE: u8 = 2;
+const SUB_REVISION: u8 = 2;
 /// It is not the first version since its creation.
 const WRITTEN: u8 = 4;
 const LEASE: u8 = 8;
 const EXTENSION: u8 = 16;
 
-/// Behind the flags.
+/// Offsets of the fixed fields after the flags.
 const MODIFIED_AT: usize = 1;
 const DIGEST_AT: usize = 9;
 /// Flags, modified and digest.
 const FIXED_BYTES: usize = 17;
-/// What stands before the key at most: five numbers of ten bytes and a lease.
+/// The maximum header size: the fixed fields, five varints of ten bytes and a lease.
 const HEAD_BYTES_MAX: usize = FIXED_BYTES + 5 * 10 + 8;
 
-/// A key and everything that is stored beside its value.
+/// A key with its value and metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyValue {
     /// The key.
@@ -47,7 +45,7 @@ pub struct KeyValue {
     pub modified: Revision,
     /// Writes since its creation, starting at 1.
     pub version: u64,
-    /// The lease it hangs on; 0 is none.
+    /// The attached lease; 0 is none.
     pub lease: i64,
     /// The value.
     pub value: Bytes,
@@ -59,7 +57,7 @@ pub struct KeyValue {
 #[derive(Clone)]
 pub struct Pair(Arc<[u8]>);
 
-/// What a pair says.
+/// A borrowed view of a pair's decoded fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fields<'a> {
     /// The key.
@@ -70,7 +68,7 @@ pub struct Fields<'a> {
     pub modified: Revision,
     /// Writes since its creation, starting at 1.
     pub version: u64,
-    /// The lease it hangs on; 0 is none.
+    /// The attached lease; 0 is none.
     pub lease: i64,
     /// The value.
     pub value: &'a [u8],
@@ -78,7 +76,7 @@ pub struct Fields<'a> {
     pub extension: &'a [u8],
 }
 
-/// The part of one version in the digest of its store.
+/// One version's contribution to the store's digest.
 fn digest_of(kv: &Fields<'_>, deleted: bool) -> u64 {
     digest(&[
         u64::from(deleted),
@@ -93,38 +91,37 @@ fn digest_of(kv: &Fields<'_>, deleted: bool) -> u64 {
 }
 
 impl Pair {
-    /// The pair that says this, as the change at `place` of its revision.
-    pub(crate) fn new(fields: &Fields<'_>, place: u32) -> Self {
-        Self::of(fields, place, 0)
+    /// Creates the pair for change number `sub_revision` of its revision.
+    pub(crate) fn new(fields: &Fields<'_>, sub_revision: u32) -> Self {
+        Self::of(fields, sub_revision, 0)
     }
 
-    /// The end of a key, as the change at `place` of its revision.
-    pub(crate) fn deletion(key: &[u8], modified: Revision, place: u32) -> Self {
+    /// Creates the tombstone for change number `sub_revision` of its revision.
+    pub(crate) fn deletion(key: &[u8], modified: Revision, sub_revision: u32) -> Self {
         let (create, version, lease) = (Revision::ZERO, 0, 0);
         let (value, extension) = (&[][..], &[][..]);
         let fields = Fields { key, create, modified, version, lease, value, extension };
-        Self::of(&fields, place, DELETED)
+        Self::of(&fields, sub_revision, DELETED)
     }
 
-    /// Key and value are copied. A slice of an entry's body would pin the whole
-    /// body: one byte stored out of a large transaction would hold all of it
-    /// after the log has let it go, and no count of bytes could say so.
-    fn of(fields: &Fields<'_>, place: u32, deleted: u8) -> Self {
+    /// Copies key and value. A slice would pin the whole entry body: one byte from a large transaction would keep all
+    /// of it alive after log truncation, unseen by memory accounting.
+    fn of(fields: &Fields<'_>, sub_revision: u32, deleted: u8) -> Self {
         let Fields { key, create, modified, version, lease, value, extension } = *fields;
         let written = create != modified || version != 1;
         let flags = deleted
-            | flag(place != 0, PLACE)
+            | flag(sub_revision != 0, SUB_REVISION)
             | flag(written, WRITTEN)
             | flag(lease != 0, LEASE)
             | flag(!extension.is_empty(), EXTENSION);
-        let room = HEAD_BYTES_MAX + key.len() + extension.len() + value.len();
-        let mut bytes = Vec::with_capacity(room);
+        let capacity = HEAD_BYTES_MAX + key.len() + extension.len() + value.len();
+        let mut bytes = Vec::with_capacity(capacity);
         bytes.put_u8(flags);
         bytes.put_u64(modified.0);
         bytes.put_u64(digest_of(fields, deleted != 0));
         bytes.put_varint(key.len() as u64);
-        if place != 0 {
-            bytes.put_varint(u64::from(place));
+        if sub_revision != 0 {
+            bytes.put_varint(u64::from(sub_revision));
         }
         if written {
             bytes.put_varint(modified.0.wrapping_sub(create.0));
@@ -139,7 +136,7 @@ impl Pair {
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(extension);
         bytes.extend_from_slice(value);
-        // Exactly as much memory as it has bytes.
+        // Allocates the exact size.
         Self(Arc::from(&bytes[..]))
     }
 
@@ -156,35 +153,35 @@ impl Pair {
         Revision(self.number(MODIFIED_AT))
     }
 
-    /// The lease that it hangs on; 0 is none.
+    /// The attached lease; 0 is none.
     #[must_use]
     pub fn lease(&self) -> i64 {
         if self.flags() & LEASE == 0 { 0 } else { self.head().lease }
     }
 
-    /// Whether the key was deleted by it: then only key and revision mean something.
+    /// Whether this is a tombstone, in which only the key and the revision are meaningful.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.flags() & DELETED != 0
     }
 
-    /// Which change of its revision made it, counted from 0 (I91). Of a
-    /// revision that nobody can watch any more it means nothing.
-    pub(crate) fn place(&self) -> u32 {
-        if self.flags() & PLACE == 0 { 0 } else { self.head().place }
+    /// The zero-based position of this change in its revision (I91). Meaningless once the revision can no longer be
+    /// watched.
+    pub(crate) fn sub_revision(&self) -> u32 {
+        if self.flags() & SUB_REVISION == 0 { 0 } else { self.head().sub_revision }
     }
 
-    /// Its part in the digest of the store.
+    /// This pair's contribution to the store's digest.
     pub(crate) fn digest(&self) -> u64 {
         self.number(DIGEST_AT)
     }
 
-    /// The same, from what it says.
+    /// Recomputes the digest from the fields.
     pub(crate) fn computed_digest(&self) -> u64 {
         digest_of(&self.fields(), self.is_deleted())
     }
 
-    /// All that it says.
+    /// Decodes all fields.
     #[must_use]
     pub fn fields(&self) -> Fields<'_> {
         let head = self.head();
@@ -207,7 +204,7 @@ impl Pair {
         self.head().rest.len() as u64
     }
 
-    /// Whether both are one piece of memory.
+    /// Whether both share one allocation.
     pub(crate) fn is_shared(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -217,26 +214,26 @@ impl Pair {
     }
 
     fn number(&self, at: usize) -> u64 {
-        Left(self.0.get(at..).unwrap_or_default()).u64()
+        TrustedReader(self.0.get(at..).unwrap_or_default()).u64()
     }
 
-    fn head(&self) -> Head<'_> {
+    fn head(&self) -> PairHeader<'_> {
         let flags = self.flags();
-        let mut left = Left(self.0.get(FIXED_BYTES..).unwrap_or_default());
-        let key = left.length();
-        let place = if flags & PLACE == 0 { 0 } else { left.varint() as u32 };
+        let mut reader = TrustedReader(self.0.get(FIXED_BYTES..).unwrap_or_default());
+        let key = reader.length();
+        let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { reader.varint() as u32 };
         let (age, version) =
-            if flags & WRITTEN == 0 { (0, 1) } else { (left.varint(), left.varint()) };
-        let lease = if flags & LEASE == 0 { 0 } else { left.u64().cast_signed() };
-        let extension = if flags & EXTENSION == 0 { 0 } else { left.length() };
-        Head { key, place, age, version, lease, extension, rest: left.0 }
+            if flags & WRITTEN == 0 { (0, 1) } else { (reader.varint(), reader.varint()) };
+        let lease = if flags & LEASE == 0 { 0 } else { reader.u64().cast_signed() };
+        let extension = if flags & EXTENSION == 0 { 0 } else { reader.length() };
+        PairHeader { key, sub_revision, age, version, lease, extension, rest: reader.0 }
     }
 }
 
-/// What stands before the bytes of key, extension and value, which are the rest.
-struct Head<'a> {
+/// The decoded header. `rest` holds the key, extension and value.
+struct PairHeader<'a> {
     key: usize,
-    place: u32,
+    sub_revision: u32,
     age: u64,
     version: u64,
     lease: i64,
@@ -244,11 +241,10 @@ struct Head<'a> {
     rest: &'a [u8],
 }
 
-/// What is left to be read of bytes that were written here: they say what they
-/// should, so what is missing is nothing.
-struct Left<'a>(&'a [u8]);
+/// An infallible reader for bytes that this module encoded. They are trusted, so missing bytes read as zero.
+struct TrustedReader<'a>(&'a [u8]);
 
-impl Left<'_> {
+impl TrustedReader<'_> {
     fn u64(&mut self) -> u64 {
         let Some((first, rest)) = self.0.split_first_chunk() else { return 0 };
         self.0 = rest;
@@ -283,11 +279,11 @@ impl AsRef<[u8]> for Pair {
     }
 }
 
-/// Key and value are slices of the pair: they hold all of it.
+/// Key and value are slices that keep the whole pair alive.
 impl From<Pair> for KeyValue {
     fn from(pair: Pair) -> Self {
         let (modified, head) = (pair.modified(), pair.head());
-        let Head { key, age, version, lease, extension, rest, .. } = head;
+        let PairHeader { key, age, version, lease, extension, rest, .. } = head;
         let create = Revision(modified.0.wrapping_sub(age));
         let skipped = pair.0.len() - rest.len();
         let mut value = Bytes::from_owner(pair);
@@ -324,7 +320,7 @@ impl KeyValue {
     }
 }
 
-/// Equal where they say the same, whichever change of their revisions they are.
+/// Compares the fields and ignores the sub-revision.
 impl PartialEq for Pair {
     fn eq(&self, other: &Self) -> bool {
         self.fields() == other.fields()
@@ -358,20 +354,20 @@ mod tests {
         fn a_pair_says_what_it_was_told(
             (key, value, extension) in (bytes(200), bytes(600), bytes(200)),
             (create, modified, version) in (any::<u64>(), any::<u64>(), any::<u64>()),
-            (lease, place) in (any::<i64>(), any::<u32>()),
+            (lease, sub_revision) in (any::<i64>(), any::<u32>()),
             usual in any::<[bool; 4]>(),
         ) {
             let create = Revision(if usual[0] { modified } else { create });
             let version = if usual[1] { 1 } else { version };
             let lease = if usual[2] { 0 } else { lease };
-            let place = if usual[3] { 0 } else { place };
+            let sub_revision = if usual[3] { 0 } else { sub_revision };
             let (key, value, extension) = (&key[..], &value[..], &extension[..]);
             let modified = Revision(modified);
             let fields = Fields { key, create, modified, version, lease, value, extension };
-            let pair = Pair::new(&fields, place);
+            let pair = Pair::new(&fields, sub_revision);
             prop_assert_eq!(pair.fields(), fields);
             prop_assert_eq!((pair.key(), pair.modified(), pair.lease()), (key, modified, lease));
-            prop_assert_eq!((pair.place(), pair.is_deleted()), (place, false));
+            prop_assert_eq!((pair.sub_revision(), pair.is_deleted()), (sub_revision, false));
             prop_assert_eq!(pair.digest(), digest_of(&fields, false));
             let kv = KeyValue::from(pair.clone());
             prop_assert_eq!(kv.fields(), fields);
@@ -410,7 +406,7 @@ mod tests {
     fn a_deletion_says_of_what_and_when() {
         let pair = Pair::deletion(b"k", Revision(9), 300);
         assert!(pair.is_deleted());
-        assert_eq!((pair.key(), pair.modified(), pair.place()), (&b"k"[..], Revision(9), 300));
+        assert_eq!((pair.key(), pair.modified(), pair.sub_revision()), (&b"k"[..], Revision(9), 300));
         assert_eq!(pair.digest(), digest_of(&pair.fields(), true));
     }
 

@@ -1,11 +1,8 @@
-//! An ordered tree whose clones cost nothing and whose ranges are counted in
-//! logarithmic time.
+//! A persistent ordered tree with constant-time clones and logarithmic range counts.
 //!
-//! A B+tree (Comer, "The ubiquitous B-tree", 1979) of shared nodes. A clone
-//! shares the root; who writes copies the nodes on the way to the change that
-//! somebody else holds too, and changes the others in place. Each branch knows
-//! the weight of everything below it, so that the weight of a range is that
-//! before its end without that before its start.
+//! It is a copy-on-write B+tree (Comer, "The ubiquitous B-tree", 1979). A clone shares the root. A write copies the
+//! shared nodes on its path and modifies the others in place. Each branch stores the weight of its subtree, so the
+//! weight of a range is the difference of two prefix sums.
 //!
 //! ```text
 //! branch   fence <= every key below, and > every key of the branch before
@@ -20,19 +17,19 @@ mod node;
 use alloc::sync::Arc;
 pub(crate) use build::Builder;
 use core::ops::Bound;
-pub(crate) use item::{Change, Item};
+pub(crate) use item::{Edit, Item};
 pub(crate) use iter::Iter;
-use node::Node;
+use node::TreeNode;
 
 /// A persistent ordered set of items, each under its own key.
 #[derive(Clone, Debug)]
 pub(crate) struct Tree<T: Item> {
-    root: Arc<Node<T>>,
+    root: Arc<TreeNode<T>>,
 }
 
 impl<T: Item> Default for Tree<T> {
     fn default() -> Self {
-        Self { root: Arc::new(Node::empty()) }
+        Self { root: Arc::new(TreeNode::empty()) }
     }
 }
 
@@ -58,36 +55,36 @@ impl<T: Item> Tree<T> {
         self.iter().next()
     }
 
-    /// Finds the place of `key` once and lets `change` decide what becomes of it.
+    /// Looks up `key` once and lets `change` keep, set or remove its item.
     pub(crate) fn alter<R>(
         &mut self,
         key: &T::Key,
-        change: impl FnOnce(Option<&mut T>) -> (Change<T>, R),
+        change: impl FnOnce(Option<&mut T>) -> (Edit<T>, R),
     ) -> R {
         let done = Arc::make_mut(&mut self.root).alter(key, change);
         if let Some(right) = done.split {
-            let left = core::mem::replace(&mut self.root, Arc::new(Node::empty()));
-            self.root = Arc::new(Node::above(left, right));
+            let left = core::mem::replace(&mut self.root, Arc::new(TreeNode::empty()));
+            self.root = Arc::new(TreeNode::above(left, right));
         }
         while let Some(only) = self.root.only_child() {
             self.root = only;
         }
-        done.answer
+        done.output
     }
 
-    /// Puts an item in its place; whatever has its key is replaced.
+    /// Inserts an item, replacing any item with the same key.
     pub(crate) fn insert(&mut self, item: T) {
         let fence = item.fence();
-        self.alter(core::borrow::Borrow::borrow(&fence), |_| (Change::Set(item), ()));
+        self.alter(core::borrow::Borrow::borrow(&fence), |_| (Edit::Set(item), ()));
     }
 
-    /// Takes the item with this key out; says whether there was one.
+    /// Removes the item with this key and returns whether it existed.
     pub(crate) fn remove(&mut self, key: &T::Key) -> bool {
-        self.alter(key, |item| (Change::Remove, item.is_some()))
+        self.alter(key, |item| (Edit::Remove, item.is_some()))
     }
 
-    /// Lets go of what lies below `key`, but for a leaf of it: who walks through a
-    /// clone need not hold what it has seen.
+    /// Releases the items below `key`, except for one leaf, so that an iteration over a clone does not pin visited
+    /// items.
     pub(crate) fn forget_below(&mut self, key: &T::Key) {
         if self.root.is_inner() {
             Arc::make_mut(&mut self.root).forget_below(key);
@@ -124,7 +121,7 @@ impl<T: Item> Tree<T> {
         end.saturating_sub(start)
     }
 
-    /// Stops the process if the tree does not fit together.
+    /// Stops the process if a tree invariant is violated.
     pub(crate) fn validate(&self) {
         self.root.validate(None, None);
     }
@@ -213,9 +210,9 @@ mod tests {
         tree.alter(&key, |pair| match pair {
             Some(pair) => {
                 pair.1 = value;
-                (Change::Keep, true)
+                (Edit::Keep, true)
             }
-            None => (Change::Keep, false),
+            None => (Edit::Keep, false),
         })
     }
 

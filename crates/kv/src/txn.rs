@@ -1,5 +1,5 @@
-//! Transactions: first everything is decided and checked on the state before,
-//! then the operations of the taken branches run in order.
+//! Executes transactions in two phases: it evaluates all comparisons and checks against the initial state, then runs
+//! the operations of the selected branches in order.
 //!
 //! So nothing can fail half way, and there is nothing to undo.
 
@@ -9,7 +9,7 @@ use crate::command::{
 };
 use crate::pair::Fields;
 use crate::range;
-use crate::revision::Draft;
+use crate::revision::RevisionDraft;
 use crate::state::State;
 use crate::store::Store;
 use alloc::vec::Vec;
@@ -17,8 +17,7 @@ use base::Revision;
 use core::cmp::Ordering;
 
 impl Txn {
-    /// Whether it can change nothing, whichever branch is taken: such a one
-    /// needs no log entry.
+    /// Whether both branches are read-only, in which case the transaction needs no log entry.
     #[must_use]
     pub fn is_read(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|op| match op {
@@ -30,44 +29,42 @@ impl Txn {
 }
 
 /// A transaction whose branches are chosen and whose operations cannot fail.
-pub(crate) struct Plan<'a> {
+pub(crate) struct TxnPlan<'a> {
     succeeded: bool,
-    steps: Vec<Step<'a>>,
+    steps: Vec<TxnStep<'a>>,
 }
 
-enum Step<'a> {
+enum TxnStep<'a> {
     Range(&'a RangeQuery),
     Put(&'a Put),
     Delete(&'a DeleteRange),
-    Txn(Plan<'a>),
+    Txn(TxnPlan<'a>),
 }
 
-/// Chooses the branches, nested ones too, and makes the checks of the taken
-/// ones, all on the state before.
-pub(crate) fn plan<'a>(state: &State, txn: &'a Txn) -> Result<Plan<'a>, KvError> {
+/// Selects the branches, including nested ones, and checks their operations, all against the initial state.
+pub(crate) fn plan<'a>(state: &State, txn: &'a Txn) -> Result<TxnPlan<'a>, KvError> {
     let succeeded = txn.compare.iter().all(|compare| holds(&state.store, compare));
     let taken = if succeeded { &txn.success } else { &txn.failure };
     let steps = taken.iter().map(|op| step(state, op)).collect::<Result<_, _>>()?;
-    Ok(Plan { succeeded, steps })
+    Ok(TxnPlan { succeeded, steps })
 }
 
-fn step<'a>(state: &State, op: &'a TxnOp) -> Result<Step<'a>, KvError> {
+fn step<'a>(state: &State, op: &'a TxnOp) -> Result<TxnStep<'a>, KvError> {
     Ok(match op {
         TxnOp::Range(query) => {
             range::check_window(&state.store, query)?;
-            Step::Range(query)
+            TxnStep::Range(query)
         }
         TxnOp::Put(put) => {
             check_put(state, put)?;
-            Step::Put(put)
+            TxnStep::Put(put)
         }
-        TxnOp::DeleteRange(delete) => Step::Delete(delete),
-        TxnOp::Txn(txn) => Step::Txn(plan(state, txn)?),
+        TxnOp::DeleteRange(delete) => TxnStep::Delete(delete),
+        TxnOp::Txn(txn) => TxnStep::Txn(plan(state, txn)?),
     })
 }
 
-/// What a put needs of the state: the key, if it keeps a part of the pair, and
-/// the lease.
+/// Checks that the lease exists, and that the key exists if the put keeps its value or lease.
 pub(crate) fn check_put(state: &State, put: &Put) -> Result<(), KvError> {
     let keeps = put.value.is_none() || put.lease.is_none();
     if keeps && state.store.get(&put.key, state.store.revision()).is_none() {
@@ -80,41 +77,40 @@ pub(crate) fn check_put(state: &State, put: &Put) -> Result<(), KvError> {
 }
 
 /// Runs a plan. Operations see what earlier ones did.
-pub(crate) fn run(draft: &mut Draft<'_>, plan: &Plan<'_>) -> TxnReply {
+pub(crate) fn run(draft: &mut RevisionDraft<'_>, plan: &TxnPlan<'_>) -> TxnReply {
     let replies = plan.steps.iter().map(|step| run_step(draft, step)).collect();
     TxnReply { succeeded: plan.succeeded, replies }
 }
 
-fn run_step(draft: &mut Draft<'_>, step: &Step<'_>) -> OpReply {
+fn run_step(draft: &mut RevisionDraft<'_>, step: &TxnStep<'_>) -> OpReply {
     match step {
-        Step::Range(query) => {
+        TxnStep::Range(query) => {
             let before = draft.store().revision();
             let newest = base::mutant!(TxnReadsBefore, draft.revision(), before);
             OpReply::Range(range::evaluate(draft.store(), query, newest))
         }
-        Step::Put(put) => run_put(draft, put),
-        Step::Delete(delete) => run_delete(draft, delete),
-        Step::Txn(plan) => OpReply::Txn(run(draft, plan)),
+        TxnStep::Put(put) => run_put(draft, put),
+        TxnStep::Delete(delete) => run_delete(draft, delete),
+        TxnStep::Txn(plan) => OpReply::Txn(run(draft, plan)),
     }
 }
 
 /// A put whose checks were made.
-pub(crate) fn run_put(draft: &mut Draft<'_>, put: &Put) -> OpReply {
+pub(crate) fn run_put(draft: &mut RevisionDraft<'_>, put: &Put) -> OpReply {
     let previous = draft.put(put).filter(|_| put.want_previous);
     OpReply::Put { previous: previous.map(KeyValue::from) }
 }
 
 /// A deletion; it has nothing to check.
-pub(crate) fn run_delete(draft: &mut Draft<'_>, delete: &DeleteRange) -> OpReply {
+pub(crate) fn run_delete(draft: &mut RevisionDraft<'_>, delete: &DeleteRange) -> OpReply {
     let gone = draft.delete(&delete.range);
     let deleted = gone.len() as u64;
     let previous = gone.into_iter().filter(|_| delete.want_previous);
     OpReply::DeleteRange { deleted, previous: previous.map(KeyValue::from).collect() }
 }
 
-/// Whether a condition holds for every key of its range. A range without a key
-/// counts as one pair of zeros; a value that does not exist compares with
-/// nothing, not even as different.
+/// Whether a comparison holds for every key of its range. A range without keys counts as one all-zero pair, except
+/// that every value comparison fails, even `NotEqual`.
 fn holds(store: &Store, compare: &Compare) -> bool {
     let page = store.range(&compare.range, store.revision(), usize::MAX);
     if page.pairs.is_empty() {
@@ -149,7 +145,7 @@ fn holds_for(compare: &Compare, kv: &Fields<'_>) -> bool {
     }
 }
 
-/// Clients may ask about negative numbers; no stored one is.
+/// The client's operand may be negative; stored numbers never are.
 fn signed(stored: u64, given: i64) -> Ordering {
     i128::from(stored).cmp(&i128::from(given))
 }

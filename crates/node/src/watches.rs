@@ -172,7 +172,7 @@ impl Watches {
             Err(Compacted { oldest }) => {
                 self.end(cohort, &WatchEvent::Compacted { oldest }, term, work, out);
             }
-            Ok(state::Page { changes, next }) => {
+            Ok(state::WatchPage { changes, next }) => {
                 base::invariant!(I72, next > from, "{next:?} after {from:?}");
                 *work = work.saturating_sub(read_cost(next, from));
                 if changes.is_empty() {

@@ -1,4 +1,4 @@
-//! One answer, merged from those of several shards.
+//! Merges the responses of several shards to a scatter-gather query.
 
 use crate::request::{Answer, Query};
 use alloc::vec::Vec;
@@ -10,26 +10,26 @@ use kv::command::{
     SortTarget,
 };
 
-/// Something that several shards answer.
+/// A scatter-gather query in progress.
 #[derive(Debug)]
 pub struct Merge {
-    /// Who waits for it.
+    /// The request that waits for the result.
     pub id: RequestId,
-    /// So many shards have not answered yet.
+    /// The number of shards that have not responded yet.
     left: usize,
     /// The greatest term in which one of them answered.
     term: u64,
-    sum: Sum,
+    sum: Merged,
 }
 
-/// What they have answered so far.
+/// The responses merged so far.
 #[derive(Debug)]
-enum Sum {
+enum Merged {
     Range {
         query: RangeQuery,
         sum: RangeReply,
     },
-    /// A lease lives in one shard, which says how long, and has keys in all of them.
+    /// The owning shard reports a lease's TTL. Any shard may have keys attached to it.
     Lease {
         status: LeaseStatus,
         keys: Vec<Bytes>,
@@ -38,9 +38,8 @@ enum Sum {
 }
 
 impl Merge {
-    /// Whether a range can be put together from its parts: revisions of different shards
-    /// cannot be compared, so nothing may depend on them.
-    pub fn can(query: &RangeQuery) -> bool {
+    /// Whether a range query can be merged. It must not depend on revisions, which are not comparable across shards.
+    pub fn supports(query: &RangeQuery) -> bool {
         let by_revision = |target| matches!(target, SortTarget::Create | SortTarget::Modified);
         let sorted = match query.sort {
             None => true,
@@ -50,26 +49,25 @@ impl Merge {
         sorted && query.revision.is_none() && query.modified == (0, 0) && query.create == (0, 0)
     }
 
-    /// Nothing yet, of so many shards; `None` if this is nothing that several can answer.
+    /// Starts a merge over `shards` responses; `None` if this kind of query cannot be merged.
     pub fn new(id: RequestId, query: &Query, shards: usize) -> Option<Self> {
         let sum = match query {
             Query::Kv(kv::command::Query::Range(query)) => {
-                Sum::Range { query: query.clone(), sum: RangeReply::default() }
+                Merged::Range { query: query.clone(), sum: RangeReply::default() }
             }
-            Query::Lease(_) => Sum::Lease { status: LeaseStatus::default(), keys: Vec::new() },
-            Query::Leases => Sum::Leases(Vec::new()),
+            Query::Lease(_) => Merged::Lease { status: LeaseStatus::default(), keys: Vec::new() },
+            Query::Leases => Merged::Leases(Vec::new()),
             _ => return None,
         };
         Some(Self { id, left: shards, term: 1, sum })
     }
 
-    /// One shard has answered. Returns the merged answer when it was the last. An error of one shard
-    /// is the answer at once.
+    /// Adds one shard's response. Returns the merged result after the last one, or a shard's error immediately.
     pub fn add(&mut self, term: u64, answer: Answer) -> Option<Answer> {
         self.left = self.left.saturating_sub(1);
         self.term = self.term.max(term);
         match (&mut self.sum, answer) {
-            (Sum::Range { sum, .. }, Answer::Kv(Reply { revision, result })) => {
+            (Merged::Range { sum, .. }, Answer::Kv(Reply { revision, result })) => {
                 let part = match result {
                     Ok(OpReply::Range(part)) => part,
                     result => return Some(Answer::Kv(Reply { revision, result })),
@@ -78,36 +76,36 @@ impl Merge {
                 sum.more |= part.more;
                 sum.kvs.extend(part.kvs);
             }
-            (Sum::Lease { status, keys }, Answer::Lease { status: part, keys: more }) => {
+            (Merged::Lease { status, keys }, Answer::Lease { status: part, keys: more }) => {
                 if part.ttl_s > 0 {
                     *status = part;
                 }
                 keys.extend(more);
             }
-            (Sum::Leases(ids), Answer::Leases(more)) => ids.extend(more),
+            (Merged::Leases(ids), Answer::Leases(more)) => ids.extend(more),
             (_, other) => return Some(other),
         }
         (self.left == 0).then(|| self.finish())
     }
 
-    /// The term for people.
+    /// The highest term among the responses. Informational only.
     pub const fn term(&self) -> u64 {
         self.term
     }
 
     fn finish(&mut self) -> Answer {
-        match core::mem::replace(&mut self.sum, Sum::Leases(Vec::new())) {
-            Sum::Range { query, sum } => {
+        match core::mem::replace(&mut self.sum, Merged::Leases(Vec::new())) {
+            Merged::Range { query, sum } => {
                 let result = Ok(OpReply::Range(in_order(&query, sum)));
                 Answer::Kv(Reply { revision: REVISION_OF_SEVERAL, result })
             }
-            Sum::Lease { status, mut keys } => {
-                // What still hangs on one that is over is about to go.
+            Merged::Lease { status, mut keys } => {
+                // Keys still attached to an ended lease are about to be deleted.
                 keys.retain(|_| status.ttl_s > 0);
                 keys.sort_unstable();
                 Answer::Lease { status, keys }
             }
-            Sum::Leases(mut ids) => {
+            Merged::Leases(mut ids) => {
                 ids.sort_unstable();
                 Answer::Leases(ids)
             }
@@ -115,7 +113,7 @@ impl Merge {
     }
 }
 
-/// All pairs, sorted and cut as the query wants it.
+/// Applies the query's sort order and limit to the merged pairs.
 fn in_order(query: &RangeQuery, mut sum: RangeReply) -> RangeReply {
     let sort = query.sort.and_then(|(_, sort)| sort);
     let sort = sort.unwrap_or(Sort { target: SortTarget::Key, descending: false });
@@ -167,8 +165,8 @@ mod tests {
     }
 
     fn keys(limit: u64, sort: Option<Sort>) -> (Vec<Bytes>, bool, u64) {
-        let ask = Query::Kv(kv::command::Query::Range(query(limit, sort)));
-        let mut merge = Merge::new(RequestId(1), &ask, 2).expect("a range");
+        let request = Query::Kv(kv::command::Query::Range(query(limit, sort)));
+        let mut merge = Merge::new(RequestId(1), &request, 2).expect("a range");
         let status = |revision, keys: &[&'static str]| {
             let result = Ok(OpReply::Range(part(keys)));
             Answer::Kv(Reply { revision: Revision(revision), result })
@@ -192,8 +190,8 @@ mod tests {
 
     #[test]
     fn a_lease_lives_in_one_shard_and_has_keys_in_all() {
-        let ask = LeaseAsk { id: 5, renew: false };
-        let lease = Query::Lease(ask);
+        let request = LeaseAsk { id: 5, renew: false };
+        let lease = Query::Lease(request);
         let status = |ttl_s, remaining_ms| LeaseStatus { ttl_s, remaining_ms };
         let of = |status, keys: &[&'static str]| Answer::Lease {
             status,
@@ -212,9 +210,9 @@ mod tests {
     #[test]
     fn nothing_may_depend_on_revisions() {
         let of = |target| Some(Sort { target, descending: false });
-        assert!(Merge::can(&query(0, None)) && Merge::can(&query(0, of(SortTarget::Value))));
-        assert!(!Merge::can(&query(0, of(SortTarget::Modified))));
-        assert!(!Merge::can(&RangeQuery { revision: Some(Revision(3)), ..query(0, None) }));
-        assert!(!Merge::can(&RangeQuery { modified: (1, 0), ..query(0, None) }));
+        assert!(Merge::supports(&query(0, None)) && Merge::supports(&query(0, of(SortTarget::Value))));
+        assert!(!Merge::supports(&query(0, of(SortTarget::Modified))));
+        assert!(!Merge::supports(&RangeQuery { revision: Some(Revision(3)), ..query(0, None) }));
+        assert!(!Merge::supports(&RangeQuery { modified: (1, 0), ..query(0, None) }));
     }
 }

@@ -1,6 +1,6 @@
 //! The nodes of a tree: how they are searched, split and joined.
 
-use super::item::{Change, Item};
+use super::item::{Edit, Item};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -14,67 +14,67 @@ pub(super) const INNER_MAX: usize = 64;
 
 /// A node of a tree. Only the root may be empty.
 #[derive(Debug)]
-pub(super) enum Node<T: Item> {
+pub(super) enum TreeNode<T: Item> {
     /// Items in order.
     Leaf(Vec<T>),
     /// Nodes in order.
     Inner(Vec<Branch<T>>),
 }
 
-/// A node below another.
+/// A child pointer with its separator key and subtree weight.
 #[derive(Clone, Debug)]
 pub(super) struct Branch<T: Item> {
     /// At or below every key in the node, above every key of the branch before.
     fence: T::Fence,
     weight: u64,
-    pub(super) node: Arc<Node<T>>,
+    pub(super) node: Arc<TreeNode<T>>,
 }
 
 impl<T: Item> Branch<T> {
     /// The branch to a node that is not empty.
-    pub(super) fn to(node: Node<T>) -> Option<Self> {
+    pub(super) fn to(node: TreeNode<T>) -> Option<Self> {
         let fence = match &node {
-            Node::Leaf(items) => items.first()?.fence(),
-            Node::Inner(branches) => branches.first()?.fence.clone(),
+            TreeNode::Leaf(items) => items.first()?.fence(),
+            TreeNode::Inner(branches) => branches.first()?.fence.clone(),
         };
         Some(Self { fence, weight: node.weight(), node: Arc::new(node) })
     }
 }
 
-/// What came of a change.
-pub(super) struct Done<T: Item, R> {
-    pub(super) answer: R,
+/// The result of editing a subtree.
+pub(super) struct EditResult<T: Item, R> {
+    pub(super) output: R,
     /// By how much the weight grew, modulo 2^64.
     grown: u64,
-    /// The right half, where the node became two.
+    /// The right half, if the node was split.
     pub(super) split: Option<Branch<T>>,
 }
 
-/// A copy is made to be written to: it gets as much room as the original had.
-impl<T: Item> Clone for Node<T> {
+/// Preserves the capacity, because a node is cloned only to be modified.
+impl<T: Item> Clone for TreeNode<T> {
     fn clone(&self) -> Self {
         match self {
-            Self::Leaf(items) => Self::Leaf(roomy(items)),
-            Self::Inner(branches) => Self::Inner(roomy(branches)),
+            Self::Leaf(items) => Self::Leaf(clone_with_capacity(items)),
+            Self::Inner(branches) => Self::Inner(clone_with_capacity(branches)),
         }
     }
 }
 
-fn roomy<T: Clone>(old: &Vec<T>) -> Vec<T> {
+fn clone_with_capacity<T: Clone>(old: &Vec<T>) -> Vec<T> {
     let mut new = Vec::with_capacity(old.capacity());
     new.extend_from_slice(old);
     new
 }
 
-impl<T: Item> Node<T> {
+impl<T: Item> TreeNode<T> {
     pub(super) const fn empty() -> Self {
         Self::Leaf(Vec::new())
     }
 
-    /// The new root over an old one that became two.
+    /// The new root after a root split.
     pub(super) fn above(left: Arc<Self>, right: Branch<T>) -> Self {
         let (fence, weight) = (right.fence.clone(), left.weight());
-        // The first fence of a node is never asked.
+        // The first fence of a node is never read.
         Self::Inner(Vec::from([Branch { fence, weight, node: left }, right]))
     }
 
@@ -87,7 +87,7 @@ impl<T: Item> Node<T> {
         }
     }
 
-    /// The branch in whose reach the key lies.
+    /// The index of the branch that covers `key`.
     pub(super) fn child(branches: &[Branch<T>], key: &T::Key) -> usize {
         let above = branches.get(1..).unwrap_or_default();
         above.partition_point(|branch| branch.fence.borrow() <= key)
@@ -128,7 +128,7 @@ impl<T: Item> Node<T> {
         }
     }
 
-    /// The weight of the items below `key`, with the one at it or without.
+    /// The weight of the items below `key`, including the item at `key` if `with` is set.
     pub(super) fn weight_before(&self, key: &T::Key, with: bool) -> u64 {
         let (mut node, mut before) = (self, 0);
         loop {
@@ -150,8 +150,8 @@ impl<T: Item> Node<T> {
     pub(super) fn alter<R>(
         &mut self,
         key: &T::Key,
-        change: impl FnOnce(Option<&mut T>) -> (Change<T>, R),
-    ) -> Done<T, R> {
+        change: impl FnOnce(Option<&mut T>) -> (Edit<T>, R),
+    ) -> EditResult<T, R> {
         match self {
             Self::Leaf(items) => alter_leaf(items, key, change),
             Self::Inner(branches) => alter_inner(branches, key, change),
@@ -162,7 +162,7 @@ impl<T: Item> Node<T> {
         matches!(self, Self::Inner(_))
     }
 
-    /// Drops the branches that lie below `key` as a whole; says what they weighed.
+    /// Drops the branches that are entirely below `key` and returns their weight.
     pub(super) fn forget_below(&mut self, key: &T::Key) -> u64 {
         let Self::Inner(branches) = self else { return 0 };
         let at = Self::child(branches, key);
@@ -182,12 +182,12 @@ impl<T: Item> Node<T> {
         }
     }
 
-    /// Takes in the node to the right, all of whose keys are at `fence` or above.
+    /// Merges the right sibling, whose keys are all at or above `fence`.
     fn join(&mut self, right: Self, fence: T::Fence) {
         match (self, right) {
             (Self::Leaf(items), Self::Leaf(mut more)) => items.append(&mut more),
             (Self::Inner(branches), Self::Inner(mut more)) => {
-                // What was first, and never asked, is first no more.
+                // The sibling's first fence was unused and must now be valid.
                 if let Some(first) = more.first_mut() {
                     first.fence = fence;
                 }
@@ -197,7 +197,7 @@ impl<T: Item> Node<T> {
         }
     }
 
-    /// Order, weights, fences, and one depth for all leaves, which is returned.
+    /// Checks order, weights and fences, and returns the depth, which must be equal for all leaves.
     pub(super) fn validate(&self, low: Option<&T::Key>, high: Option<&T::Key>) -> usize {
         match self {
             Self::Leaf(items) => {
@@ -226,29 +226,29 @@ impl<T: Item> Node<T> {
 fn alter_leaf<T: Item, R>(
     items: &mut Vec<T>,
     key: &T::Key,
-    change: impl FnOnce(Option<&mut T>) -> (Change<T>, R),
-) -> Done<T, R> {
+    change: impl FnOnce(Option<&mut T>) -> (Edit<T>, R),
+) -> EditResult<T, R> {
     let place = items.binary_search_by(|item| item.key().cmp(key));
     let item = place.ok().and_then(|at| items.get_mut(at));
     let before = item.as_ref().map_or(0, |item| item.weight());
-    let (change, answer) = change(item);
+    let (change, output) = change(item);
     let (after, split) = match (place, change) {
-        (Ok(at), Change::Remove) => {
+        (Ok(at), Edit::Remove) => {
             items.remove(at);
             (0, None)
         }
-        (Ok(at), Change::Set(new)) => {
+        (Ok(at), Edit::Set(new)) => {
             let weight = new.weight();
             if let Some(item) = items.get_mut(at) {
                 *item = new;
             }
             (weight, None)
         }
-        (Ok(at), Change::Keep) => (items.get(at).map_or(0, T::weight), None),
-        (Err(at), Change::Set(new)) => (new.weight(), insert_item(items, at, new)),
-        (Err(_), Change::Keep | Change::Remove) => (0, None),
+        (Ok(at), Edit::Keep) => (items.get(at).map_or(0, T::weight), None),
+        (Err(at), Edit::Set(new)) => (new.weight(), insert_item(items, at, new)),
+        (Err(_), Edit::Keep | Edit::Remove) => (0, None),
     };
-    Done { answer, grown: after.wrapping_sub(before), split }
+    EditResult { output, grown: after.wrapping_sub(before), split }
 }
 
 fn insert_item<T: Item>(items: &mut Vec<T>, at: usize, new: T) -> Option<Branch<T>> {
@@ -266,7 +266,7 @@ fn insert_item<T: Item>(items: &mut Vec<T>, at: usize, new: T) -> Option<Branch<
     }
     let fence = right.first()?.fence();
     let weight = right.iter().map(T::weight).sum();
-    Some(Branch { fence, weight, node: Arc::new(Node::Leaf(right)) })
+    Some(Branch { fence, weight, node: Arc::new(TreeNode::Leaf(right)) })
 }
 
 fn insert_branch<T: Item>(
@@ -284,12 +284,11 @@ fn insert_branch<T: Item>(
     }
     let fence = right.first()?.fence.clone();
     let weight = right.iter().map(|branch| branch.weight).sum();
-    Some(Branch { fence, weight, node: Arc::new(Node::Inner(right)) })
+    Some(Branch { fence, weight, node: Arc::new(TreeNode::Inner(right)) })
 }
 
-/// Makes room for one more at `at`, if all `max` places are taken: the right
-/// half, and where in it the new one goes, if there. What grows at its end
-/// is left full, since more will come there.
+/// Splits a full node before an insertion at `at`. Returns the right half and, if the new element belongs there, its
+/// index in it. An append leaves the left node full, because more appends are likely.
 fn split<E>(all: &mut Vec<E>, at: usize, max: usize) -> Option<(Vec<E>, Option<usize>)> {
     if all.len() < max {
         return None;
@@ -304,14 +303,14 @@ fn split<E>(all: &mut Vec<E>, at: usize, max: usize) -> Option<(Vec<E>, Option<u
 fn alter_inner<T: Item, R>(
     branches: &mut Vec<Branch<T>>,
     key: &T::Key,
-    change: impl FnOnce(Option<&mut T>) -> (Change<T>, R),
-) -> Done<T, R> {
-    let at = Node::child(branches, key);
+    change: impl FnOnce(Option<&mut T>) -> (Edit<T>, R),
+) -> EditResult<T, R> {
+    let at = TreeNode::child(branches, key);
     let Some(branch) = branches.get_mut(at) else {
         unreachable!("an inner node has a child");
     };
     let node = Arc::make_mut(&mut branch.node);
-    let Done { answer, grown, split } = node.alter(key, change);
+    let EditResult { output, grown, split } = node.alter(key, change);
     let left = node.len();
     branch.weight = branch.weight.wrapping_add(grown);
     if let Some(right) = &split {
@@ -321,11 +320,10 @@ fn alter_inner<T: Item, R>(
     if left < LEAF_MAX / 4 {
         shrink(branches, at);
     }
-    Done { answer, grown, split }
+    EditResult { output, grown, split }
 }
 
-/// Drops the child at `at` if it is empty, or joins it with a neighbour where
-/// the two leave room.
+/// Drops the child at `at` if it is empty, or merges it with a sibling if together they fill at most half a node.
 fn shrink<T: Item>(branches: &mut Vec<Branch<T>>, at: usize) {
     if branches.get(at).is_some_and(|branch| branch.node.len() == 0) {
         branches.remove(at);
@@ -333,7 +331,7 @@ fn shrink<T: Item>(branches: &mut Vec<Branch<T>>, at: usize) {
     }
     let left = at.min(branches.len().saturating_sub(2));
     let [one, other, ..] = branches.get(left..).unwrap_or_default() else { return };
-    let max = if matches!(*one.node, Node::Leaf(_)) { LEAF_MAX } else { INNER_MAX };
+    let max = if matches!(*one.node, TreeNode::Leaf(_)) { LEAF_MAX } else { INNER_MAX };
     if one.node.len() + other.node.len() > max / 2 {
         return;
     }

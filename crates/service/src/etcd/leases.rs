@@ -1,11 +1,10 @@
-//! The leader's count of the time of leases, and what it must write to the log for that.
+//! Runs the leader's lease timers and proposes the log entries that they require.
 //!
-//! A renewal changes the leader's memory and no log. So the next leader cannot know which
-//! leases were renewed, and must not end one early; nor may it give all of them their full time
-//! again each time, or the lock of a dead holder never ends where leaders change often. So a
-//! leader that finds leases of others begins with an entry from which these count, renewed or
-//! not, and the first renewal of each under this leader is an entry as well. All further ones
-//! are not (docs/decisions/0033-lease-time.md).
+//! A renewal normally changes only the leader's memory, so the next leader cannot know which leases were renewed. It
+//! must not expire one early. It also must not restart every TTL after each election, or a dead holder's lock would
+//! never expire under frequent leader changes. A leader that inherits leases therefore first logs an entry that fixes
+//! when their TTLs start. It also logs its first renewal of each, but no later ones
+//! (docs/decisions/0033-lease-time.md).
 
 use crate::request::LeaseAsk;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,129 +17,126 @@ use kv::command::{Command, LeaseStatus};
 use kv::expiry::Expiry;
 use kv::machine::Machine;
 
-/// Of a leader's time, what the log may not know when it dies: 1 part of so many.
-const LOST_PART: u32 = 16;
+/// The log clock may lag by `1 / CLOCK_LAG_DIVISOR` of a leader's tenure. That time is lost if the leader fails.
+const CLOCK_LAG_DIVISOR: u32 = 16;
 
-/// What the leader knows of a lease.
+/// The leader's result for a lease query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Known {
-    /// This.
+pub(crate) enum LeaseOutcome {
     Status(LeaseStatus),
-    /// Its end is proposed and not committed: ask again later.
+    /// The expiry is proposed but not committed. Retry later.
     Ending,
-    /// Nothing before another entry is in the log.
+    /// The query must wait for another log entry.
     NeedsEntry,
 }
 
-/// A leader's count.
+/// The timers of one leader's tenure.
 #[derive(Debug)]
-struct Count {
+struct LeaseTimers {
     expiry: Expiry,
-    /// When it began, and when the log last took an entry, which tells the next leader the time.
+    /// When the timers started, and when the last entry recorded the clock for the next leader.
     since: Time,
     stamped: Time,
 }
 
-/// What was proposed about leases.
+/// An in-flight lease proposal.
 #[derive(Debug)]
 enum Proposal<W> {
-    /// These are over.
+    /// Expires these leases.
     End(Vec<i64>),
-    /// These count from now on, and the questions can be answered then.
+    /// Logs renewals. The queries can be answered once it is applied.
     Renew(Vec<(W, LeaseAsk)>),
 }
 
-/// The leases of one keyspace, as a node counts their time. `W` names who waits for an answer.
+/// Manages the renewal and expiry of one keyspace's leases on a node. `W` identifies a waiting request.
 #[derive(Debug)]
-pub(crate) struct Leases<W> {
-    /// Only while this node leads, and the log knows from when on the leases of others count.
-    count: Option<Count>,
+pub(crate) struct LeaseManager<W> {
+    /// Set only while this node leads and the log has fixed the start times of inherited leases.
+    timers: Option<LeaseTimers>,
     proposed: BTreeMap<u64, Proposal<W>>,
     proposals: u64,
-    /// Questions that wait for an entry that is not proposed yet.
+    /// Queries that wait for an entry that has not been proposed yet.
     unlogged: Vec<(W, LeaseAsk)>,
     /// When the next entry may be proposed.
-    patient_until: Time,
+    retry_at: Time,
 }
 
-impl<W> Leases<W> {
-    /// None yet.
+impl<W> LeaseManager<W> {
     pub(crate) const fn new() -> Self {
         Self {
-            count: None,
+            timers: None,
             proposed: BTreeMap::new(),
             proposals: 0,
             unlogged: Vec::new(),
-            patient_until: Time::ZERO,
+            retry_at: Time::ZERO,
         }
     }
 
-    /// This node does not lead, or not yet. Says who waits for a leader's answer.
+    /// Stops the timers because this node is not the leader. Returns the waiting queries.
     pub(crate) fn stop(&mut self) -> Vec<(W, LeaseAsk)> {
-        self.count = None;
-        let mut asks = core::mem::take(&mut self.unlogged);
+        self.timers = None;
+        let mut requests = core::mem::take(&mut self.unlogged);
         for proposal in core::mem::take(&mut self.proposed).into_values() {
             if let Proposal::Renew(waiting) = proposal {
-                asks.extend(waiting);
+                requests.extend(waiting);
             }
         }
-        asks
+        requests
     }
 
-    /// An entry was applied.
+    /// Updates the timers of the leases that the last applied entry touched.
     pub(crate) fn on_applied(&mut self, machine: &Machine, now: Time) {
-        let Some(Count { expiry, stamped, .. }) = &mut self.count else { return };
+        let Some(LeaseTimers { expiry, stamped, .. }) = &mut self.timers else { return };
         *stamped = now;
         for id in machine.touched_leases() {
             match machine.lease_time(*id) {
-                Some(lease) if lease.ttl_s > 0 => expiry.counts(lease, machine.clock(), now),
-                // The time of one that lives in another shard is counted there.
+                Some(lease) if lease.ttl_s > 0 => expiry.start_timer(lease, machine.clock(), now),
+                // A remote lease is timed by the shard that owns it.
                 _ => base::mutant!(RenewedAfterRevoke, expiry.revoked(*id), ()),
             }
         }
     }
 
-    /// Answers a question, after a round of leadership that began after it.
-    pub(crate) fn answer(&mut self, ask: LeaseAsk, machine: &Machine, now: Time) -> Known {
-        let Some(Count { expiry, .. }) = &mut self.count else { return Known::NeedsEntry };
-        let Some(remaining) = expiry.remaining(ask.id, now) else {
-            return Known::Status(LeaseStatus { ttl_s: 0, remaining_ms: 0 });
+    /// Answers a query. Leadership must have been confirmed by a round that started after the query arrived.
+    pub(crate) fn answer(&mut self, request: LeaseAsk, machine: &Machine, now: Time) -> LeaseOutcome {
+        let Some(LeaseTimers { expiry, .. }) = &mut self.timers else { return LeaseOutcome::NeedsEntry };
+        let Some(remaining) = expiry.remaining(request.id, now) else {
+            return LeaseOutcome::Status(LeaseStatus { ttl_s: 0, remaining_ms: 0 });
         };
-        let lease = machine.lease_time(ask.id);
+        let lease = machine.lease_time(request.id);
         let status = |ttl_s, remaining: Duration| {
             let remaining_ms = u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX);
-            Known::Status(LeaseStatus { ttl_s, remaining_ms })
+            LeaseOutcome::Status(LeaseStatus { ttl_s, remaining_ms })
         };
-        if !ask.renew {
+        if !request.renew {
             return status(lease.map_or(0, |lease| lease.ttl_s), remaining);
         }
         if lease.is_some_and(|lease| lease.fixed) {
-            return Known::NeedsEntry;
+            return LeaseOutcome::NeedsEntry;
         }
-        let Some(ttl_s) = expiry.renewed(ask.id, now) else {
+        let Some(ttl_s) = expiry.renewed(request.id, now) else {
             base::sometimes!(LeaseEnding);
-            return Known::Ending;
+            return LeaseOutcome::Ending;
         };
-        status(ttl_s, expiry.remaining(ask.id, now).unwrap_or_default())
+        status(ttl_s, expiry.remaining(request.id, now).unwrap_or_default())
     }
 
-    /// The answer to a question waits until the log says what it must.
-    pub(crate) fn wait(&mut self, who: W, ask: LeaseAsk) {
-        self.unlogged.push((who, ask));
+    /// Queues a query until the entry that it needs is applied.
+    pub(crate) fn wait(&mut self, waiter: W, request: LeaseAsk) {
+        self.unlogged.push((waiter, request));
     }
 
-    /// What the leader is to propose now, with the number of the proposal. `lag` is how
-    /// far the log's time may always be behind.
+    /// The next command to propose, with its proposal number. The log clock may always be behind by `lag`.
     pub(crate) fn next(
         &mut self,
         machine: &Machine,
         lag: Duration,
         now: Time,
     ) -> Option<(u64, Command)> {
-        if now < self.patient_until {
+        if now < self.retry_at {
             return None;
         }
-        let Some(count) = &mut self.count else {
+        let Some(timers) = &mut self.timers else {
             if !self.proposed.is_empty() {
                 return None;
             }
@@ -153,26 +149,26 @@ impl<W> Leases<W> {
         if !self.unlogged.is_empty() {
             return Some(self.renew(false));
         }
-        let ids = count.expiry.due(now, LEASES_PER_EXPIRE_MAX);
+        let ids = timers.expiry.due(now, LEASES_PER_EXPIRE_MAX);
         if !ids.is_empty() {
             let proposal = Proposal::End(ids.clone());
             return Some((self.propose(proposal), Command::LeaseExpire { ids }));
         }
-        if count.stamp_due(machine, lag).is_some_and(|due| due <= now) {
-            count.stamped = now;
+        if timers.stamp_due(machine, lag).is_some_and(|due| due <= now) {
+            timers.stamped = now;
             return Some(self.renew(false));
         }
         None
     }
 
-    /// The first questions that wait for an entry, and that entry.
+    /// Builds the renewal entry for the oldest queued queries.
     fn renew(&mut self, new_leader: bool) -> (u64, Command) {
         let rest = self.unlogged.split_off(self.unlogged.len().min(LEASES_PER_EXPIRE_MAX));
-        let asks = core::mem::replace(&mut self.unlogged, rest);
+        let requests = core::mem::replace(&mut self.unlogged, rest);
         let ids: BTreeSet<i64> =
-            asks.iter().filter(|(_, ask)| ask.renew).map(|(_, ask)| ask.id).collect();
+            requests.iter().filter(|(_, request)| request.renew).map(|(_, request)| request.id).collect();
         let command = Command::LeaseRenew { new_leader, ids: ids.into_iter().collect() };
-        (self.propose(Proposal::Renew(asks)), command)
+        (self.propose(Proposal::Renew(requests)), command)
     }
 
     fn propose(&mut self, proposal: Proposal<W>) -> u64 {
@@ -183,61 +179,61 @@ impl<W> Leases<W> {
 
     fn begin(&mut self, machine: &Machine, now: Time) {
         let mut expiry = Expiry::new();
-        machine.leases().for_each(|lease| expiry.counts(lease, machine.clock(), now));
-        self.count = Some(Count { expiry, since: now, stamped: now });
+        machine.leases().for_each(|lease| expiry.start_timer(lease, machine.clock(), now));
+        self.timers = Some(LeaseTimers { expiry, since: now, stamped: now });
     }
 
-    /// An entry that was proposed is applied. Says whose questions can be answered now.
-    pub(crate) fn on_done(
+    /// Handles an applied proposal. Returns the queries that can now be answered.
+    pub(crate) fn on_committed(
         &mut self,
         number: u64,
         machine: &Machine,
         now: Time,
     ) -> Vec<(W, LeaseAsk)> {
-        let Some(Proposal::Renew(asks)) = self.proposed.remove(&number) else { return Vec::new() };
-        if self.count.is_none() {
+        let Some(Proposal::Renew(requests)) = self.proposed.remove(&number) else { return Vec::new() };
+        if self.timers.is_none() {
             self.begin(machine, now);
         }
-        asks
+        requests
     }
 
-    /// It is certain never to be: it is proposed again, after a while.
-    pub(crate) fn on_void(&mut self, number: u64, again: Time) {
+    /// Handles a proposal that will never be committed. It is retried at `again`.
+    pub(crate) fn on_dropped(&mut self, number: u64, again: Time) {
         match self.proposed.remove(&number) {
             Some(Proposal::End(ids)) => {
-                self.count.iter_mut().for_each(|count| count.expiry.withdrawn(&ids));
+                self.timers.iter_mut().for_each(|timers| timers.expiry.withdrawn(&ids));
             }
-            Some(Proposal::Renew(asks)) => self.unlogged.extend(asks),
+            Some(Proposal::Renew(requests)) => self.unlogged.extend(requests),
             None => return,
         }
-        self.patient_until = again;
+        self.retry_at = again;
     }
 
-    /// These do not wait any more.
+    /// Drops the queries whose waiters are gone.
     pub(crate) fn forget(&mut self, gone: impl Fn(&W) -> bool) {
-        self.unlogged.retain(|(who, _)| !gone(who));
+        self.unlogged.retain(|(waiter, _)| !gone(waiter));
         for proposal in self.proposed.values_mut() {
-            if let Proposal::Renew(asks) = proposal {
-                asks.retain(|(who, _)| !gone(who));
+            if let Proposal::Renew(requests) = proposal {
+                requests.retain(|(waiter, _)| !gone(waiter));
             }
         }
     }
 
-    /// When something is to be proposed.
+    /// When the next proposal is due.
     pub(crate) fn deadline(&self, machine: Option<&Machine>, lag: Duration) -> Option<Time> {
-        let due = self.count.as_ref().zip(machine).and_then(|(count, machine)| {
+        let due = self.timers.as_ref().zip(machine).and_then(|(timers, machine)| {
             let waits = (!self.unlogged.is_empty()).then_some(Time::ZERO);
-            let due = earliest(count.expiry.deadline(), count.stamp_due(machine, lag));
+            let due = earliest(timers.expiry.deadline(), timers.stamp_due(machine, lag));
             earliest(due, waits)
         });
-        due.map(|due| due.max(self.patient_until))
+        due.map(|due| due.max(self.retry_at))
     }
 }
 
-impl Count {
-    /// When the log must be told the time, if the next leader has to know it.
+impl LeaseTimers {
+    /// When an entry must advance the log clock. The next leader needs that only if there are fixed leases.
     fn stamp_due(&self, machine: &Machine, lag: Duration) -> Option<Time> {
-        let lag = lag.max(self.stamped.since(self.since) / LOST_PART);
+        let lag = lag.max(self.stamped.since(self.since) / CLOCK_LAG_DIVISOR);
         (machine.fixed_leases() > 0).then(|| self.stamped + lag)
     }
 }
@@ -254,7 +250,7 @@ mod tests {
     #[test]
     fn a_revoked_lease_is_forgotten_at_once() {
         let keyspace = KeyspaceId(1);
-        let (mut machine, mut leases) = (Machine::new(keyspace), Leases::<()>::new());
+        let (mut machine, mut leases) = (Machine::new(keyspace), LeaseManager::<()>::new());
         assert_eq!(leases.next(&machine, LAG, Time::ZERO), None);
         let mut counted = |command: &Command| {
             let envelope = Envelope { keyspace, ..Envelope::default() };

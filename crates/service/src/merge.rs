@@ -123,17 +123,21 @@ fn in_order(query: &RangeQuery, mut sum: RangeReply) -> RangeReply {
         sum.kvs.truncate(limit);
         sum.more = true;
     }
+    if query.keys_only {
+        sum.kvs.iter_mut().for_each(|pair| pair.value = Bytes::new());
+    }
     sum
 }
 
 fn order(sort: Sort, one: &KeyValue, other: &KeyValue) -> Ordering {
     let by_key = one.key.cmp(&other.key);
     let order = match sort.target {
-        SortTarget::Version => one.version.cmp(&other.version).then(by_key),
-        SortTarget::Value => one.value.cmp(&other.value).then(by_key),
+        SortTarget::Version => one.version.cmp(&other.version),
+        SortTarget::Value => one.value.cmp(&other.value),
         SortTarget::Key | SortTarget::Create | SortTarget::Modified => by_key,
     };
-    if sort.descending { order.reverse() } else { order }
+    // Ties stay in key order in either direction, as within one shard.
+    (if sort.descending { order.reverse() } else { order }).then(by_key)
 }
 
 #[cfg(test)]
@@ -186,6 +190,19 @@ mod tests {
         assert_eq!(keys(2, None), (vec!["a".into(), "b".into()], true, 4));
         let sort = Sort { target: SortTarget::Key, descending: true };
         assert_eq!(keys(1, Some(sort)), (vec!["d".into()], true, 4));
+        let sort = Sort { target: SortTarget::Version, descending: true };
+        assert_eq!(keys(1, Some(sort)), (vec!["a".into()], true, 4), "ties are in key order");
+    }
+
+    #[test]
+    fn keys_can_be_sorted_by_values_that_the_client_does_not_get() {
+        let sort = Sort { target: SortTarget::Value, descending: false };
+        let range = RangeQuery { keys_only: true, ..query(0, Some(sort)) };
+        let of_shard = Query::Kv(kv::command::Query::Range(range.clone())).part(true);
+        assert!(matches!(of_shard, Query::Kv(kv::command::Query::Range(it)) if !it.keys_only));
+        let mut pairs = part(&["a", "b"]);
+        pairs.kvs[0].value = "greater".into();
+        assert_eq!(in_order(&range, pairs), part(&["b", "a"]));
     }
 
     #[test]

@@ -117,6 +117,8 @@ impl Query {
             Self::Kv(kv::command::Query::Range(mut range)) => {
                 // Merging needs the complete reply, not a scan.
                 range.in_parts = false;
+// It also needs the values if it sorts by them.
+range.keys_only &= !matches!(range.sort, Some((kv::command::SortTarget::Value, _)));
                 Self::Kv(kv::command::Query::Range(range))
             }
             query => query,

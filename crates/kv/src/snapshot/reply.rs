@@ -43,7 +43,8 @@ pub fn read(reader: &mut Reader) -> Read<Reply> {
     let revision = Revision(reader.varint()?);
     let result = match reader.u8()? {
         0 => Err(read_error(reader)?),
-        1 => Ok(read_answer(reader, TXN_DEPTH_MAX)?),
+        // The operations of the innermost transaction are one level deeper.
+        1 => Ok(read_answer(reader, TXN_DEPTH_MAX + 1)?),
         other => return invalid("result of a command", u64::from(other)),
     };
     Ok(Reply { revision, result })
@@ -93,7 +94,7 @@ fn write_answer(out: &mut Vec<u8>, answer: &OpReply) {
 
 fn read_answer(reader: &mut Reader, depth: usize) -> Read<OpReply> {
     let Some(deeper) = depth.checked_sub(1) else {
-        return invalid("depth of answers", TXN_DEPTH_MAX as u64 + 1);
+        return invalid("depth of answers", TXN_DEPTH_MAX as u64 + 2);
     };
     Ok(match reader.u8()? {
         1 => OpReply::Range(RangeReply {
@@ -168,4 +169,21 @@ fn read_error(reader: &mut Reader) -> Read<KvError> {
         14 => KvError::RightsChanged,
         other => return invalid("reason of a refusal", u64::from(other)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A checkpoint that had cached the reply to a numbered transaction of the greatest depth could not be restored.
+    #[test]
+    fn the_reply_to_the_deepest_valid_transaction_can_be_read() {
+        for (depth, valid) in [(TXN_DEPTH_MAX, true), (TXN_DEPTH_MAX + 1, false)] {
+            let nest = |inner, _| OpReply::Txn(TxnReply { succeeded: true, replies: vec![inner] });
+            let result = Ok((0..depth).fold(OpReply::Put { previous: None }, nest));
+            let (reply, mut bytes) = (Reply { revision: Revision(2), result }, Vec::new());
+            write(&mut bytes, &reply);
+            assert_eq!(read(&mut Reader::new(bytes.into())).ok(), valid.then_some(reply));
+        }
+    }
 }

@@ -1,8 +1,7 @@
-//! The keyspace's log as nodes apply it: what happened, whoever was told of it.
+//! Records the default keyspace's log as nodes apply it, whether or not clients received a response.
 //!
-//! An entry that one node has applied is chosen for ever; whoever applies
-//! another one at its index breaks the first promise of the log (Raft, figure
-//! 3, "state machine safety").
+//! An entry that any node has applied is committed for ever. Applying a different entry at the same index violates
+//! state machine safety (Raft, figure 3).
 
 use crate::check::Violation;
 use crate::history::{At, name};
@@ -25,7 +24,7 @@ pub struct AppliedLog {
 }
 
 impl AppliedLog {
-    /// A node applied this entry.
+    /// Records that `node` applied `entry`. A conflicting entry or a gap is a violation.
     pub fn tell(&mut self, node: usize, entry: &Entry, at: At) -> Option<Violation> {
         let place = usize::try_from(entry.index.prev().0).unwrap_or(usize::MAX);
         match self.lines.get(place) {
@@ -49,13 +48,13 @@ impl AppliedLog {
         Index(self.lines.len() as u64)
     }
 
-    /// All of it, taken away.
+    /// Removes and returns all entries.
     #[must_use]
     pub fn take(&mut self) -> Vec<Line> {
         core::mem::take(&mut self.lines)
     }
 
-    /// All of it.
+    /// All entries, in log order.
     #[must_use]
     pub const fn lines(&self) -> &[Line] {
         self.lines.as_slice()

@@ -1,5 +1,4 @@
-//! What callers ask: commands and questions drawn from a seed, over few keys,
-//! so that they meet.
+//! Generates random commands and queries. They use few keys, so that they conflict.
 
 use base::prng::Prng;
 use base::{KeyspaceId, Revision};
@@ -16,19 +15,19 @@ pub fn everything() -> KeyRange {
     KeyRange::From(Bytes::from_static(b"\0"))
 }
 
-/// A request of somebody unknown about a keyspace.
+/// An anonymous request to a keyspace.
 #[must_use]
 pub const fn request(keyspace: KeyspaceId, body: Body) -> Request {
     Request::new(Caller::Anonymous, keyspace, body)
 }
 
-/// The same about the cluster.
+/// An anonymous cluster-level request.
 #[must_use]
 pub const fn of_cluster(body: Body) -> Request {
     request(KeyspaceId::DEFAULT, body)
 }
 
-/// A read of all keys that are numbers, from whatever shards.
+/// A read of all numeric keys, across all shards.
 #[must_use]
 pub fn keys_of(keyspace: KeyspaceId) -> Request {
     let query =
@@ -36,15 +35,15 @@ pub fn keys_of(keyspace: KeyspaceId) -> Request {
     request(keyspace, Body::Read(StateQuery::Service(event::Query::Kv(Query::Range(query)))))
 }
 
-/// The numbers that it found.
+/// Parses the numeric keys of a reply.
 #[must_use]
 pub fn numbers(found: &RangeReply) -> Vec<u64> {
     let number = |key: &Bytes| core::str::from_utf8(key).ok()?.parse().ok();
     found.kvs.iter().filter_map(|kv| number(&kv.key)).collect()
 }
 
-/// A change; `value` is never used again, so whoever reads it knows who wrote
-/// it. Some pairs are hung on one of the `leases`, which may have ended.
+/// A random write. `value` is unique, so a read identifies its writer. Some keys are attached to one of the `leases`,
+/// which may have expired.
 #[must_use]
 pub fn command(prng: &mut Prng, keys: u64, value: &str, leases: &[i64]) -> Command {
     let one = key(prng, keys);
@@ -59,7 +58,7 @@ pub fn command(prng: &mut Prng, keys: u64, value: &str, leases: &[i64]) -> Comma
     }
 }
 
-/// A put that keeps a part of the pair, or hangs it on a lease.
+/// Sometimes makes a put keep the existing value or lease, or attaches a lease.
 fn vary(prng: &mut Prng, put: Put, leases: &[i64]) -> Put {
     match prng.below(16) {
         0 => Put { value: None, ..put },
@@ -69,10 +68,10 @@ fn vary(prng: &mut Prng, put: Put, leases: &[i64]) -> Put {
     }
 }
 
-/// A question that reads a range, perhaps as it was at an old revision.
+/// A random range query, sometimes at an old revision.
 #[must_use]
 pub fn range(prng: &mut Prng, keys: u64, known: Revision) -> RangeQuery {
-    // Drawn beside everything else, so that the worlds are what they were before.
+    // A separate random stream keeps existing seeds unchanged.
     let mut beside = prng.clone().fork();
     let revision = prng.chance(1, 5).then(|| Revision(prng.between(1, known.0.max(1))));
     let query = RangeQuery {
@@ -89,7 +88,7 @@ pub fn range(prng: &mut Prng, keys: u64, known: Revision) -> RangeQuery {
     in_order(query)
 }
 
-/// With bounds no direction is the ascending one: etcd cuts after it has sorted then.
+/// Defaults to ascending order if there are revision bounds: etcd then sorts before it applies the limit.
 fn in_order(query: RangeQuery) -> RangeQuery {
     let bounded = query.modified != (0, 0) || query.create != (0, 0);
     let sort = query.sort.map(|(target, sort)| {
@@ -98,7 +97,7 @@ fn in_order(query: RangeQuery) -> RangeQuery {
     RangeQuery { sort, ..query }
 }
 
-/// By what, and in most cases in which direction.
+/// A random sort target, usually with a direction.
 fn sort(prng: &mut Prng) -> (SortTarget, Option<Sort>) {
     let target = match prng.below(5) {
         0 => SortTarget::Key,
@@ -120,7 +119,7 @@ fn bounds(prng: &mut Prng, known: Revision) -> (u64, u64) {
     (bound(prng), bound(prng))
 }
 
-/// A question.
+/// A random range query or read-only transaction.
 #[must_use]
 pub fn query(prng: &mut Prng, keys: u64, known: Revision) -> Query {
     if prng.chance(1, 8) {
@@ -181,8 +180,8 @@ fn txn(prng: &mut Prng, keys: u64, value: &str) -> Txn {
     Txn { compare, success, failure }
 }
 
-/// Some transactions turned around: what takes room is in the second branch alone.
-/// Drawn beside everything else too, and asked for only where room is short.
+/// Sometimes swaps a transaction's branches, so that only the failure branch needs space. Uses a separate random
+/// stream, and is called only under a tight quota.
 #[must_use]
 pub fn turn(prng: &Prng, command: Command) -> Command {
     match command {
@@ -193,8 +192,7 @@ pub fn turn(prng: &Prng, command: Command) -> Command {
     }
 }
 
-/// A transaction inside the branch of another: what it compares is the state
-/// before all of it.
+/// A nested transaction. Its compares see the state before the outermost transaction.
 fn nested(prng: &mut Prng, keys: u64, value: &str) -> Txn {
     let one = key(prng, keys);
     let inner = txn(prng, keys, value);

@@ -1,4 +1,5 @@
-//! Callers: each asks one thing at a time, at any node, and remembers what it was told.
+//! Drives the simulated clients. Each sends one request at a time to a random node, and records the outcome in the
+//! history.
 
 use crate::ask;
 use crate::check::{Violation, replay};
@@ -15,22 +16,21 @@ use kv::command::{Command, DeleteRange, KeyRange, Put};
 use node::event::{RequestError, Response};
 use std::collections::BTreeMap;
 
-/// All callers.
+/// All simulated clients.
 #[derive(Debug)]
 pub struct Callers {
     common: Common,
     people: Vec<ClientModel>,
-    /// To whoever is asked.
     line: Line,
     patience: Duration,
-    /// Unanswered requests: their places in the history.
+    /// The history index of each pending request.
     waiting: BTreeMap<RequestId, usize>,
-    /// Nobody begins anything new.
+    /// Whether clients have stopped starting new operations.
     still: bool,
 }
 
 impl Callers {
-    /// Callers that have not begun; the first alarms are set.
+    /// Creates the clients and schedules their first requests.
     pub fn new(draw: CallerDraw, quota: bool, prng: Prng, world: &mut World) -> Self {
         let (count, patience) = (draw.callers + draw.holders, draw.patience);
         let mut common = Common::new(draw, prng, quota);
@@ -43,17 +43,17 @@ impl Callers {
         Self { common, people, line, patience, waiting, still: false }
     }
 
-    /// Nobody begins anything new; what is under way ends as it ends.
+    /// Stops starting new operations. Pending ones run to completion.
     pub const fn stop(&mut self) {
         self.still = true;
     }
 
-    /// From now on no value is like one of those that a script writes.
+    /// Makes future values distinct from those that a script writes.
     pub(crate) const fn number_apart(&mut self) {
         self.common.values = 1 << 40;
     }
 
-    /// Whether nobody waits for an answer, or wonders what became of a write.
+    /// Whether no request is pending and no numbered write needs a retry.
     #[must_use]
     pub fn idle(&self) -> bool {
         self.waiting.is_empty() && !self.people.iter().any(ClientModel::wonders)
@@ -65,7 +65,7 @@ impl Callers {
         self.waiting.contains_key(&id)
     }
 
-    /// A pause is over: the caller asks for the next thing.
+    /// Sends a client's next request after its think time.
     pub fn on_alarm(&mut self, caller: usize, world: &mut World, history: &mut History) {
         let Self { common, people, still, .. } = self;
         let Some(client_model) = people.get_mut(caller) else { return };
@@ -79,8 +79,8 @@ impl Callers {
         }
     }
 
-    /// Asks a node for a write, whatever else goes on. Where room is limited it
-    /// is one that needs none.
+    /// Sends a probe write to `node`, independently of the workload. Under a quota it is a delete, which needs no
+    /// space.
     pub fn prove(
         &mut self,
         caller: usize,
@@ -111,7 +111,7 @@ impl Callers {
         self.ask(usize::MAX, node, What::Write(Command::Put(put), None), world, history)
     }
 
-    /// An answer came; returns its request's place in the history.
+    /// Handles a response and returns the history index of its request.
     pub fn on_answer(
         &mut self,
         id: RequestId,
@@ -132,7 +132,7 @@ impl Callers {
         Some(place)
     }
 
-    /// A caller reads what came of its request; says whether it was refused.
+    /// Records the outcome of a request and returns whether it failed.
     fn hears(
         &mut self,
         place: usize,
@@ -161,7 +161,7 @@ impl Callers {
         matches!(op.outcome, Outcome::Failed(_))
     }
 
-    /// A caller has waited long enough; what it asked for may still be done.
+    /// Handles a client timeout. The request may still take effect.
     pub fn on_patience(&mut self, id: RequestId, world: &mut World, history: &History) {
         if let Some(op) = self.waiting.remove(&id).and_then(|place| history.ops.get(place)) {
             world.counts.unknown += 1;
@@ -170,7 +170,7 @@ impl Callers {
         }
     }
 
-    /// A node is gone: whoever waits for it will never know.
+    /// Handles a node crash: the outcomes of its pending requests stay unknown.
     pub fn on_gone(&mut self, node: usize, world: &mut World, history: &History) {
         let at_node = |place: &usize| history.ops.get(*place).is_some_and(|op| op.node == node);
         let lost: Vec<(RequestId, usize)> = self
@@ -194,7 +194,7 @@ impl Callers {
         }
     }
 
-    /// Whoever is refused at once asks no faster than anybody could answer.
+    /// Adds a backoff, so that immediate errors do not cause a busy loop.
     fn rest_longer(&mut self, caller: usize, world: &mut World) {
         if let Some(client_model) = self.people.get(caller) {
             let longer = self.common.prng.span(Duration::ZERO, self.patience / 8);
@@ -202,7 +202,7 @@ impl Callers {
         }
     }
 
-    /// Asks a node, whatever else goes on; `None` if it is down, or its API refuses.
+    /// Sends a request to `node`. Returns `None` if the node is down or the API layer rejects the request.
     pub fn ask(
         &mut self,
         client: usize,

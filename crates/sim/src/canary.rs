@@ -1,5 +1,4 @@
-//! The canary: two runs that are known to be bad, and must be found out before
-//! it means anything that no other was. A harness gone blind is noticed by it.
+//! Tests the harness itself with two known-bad runs. Passing seeds count only if the checkers detect both.
 
 use crate::check::Violation;
 use crate::check::evidence::Evidence;
@@ -9,23 +8,23 @@ use crate::world::Keep;
 use base::Index;
 use core::fmt;
 
-/// The seed that is tried first, since it caught the lie last; then those from 0 on.
+/// The seed that last detected the lying disk. It is tried first, then the seeds from 0 on.
 const FIRST: u64 = 4;
 
 /// Seeds that may pass although their disks lie.
 const SEEDS: u64 = 64;
 
-/// What became of the canary.
+/// The violations found in the two known-bad runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Canary {
-    /// The seed that noticed that disks said "synced" too early, and what it saw.
+    /// The seed that detected disks acknowledging a sync too early, and its violation.
     pub disk: Option<(u64, Violation)>,
-    /// What was said of a good run out of whose log one acknowledged write was taken.
+    /// The violation found after an acknowledged write was removed from the log of a good run.
     pub history: Option<Violation>,
 }
 
 impl Canary {
-    /// Lets both loose.
+    /// Runs both cases.
     #[must_use]
     pub fn fly() -> Self {
         let lies = |seed| {
@@ -46,7 +45,7 @@ impl Canary {
     }
 }
 
-/// What the judges say when the last acknowledged write is not in the log.
+/// Removes the last acknowledged write from the log and runs the checkers.
 fn lose_a_write(mut evidence: Evidence) -> Vec<Violation> {
     let acknowledged = |op: &Op| matches!(op.what, What::Write(..)) && op.answered().is_some();
     let asked = |body: &bytes::Bytes| {
@@ -59,11 +58,11 @@ fn lose_a_write(mut evidence: Evidence) -> Vec<Violation> {
     });
     let Some(lost) = lost else { return Vec::new() };
     let lost = evidence.lines.remove(lost);
-    // Another copy under the same number would answer for it.
+    // A retry with the same sequence number would hide the loss.
     if let Some(number) = kv::encode::number(&lost.entry.body) {
         evidence.lines.retain(|line| kv::encode::number(&line.entry.body) != Some(number));
     }
-    // Nobody may notice it by counting entries.
+    // The entry count alone must not reveal the loss.
     evidence.held.fill(Index(evidence.lines.len() as u64));
     evidence.judge()
 }

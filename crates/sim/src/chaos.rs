@@ -1,4 +1,4 @@
-//! What goes wrong, and when it is right again.
+//! Injects random faults and schedules their end.
 
 use crate::disk::{Crash, Moment, Sick};
 use crate::draw::FaultDraw;
@@ -12,24 +12,23 @@ use base::prng::Prng;
 use core::time::Duration;
 use node::event::Class;
 
-/// The maker of faults.
+/// The random fault injector.
 #[derive(Debug)]
 pub struct Chaos {
     draw: FaultDraw,
     prng: Prng,
-    /// Decides which logs go bad: beside everything else, so that the worlds where none
-    /// does are what they were.
+    /// Decides which logs are corrupted. It is a separate stream, so that runs without log corruption are unaffected.
     harm: Prng,
     over: bool,
     figure8: Option<Figure8>,
-    /// Who said last that it leads.
+    /// The node that most recently reported itself leader.
     leader: Option<usize>,
     /// A fault is due, and waits until more than so many entries are applied.
     waits: Option<usize>,
 }
 
 impl Chaos {
-    /// Chaos that has not begun; its first alarm is set.
+    /// Creates the injector and schedules the first fault.
     pub fn new(draw: FaultDraw, prng: Prng, world: &mut World) -> Self {
         let harm = prng.clone().fork();
         let mut chaos =
@@ -38,12 +37,12 @@ impl Chaos {
         chaos
     }
 
-    /// No chaos at all: what goes wrong is written elsewhere.
+    /// A disabled injector, for runs whose faults come from a scenario or script.
     pub fn none(world: &mut World) -> Self {
         Self { over: true, ..Self::new(FaultDraw::none(), Prng::new(0), world) }
     }
 
-    /// No more faults, also of a plan that is under way.
+    /// Stops injecting faults, and abandons a figure 8 sequence in progress.
     pub const fn stop(&mut self) {
         self.over = true;
         self.figure8 = None;
@@ -68,7 +67,7 @@ impl Chaos {
         }
     }
 
-    /// Something goes wrong, now.
+    /// Injects one random fault now.
     pub fn strike(&mut self, world: &mut World) {
         if self.over || self.figure8.is_some() {
             return;
@@ -121,7 +120,7 @@ impl Chaos {
         }
     }
 
-    /// A node is down: it comes back, at once or later.
+    /// Schedules the restart of a crashed node, and may corrupt its disk first.
     pub fn on_gone(&mut self, node: usize, world: &mut World) {
         if self.prng.chance(self.draw.rot_both, 10_000) {
             world.rot(node, Rot::Both);
@@ -136,7 +135,7 @@ impl Chaos {
         world.remind(wait, Alarm::Restart(node));
     }
 
-    /// A new leader may be cut off as soon as it has told somebody something.
+    /// Records a new leader, and may isolate it right after its first messages.
     pub fn on_leader(&mut self, node: usize, world: &mut World) {
         self.leader = Some(node);
         if let Some(figure8) = &mut self.figure8 {
@@ -158,7 +157,7 @@ impl Chaos {
         }
     }
 
-    /// The last scene of figure 8.
+    /// Runs the last step of the figure 8 sequence.
     pub fn on_figure8_turn(&mut self, world: &mut World) {
         if let Some(figure8) = self.figure8.as_mut().filter(|_| !self.over) {
             figure8.turn(world);
@@ -184,15 +183,15 @@ impl Chaos {
         }
     }
 
-    /// A node takes over a checkpoint, and may crash when it has it.
+    /// May schedule a crash for the moment when `node` has installed a checkpoint.
     pub fn on_behind(&mut self, node: usize, world: &mut World) {
         if !self.over && self.prng.chance(self.draw.flips, 10_000) {
             world.crash(node, self.power_or_kill(), Moment::InFlip);
         }
     }
 
-    /// A node that followed while another one was cut off loses its disk, and
-    /// the leader is cut off at once: who votes now must not forget what it held.
+    /// Destroys the disk of a node that followed while another was isolated, then isolates the leader. The next
+    /// election must not lose the entries that the disk held.
     pub fn on_loss(&mut self, node: usize, world: &mut World) {
         if !self.over && world.lose(node) {
             self.leader.into_iter().for_each(|leader| self.isolate(leader, world));
@@ -248,7 +247,7 @@ impl Chaos {
         }
     }
 
-    /// The power of all nodes.
+    /// Cuts the power of all nodes.
     fn crash_all(&self, world: &mut World) {
         world.counts.blackouts += 1;
         for node in world.up() {
@@ -267,8 +266,7 @@ impl Chaos {
         if power { Crash::Power } else { Crash::Kill }
     }
 
-    /// Nobody reaches anybody until all have lost their leader; then the nodes
-    /// that vote are hit while they write their votes down.
+    /// Isolates all nodes until they lose their leader, then crashes some while they persist their votes.
     fn storm(&mut self, world: &mut World) {
         world.counts.storms += 1;
         let calm = self.prng.span(self.draw.election, self.draw.election * 3);
@@ -301,7 +299,7 @@ impl Chaos {
         }
     }
 
-    /// Two that differ, if there are two.
+    /// Two random nodes, distinct unless there is only one.
     fn pair(&mut self, world: &World) -> (usize, usize) {
         let nodes = world.size() as u64;
         let (one, off) = (self.prng.below(nodes), self.prng.below((nodes - 1).max(1)));
@@ -324,7 +322,7 @@ impl Chaos {
         }
     }
 
-    /// Connections of two nodes end, and not everybody hears of it.
+    /// Breaks connections between two nodes, possibly without notifying either end.
     fn hang_up(&mut self, world: &mut World) {
         world.counts.hang_ups += 1;
         let pair = self.pair(world);
@@ -368,7 +366,7 @@ impl Chaos {
         world.remind(self.prng.span(Duration::ZERO, self.draw.cut), Alarm::Mend(name));
     }
 
-    /// Any of all links, most often both ways.
+    /// A random subset of the links, usually symmetric.
     fn links(&mut self, world: &World) -> Links {
         let mut links = Links::default();
         let one_way = self.prng.chance(1, 3);

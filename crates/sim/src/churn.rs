@@ -1,13 +1,12 @@
-//! Keyspaces that come and go: each tenant makes one, writes to it, deletes it, and makes it anew under
-//! the same name, all the time.
+//! A workload in which tenants repeatedly create a keyspace, write to it, delete it and re-create it under the same
+//! name.
 //!
-//! A keyspace that was made anew must be empty, and what is written to it must be there
-//! ([`Contents`]). Every other keyspace is a counter. When everything is healed all of them are deleted for good. Then no node may hold anything
-//! of them, also none that was down meanwhile, and logs must forget them as they drop files
-//! ([`leftovers`]). Then all nodes start again, and a new keyspace is served by each.
+//! A re-created keyspace must start empty and keep its writes ([`Contents`]). Every other keyspace is a counter.
+//! After healing, all of them are deleted. No node may then keep any of their data, even if it was down at the time,
+//! and logs must forget them as segments are dropped ([`leftovers`]). Finally all nodes restart, and each must serve
+//! a new keyspace.
 //!
-//! If it is unknown whether a keyspace was deleted, that may happen at any later time: its tenant goes on under
-//! another name.
+//! A deletion with an unknown outcome may take effect at any later time, so its tenant switches to a new name.
 
 use crate::ask;
 use crate::check::Violation;
@@ -33,7 +32,7 @@ const TENANTS: usize = 2;
 /// Writes and reads between two deletions, at the most.
 const REQUESTS_MAX: u64 = 16;
 
-/// Within so many election timeouts all that is demanded in the end must have come.
+/// The deadline of the final checks, in election timeouts.
 pub(crate) const ELECTIONS_MAX: u32 = 400;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,12 +41,12 @@ enum Asked {
     Put(u64),
     Keys,
     Delete,
-    /// A keyspace that nobody uses any more, if it is there.
+    /// Deletes an abandoned keyspace, if it exists.
     Abandon,
     List,
 }
 
-/// What is demanded in the end, one after the other.
+/// The final checks, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Demand {
     /// All of these keyspaces can be deleted,
@@ -61,7 +60,7 @@ enum Demand {
     Nothing,
 }
 
-/// Somebody who always needs a keyspace, and always a new one.
+/// A client that repeatedly re-creates its keyspace.
 #[derive(Debug)]
 struct Tenant {
     /// The name of its keyspace.
@@ -77,7 +76,7 @@ struct Tenant {
     may_appear: bool,
 }
 
-/// Those who make and delete keyspaces.
+/// The keyspace creation and deletion workload.
 #[derive(Debug)]
 pub struct Churn {
     prng: Prng,
@@ -88,9 +87,9 @@ pub struct Churn {
     /// Grows with every key and every name.
     last: u64,
     tenants: Vec<Tenant>,
-    /// What was asked, of which node, and by which tenant.
+    /// The node, tenant and kind of each pending request.
     waiting: BTreeMap<RequestId, (usize, usize, Asked)>,
-    /// Keyspaces that nobody uses any more and that may be there.
+    /// Unused keyspaces that may still exist.
     abandoned: Vec<String>,
     demand: Option<Demand>,
     /// The groups that are left when all of these keyspaces are deleted.
@@ -98,7 +97,7 @@ pub struct Churn {
 }
 
 impl Churn {
-    /// Tenants without keyspaces; their first alarms are set.
+    /// Creates tenants without keyspaces and schedules their first requests.
     pub fn new(shards_max: u64, patience: Duration, prng: Prng, world: &mut World) -> Self {
         (0..TENANTS).for_each(|tenant| world.remind(patience, Alarm::Churn(tenant)));
         let (tenants, waiting, abandoned, living) = Default::default();
@@ -112,7 +111,7 @@ impl Churn {
         churn
     }
 
-    /// Somebody new, with a name that nobody had.
+    /// A new tenant with a unique name.
     fn tenant(&mut self, at: usize) -> Tenant {
         self.last += 1;
         let (name, contents) = (format!("{PREFIX}{}", self.last), Contents::default());
@@ -127,25 +126,25 @@ impl Churn {
         }
     }
 
-    /// Everything is healed: now all of them go.
+    /// Starts the final checks, after healing.
     pub fn finish(&mut self, world: &mut World) {
         self.demand = Some(Demand::Delete);
         world.remind(Duration::ZERO, Alarm::Churn(0));
     }
 
-    /// Whether all that is demanded has come.
+    /// Whether the final checks have passed.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.demand == Some(Demand::Nothing)
     }
 
-    /// Whether logs must drop files for what is demanded to come.
+    /// Whether the current check needs writes, so that logs drop segments.
     #[must_use]
     pub fn wants_writes(&self) -> bool {
         self.demand == Some(Demand::Forget)
     }
 
-    /// What is still lacking, when it is too late.
+    /// Reports the final check that is unmet at the deadline.
     pub fn late(&self, world: &World) -> Option<Violation> {
         let what = match self.demand? {
             Demand::Nothing => return None,
@@ -162,7 +161,7 @@ impl Churn {
         (0..world.size()).find_map(|node| leftovers(node, &world.held(node), &self.living))
     }
 
-    /// A tenant does something.
+    /// Sends a tenant's next request.
     pub fn on_alarm(&mut self, tenant: usize, world: &mut World) {
         if self.waiting.values().any(|(_, other, _)| *other == tenant) {
             return;
@@ -233,7 +232,7 @@ impl Churn {
     }
 
     fn create(&mut self, at: usize, world: &World) -> Request {
-        // Where members leave, the others are enough to hold everything.
+        // If members can leave, the remaining nodes must be able to hold all replicas.
         let replicas_max = (world.size() - usize::from(world.is_fluid())).min(3);
         let new = NewKeyspace {
             name: self.tenants.get(at).map(|tenant| tenant.name.clone()).unwrap_or_default(),
@@ -255,7 +254,7 @@ impl Churn {
         }
     }
 
-    /// An answer came; says whether it was one of these.
+    /// Handles a response and returns whether it belongs to this workload.
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         let Some((node, tenant, asked)) = self.waiting.remove(&id) else { return false };
         if let Some(what) = self.hear(tenant, &asked, answer, world) {
@@ -268,7 +267,7 @@ impl Churn {
         true
     }
 
-    /// A node is gone: whoever waits for it will never know.
+    /// Handles a node crash: the outcomes of its pending requests stay unknown.
     pub fn on_gone(&mut self, node: usize, world: &mut World) {
         let lost = self.waiting.iter().filter(|(_, (at, ..))| *at == node);
         let lost: Vec<RequestId> = lost.map(|(id, _)| *id).collect();
@@ -280,7 +279,6 @@ impl Churn {
         }
     }
 
-    /// Nobody knows what came of this.
     fn on_unknown(&mut self, at: usize, asked: &Asked) {
         let Some(tenant) = self.tenants.get_mut(at) else { return };
         match asked {
@@ -295,7 +293,7 @@ impl Churn {
         }
     }
 
-    /// Takes in an answer; says what is wrong with it, if something is.
+    /// Processes a response and describes the violation, if any.
     fn hear(
         &mut self,
         at: usize,
@@ -356,7 +354,7 @@ impl Churn {
         None
     }
 
-    /// A node has answered a read. In the end each is to do that, one after the other.
+    /// Advances the final read check to the next node.
     fn on_served(&mut self, world: &World) {
         if let Some(Demand::Serve(node)) = self.demand {
             let next = node + 1;
@@ -376,7 +374,7 @@ impl Churn {
         }
     }
 
-    /// In the end: these are there.
+    /// Marks the remaining tenant keyspaces for deletion.
     fn on_list(&mut self, all: &[Keyspace]) {
         let names = all.iter().map(|keyspace| &keyspace.name);
         self.abandoned.extend(names.filter(|name| name.starts_with(PREFIX)).cloned());

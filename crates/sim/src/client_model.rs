@@ -1,8 +1,7 @@
-//! One caller's mind: what it wants next, and what it learns from what it is told.
+//! Models one client: chooses its next request and updates its state from responses.
 //!
-//! Ordinary people read and write. Holders make a lease, hang a key on it,
-//! renew it for a while and let it end. Whoever numbers its writes asks again
-//! under the same number until it knows what became of them.
+//! Ordinary clients read and write. Lease holders create a lease, attach a key, renew it for a while and let it end.
+//! A client that numbers its writes retries with the same sequence number until it knows the outcome.
 
 use crate::ask;
 use crate::draw::CallerDraw;
@@ -13,20 +12,20 @@ use core::time::Duration;
 use kv::command::{Alarm, AlarmChange, Command, Compact, KvError, LeaseGrant, OpReply, Put, Reply};
 use node::event::{Answer, LeaseAsk, Level, RequestError, Response};
 
-/// The longest time for which anybody asks for a lease, in seconds.
+/// The longest requested lease TTL, in seconds.
 pub(crate) const TTL_S_MAX: u64 = 2;
 
-/// Leases that people talk about.
+/// How many recent lease ids clients remember.
 const LEASES_KNOWN: usize = 6;
 
-/// What everybody knows.
+/// The state shared by all clients.
 #[derive(Debug)]
 pub(crate) struct Common {
     pub(crate) draw: CallerDraw,
     pub(crate) prng: Prng,
-    /// The newest revision that anybody was told.
+    /// The newest revision in any response.
     pub(crate) known: Revision,
-    /// Whether room is limited.
+    /// Whether the quota may run out.
     pub(crate) quota: bool,
     leases: Vec<i64>,
     alarms: Vec<Alarm>,
@@ -34,7 +33,7 @@ pub(crate) struct Common {
     pub(crate) values: u64,
 }
 
-/// A lease in somebody's hands.
+/// A lease that a client holds.
 #[derive(Clone, Copy, Debug)]
 struct Held {
     id: i64,
@@ -49,7 +48,7 @@ struct Held {
 pub(crate) struct ClientModel {
     /// The number of its last write, if it numbers them.
     number: Number,
-    /// What it asked and does not know to be done or not done.
+    /// The write to retry, because its outcome is unknown.
     again: Option<What>,
     holder: bool,
     held: Option<Held>,
@@ -72,7 +71,6 @@ impl Common {
         format!("v{}{}", self.values, "-".repeat(length as usize))
     }
 
-    /// What anybody learns from an answer.
     fn learn(&mut self, answer: &Response) {
         match answer {
             Response::Service(Answer::Kv(reply)) => {
@@ -112,7 +110,7 @@ impl Common {
         if self.quota { ask::turn(&self.prng, command) } else { command }
     }
 
-    /// What an operator does when room is short.
+    /// A command that an operator would use to recover from a full quota.
     fn make_room(&mut self) -> Command {
         match (self.prng.below(3), self.alarms.first()) {
             (0, _) => Command::Compact(Compact { revision: self.known, physical: false }),
@@ -153,12 +151,11 @@ impl ClientModel {
         Self { number, again: None, holder: caller >= common.draw.callers, held: None }
     }
 
-    /// Whether it must know what became of a write.
+    /// Whether a numbered write still needs a definite outcome.
     pub(crate) const fn wonders(&self) -> bool {
         self.again.is_some()
     }
 
-    /// What it asks now.
     pub(crate) fn wants(&mut self, common: &mut Common) -> What {
         if let Some(again) = &self.again {
             return again.clone();
@@ -225,13 +222,13 @@ impl ClientModel {
     /// What it learns from an answer to its last request.
     pub(crate) fn learns(&mut self, op: &Op, common: &mut Common) {
         if op.outcome == Outcome::Failed(RequestError::TooLarge) {
-            // No attempt was ever taken, so the number is free for something smaller.
+            // No attempt was accepted, so a smaller write can reuse the sequence number.
             let free = self.again.take().and(self.number.as_mut());
             free.into_iter().for_each(|(_, last)| *last -= 1);
         }
         let Outcome::Ok(answer) = &op.outcome else { return };
         common.learn(answer);
-        // Whoever is refused by rights that have changed did not use up its number.
+        // A write rejected because permissions changed does not consume its sequence number.
         let late = Err(KvError::RightsChanged);
         let late = matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result == late);
         if matches!(&op.what, What::Write(_, Some(_))) && !late {
@@ -254,7 +251,7 @@ impl ClientModel {
                 result: Err(KvError::SequenceGap { .. }),
                 ..
             })) => {
-                // Its numbers are used up: it goes on as somebody else.
+                // The sequence cannot continue, so switch to a new client id.
                 self.number = self.number.map(|(client, _)| (client + 1_000, 0));
             }
             _ => {}

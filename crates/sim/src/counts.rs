@@ -1,13 +1,12 @@
-//! How much happened in a run, by kind.
+//! Counts the events of a run, by kind.
 
 use core::fmt;
 use core::ops::AddAssign;
 
-/// Requests that every world of a swarm does at the least: in one that did fewer,
-/// little could have gone wrong.
+/// The minimum number of requests per swarm run. A shorter run tests too little.
 pub const OPERATIONS_LEAST: u64 = 1_000;
 
-/// Faults that every world of a swarm meets at the least.
+/// The minimum number of faults per swarm run.
 pub const FAULTS_LEAST: u64 = 10;
 
 macro_rules! counts {
@@ -25,7 +24,7 @@ macro_rules! counts {
                 self.ok + self.failed + self.unknown
             }
 
-            /// Every kind with its name for people.
+            /// Every counter with its display name.
             #[must_use]
             pub const fn all(&self) -> [(&'static str, u64); [$($say),+].len()] {
                 [$(($say, self.$name)),+]
@@ -55,9 +54,9 @@ counts! {
     reordered "frames reordered",
     /// Frames that a cut held back and delivered later.
     held "frames held",
-    /// Frames that changed on their way; the checksum told, and the connection ended.
+    /// Corrupted frames that failed the checksum and closed their connection.
     corrupted "frames corrupted",
-    /// Frames for which a connection had no room.
+    /// Frames dropped because a send queue was full.
     no_capacity "frames without room",
     /// Connections that ended while both nodes ran.
     ended "connections ended",
@@ -67,17 +66,17 @@ counts! {
     halts "lanes stopped",
     /// Disk operations.
     disk_ops "disk operations",
-    /// Jobs beside the lanes: checkpoints, chunks, files of the log.
+    /// Background jobs: checkpoints, chunks, log files.
     works "jobs",
     /// Crashes that left the page cache.
     kills "kills",
-    /// Crashes that took it.
+    /// Crashes that lost the page cache.
     power_losses "power losses",
     /// Crashes in the middle of a turn's actions.
     mid_turn "crashes in a turn",
     /// Crashes in the middle of a disk operation.
     in_sync "crashes in a sync",
-    /// Crashes between a checkpoint and the log's word of it.
+    /// Crashes between writing a checkpoint and recording it in the log.
     in_flip "crashes at a checkpoint",
     /// Crashes while a node read its log back.
     in_recovery "crashes in recovery",
@@ -103,17 +102,17 @@ counts! {
     jumps "clock jumps",
     /// Disks that were lost.
     losses "lost disks",
-    /// Checkpoints that went bad.
+    /// Corrupted checkpoints.
     rots "rotten checkpoints",
-    /// Logs that went bad.
+    /// Corrupted logs.
     harms "rotten records",
-    /// Starts refused for want of room.
+    /// Starts that failed for lack of disk space.
     no_start "starts refused for want of room",
-    /// Nodes that lost part of their log and are whole again.
+    /// Completed repairs after a partial loss of the log.
     repairs "repairs",
     /// Leaders asked to hand over.
     moves "moves asked for",
-    /// Nodes stopped in good order.
+    /// Graceful shutdowns.
     stops "orderly stops",
     /// Backups that were taken and read again.
     backups "backups",
@@ -125,7 +124,7 @@ counts! {
     isolations "isolations",
     /// New leaders that were cut off at once.
     coups "coups",
-    /// Times at which nobody reached anybody.
+    /// Times at which all nodes were isolated.
     storms "storms",
     /// Links cut in one direction for a while.
     cuts "one-way cuts",
@@ -139,7 +138,7 @@ counts! {
     hang_ups "broken connections",
     /// Worlds that ended before they had done enough to prove much.
     short "worlds too short",
-    /// Checkpoints taken over from another node.
+    /// Checkpoints installed from another node.
     installs "checkpoints taken over",
     /// Requests about a keyspace of several shards that were answered.
     shared "requests of shards",
@@ -149,11 +148,11 @@ counts! {
     deleted "shards deleted",
     /// Rights of a user that were taken away.
     revoked "rights taken away",
-    /// Members that were removed, stopped, and made room for others.
+    /// Members that were removed and stopped, to be replaced.
     removals "members replaced",
-    /// Compactions while somebody watched.
+    /// Compactions while a watch was open.
     compactions "compactions under open watches",
-    /// Requests that were refused at once for want of room on a disk.
+    /// Requests rejected immediately for lack of disk space.
     no_room "refused for want of room",
     /// Requests that were answered.
     ok "ok",
@@ -161,21 +160,20 @@ counts! {
     failed "failed",
     /// Requests whose outcome is unknown.
     unknown "unknown",
-    /// Batches that watchers were told.
+    /// Event batches delivered to watchers.
     batches "watch batches",
     /// Terms that had a leader.
     elections "elections",
     /// States that were compared.
     states "states compared",
-    /// Checkpoints of one place that two nodes had.
+    /// Checkpoints compared between nodes.
     checkpoints "checkpoints compared",
     /// Milliseconds of simulated time.
     millis "simulated ms",
 }
 
 impl Counts {
-    /// Everything that went wrong because the world wanted it; single frames that
-    /// were lost, doubled, reordered, held back or corrupted are not counted.
+    /// The number of injected faults, excluding those that affect a single frame.
     #[must_use]
     pub const fn faults(&self) -> u64 {
         self.halts

@@ -1,4 +1,4 @@
-//! The disk of an imagined node: slow, torn by crashes, and a liar if it is told to be.
+//! Simulates a node's disk: latency, failures, torn writes and, optionally, false sync acknowledgements.
 
 use crate::check::deleted::Held;
 use crate::draw::DiskDraw;
@@ -9,7 +9,7 @@ use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::memory::{MemoryDisk, OpId, Toll};
 use std::collections::BTreeMap;
 
-/// How a node ends.
+/// How a node crashes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Crash {
     /// `kill -9`: what was written is seen again, though it was not synced.
@@ -18,25 +18,25 @@ pub enum Crash {
     Power,
 }
 
-/// When a node ends.
+/// When a node crashes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Moment {
     /// At once.
     Now,
-    /// In its next turn: some of what it wants done is done.
+    /// In its next turn, after only some of the turn's actions.
     InTurn,
     /// While its next disk operation is under way.
     InSync,
-    /// Right after its next manifest is on disk: nobody may know yet.
+    /// Right after its next manifest is durable, possibly before the lane learns of it.
     InFlip,
 }
 
-/// How a disk is sick for a while.
+/// A temporary disk fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sick {
-    /// What is begun takes many times as long.
+    /// Operations take many times as long.
     Slow,
-    /// What is under way, or begun, comes to no end.
+    /// Operations do not complete.
     Hung,
 }
 
@@ -47,7 +47,7 @@ const SLOW_MAX: Duration = Duration::from_secs(2);
 /// What is read takes no longer than this on a disk whose syncs are slow.
 const READ_MAX: Duration = Duration::from_millis(10);
 
-/// A disk with a speed.
+/// An in-memory disk with latency and fault injection.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     memory: MemoryDisk,
@@ -56,16 +56,15 @@ pub struct SimDisk {
     flipped: BTreeMap<String, Flip>,
     /// Operations until the crash, while a node reads its log back.
     left: Option<u64>,
-    /// How it is sick, and until when.
+    /// The current fault and its end.
     sick: Option<(Sick, Time)>,
     /// Reads until one fails, when a node reads its log back.
     misread: Option<u64>,
-    /// What losses of power took since a node started on it.
+    /// Writes lost or torn by power losses since the last start.
     pub(crate) toll: Toll,
 }
 
-/// A manifest that was written: the slots take turns, so its name alone does not
-/// tell it from the one before the last.
+/// Identifies a manifest write. The two slots alternate, so the file name alone is ambiguous.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Flip {
     /// Its file.
@@ -79,9 +78,9 @@ pub struct Flip {
 pub struct Begun {
     /// Its name.
     pub op_id: OpId,
-    /// When it is said to be done.
+    /// The delay until its completion is reported.
     pub answered: Duration,
-    /// When it is done, if that is later.
+    /// The delay until it really completes, if that is later.
     pub lie: Option<Duration>,
     /// It fails.
     pub fails: bool,
@@ -97,7 +96,7 @@ impl SimDisk {
         Self { memory, draw, flipped, left: None, sick: None, misread: None, toll }
     }
 
-    /// From now on it is sick, until then.
+    /// Makes the disk slow or hung until `until`.
     pub const fn sicken(&mut self, sick: Sick, until: Time) {
         self.sick = Some((sick, until));
     }
@@ -114,7 +113,7 @@ impl SimDisk {
         self.sick.is_some_and(|(_, until)| now < until)
     }
 
-    /// When a node reads its log back, the read behind so many others fails, once.
+    /// Makes one read fail during recovery, after `after` successful reads.
     pub const fn misread(&mut self, after: u64) {
         self.misread = Some(after);
     }
@@ -125,7 +124,7 @@ impl SimDisk {
         self.misread.is_some()
     }
 
-    /// No read fails any more; says whether one would have.
+    /// Cancels the scheduled read failure and returns whether there was one.
     pub const fn read_well(&mut self) -> bool {
         self.misread.take().is_some()
     }
@@ -160,12 +159,11 @@ impl SimDisk {
         self.flipped.get(&format!("state-{}", group.0))
     }
 
-    /// One bit changes in one of the files whose names begin like this, or it has the
-    /// content of another file, as after a write to the wrong place; says in which.
+    /// Corrupts a file with the given name prefix, by a bit flip or a misdirected write. Returns which file.
     pub fn spoil(&mut self, begin: &str, prng: &mut Prng) -> Option<String> {
         let files: Vec<(String, u64)> = self.memory.list().ok()?;
         let manifest = self.memory.content(&format!("{begin}.manifest")).unwrap_or_default();
-        // A chunk that an attempt without room has left behind belongs to no checkpoint: nobody reads it.
+        // A chunk left by an attempt that ran out of space belongs to no checkpoint, and is never read.
         let is_read = |name: &str| {
             let id =
                 name.strip_prefix(begin).and_then(|rest| bytes_of(rest.strip_suffix(".chunk")?));
@@ -200,7 +198,7 @@ impl SimDisk {
         Held { checkpoints, floor }
     }
 
-    /// The files themselves, for whoever spoils them.
+    /// The underlying files, for injecting corruption.
     pub(crate) const fn memory(&mut self) -> &mut MemoryDisk {
         &mut self.memory
     }
@@ -229,7 +227,7 @@ impl SimDisk {
         self.free();
     }
 
-    /// Somebody fills the disk, up to so many bytes.
+    /// Fills the disk, leaving `rest` bytes free.
     pub fn fill(&mut self, rest: u64) {
         self.memory.limit(Some(self.memory.used() + rest));
     }
@@ -247,13 +245,13 @@ impl SimDisk {
         self.draw.max
     }
 
-    /// Whether somebody has filled it.
+    /// Whether its space is limited.
     #[must_use]
     pub const fn is_limited(&self) -> bool {
         self.memory.is_limited()
     }
 
-    /// It has room again.
+    /// Removes the space limit.
     pub const fn free(&mut self) {
         self.memory.limit(None);
     }
@@ -271,8 +269,7 @@ impl SimDisk {
         self.memory.reopen();
     }
 
-    /// The next operations are performed at once; but only so many, if a number
-    /// is given: the one behind is begun and never ends.
+    /// Limits the number of synchronous operations. The one that reaches the limit is interrupted by a crash.
     pub fn limit(&mut self, left: Option<u64>) {
         self.left = left;
     }

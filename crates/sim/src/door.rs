@@ -1,15 +1,11 @@
-//! What stands between callers and a lane: etcd's messages, as bytes, and the very
-//! translation that serves users.
+//! Passes client requests and responses through etcd's wire messages and the production API layer.
 //!
-//! A request is written as a client writes it, encoded, decoded and given to `api`,
-//! as the server does; the lane's answer goes the same way back, and what a client
-//! reads in it is what the history holds. So a fault of the translation is seen by
-//! the judges like any other: what stands in the log is not what was asked, or what
-//! was told is not what the keyspace says.
+//! A request is built as a client builds it, encoded, decoded and given to `api`, as in the server. The response
+//! returns the same way, and the history records what the client decodes. The checkers therefore detect translation
+//! bugs too: the log differs from the request, or the response differs from the model.
 //!
-//! Beside the messages go a write's number and its place in the history, which stand
-//! in the envelope; transactions that compare and want the node's own state, which
-//! etcd does not offer, go without any.
+//! A write's sequence number and history index travel in the envelope, outside the message. Serializable transactions
+//! with compares, which etcd does not offer, bypass the API layer.
 
 pub(crate) mod line;
 mod read;
@@ -34,11 +30,10 @@ use refusal::Said;
 /// The keyspace that callers use.
 pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(1);
 
-/// Times that are too short are the node's to raise.
+/// No minimum TTL applies here, because the node raises short TTLs itself.
 const NO_FLOOR_S: u64 = 0;
 
-/// What the lane is asked for a caller, as the API understands it; `tag` stands
-/// in the log beside a write.
+/// Translates a client operation into a lane request through the API layer. `tag` is logged with a write.
 pub(crate) fn ask(line: &mut Line, what: &What, tag: u64) -> Result<Request, Status> {
     let read = |query| request(Body::Read(query));
     Ok(match what {
@@ -77,8 +72,7 @@ const fn request(body: Body) -> Request {
     crate::ask::request(KEYSPACE, body)
 }
 
-/// Whether no message can say this: where a transaction compares, etcd reads what
-/// is new.
+/// Whether etcd's API cannot express the query: its transactions with compares are always linearizable.
 fn is_beyond(query: &Query, level: Level) -> bool {
     let compares = matches!(query, Query::Txn(txn) if !txn.compare.is_empty());
     compares && level == Level::Serializable
@@ -111,7 +105,7 @@ fn write(line: &mut Line, command: &Command) -> Result<kv::Ask, Status> {
     }
 }
 
-/// What a caller is told whom the API itself refuses.
+/// The outcome of a request that the API layer itself rejects.
 pub(crate) fn refused(why: &Status) -> Read<Outcome> {
     refusal::read(why, Said::default())
 }
@@ -128,8 +122,7 @@ fn given(ask: kv::Ask, wall_ms: u64, number: Option<(u64, u64)>) -> Request {
     }
 }
 
-/// What a caller is told of its request by the member `node`, or what is wrong
-/// with the message that tells it.
+/// Translates a response from `node` into the client's outcome. Fails if the wire message is malformed.
 pub(crate) fn hear(line: &mut Line, what: &What, answer: Response, node: NodeId) -> Read<Outcome> {
     if matches!(what, What::Read(query, level) if is_beyond(query, *level)) {
         return Ok(plain(answer));
@@ -141,7 +134,7 @@ pub(crate) fn hear(line: &mut Line, what: &What, answer: Response, node: NodeId)
     }
 }
 
-/// Who answers. Whatever has a revision of its own must show that one instead.
+/// The default response header. A response that has a revision must override the zero.
 const fn face(member_id: NodeId) -> Header {
     Header { cluster_id: ClusterId(7), member_id, revision: Revision::ZERO, raft_term: 3 }
 }
@@ -243,7 +236,7 @@ fn change(change: &AlarmChange) -> wire::AlarmRequest {
     wire::AlarmRequest { action, alarm, member_id: change.alarm.member }
 }
 
-/// What a caller knows whom no message reaches. "Unknown" is never folded into "failed".
+/// The outcome of a request that bypasses the API layer. "Unknown" is never folded into "failed".
 fn plain(answer: Response) -> Outcome {
     match answer {
         Response::Error(

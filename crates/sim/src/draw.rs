@@ -1,4 +1,4 @@
-//! What a seed draws before its world begins: sizes, speeds and misfortunes, all printed.
+//! Draws the parameters of a run from its seed, and prints them: sizes, latencies and fault rates.
 
 mod far;
 pub(crate) mod quorums;
@@ -12,13 +12,12 @@ use core::fmt;
 use core::time::Duration;
 pub use wire::{Limits, Network, WireDraw};
 
-/// What a world is about.
+/// The focus of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Theme {
     /// A little of everything.
     Mixed,
-    /// Leaders fall as soon as they stand, votes are hit on their way to the
-    /// disk, and logs are too long for one message.
+    /// New leaders fail at once, nodes crash while they persist votes, and logs are too long for one message.
     Elections,
     /// Checkpoints all the time, nodes that are away for long, and disks that go
     /// bad or are lost.
@@ -50,7 +49,7 @@ impl Theme {
         Self::Wan,
     ];
 
-    /// Its name for people.
+    /// Its display name.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -66,24 +65,24 @@ impl Theme {
     }
 }
 
-/// The shape of one world. Rates are in parts of 10 000.
+/// The parameters of one run. Rates are in parts of 10 000.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Draw {
-    /// What it is about.
+    /// The focus of the run.
     pub theme: Theme,
-    /// What its groups speak. Not drawn: the same seed is the same world under each.
+    /// The consensus protocol. It is not drawn, so a seed has the same parameters under each protocol.
     pub protocol: ProtocolKind,
     /// Nodes of the cluster.
     pub nodes: usize,
-    /// How they vote: the first node is the voter 1.
+    /// The quorum configuration. The first node is voter 1.
     pub voters: Voters,
     /// How long faults are injected, at the least, before everything heals.
     pub chaos: Duration,
     /// The heartbeat of the nodes.
     pub heartbeat: Duration,
-    /// The shortest silence after which a follower stands.
+    /// The minimum election timeout.
     pub election: Duration,
-    /// How long a node keeps an ask.
+    /// The server-side request timeout.
     pub request_timeout: Duration,
     /// The size of a log segment: small, so that switches happen.
     pub segment_bytes: u64,
@@ -97,23 +96,23 @@ pub struct Draw {
     pub quota: Option<u64>,
     /// How long history is kept before it is compacted by itself.
     pub keep_history: Option<Duration>,
-    /// History would fill the quota, data never does: nobody may run out of room.
+    /// Only history can fill the quota, never live data, so no request may fail for lack of space.
     pub crowds: bool,
     /// The most shards of keyspaces that are made and deleted all the time; 0: there are none.
     pub churn: u64,
     /// What the network does.
     pub net: NetDraw,
-    /// What connections are like, if they are those of TCP.
+    /// The TCP parameters, if the run simulates TCP.
     pub wire: Option<WireDraw>,
     /// The node whose disk is slower than the others', and how long its syncs take.
     pub slower: Option<(usize, Duration)>,
     /// What the disks do.
     pub disk: DiskDraw,
-    /// How long an event waits for company before a node's turn, at most.
+    /// The longest delay before a node's turn, during which events are batched.
     pub turn: Duration,
     /// What the callers do.
     pub callers: CallerDraw,
-    /// What goes wrong.
+    /// The fault rates and durations.
     pub faults: FaultDraw,
 }
 
@@ -158,7 +157,7 @@ pub struct CallerDraw {
     pub watchers: usize,
     /// How many hold leases.
     pub holders: usize,
-    /// Callers who number their writes, and ask again until they know.
+    /// The rate of clients that number their writes and retry until they know the outcome.
     pub numbered: u64,
     /// Writes that compact history.
     pub compactions: u64,
@@ -174,7 +173,7 @@ pub struct CallerDraw {
     pub patience: Duration,
 }
 
-/// What goes wrong.
+/// Fault rates and durations.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FaultDraw {
     /// The time between two faults, on average; zero is no fault at all.
@@ -183,7 +182,7 @@ pub struct FaultDraw {
     pub after_commit: u64,
     /// How long a node stays down, at most.
     pub down: Duration,
-    /// The shortest silence after which a follower stands.
+    /// The minimum election timeout.
     pub election: Duration,
     /// How long a cut of the network lasts, at most.
     pub cut: Duration,
@@ -193,7 +192,7 @@ pub struct FaultDraw {
     pub power: u64,
     /// Crashes that may take the majority with them.
     pub beyond: u64,
-    /// Faults that are storms.
+    /// Faults that isolate all nodes at once.
     pub storms: u64,
     /// Faults that fill a node's disk for a while.
     pub fills: u64,
@@ -203,7 +202,7 @@ pub struct FaultDraw {
     pub coups: u64,
     /// Faults that make a disk slow, or hang, for a while.
     pub sick: u64,
-    /// Faults that end connections, where they are those of TCP.
+    /// Faults that break TCP connections.
     pub hang_ups: u64,
     /// Faults that make a clock jump ahead.
     pub jumps: u64,
@@ -211,27 +210,27 @@ pub struct FaultDraw {
     pub misreads: u64,
     /// New leaders with whom figure 8 of the Raft paper is played.
     pub figure8: u64,
-    /// Nodes that are down, of whose disks a checkpoint goes bad.
+    /// Crashes after which one checkpoint is corrupted.
     pub rot: u64,
-    /// The same, and both checkpoints do.
+    /// Crashes after which both checkpoints are corrupted.
     pub rot_both: u64,
-    /// More disks than a minority may lose something: more than is promised.
+    /// Allows data loss on more than a minority of disks, which exceeds the guarantees.
     pub rotten: bool,
-    /// The same, and something durable of the log does.
+    /// Crashes after which durable log data is corrupted.
     pub harm: u64,
     /// Faults that take a disk away.
     pub losses: u64,
-    /// Leaders who are cut off at whom much is written that nobody hears of.
+    /// Isolated leaders that receive a burst of writes that they cannot replicate.
     pub floods: u64,
     /// Nodes that take over a checkpoint and crash when they have it.
     pub flips: u64,
-    /// The time between two deeds of the operator, on average; zero: there is none.
+    /// The mean time between operator actions; zero disables them.
     pub operator: Duration,
     /// The time between two changes of members, on average; zero: there is none.
     pub members: Duration,
     /// The time that some messages and writes take.
     pub moment: Duration,
-    /// The closing of a dead node's sockets that its peers hear of.
+    /// The rate at which peers notice that a dead node's sockets closed.
     pub notice: u64,
 }
 
@@ -293,14 +292,13 @@ impl Draw {
         matches!(self.theme, Theme::Users | Theme::Wan)
     }
 
-    /// Whether data may come to need more room than there is.
+    /// Whether live data may exceed the quota.
     #[must_use]
     pub const fn is_short(&self) -> bool {
         self.quota.is_some() && !self.crowds
     }
 
-    /// Nothing goes wrong by itself: the network and the disks are well, and no
-    /// fault is drawn.
+    /// Disables all random faults, including those of the network and disks.
     pub(crate) fn quiet(&mut self) {
         self.net.quiet();
         (self.disk.slow, self.disk.fails) = (0, 0);
@@ -366,7 +364,7 @@ impl CallerDraw {
 }
 
 impl FaultDraw {
-    /// Nothing goes wrong, and everybody hears of what ends.
+    /// No faults; peers notice every closed connection.
     pub(crate) const fn none() -> Self {
         let zero = Duration::ZERO;
         Self {

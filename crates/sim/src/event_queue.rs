@@ -1,14 +1,13 @@
-//! What happens next: an event queue by time, and by number where times are equal.
+//! Orders future events by time, and by sequence number within the same time.
 
 use base::Time;
 use core::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Things that will happen, each at a time under a number of its own.
+/// A priority queue of future events.
 #[derive(Debug)]
 pub(crate) struct EventQueue<T> {
-    /// When, and in which slot what happens then is. The heap moves its entries
-    /// all the time, so these are small.
+    /// Time, sequence number and slot of each event. The heap moves its entries often, so they are small.
     order: BinaryHeap<Reverse<(Time, u64, usize)>>,
     slots: Vec<Option<T>>,
     free: Vec<usize>,
@@ -21,7 +20,7 @@ impl<T> Default for EventQueue<T> {
 }
 
 impl<T> EventQueue<T> {
-    /// One more thing; no two have the same time and number.
+    /// Adds an event. The pair of time and number must be unique.
     pub(crate) fn add(&mut self, at: Time, number: u64, thing: T) {
         let slot = self.free.pop().unwrap_or(self.slots.len());
         match self.slots.get_mut(slot) {
@@ -31,7 +30,7 @@ impl<T> EventQueue<T> {
         self.order.push(Reverse((at, number, slot)));
     }
 
-    /// Takes the next thing, unless it is later than `end`.
+    /// Removes the next event, unless it is later than `end`.
     pub(crate) fn next(&mut self, end: Time) -> Option<(Time, T)> {
         let Reverse((at, _, slot)) = *self.order.peek().filter(|next| next.0.0 <= end)?;
         self.order.pop();

@@ -1,6 +1,5 @@
-//! A fault with a plan: the leaders of Raft's figure 8, who fall one after the
-//! other, so that an entry of an old term is copied by a newer leader that
-//! falls before it has copied anything of its own.
+//! Injects the leader failures of figure 8 in the Raft paper: a leader replicates an entry of an old term, and fails
+//! before it replicates one of its own.
 
 use crate::net::Cut;
 use crate::world::World;
@@ -14,7 +13,7 @@ enum Scene {
     Back(usize),
 }
 
-/// The plan under way.
+/// A figure 8 sequence in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct Figure8 {
     first: usize,
@@ -28,7 +27,7 @@ impl Figure8 {
         Self { first, cut: world.cut(Cut::Isolate(first)), scene: Scene::Alone }
     }
 
-    /// Somebody leads; says whether it is the moment before the last scene.
+    /// Handles a new leader and returns whether the last step is due.
     pub fn on_leader(&mut self, node: usize, world: &mut World) -> bool {
         match self.scene {
             Scene::Alone if node != self.first => {
@@ -48,7 +47,7 @@ impl Figure8 {
         self.cut = world.cut(Cut::Isolate(self.first));
     }
 
-    /// All is whole again.
+    /// Ends the partition.
     pub fn end(self, world: &mut World) {
         world.mend(self.cut);
     }

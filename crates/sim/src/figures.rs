@@ -1,4 +1,4 @@
-//! What a run cost its nodes and how long its callers waited, told from its recording.
+//! Computes cost and latency statistics from the recording of a run.
 
 use crate::recording::{Kind, Leadership, Shot, leaderships};
 use base::Time;
@@ -23,7 +23,7 @@ pub struct Figures {
     pub trips: Option<u64>,
     /// When there was a leader for the first time.
     pub first: Option<Duration>,
-    /// How long nobody led after that.
+    /// The total time without a leader after that.
     pub leaderless: Duration,
     /// The longest time from a crash, a pause or a cut to the first answer to a write
     /// that was asked for after it.
@@ -117,8 +117,8 @@ fn leads_at(leads: &[Leadership], call: &Shot) -> bool {
     here.any(|it| it.from <= call.at && it.to.is_none_or(|to| to >= end))
 }
 
-/// Goes back from the answer, from each message to the one that its sender had waited
-/// for: who answered last, and what it answered to.
+/// Counts round trips by walking back from the response, from each message to the last one that its sender had
+/// received.
 fn trips(call: &Shot, recording: &[Shot]) -> u64 {
     let begin = recording.partition_point(|it| it.at < call.at);
     let later = recording.get(begin..).unwrap_or_default();
@@ -136,7 +136,7 @@ fn trips(call: &Shot, recording: &[Shot]) -> u64 {
     messages.div_ceil(2)
 }
 
-/// How long nobody led between the first leadership and `until`.
+/// The time without a leader between the first election and `until`.
 fn leaderless(leads: &[Leadership], until: Time) -> Duration {
     let mut led = leads.first().map_or(until, |it| it.from);
     let mut total = Duration::ZERO;

@@ -1,18 +1,17 @@
-//! What callers did and were told: the evidence that the checkers judge.
+//! Records client requests, responses and watch events for the checkers.
 
 use base::{Revision, Time};
 use core::fmt;
 use kv::command::{Change, Command, KeyRange, Query};
 use node::event::{Answer, LeaseAsk, Level, RequestError, Response};
 
-/// A node's name for people: they count from 1.
+/// A node's display name, numbered from 1.
 #[must_use]
 pub fn name(node: usize) -> String {
     format!("n{}", node + 1)
 }
 
-/// A moment of a run: the world does one thing after another, so even what
-/// happens at one time has an order.
+/// A totally ordered timestamp: simultaneous events are ordered by execution.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct At {
     /// The time.
@@ -21,21 +20,21 @@ pub struct At {
     pub order: u64,
 }
 
-/// Under which (client, sequence) a write is asked, if its caller numbers.
+/// The client id and sequence number of a write, if its client numbers writes.
 pub type Number = Option<(u64, u64)>;
 
-/// What a caller asked.
+/// A client operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum What {
-    /// A change.
+    /// A write.
     Write(Command, Number),
-    /// A question.
+    /// A read.
     Read(Query, Level),
-    /// The renewal of a lease, or a question about it.
+    /// A lease renewal or TTL query.
     Lease(LeaseAsk),
-    /// Which leases there are.
+    /// Lists the leases.
     Leases,
-    /// Which alarms stand.
+    /// Lists the active alarms.
     Alarms,
 }
 
@@ -112,15 +111,14 @@ pub enum Outcome {
     Unknown,
 }
 
-/// One request. Its place in the history travels with it, so that the log says
-/// who asked for what it holds.
+/// One request and its outcome. Its history index travels with it, so that log entries can be traced to requests.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Op {
     /// Which caller.
     pub client: usize,
     /// Which node was asked.
     pub node: usize,
-    /// Which life of it, if that does not know all that lives before it have told.
+    /// The node's process number, if that process does not know what earlier ones served.
     pub process: Option<u64>,
     /// What was asked.
     pub what: What,
@@ -154,7 +152,7 @@ impl Op {
 }
 
 impl Op {
-    /// The answer, if there was one that is no refusal, and when it came.
+    /// The completion time and response, if the request succeeded.
     #[must_use]
     pub const fn answered(&self) -> Option<(At, &Response)> {
         match (&self.outcome, self.complete) {
@@ -164,11 +162,10 @@ impl Op {
     }
 }
 
-/// One revision of a keyspace, as a watch tells it.
+/// The watch events of one revision.
 pub type Batch = (Revision, Vec<Change>);
 
-/// What one watcher was told without a gap, over all the watches it opened one
-/// after another.
+/// The gapless sequence of events that one watcher received over consecutive watches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchHistory {
     /// Which watcher.
@@ -181,14 +178,14 @@ pub struct WatchHistory {
     pub no_delete: bool,
     /// With the pair before.
     pub want_previous: bool,
-    /// The first revision that it must be told; `None` while no watch was ever opened.
+    /// The first revision that it must receive; `None` until a watch is opened.
     pub from: Option<Revision>,
-    /// Everything it was told, in order.
+    /// The received batches, in order.
     pub batches: Vec<Batch>,
-    /// Up to where everything was told, and how many batches that were.
+    /// Each progress notification's revision, and the number of batches received before it.
     pub progress: Vec<(Revision, usize)>,
-    /// The oldest revision that could be told when the watch history broke off, and how
-    /// much of the log was applied somewhere at that moment.
+    /// If compaction cancelled the watch: the oldest available revision, and how many entries were applied at that
+    /// moment.
     pub compacted: Option<(Revision, usize)>,
 }
 
@@ -226,11 +223,11 @@ impl WatchHistory {
     }
 }
 
-/// Everything that callers did and were told.
+/// All client operations and watch events of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct History {
     /// The requests, in the order in which they were made.
     pub ops: Vec<Op>,
-    /// The tales of the watchers.
+    /// The events that watchers received.
     pub watch_histories: Vec<WatchHistory>,
 }

@@ -1,4 +1,4 @@
-//! One imagined machine: a disk that outlives its processes, and the lane that runs now.
+//! Simulates one machine: a disk that outlives its processes, a clock and the running lane.
 
 use crate::disk::{Crash, Moment, SimDisk};
 use crate::draw::{DiskDraw, Draw};
@@ -24,23 +24,23 @@ pub(crate) struct Host {
     pub(crate) disk: SimDisk,
     /// What is known of the checkpoints on the disk.
     pub(crate) checkpoints: Checkpoints,
-    /// Grows with every crash: what was meant for an earlier life comes to nothing.
+    /// Incremented on every crash, so that events for an earlier process are ignored.
     pub(crate) process: u64,
     /// The process, if it runs.
     pub(crate) lane: Option<Lane>,
     /// What happened to it since its last turn.
     pub(crate) inbox: Vec<Event>,
-    /// The jobs of the lane, done in turns; the first has an operation under way.
+    /// Background jobs, run round-robin. The first has a disk operation in flight.
     pub(crate) works: VecDeque<Job>,
     /// Whether a turn is on its way.
     pub(crate) awake: bool,
     /// Until when it does not run.
     pub(crate) paused: Time,
-    /// How far it has applied the log of the keyspace in this life.
+    /// The keyspace's applied index in this process.
     pub(crate) applied: Index,
-    /// How it will end, at the next occasion.
+    /// A crash that waits for its trigger.
     pub(crate) doom: Option<(Crash, Moment)>,
-    /// What it showed of its groups' states last, in this life.
+    /// The last reported state of each group in this process.
     shown: BTreeMap<GroupId, (Index, u64)>,
     /// For when a deadline is queued.
     pub(crate) armed: Option<Time>,
@@ -50,15 +50,15 @@ pub(crate) struct Host {
     rate: u64,
     /// A read failed in its last start.
     pub(crate) misread: bool,
-    /// Its lane has stopped for good; somebody will notice.
+    /// The lane has halted and waits for a restart.
     pub(crate) halted: bool,
-    /// Nobody may start here: its node is no member any more, and no other one yet.
+    /// Its node was removed and no replacement has joined, so it must not start.
     pub(crate) vacant: bool,
     /// Since when its node is a member. Connections to the one before ended with that one.
     pub(crate) since: Time,
     /// Which cluster it belongs to.
     cluster: ClusterId,
-    /// Whether it knew all that its lives before have told when its turn began.
+    /// Whether, at the start of the turn, it knew everything that earlier processes had served.
     pub(crate) remembers: bool,
 }
 
@@ -69,13 +69,13 @@ pub(crate) enum NoStart {
     Crashed,
     /// A read failed; another one may not.
     Misread(String),
-    /// There is no room for something that it must make. There will be.
+    /// The disk is temporarily full.
     NoRoom(String),
     /// It refuses.
     Error(String),
 }
 
-/// What a clock shows that began to run with its machine: nobody knows when.
+/// A random offset for a monotonic clock.
 fn any_clock(prng: &mut Prng) -> Duration {
     Duration::from_secs(prng.below(1 << 20))
 }
@@ -182,7 +182,7 @@ impl Host {
         self.checkpoints = Checkpoints::default();
     }
 
-    /// A new node will start here that was let in under this id.
+    /// Configures the host to start as the new member `me`.
     pub(crate) fn let_in(&mut self, now: Time, me: NodeId, members: &[Member]) {
         let protocol = self.options.protocol.unwrap_or_default();
         let (cluster, members) = (self.cluster, members.to_vec());
@@ -199,8 +199,7 @@ impl Host {
         lane.step(now, Event::TurnEnd, actions);
     }
 
-    /// Shows the entries that it has applied since this was last asked. What it has
-    /// from a checkpoint it has not applied itself.
+    /// Visits the entries applied since the last call, except those covered by an installed checkpoint.
     pub(crate) fn applied_entries(&mut self, mut show: impl FnMut(&Entry)) {
         let Some(lane) = &self.lane else { return };
         let Some(applied) = lane.applied(GroupId::DEFAULT) else { return };
@@ -212,9 +211,8 @@ impl Host {
         }
     }
 
-    /// Shows the states that are not as they were when this was last asked. The
-    /// directory changes rarely and its hash is made anew each time, so that is
-    /// looked at only where its log was applied further.
+    /// Visits the states that changed since the last call. The metadata group changes rarely and its hash is not
+    /// cached, so it is hashed only when its applied index moves.
     pub(crate) fn new_states(&mut self, mut show: impl FnMut(GroupId, (Index, u64))) {
         let Some(lane) = &self.lane else { return };
         for group in [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here()) {

@@ -1,4 +1,4 @@
-//! Reports as JSON, for other programs. A caller may add fields of its own.
+//! Formats reports as JSON. Callers may add their own fields.
 
 use crate::check::Violation;
 use crate::counts::Counts;
@@ -7,7 +7,7 @@ use crate::side_by_side::SideBySide;
 use crate::swarm::SwarmReport;
 use serde_json::{Map, Value, json};
 
-/// What one seed gave.
+/// The report of one seed.
 #[must_use]
 pub fn report(report: &Report) -> Value {
     let rest = json!({
@@ -19,7 +19,7 @@ pub fn report(report: &Report) -> Value {
     object(rest, &report.counts, &report.marks)
 }
 
-/// What one seed gave under several protocols.
+/// The reports of one seed under several protocols.
 #[must_use]
 pub fn side_by_side(side_by_side: &SideBySide) -> Value {
     let sides = side_by_side.reports.iter().zip(side_by_side.figures()).map(|(side, figures)| {
@@ -34,7 +34,7 @@ pub fn side_by_side(side_by_side: &SideBySide) -> Value {
     })
 }
 
-/// What many seeds gave.
+/// The report of a swarm.
 #[must_use]
 pub fn swarm(report: &SwarmReport) -> Value {
     let failed = report.failed.iter();
@@ -63,7 +63,7 @@ pub fn with(report: Value, more: Value) -> Value {
     }
 }
 
-/// The fields of both.
+/// Adds the fields that single runs and swarms share.
 fn object(object: Value, counts: &Counts, marks: &Marks) -> Value {
     let counted = counts.all().into_iter().map(|(name, count)| (name.to_owned(), json!(count)));
     let reached =
@@ -86,7 +86,7 @@ fn violations(violations: &[Violation]) -> Vec<String> {
     violations.iter().map(ToString::to_string).collect()
 }
 
-/// A string that can also stand in a web page.
+/// Quotes a JSON string so that it is safe to embed in HTML.
 #[must_use]
 pub fn quoted(text: &str) -> String {
     Value::from(text).to_string().replace('<', "\\u003c")

@@ -1,9 +1,8 @@
-//! The simulator: a world made from a seed, that runs the code of the real one.
+//! A deterministic simulator that runs the production node code in a simulated world.
 //!
-//! One thread and one seed decide everything: when frames arrive and whether,
-//! how long disks take and what a crash leaves on them, what callers ask. Time
-//! jumps from one thing that happens to the next. The nodes are the lanes that
-//! ship; only the world around them is imagined.
+//! A run uses one thread, and its seed decides everything: whether and when frames arrive, disk latency, what a crash
+//! leaves on disk, and what clients request. Time jumps from one event to the next. Nodes run the production lanes;
+//! only their environment is simulated.
 
 pub mod applied_log;
 pub mod ask;

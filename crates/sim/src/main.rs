@@ -1,4 +1,4 @@
-//! `cargo xtask swarm`: many worlds, for minutes or for a range of seeds.
+//! Implements `cargo xtask swarm`: runs many simulations, for a duration or a range of seeds.
 
 use sim::Options;
 use sim::draw::{Network, ProtocolKind, Theme};
@@ -18,7 +18,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Far from the seeds that every `cargo test` runs.
 const FROM: u64 = 1_000_000;
 
-/// How often it says how far it is.
+/// The interval between progress reports.
 const TICK: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ fn main() -> ExitCode {
         Ok(asked) => asked,
         Err(why) => return fail(&why),
     };
-    // Whoever cannot have the line wants to know before the run.
+    // Open the results file first, so that an error shows before the long run.
     let segment_index = asked.segment_index.as_ref().map(|file| {
         OpenOptions::new()
             .create(true)
@@ -122,7 +122,7 @@ fn soak(asked: &Asked) -> Soak {
     let options = Options { protocol, flexible, theme, network, ..Options::default() };
     let swarm = swarm_while(asked.seeds.clone(), &options, asked.jobs, &|now| {
         let passed = begun.elapsed();
-        // Who waits for the end of a long run may look into this meanwhile.
+        // Report the seed now, so that it can be investigated while the run continues.
         if now.ending != Ending::Well {
             let again = options.again(now.seed);
             let _ = writeln!(io::stderr(), "{:?}: trimaran sim run {again}", now.ending);
@@ -130,7 +130,7 @@ fn soak(asked: &Asked) -> Soak {
         let mut text = text.lock().unwrap_or_else(PoisonError::into_inner);
         if text.elapsed() >= TICK {
             *text = Instant::now();
-            // Nobody reads it: there is nothing else to do about it.
+            // A failed write to stderr cannot be reported.
             let _ = writeln!(io::stderr(), "{}", progress(&now, passed, asked.most));
         }
         asked.most.is_none_or(|most| passed < most)
@@ -138,9 +138,8 @@ fn soak(asked: &Asked) -> Soak {
     Soak { swarm, cpu: cpu(), wall: begun.elapsed(), jobs: asked.jobs }
 }
 
-/// Of all threads of this process, user and system, as the kernel tells it: the
-/// 14th and 15th word, in hundredths of a second. The second word is the name of
-/// the program in parentheses, and may have spaces.
+/// User and system CPU time of all threads: fields 14 and 15 of `/proc/self/stat`, in hundredths of a second. Field 2
+/// is the program name in parentheses, and may contain spaces.
 fn cpu() -> Duration {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let words = text.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
@@ -154,7 +153,7 @@ fn fail(why: &str) -> ExitCode {
 }
 
 fn say(text: &str) {
-    // Nobody listens any more: there is nothing else to do about it.
+    // Ignore a closed stdout.
     let _ = writeln!(io::stdout(), "{text}");
 }
 

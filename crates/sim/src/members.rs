@@ -1,5 +1,5 @@
-//! Members come and go: somebody takes a node out of the cluster, and when that has stopped because it
-//! heard so, lets another one in on the same machine, with an empty disk and under a new id.
+//! A workload that replaces members: it removes a node, waits for it to stop, and adds a new one on the same machine
+//! with an empty disk and a new id.
 //!
 //! ```text
 //!   all are members --> one is to go --> it was told, and stopped --> its machine is empty
@@ -7,8 +7,8 @@
 //!          +---------------- another one starts there <-- it is let in -----+
 //! ```
 //!
-//! Whoever does this asks again until it is done, through all that goes wrong meanwhile, and finishes what was
-//! begun when everything is healed. An answer that was lost may have been a yes: then the members say who was let in.
+//! Each step is retried through all faults, and a replacement in progress is completed after healing. A request whose
+//! response was lost may have succeeded; the member list then shows the new id.
 
 use crate::ask;
 use crate::check::Violation;
@@ -29,15 +29,15 @@ pub(crate) const ELECTIONS_MAX: u32 = 200;
 enum Stage {
     /// Each machine has its member.
     Whole,
-    /// This node is to go.
+    /// This node is being removed.
     Leaves { node: usize, id: NodeId },
-    /// Somebody says that it cannot go, who may not have heard yet that it has gone.
+    /// The removal was rejected, possibly by a node that does not know yet that it already happened.
     Stays { node: usize, id: NodeId },
     /// This machine is empty.
     Empty { node: usize },
 }
 
-/// Who changes the members.
+/// The member replacement workload.
 #[derive(Debug)]
 pub struct Members {
     prng: Prng,
@@ -52,7 +52,7 @@ pub struct Members {
 }
 
 impl Members {
-    /// Nothing has changed yet; the first alarm is set.
+    /// Creates the workload and schedules the first change.
     pub fn new(every: Duration, patience: Duration, prng: Prng, world: &mut World) -> Self {
         let (over, stage, waiting) = (false, Stage::Whole, None);
         let mut members = Self { prng, every, patience, over, stage, waiting };
@@ -71,7 +71,7 @@ impl Members {
         self.stage == Stage::Whole
     }
 
-    /// What is still to be done, when it is too late.
+    /// Reports the step that is unfinished at the deadline.
     #[must_use]
     pub fn late(&self, world: &World) -> Option<Violation> {
         let what = match self.stage {
@@ -87,7 +87,7 @@ impl Members {
         Some(Violation::new("members", what))
     }
 
-    /// The next word is due.
+    /// Sends the next request.
     pub fn on_alarm(&mut self, world: &mut World) {
         if self.waiting.is_some() || (self.over && self.stage == Stage::Whole) {
             return;
@@ -109,7 +109,7 @@ impl Members {
         self.ask(ask, world);
     }
 
-    /// Asks anybody; if nobody can be asked, it is tried again.
+    /// Sends the request to a random node, or retries later if none is up.
     fn ask(&mut self, ask: Option<Request>, world: &mut World) {
         let node = self.prng.pick(&world.up()).copied();
         let asked = ask.zip(node).and_then(|(ask, node)| Some((world.ask(node, ask)?, node)));
@@ -119,7 +119,7 @@ impl Members {
         }
     }
 
-    /// An answer came; says whether it was one of these.
+    /// Handles a response and returns whether it belongs to this workload.
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         if self.waiting.take_if(|(asked, _)| *asked == id).is_none() {
             return false;
@@ -138,7 +138,7 @@ impl Members {
                 let stays = members.iter().any(|member| member.id == id);
                 self.stage = if stays { Stage::Whole } else { Stage::Leaves { node, id } };
             }
-            // Whoever votes by weights keeps its members.
+            // A cluster with weighted votes has fixed membership.
             (Stage::Leaves { .. }, Response::Error(RequestError::Fixed)) => {
                 (self.stage, self.over) = (Stage::Whole, true);
             }
@@ -177,7 +177,7 @@ impl Members {
         self.stage = Stage::Empty { node: at };
     }
 
-    /// A node is gone: whoever waits for it will never know.
+    /// Schedules a retry if the crashed node had the pending request.
     pub fn on_gone(&mut self, node: usize, world: &mut World) {
         if self.waiting.take_if(|(_, asked)| *asked == node).is_some() {
             self.again(world);

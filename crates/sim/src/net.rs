@@ -1,4 +1,4 @@
-//! The network between imagined nodes: slow, lossy, cut for a while.
+//! Simulates the network between nodes: delay, loss and temporary partitions.
 //!
 //! A class of frames between two nodes is a connection of its own, in order
 //! unless a frame is drawn to overtake.
@@ -12,7 +12,7 @@ use core::time::Duration;
 use node::event::Class;
 use std::collections::BTreeMap;
 
-/// What does not come through.
+/// A network fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cut {
     /// Nothing to or from this node.
@@ -91,16 +91,16 @@ fn joins(pair: (usize, usize), link: (usize, usize)) -> bool {
     pair == link || (pair.1, pair.0) == link
 }
 
-/// What is said of a frame on its way.
+/// The metadata of a frame in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Way {
     pub(crate) from: usize,
     pub(crate) to: usize,
     pub(crate) class: Class,
     pub(crate) sent: Time,
-    /// Of which connection, where they are those of TCP.
+    /// The connection number, if the run simulates TCP.
     pub(crate) line: u64,
-    /// The checksum that it was sent with, if it is not the same any more.
+    /// The original checksum, if the frame was corrupted.
     pub(crate) sum: Option<u32>,
 }
 
@@ -118,7 +118,7 @@ pub struct Net {
 }
 
 impl Net {
-    /// A whole network.
+    /// A network without partitions.
     #[must_use]
     pub fn new(draw: NetDraw, hold: Duration, prng: Prng) -> Self {
         let (cuts, last, ended) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -154,8 +154,7 @@ impl Net {
         !self.cuts.values().any(|cut| cut.stops(now, from, to))
     }
 
-    /// Some frames are changed on their way: this one, if it is returned, and one
-    /// or a few of its bits.
+    /// Sometimes returns a copy of the frame with a few bits flipped.
     pub(crate) fn spoil(&mut self, frame: &Bytes) -> Option<Bytes> {
         if self.draw.corrupt == 0 || !self.prng.chance(self.draw.corrupt, 10_000) {
             return None;

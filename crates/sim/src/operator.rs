@@ -1,5 +1,4 @@
-//! One who runs the cluster: moves leadership about, stops nodes in good order
-//! and takes backups, all while everything else goes on.
+//! Simulates an operator that transfers leadership, stops nodes gracefully and takes backups during the run.
 
 use crate::ask;
 use crate::check::backup;
@@ -17,19 +16,19 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub struct Operator {
     prng: Prng,
-    /// The time between two deeds, on average; zero is none at all.
+    /// The mean time between actions; zero disables them.
     every: Duration,
     over: bool,
-    /// Who said last that it leads.
+    /// The node that most recently reported itself leader.
     leader: Option<usize>,
-    /// The newest revision that a client was told of.
+    /// The newest revision in any client response.
     newest: Revision,
     /// What was asked: which node, and the newest revision at that moment.
     waiting: BTreeMap<RequestId, (usize, Revision)>,
 }
 
 impl Operator {
-    /// An operator who has done nothing yet; the first alarm is set.
+    /// Creates the operator and schedules its first action.
     pub fn new(every: Duration, prng: Prng, world: &mut World) -> Self {
         let (leader, newest, waiting) = (None, Revision::ZERO, BTreeMap::new());
         let mut operator = Self { prng, every, over: false, leader, newest, waiting };
@@ -42,19 +41,19 @@ impl Operator {
         self.over = true;
     }
 
-    /// Somebody leads.
+    /// Records a new leader.
     pub const fn on_leader(&mut self, node: usize) {
         self.leader = Some(node);
     }
 
-    /// A client was told this.
+    /// Records the revision of a client response.
     pub fn on_response(&mut self, answer: &Response) {
         if let Response::Service(Answer::Kv(reply)) = answer {
             self.newest = self.newest.max(reply.revision);
         }
     }
 
-    /// The next deed is due.
+    /// Performs a random action.
     pub fn on_alarm(&mut self, world: &mut World) {
         if self.over {
             return;
@@ -67,7 +66,7 @@ impl Operator {
         self.again(world);
     }
 
-    /// An answer came; says whether it was the operator's.
+    /// Handles a response and returns whether it belongs to the operator.
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         let Some((node, acknowledged)) = self.waiting.remove(&id) else { return false };
         if let Response::Snapshot(snapshot) = answer {
@@ -91,7 +90,7 @@ impl Operator {
         }
     }
 
-    /// Most often the one who can do it is asked, sometimes any other.
+    /// Requests a leadership transfer, usually at the leader.
     fn move_leader(&mut self, world: &mut World) {
         let any = self.prng.pick(&world.up()).copied();
         let asked = self.leader.filter(|_| self.prng.chance(7, 8)).or(any);
@@ -101,7 +100,7 @@ impl Operator {
         }
     }
 
-    /// Does what a script says, if it is the operator's to do.
+    /// Performs a scripted action, if it is an operator action.
     pub fn act(&mut self, deed: &Deed, world: &mut World) {
         match *deed {
             Deed::Move { node, to } => {
@@ -128,7 +127,7 @@ impl Operator {
         }
     }
 
-    /// A node is to stop in good order, if enough others are up.
+    /// Stops a node gracefully, if enough others are up.
     fn ask_to_leave(&mut self, world: &mut World) {
         let up = world.up();
         if let Some(node) = self.prng.pick(&up).filter(|_| up.len() * 2 > world.size() + 1) {

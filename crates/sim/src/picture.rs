@@ -1,4 +1,4 @@
-//! Pictures of a run: a page that holds everything it needs, and a still.
+//! Renders a run as a self-contained HTML page or a static SVG.
 
 mod beside;
 mod still;
@@ -17,7 +17,7 @@ pub use still::svg;
 pub use window::Window;
 use window::escaped;
 
-/// Shots that a page holds at most: more would make it slow to open.
+/// The most events on a page: more would make it slow to open.
 const SHOTS_MAX: usize = 30_000;
 
 /// What is left out first if there are too many.
@@ -83,7 +83,7 @@ fn result(reports: &[Report]) -> String {
     if lines.is_empty() { "Every promise was kept.".into() } else { lines.join("\n") }
 }
 
-/// As many shots as a page can hold, and what is said of the others.
+/// The events that fit on a page, and a note about the omitted ones.
 fn cut(recording: &[Shot], most: usize) -> (Vec<&Shot>, Option<String>) {
     let mut shots: Vec<&Shot> = recording.iter().collect();
     let mut left = Vec::new();

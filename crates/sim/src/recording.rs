@@ -1,4 +1,4 @@
-//! What can be seen of a run: one shot for everything that a picture shows.
+//! Records the events of a run that diagrams show.
 
 mod paxos;
 mod raft;
@@ -15,7 +15,7 @@ use node::frame_summary::{MessageSummary, What, frame_summary};
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident $word:literal,)+) => {
-        /// What a shot shows.
+        /// The kind of a recorded event.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Kind {
             $($(#[$doc])* $name,)+
@@ -37,25 +37,25 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// Entries for a follower, and what it says to them.
+    /// Replicated entries and their responses.
     Append "AppendEntries",
     /// AppendEntries without entries, and the answer.
     Heartbeat "heartbeats",
-    /// Who stands for leader, and who is for it.
+    /// Election requests and votes.
     Vote "RequestVote",
     /// From which index on a read may be served.
     Read "reads",
     /// A client's command on its way to the leader.
     Forward "forwards",
-    /// A state on its way to one who is behind.
+    /// A checkpoint transfer to a lagging replica.
     Transfer "InstallSnapshot",
-    /// Everything else that nodes say.
+    /// Any other message.
     Other "other messages",
     /// A node leads.
     Lead "leaderships",
     /// A node follows, or knows no leader.
     Follow "followers",
-    /// A node knows entries to be chosen and has applied them.
+    /// A node has applied committed entries.
     Commit "commits",
     /// A disk operation of the log.
     Sync "disk syncs",
@@ -71,15 +71,15 @@ kinds! {
     Start "starts",
     /// A process stands still.
     Pause "pauses",
-    /// Something does not come through.
+    /// A network fault.
     Cut "partitions",
     /// Something is wrong with a disk.
     Disk "disk faults",
-    /// What people should know, and what was wrong.
+    /// An informational note or error.
     Note "notes",
 }
 
-/// One thing that can be seen.
+/// One recorded event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shot {
     /// What it is.
@@ -102,7 +102,7 @@ pub struct Shot {
     pub bytes: usize,
     /// A client's change that was acknowledged.
     pub wrote: bool,
-    /// What it says.
+    /// Its description.
     pub content: String,
 }
 
@@ -145,7 +145,7 @@ pub struct Leadership {
     pub to: Option<Time>,
 }
 
-/// Who led the keyspace, in the order of their beginnings.
+/// The keyspace's leaderships, ordered by start time.
 #[must_use]
 pub fn leaderships(recording: &[Shot]) -> Vec<Leadership> {
     let ours = recording.iter().enumerate().filter(|(_, it)| it.kind == Kind::Lead && it.is_ours());
@@ -160,7 +160,7 @@ pub fn leaderships(recording: &[Shot]) -> Vec<Leadership> {
     led.collect()
 }
 
-/// Names the shots of one frame, for when it is lost on its way.
+/// The range of events recorded for one frame, used to mark them as lost.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reel {
     from: usize,
@@ -175,7 +175,7 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// A recording that is made only if `rolls`, of nodes that speak this.
+    /// Creates a recording, which stores events only if `rolls`.
     #[must_use]
     pub fn new(rolls: bool, protocol: ProtocolKind) -> Self {
         Self { shots: rolls.then(Vec::new), protocol }
@@ -187,7 +187,7 @@ impl Recording {
         words::term(self.protocol)
     }
 
-    /// Something can be seen.
+    /// Records an event.
     pub fn add(&mut self, shot: impl FnOnce() -> Shot) {
         if let Some(shots) = &mut self.shots {
             shots.push(shot());
@@ -224,7 +224,7 @@ impl Recording {
         shots.flatten().for_each(|shot| shot.lost = true);
     }
 
-    /// All shots with the callers' requests, in the order of their times.
+    /// Returns all events, including client requests, in time order.
     #[must_use]
     pub fn develop(self, history: &History) -> Vec<Shot> {
         let Some(mut shots) = self.shots else { return Vec::new() };

@@ -1,4 +1,4 @@
-//! What a run was, did and proved, for people.
+//! Holds and formats the result of a run.
 
 use crate::check::Violation;
 use crate::check::evidence::Evidence;
@@ -10,39 +10,38 @@ use crate::script::Step;
 use base::check::Mark;
 use core::fmt;
 
-/// The version whose seeds these are: in another one the same number is another world.
+/// The program version. A seed reproduces a run only within one version.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// What one seed gave.
+/// The result of one seed.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The seed.
     pub seed: u64,
-    /// The words that ask for it again.
+    /// The command-line arguments that reproduce the run.
     pub again: String,
-    /// What it drew.
+    /// The drawn parameters.
     pub draw: Draw,
     /// How much happened.
     pub counts: Counts,
-    /// Rare places that were reached, and how often. Right only if one world
-    /// runs at a time in this process.
+    /// Hit counts of the coverage marks. Correct only if the process runs one simulation at a time.
     pub marks: Marks,
-    /// A number that stands for everything that happened: equal seeds, equal numbers.
+    /// A hash of all events. Equal seeds give equal hashes.
     pub trace: u64,
     /// How long it took until a write was acknowledged after the last cut, in
     /// hundredths of an election timeout, if a scenario demands that.
     pub settled: Option<u64>,
-    /// What was done to the world before it was healed, if that was asked for.
+    /// The faults and requests before healing, if kept.
     pub steps: Vec<Step>,
-    /// What can be seen, if that was asked for.
+    /// The events for diagrams, if kept.
     pub recording: Vec<Shot>,
     /// What happened, line by line, if that was asked for.
     pub story: Vec<String>,
     /// How soon the healed cluster worked again.
     pub progress: Progress,
-    /// What the judges looked at, if that was asked for.
+    /// The input of the checkers, if kept.
     pub evidence: Option<Evidence>,
-    /// What must not be and was seen to be.
+    /// The violations found.
     pub violations: Vec<Violation>,
 }
 
@@ -79,7 +78,7 @@ pub(crate) fn write_result(
     violations.iter().try_for_each(|violation| writeln!(f, "  {violation}"))
 }
 
-/// How often each rare place was reached.
+/// The hit count of each coverage mark.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Marks(Vec<u64>);
 

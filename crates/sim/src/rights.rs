@@ -1,9 +1,8 @@
-//! A user whose rights come and go, while everything else goes wrong.
+//! A workload that repeatedly grants and revokes a user's permission during faults.
 //!
-//! An administrator makes a keyspace and a user, gives the user a role that permits it, deletes the role, and
-//! gives the user another one. The user asks for things all the time, whether it may have them or not. Nobody else
-//! writes to that keyspace, so the truth is simple ([`Right`]). When everything is healed, each node must serve
-//! the user again.
+//! An administrator creates a keyspace and a user, grants the user a role with access to it, deletes the role, and
+//! grants a new one. The user sends requests all the time, permitted or not. It is the keyspace's only writer, so the
+//! expected state is simple ([`Right`]). After healing, each node must serve the user again.
 //!
 //! ```text
 //!   a new role --> it permits the keyspace --> the user has it --> it is deleted --> the keyspace is read
@@ -11,8 +10,8 @@
 //!       +--------------------------------------------------------------------------------------------+
 //! ```
 //!
-//! An attempt that was not answered may take effect late. So no role has the name of an earlier one: whatever
-//! is done to a role that was deleted comes to nothing.
+//! An unanswered attempt may take effect late. Role names are therefore never reused, so a late change to a deleted
+//! role has no effect.
 
 use crate::ask;
 use crate::check::Violation;
@@ -35,7 +34,7 @@ const NAME: &str = "ann";
 /// The administrator, and those who ask as the user.
 const ACTORS: usize = 4;
 
-/// Within so many election timeouts all that is demanded in the end must have come.
+/// The deadline of the final checks, in election timeouts.
 pub(crate) const ELECTIONS_MAX: u32 = 200;
 
 /// What the administrator does, in this order and from `Role` on again and again.
@@ -78,7 +77,7 @@ pub struct Rights {
     secured: Option<Time>,
     /// Grows with every key.
     last: u64,
-    /// What was asked, of which node, by whom, and when.
+    /// The node, actor, kind and start time of each pending request.
     waiting: BTreeMap<RequestId, (usize, usize, Asked, Time)>,
     over: bool,
     /// In the end: how many nodes have served the user.
@@ -86,7 +85,7 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Nobody has any right yet; the first alarms are set.
+    /// Creates the workload and schedules its first requests.
     pub fn new(patience: Duration, prng: Prng, world: &mut World) -> Self {
         (0..ACTORS).for_each(|actor| world.remind(patience, Alarm::Rights(actor)));
         let (right, waiting, secured) = Default::default();
@@ -111,7 +110,7 @@ impl Rights {
         self.served.is_some_and(|served| served >= world.size())
     }
 
-    /// What is still lacking, when it is too late.
+    /// Reports the node that has not served the user by the deadline.
     #[must_use]
     pub fn late(&self, world: &World) -> Option<Violation> {
         let node = self.served.filter(|node| *node < world.size())?;
@@ -123,7 +122,7 @@ impl Rights {
         Some(Violation::new("rights", what))
     }
 
-    /// An actor does something.
+    /// Sends an actor's next request.
     pub fn on_alarm(&mut self, actor: usize, world: &mut World) {
         if self.over || self.waiting.values().any(|(_, other, ..)| *other == actor) {
             return;
@@ -142,7 +141,7 @@ impl Rights {
     fn again(&mut self, actor: usize, world: &mut World) {
         let long = actor == 0 && self.stage == Stage::Take;
         let most = if long { self.patience * 4 } else { self.patience / 4 };
-        // Now and then a right is gone for so long that no node may believe in it any more.
+        // Sometimes keep the permission revoked until even serializable reads must fail.
         let looks = matches!(self.stage, Stage::Look(_)) && actor == 0;
         let rest = if looks && self.prng.chance(1, 32) { Duration::from_secs(6) } else { most };
         let wait = self.prng.span(Duration::ZERO, rest);
@@ -158,7 +157,7 @@ impl Rights {
         let change = |change| ask::of_cluster(Body::ChangeUsers(change));
         let request = match self.stage {
             Stage::Keyspace => {
-                // Where members leave, the others are enough to hold everything.
+                // If members can leave, the remaining nodes must be able to hold all replicas.
                 let most = (world.size() - usize::from(world.is_fluid())).min(3);
                 let new = NewKeyspace {
                     name: NAME.into(),
@@ -176,7 +175,7 @@ impl Rights {
             }),
             Stage::User => change(UsersChange::AddUser { name: NAME.into(), password: None }),
             Stage::Role => {
-                // An attempt that may come late is one for another role.
+                // Use a new name for each attempt, because an earlier one may take effect late.
                 self.role += 1;
                 change(UsersChange::AddRole(self.role()))
             }
@@ -226,7 +225,7 @@ impl Rights {
         (asked, Request { caller, ..request })
     }
 
-    /// An answer came; says whether it was one of these.
+    /// Handles a response and returns whether it belongs to this workload.
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         let Some((node, actor, asked, at)) = self.waiting.remove(&id) else { return false };
         if let Some(what) = self.hear((node, at), asked, answer, world) {
@@ -237,7 +236,7 @@ impl Rights {
         true
     }
 
-    /// A node is gone: whoever waits for it will never know.
+    /// Handles a node crash: the outcomes of its pending requests stay unknown.
     pub fn on_gone(&mut self, node: usize, world: &mut World) {
         let lost = self.waiting.iter().filter(|(_, (at, ..))| *at == node);
         let lost: Vec<(RequestId, usize)> =

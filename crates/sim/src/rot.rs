@@ -1,6 +1,5 @@
-//! Disks that go bad in silence: which bytes of which checkpoint, and what a
-//! node must say of it when it starts. And logs: what of them goes bad, and that
-//! the node is whole again before it counts.
+//! Injects silent corruption into checkpoints and logs. Checks that a node reports it at startup, and tracks whether
+//! the node is repaired.
 
 mod log;
 
@@ -10,14 +9,14 @@ use base::prng::Prng;
 use base::{GroupId, Index};
 use std::collections::BTreeMap;
 
-/// Which checkpoint goes bad.
+/// What is corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rot {
-    /// The newest: the older one takes its place, and the node says so.
+    /// The newest checkpoint. The node must fall back to the older one and report that.
     Newest,
-    /// The older one, which nobody needs.
+    /// The older checkpoint, which is not needed.
     Older,
-    /// Both: if the log does not reach back behind them, the node has lost something.
+    /// Both checkpoints. The node loses data unless its log reaches back before them.
     Both,
     /// Something durable in the log.
     Log,
@@ -27,10 +26,9 @@ pub enum Rot {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoints {
     groups: BTreeMap<GroupId, Group>,
-    /// Something that was promised may be lost, and nobody has said that the node
-    /// is whole again.
+    /// Acknowledged data may be lost, and no repair has been reported yet.
     pub(crate) hurt: bool,
-    /// The next start must say so.
+    /// The next start must report log corruption.
     reported: bool,
 }
 
@@ -38,14 +36,13 @@ pub(crate) struct Checkpoints {
 struct Group {
     /// The manifest of the newest.
     newest: Option<Flip>,
-    /// Of which place it is, and whether the other one is of the same: then
-    /// either is as good.
+    /// The index of the newest checkpoint. `twins` is set if the other one has the same index, so that either will
+    /// do.
     index: Index,
     twins: bool,
     /// The log reaches back to the other one, and nothing of it is damaged.
     spare: bool,
-    /// Of each slot, by the beginning of its files' names: a checkpoint takes damage
-    /// away from its own slot and leaves what is in the other one.
+    /// Corruption by slot file prefix. A new checkpoint clears only that of its own slot.
     damaged: BTreeMap<String, Damaged>,
 }
 
@@ -55,20 +52,19 @@ impl Group {
     }
 }
 
-/// What a start must say of damage.
+/// Whether startup must report a slot as corrupt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Damaged {
     #[default]
     Nothing,
-    /// It must be told.
+    /// It must be reported.
     Observed,
-    /// It may have been written over, or nobody may have looked there.
+    /// It may have been overwritten, or not read.
     Perhaps,
 }
 
 impl Checkpoints {
-    /// A checkpoint is current now: one that this node made, or one that it
-    /// took over. Behind the latter there is no log.
+    /// Records a new current checkpoint, written locally or installed from a peer. No log precedes an installed one.
     pub(crate) fn on_current(&mut self, group: GroupId, index: Index, own: bool, disk: &SimDisk) {
         let newest = disk.flipped(group).cloned();
         let before = self.groups.remove(&group);
@@ -80,8 +76,7 @@ impl Checkpoints {
         self.groups.insert(group, Group { newest, index, twins, spare: own, damaged });
     }
 
-    /// One byte of a checkpoint changes; says which file it was in. Nothing
-    /// happens where the node could not know what it lacks.
+    /// Corrupts checkpoints and returns the affected files. Does nothing if the node could not know what it lost.
     pub(crate) fn rot(
         &mut self,
         disk: &mut SimDisk,
@@ -134,7 +129,7 @@ impl Checkpoints {
         let made_up = noticed && !self.hurt;
         self.hurt &= heals;
         if heals {
-            // What is begun anew reaches back to the newest checkpoint of each group only.
+            // The rebuilt log reaches back only to each group's newest checkpoint.
             self.groups.values_mut().for_each(|group| group.spare = false);
         }
         if blind || made_up {
@@ -158,7 +153,7 @@ impl Checkpoints {
     }
 }
 
-/// What a start says of damage, or does not say, and should not or should.
+/// Checks a startup report for missed or falsely reported corruption.
 fn wrong(known: &Group, group: GroupId, report: &str) -> Option<Violation> {
     let says = format!("a damaged checkpoint of {group} was passed over, ");
     let named: Vec<&str> = report.split("; ").filter_map(|it| it.strip_prefix(&says)).collect();
@@ -183,7 +178,7 @@ fn wrong(known: &Group, group: GroupId, report: &str) -> Option<Violation> {
     Some(Violation::new("rot", what))
 }
 
-/// Of which place the checkpoint is that a node started from.
+/// The index of the checkpoint that a node started from.
 fn place(report: &str, group: GroupId) -> Option<Index> {
     let from = format!("{group} from a checkpoint at i");
     report.split("; ").find_map(|it| it.strip_prefix(&from)?.parse().ok().map(Index))

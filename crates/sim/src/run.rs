@@ -1,4 +1,4 @@
-//! One seed: chaos, then healing, then progress is demanded, then everything is judged.
+//! Runs one seed: injects faults, heals them, requires recovery, then runs the checkers.
 
 mod ending;
 
@@ -28,45 +28,43 @@ use base::{RequestId, Time};
 use core::time::Duration;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Writes of a flood: more than the others agree on meanwhile.
+/// The writes in a burst at an isolated leader: more than the other nodes commit meanwhile.
 const FLOOD: usize = 80;
 /// How much longer than was drawn a world goes on that has not done enough.
 const LONGER_MAX: Duration = Duration::from_secs(300);
 
-/// How often somebody looks whether the cluster goes on.
+/// The sampling interval of the progress checker.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// What a run is asked for.
+/// The options of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Options {
     /// Decides everything.
     pub seed: u64,
-    /// What the world is about; `None` lets the seed choose.
+    /// The focus of the run; `None` lets the seed choose.
     pub theme: Option<Theme>,
-    /// What the groups of the world speak.
+    /// The consensus protocol.
     pub protocol: ProtocolKind,
-    /// Whether the seed also draws how much is enough to elect and to commit, where the
-    /// protocol allows other quorums than majorities.
+    /// Whether the seed also draws election and commit quorums, if the protocol supports flexible quorums.
     pub flexible: bool,
     /// A deliberate bug of the world: its disks say "synced" too early.
     pub lying_disk: bool,
-    /// Damage that no promise covers: both checkpoints of a node go bad.
+    /// Corruption that exceeds the guarantees: a node loses both checkpoints.
     pub rotten_disk: bool,
-    /// What carries messages; `None` lets the seed choose, and is the lossy network for a plan
-    /// that a person wrote.
+    /// The network model; `None` lets the seed choose, or selects the lossy network for a scenario.
     pub network: Option<Network>,
     /// Nodes of the cluster; `None` lets the seed choose.
     pub nodes: Option<usize>,
     /// How long faults are injected; `None` lets the seed choose.
     pub time: Option<Duration>,
-    /// A plan that a person wrote, in place of the misfortunes that the seed draws.
+    /// A hand-written fault schedule that replaces the random faults.
     pub scenario: Option<Scenario>,
     /// What is kept beside the counts.
     pub keep: Keep,
 }
 
 impl Options {
-    /// The words after `sim run` that ask for this with this seed.
+    /// The arguments of `sim run` that reproduce these options with `seed`.
     #[must_use]
     pub fn again(&self, seed: u64) -> String {
         let mut words = self.scenario.as_ref().map_or_else(String::new, |it| it.name.clone() + " ");
@@ -90,7 +88,7 @@ impl Options {
         Some(self.protocol).filter(|kind| *kind != ProtocolKind::default())
     }
 
-    /// What the seed draws, with what is asked for instead.
+    /// Draws the parameters and applies these options as overrides.
     #[must_use]
     pub fn draw(&self, prng: &mut Prng) -> Draw {
         let theme = self.scenario.as_ref().and_then(|it| it.theme).or(self.theme);
@@ -128,17 +126,16 @@ pub fn run(options: Options) -> Report {
     Report { again, ..play(options.seed, draw, prng, plan) }
 }
 
-/// Plays a script in a world that was drawn before: nothing is drawn that is
-/// done to it, and nothing is asked but what the script says.
+/// Runs a script with previously drawn parameters. The script replaces the random faults and requests.
 #[must_use]
 pub fn run_script(seed: u64, draw: Draw, keep: Keep, script: Vec<Step>) -> Report {
     let mut prng = Prng::new(seed);
-    // The world's own chances are those of the run that the script is from.
+    // Advance the generator to the state that it had in the original run.
     drop(Draw::new(&mut prng, Some(draw.theme), draw.disk.lies));
     play(seed, draw, prng, Plan { keep, script: Some(script), ..Plan::default() })
 }
 
-/// What is done beside what is drawn.
+/// The settings of a run that are not drawn.
 #[derive(Clone, Debug, Default)]
 struct Plan {
     /// Whether it goes on until it has done enough to prove something.
@@ -184,7 +181,7 @@ fn words(panic: &(dyn std::any::Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_default()
 }
 
-/// A world and those who play with it.
+/// A world with its workloads, fault injectors and checkers.
 struct Game {
     world: World,
     callers: Callers,
@@ -193,7 +190,7 @@ struct Game {
     operator: Operator,
     runner: ScenarioRunner,
     settle: Option<Settle>,
-    /// Whoever demands that the cluster goes on while things are wrong.
+    /// Checks progress during faults.
     monitor: Option<Monitor>,
     /// What a new leader may cost a lease that nobody renews, if the scenario demands that.
     failover: Option<Duration>,
@@ -209,9 +206,9 @@ struct Game {
     script: Option<Vec<Step>>,
     /// How soon the healed cluster worked again.
     progress: Progress,
-    /// When everything was healed and nobody asked for anything any more.
+    /// When the cluster had recovered and all clients were idle.
     quiet: Time,
-    /// What the judges looked at.
+    /// The input of the checkers.
     evidence: Option<Evidence>,
     /// Whether it goes on until it has done enough to prove something.
     least: bool,
@@ -228,7 +225,7 @@ impl Game {
         let watchers = Watchers::new(&draw.callers, prng.fork(), &mut world, &mut history);
         let mut chaos = Chaos::new(draw.faults.clone(), prng.fork(), &mut world);
         if plan.scenario.is_some() {
-            // Who crashes stays down until the scenario says so.
+            // A crashed node stays down until the scenario starts it.
             chaos = Chaos::none(&mut world);
         }
         let operator = Operator::new(draw.faults.operator, prng.fork(), &mut world);
@@ -276,8 +273,7 @@ impl Game {
         game
     }
 
-    /// Whoever would do something of their own does nothing, and every step of
-    /// the script is due at its time.
+    /// Disables random faults and requests, and schedules the steps of the script.
     fn follow_script(&mut self) {
         let Some(steps) = &self.script else { return };
         self.chaos = Chaos::none(&mut self.world);
@@ -334,8 +330,7 @@ impl Game {
         self.world.found.extend(wasted);
     }
 
-    /// Lets one thing happen, if there is one, and tells whoever wants to know
-    /// whether the cluster has settled.
+    /// Processes one event, if there is one, and passes its responses to the stability check.
     fn play_on(&mut self, end: Time) -> bool {
         let Some(answered) = self.step(end) else { return false };
         if let Some(settle) = &mut self.settle {
@@ -347,8 +342,8 @@ impl Game {
         true
     }
 
-    /// Everything goes wrong for as long as was drawn, and on until enough was
-    /// done and suffered, within a bound; returns when that was.
+    /// Injects faults for the drawn duration, extended within a bound until there were enough requests and faults.
+    /// Returns the end time.
     fn suffer(&mut self, draw: &Draw) -> Time {
         let begun = self.world.now();
         let mut end = begun + draw.chaos;
@@ -362,9 +357,9 @@ impl Game {
                 self.world.counts.short += u64::from(!enough);
                 break;
             }
-            // A cluster that is to go on by itself is given the time for that.
+            // Under the progress checker, the cluster needs time to recover between faults.
             if self.world.counts.operations() >= OPERATIONS_LEAST && self.monitor.is_none() {
-                // Only misfortune is lacking: it need not be waited for.
+                // Only the fault count is too low, so inject one now.
                 self.chaos.strike(&mut self.world);
             }
             end += draw.election;
@@ -373,7 +368,7 @@ impl Game {
         end
     }
 
-    /// Lets one thing happen; returns the requests that were answered.
+    /// Processes one event and returns the completed requests.
     fn step(&mut self, end: Time) -> Option<Vec<(RequestId, usize)>> {
         let alarm = self.world.step(end)?;
         let Self { world, callers, watchers, chaos, operator, runner, .. } = self;
@@ -426,7 +421,7 @@ impl Game {
         Some(self.tell())
     }
 
-    /// Those who play hear what the world tells; returns what was answered.
+    /// Dispatches the world's observations to the workloads, and returns the completed requests.
     fn tell(&mut self) -> Vec<(RequestId, usize)> {
         let Self { world, callers, watchers, chaos, operator, runner, .. } = self;
         let Self { settle, shards, members, churn, rights, history, .. } = self;

@@ -1,4 +1,4 @@
-//! Who sees to it that what a scenario says is done, at the nodes that it means.
+//! Executes the steps of a scenario on the nodes that they select.
 
 use crate::disk::{Crash, Moment, Sick};
 use crate::net::Cut;
@@ -7,19 +7,19 @@ use crate::scenario::{Order, Scenario, Scene, Who};
 use crate::script::{Act, Deed};
 use crate::world::{Alarm, World};
 
-/// The director.
+/// Executes a scenario.
 #[derive(Debug)]
 pub struct ScenarioRunner {
     scenes: Vec<Scene>,
     over: bool,
-    /// Who said last that it leads.
+    /// The node that most recently reported itself leader.
     leader: Option<usize>,
-    /// The cuts that stand, each with those whom it was ordered for.
+    /// The active partitions, each with the nodes that it targets.
     cuts: Vec<(u64, Vec<usize>)>,
 }
 
 impl ScenarioRunner {
-    /// Nothing is done yet; the scenes are due at their times.
+    /// Schedules all steps of the scenario.
     pub fn new(scenario: Scenario, world: &mut World) -> Self {
         for (number, scene) in scenario.scenes.iter().enumerate() {
             world.remind_at(base::Time::ZERO + scene.at, Alarm::Scene(number));
@@ -32,12 +32,12 @@ impl ScenarioRunner {
         self.over = true;
     }
 
-    /// Somebody leads.
+    /// Records a new leader.
     pub const fn on_leader(&mut self, node: usize) {
         self.leader = Some(node);
     }
 
-    /// A scene begins.
+    /// Executes the step with this index.
     pub fn on_scene(&mut self, number: usize, world: &mut World, operator: &mut Operator) {
         let Some(scene) = self.scenes.get(number).cloned().filter(|_| !self.over) else { return };
         match scene.order {
@@ -78,7 +78,7 @@ impl ScenarioRunner {
         }
     }
 
-    /// Who is meant: a leader that is not known yet is the first node.
+    /// Resolves a selector. Until a leader is known, the first node counts as leader.
     fn nodes(&self, who: &Who, world: &World) -> Vec<usize> {
         let leader = self.leader.unwrap_or(0);
         match who {

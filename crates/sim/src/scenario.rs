@@ -1,7 +1,7 @@
-//! Scenarios: what goes wrong, and when, as a person writes it down.
+//! Parses scenarios: hand-written fault schedules.
 //!
-//! A scenario is a text of lines. The first lines that begin with `#` say what
-//! it is about; then come settings and orders, each on a line of its own.
+//! The format is line-based. Leading lines that begin with `#` describe the scenario. Settings and commands follow,
+//! one per line.
 //!
 //! ```text
 //! # A leader that reaches nobody must not go on.
@@ -21,11 +21,10 @@
 //! there) or `mend [NODE]`. A node is `n1`, `n2` …, `leader`, `follower`,
 //! `follower2` … or `all`; `others` are the followers but the first.
 //!
-//! `settle 4 elections` demands that within so many election timeouts of the last
-//! cut, pause or hung disk somebody leads who stays, and a write is acknowledged.
-//! `churn 100 shards` has keyspaces of up to so many shards made and deleted all the time.
-//! `leases 2 elections` demands that a lease that nobody renews ends whoever leads: at most
-//! its own time late, and so many election timeouts for each new leader.
+//! `settle 4 elections` requires a stable leader and an acknowledged write within that many election timeouts of the
+//! last cut, pause or hung disk. `churn 100 shards` continually creates and deletes keyspaces of up to that many
+//! shards. `leases 2 elections` requires an unrenewed lease to expire despite leader changes: at most one TTL late,
+//! plus that many election timeouts per new leader.
 
 use crate::draw::{Draw, Theme};
 use core::fmt;
@@ -62,7 +61,7 @@ pub const SIZES: &[usize] = &[1, 2, 3, 4, 5, 6, 7];
 /// The longest scenario.
 const TIME_MAX: Duration = Duration::from_secs(600);
 
-/// A plan for a world.
+/// A fault schedule with its settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Scenario {
     /// Under which name it was asked for.
@@ -85,11 +84,11 @@ pub struct Scenario {
     pub settle: Option<u32>,
     /// How many election timeouts a new leader may cost a lease that nobody renews.
     pub leases: Option<u32>,
-    /// What is ordered, in order.
+    /// The steps, in order.
     pub scenes: Vec<Scene>,
 }
 
-/// An order and its time.
+/// A command and its time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scene {
     /// How long after the beginning.
@@ -98,22 +97,22 @@ pub struct Scene {
     pub order: Order,
 }
 
-/// Which node is meant.
+/// Selects the nodes that a command applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Who {
     /// This one.
     Node(usize),
-    /// Whoever leads then.
+    /// The current leader.
     Leader,
-    /// Of those that do not lead then, the one of this number, from 0.
+    /// The current follower with this index, from 0.
     Follower(usize),
-    /// Those that do not lead then, but the first.
+    /// All current followers but the first.
     Others,
     /// Every node.
     All,
 }
 
-/// What is to be done.
+/// A scenario command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the words of the format say it")]
 pub enum Order {
@@ -135,7 +134,7 @@ pub enum Order {
     Move(Who),
 }
 
-/// A word that does not fit, and where it stands.
+/// A syntax error and its position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fault {
     /// The line, from 1.
@@ -239,7 +238,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// When the last cut is ordered, pause or hung disk.
+    /// The time of the last cut, pause or hung disk.
     #[must_use]
     pub fn last_cut(&self) -> Option<Duration> {
         let cuts = self.scenes.iter().filter(|scene| {
@@ -250,7 +249,7 @@ impl Scenario {
         cuts.map(|scene| scene.at).max()
     }
 
-    /// What the seed drew, with this plan instead of its misfortunes.
+    /// Disables the drawn faults and applies the scenario's settings.
     pub(crate) fn set(&self, draw: &mut Draw) {
         draw.quiet();
         draw.nodes = self.nodes.unwrap_or(draw.nodes);
@@ -267,7 +266,7 @@ impl Scenario {
     }
 }
 
-/// What can be ordered.
+/// The command names.
 const VERBS: &[&str] = &[
     "kill", "power", "start", "pause", "slow", "hang", "jump", "cut", "mend", "fill", "free",
     "lose", "leave", "move",
@@ -402,7 +401,7 @@ impl<'a> Words<'a> {
         }
     }
 
-    /// The word that was read last does not fit.
+    /// An error about the last token read.
     fn bad(&self, what: &str) -> Fault {
         let word = self.read.checked_sub(1).and_then(|at| self.words.get(at)).copied();
         self.fault(format!("{:?}: {what}", word.unwrap_or_default()))

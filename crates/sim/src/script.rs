@@ -1,5 +1,4 @@
-//! What may be done to a world, as data: recorded from a run, written by a
-//! person, or what is left of a run that was made small.
+//! Represents faults and requests as data: recorded from a run, hand-written, or produced by shrinking.
 
 use crate::disk::{Crash, Moment, Sick};
 use crate::history::{What, name};
@@ -11,7 +10,7 @@ use core::fmt;
 use core::time::Duration;
 use node::event::Class;
 
-/// Something that is done to the world.
+/// A fault, the end of a fault, or an operator action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Deed {
     /// A node crashes.
@@ -39,14 +38,14 @@ pub enum Deed {
     },
     /// A clock jumps ahead.
     Jump {
-        /// Whose.
+        /// Which node.
         node: usize,
         /// By how much.
         span: Duration,
     },
     /// A disk is slow or hangs for a while.
     Sicken {
-        /// Whose.
+        /// Which node.
         node: usize,
         /// How.
         sick: Sick,
@@ -57,7 +56,7 @@ pub enum Deed {
     Misread {
         /// Which node.
         node: usize,
-        /// Behind how many others.
+        /// After how many successful reads.
         after: u64,
     },
     /// The network is cut.
@@ -80,34 +79,34 @@ pub enum Deed {
         other: usize,
         /// Those of one class, or all.
         class: Option<Class>,
-        /// Who is told.
+        /// Which ends are notified.
         hears: Hears,
     },
     /// A disk is full, up to so many bytes.
     Fill {
-        /// Whose.
+        /// Which node.
         node: usize,
         /// How many bytes are left.
         rest: u64,
     },
-    /// A disk has room again.
+    /// A disk has free space again.
     Free {
-        /// Whose.
+        /// Which node.
         node: usize,
     },
     /// A disk is gone, and all that it held.
     Lose {
-        /// Whose.
+        /// Which node.
         node: usize,
     },
     /// A checkpoint goes bad on the disk of a node that is down.
     Rot {
-        /// Whose.
+        /// Which node.
         node: usize,
         /// Which checkpoint.
         rot: Rot,
     },
-    /// A node is to stop in good order.
+    /// A node shuts down gracefully.
     Leave {
         /// Which node.
         node: usize,
@@ -116,7 +115,7 @@ pub enum Deed {
     Move {
         /// Which node is asked.
         node: usize,
-        /// Who is to lead.
+        /// The new leader.
         to: usize,
     },
     /// A backup is taken.
@@ -126,14 +125,14 @@ pub enum Deed {
     },
 }
 
-/// Something that is done, by the world or by those who call.
+/// An intervention or a client request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Act {
-    /// To the world.
+    /// An intervention.
     Deed(Deed),
     /// A request.
     Call {
-        /// Whose.
+        /// Which client.
         client: usize,
         /// At which node.
         node: usize,
@@ -142,23 +141,21 @@ pub enum Act {
     },
 }
 
-/// An act and when it is done.
+/// An action and its time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
     /// When.
     pub at: Time,
-    /// Its place among all that was done: some things are done at the same time, and
-    /// still one after the other.
+    /// Its position in the script, which orders simultaneous steps.
     pub place: usize,
-    /// What.
+    /// The action.
     pub act: Act,
 }
 
 /// Steps that belong together, like a cut and its end.
 pub type Unit = Vec<Step>;
 
-/// Puts together what is senseless apart: a crash and the next start of its
-/// node, a cut and its end, a full disk and its room.
+/// Pairs each crash, cut and full disk with the step that ends it.
 #[must_use]
 pub fn units(steps: Vec<Step>) -> Vec<Unit> {
     let mut units: Vec<Unit> = Vec::new();

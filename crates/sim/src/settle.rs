@@ -1,8 +1,7 @@
-//! Whether a cluster settles after the last cut of a scenario, though nothing is mended.
+//! Checks that a cluster stabilizes after the last cut of a scenario, while the cut persists.
 //!
-//! Asked of the worlds in which links are cut in part: within so many election
-//! timeouts of the last cut a write that was asked for after it is acknowledged;
-//! from then on nobody takes the lead anew; and at the end writes are still taken.
+//! The check is for partial partitions. A write sent after the last cut must be acknowledged within the given number
+//! of election timeouts. After that the leader must not change, and writes must still succeed at the end.
 
 use crate::caller::Callers;
 use crate::check::Violation;
@@ -17,7 +16,7 @@ use std::collections::BTreeMap;
 /// How often every node is asked, in an election timeout.
 const ASKS_PER_ELECTION: u32 = 4;
 
-/// Who wants to know.
+/// Probes the cluster with writes and tracks leader changes.
 #[derive(Debug)]
 pub struct Settle {
     cut: Time,
@@ -27,16 +26,16 @@ pub struct Settle {
     asked: BTreeMap<RequestId, Time>,
     /// When the first write was acknowledged that was asked for after the cut.
     first: Option<Time>,
-    /// When the last one was asked for that was acknowledged.
+    /// When the last acknowledged write was sent.
     last: Option<Time>,
-    /// When somebody took the lead last.
+    /// The time of the last leader change.
     led: Option<Time>,
-    /// The links are mended, or will be: whoever goes on asking keeps the nodes apart.
+    /// Probing has stopped, because more writes would keep the healed nodes from converging.
     over: bool,
 }
 
 impl Settle {
-    /// Nobody, unless the scenario demands it and cuts something.
+    /// Returns `None` unless the scenario requires the check and contains a cut.
     pub fn new(scenario: &Scenario, election: Duration, world: &mut World) -> Option<Self> {
         let (elections, cut) = (scenario.settle?, Time::ZERO + scenario.last_cut()?);
         world.remind_at(cut, Alarm::Settle);
@@ -68,12 +67,12 @@ impl Settle {
         }
     }
 
-    /// Somebody takes the lead.
+    /// Records a leader change.
     pub const fn on_leader(&mut self, now: Time) {
         self.led = Some(now);
     }
 
-    /// Nobody is asked any more; what was demanded and is not so at the end.
+    /// Stops probing and reports an unmet requirement.
     pub fn end(&mut self, end: Time) -> Option<Violation> {
         self.over = true;
         self.check(end)

@@ -1,13 +1,12 @@
-//! A keyspace of several shards beside the default one. Somebody makes it, has its shards moved and
-//! its nodes drained all the time, and others write to it and read it meanwhile.
+//! A workload on a sharded keyspace. One actor creates it and keeps moving shards and draining nodes, while the
+//! others read and write.
 //!
-//! Every write makes a key of its own, so the truth is simple: whoever reads all keys sees each that
-//! was acknowledged before, and none that nobody asked for. Some keys hang on a lease, which lives as long as
-//! the chaos does. When everything is healed, each node must show all keys, the shards must come to
-//! rest where they should be, and the keys of the lease must go with it.
+//! Every write creates a unique key, so a full read must return every key acknowledged before it and none that was
+//! never written. Some keys are attached to a lease that outlasts the faults. After healing, each node must return
+//! all keys, all shard moves must finish, and revoking the lease must delete its keys.
 //!
-//! One key is written again and again, with numbers: a write of it that was not answered is asked again,
-//! wherever its shard is by then, and must have taken effect once.
+//! One key is written repeatedly with sequence numbers. An unanswered write is retried, even if its shard has moved,
+//! and must take effect exactly once.
 
 use crate::ask;
 use crate::check::Violation;
@@ -37,7 +36,7 @@ const COUNTER: usize = 1;
 /// How long the lease lives that is never renewed: longer than any world.
 const TTL_S: u64 = 1_000_000;
 
-/// Within so many election timeouts all that is demanded in the end must have come.
+/// The deadline of the final checks, in election timeouts.
 pub(crate) const ELECTIONS_MAX: u32 = 200;
 
 /// What was asked.
@@ -46,9 +45,9 @@ enum Asked {
     Make,
     Grant,
     Put(u64),
-    /// The counted key, for the how manieth time.
+    /// The nth write of the counted key.
     Count(u64),
-    /// All keys, when so many were acknowledged, and the counted one so often.
+    /// A read of all keys, with the numbers of keys and counted writes acknowledged before it.
     Look {
         known: usize,
         counted: u64,
@@ -58,7 +57,7 @@ enum Asked {
     Revoke,
 }
 
-/// What is demanded in the end, one after the other.
+/// The final checks, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Demand {
     /// This node shows all keys.
@@ -72,7 +71,7 @@ enum Demand {
     Nothing,
 }
 
-/// The keyspace, and those who use it.
+/// The sharded keyspace workload.
 #[derive(Debug)]
 pub struct Shards {
     prng: Prng,
@@ -80,7 +79,7 @@ pub struct Shards {
     /// An election timeout.
     patience: Duration,
     nodes: usize,
-    /// As the directory had it last.
+    /// The keyspace as last read from the metadata group.
     seen: Option<Keyspace>,
     waiting: BTreeMap<RequestId, (usize, usize, Asked)>,
     asked: u64,
@@ -89,7 +88,7 @@ pub struct Shards {
     /// How often the counted key was written, as far as that was acknowledged; it may be once more.
     counted: u64,
     lease: Option<i64>,
-    /// Keys that may hang on it, and those that do.
+    /// Keys that are, or may be, attached to the lease.
     leased: BTreeSet<u64>,
     /// How often it was to be revoked.
     revokes: usize,
@@ -97,7 +96,7 @@ pub struct Shards {
 }
 
 impl Shards {
-    /// Nobody has done anything yet; the first alarms are set.
+    /// Creates the workload and schedules its first requests.
     pub fn new(patience: Duration, mut prng: Prng, world: &mut World) -> Self {
         let protocol = prng.pick(ProtocolKind::ALL).copied().unwrap_or_default();
         (0..ACTORS).for_each(|actor| world.remind(patience, Alarm::Shards(actor)));
@@ -128,7 +127,7 @@ impl Shards {
         }
     }
 
-    /// Everything is healed: now all of it must be there.
+    /// Starts the final checks, after healing.
     pub fn finish(&mut self, world: &mut World) {
         if self.seen.is_some() {
             self.demand = Some(Demand::Show(0));
@@ -136,12 +135,12 @@ impl Shards {
         }
     }
 
-    /// Whether all that is demanded has come.
+    /// Whether the final checks have passed.
     pub fn is_done(&self) -> bool {
         self.demand == Some(Demand::Nothing)
     }
 
-    /// What is still lacking, when it is too late.
+    /// Reports the final check that is unmet at the deadline.
     pub fn late(&self, world: &World) -> Option<Violation> {
         let demand = self.demand.filter(|demand| *demand != Demand::Nothing)?;
         let what = match demand {
@@ -158,7 +157,7 @@ impl Shards {
         Some(Violation::new("shards", what))
     }
 
-    /// An actor does something.
+    /// Sends an actor's next request.
     pub fn on_alarm(&mut self, actor: usize, world: &mut World) {
         if self.waiting.values().any(|(_, other, _)| *other == actor) {
             return;
@@ -221,10 +220,10 @@ impl Shards {
         let nodes = world.size() as u64;
         let Some(seen) = &self.seen else {
             if self.prng.chance(1, 2) {
-                // Perhaps it is made, and that was not heard.
+                // The keyspace may exist already, if a response was lost.
                 return (Asked::Shards, ask::of_cluster(Body::Read(StateQuery::Keyspaces)));
             }
-            // Where members leave, the others are enough to hold everything.
+            // If members can leave, the remaining nodes must be able to hold all replicas.
             let most = (nodes - u64::from(world.is_fluid())).min(3);
             let new = NewKeyspace {
                 name: NAME.into(),
@@ -276,7 +275,7 @@ impl Shards {
         }
     }
 
-    /// An answer came; says whether it was one of these.
+    /// Handles a response and returns whether it belongs to this workload.
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         let Some((node, actor, asked)) = self.waiting.remove(&id) else { return false };
         world.counts.shared += 1;
@@ -288,7 +287,7 @@ impl Shards {
         true
     }
 
-    /// A node is gone: whoever waits for it will never know.
+    /// Handles a node crash: the outcomes of its pending requests stay unknown.
     pub fn on_gone(&mut self, node: usize, world: &mut World) {
         let lost = self.waiting.iter().filter(|(_, (at, ..))| *at == node);
         let lost: Vec<(RequestId, usize)> = lost.map(|(id, (_, actor, _))| (*id, *actor)).collect();
@@ -298,13 +297,13 @@ impl Shards {
         }
     }
 
-    /// Takes in an answer; says what is wrong with it, if something is.
+    /// Processes a response and describes the violation, if any.
     fn hear(&mut self, asked: &Asked, answer: &Response, world: &mut World) -> Option<String> {
         match (asked, answer) {
             (_, Response::Error(RequestError::NoSuchKeyspace)) => {
                 Some("the keyspace is there".into())
             }
-            // Nothing is promised but that it is said.
+            // Any other error is allowed.
             (_, Response::Error(_)) => None,
             (_, Response::Keyspaces(all)) => {
                 self.seen = all.iter().find(|it| it.name == NAME).cloned();
@@ -326,7 +325,7 @@ impl Shards {
                     result: Err(KvError::LeaseNotFound), ..
                 })),
             ) if self.revokes > 1 => {
-                // It was done when nobody heard of it.
+                // An earlier attempt succeeded, but its response was lost.
                 self.demand = Some(Demand::Gone);
                 None
             }
@@ -358,7 +357,7 @@ impl Shards {
         None
     }
 
-    /// Each key that was acknowledged is there once, and none that nobody asked for.
+    /// Checks that each acknowledged key appears once, and that no unwritten key appears.
     fn compare(&mut self, (known, counted): (usize, u64), found: &RangeReply) -> Option<String> {
         let numbers = ask::numbers(found);
         if numbers.len() != found.kvs.len() || numbers.len() as u64 != found.count {

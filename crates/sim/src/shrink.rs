@@ -1,5 +1,4 @@
-//! The smallest failing schedule: what is left of a run that failed when
-//! everything is taken away without which it fails in the same way.
+//! Shrinks a failing run to a minimal schedule that fails in the same way.
 //!
 //! A run is recorded as a script: every fault and every request, with its time.
 //! The script is played again with parts left out, large ones first (delta
@@ -15,12 +14,12 @@ use crate::world::Keep;
 use core::fmt;
 use core::time::Duration;
 
-/// What is left.
+/// A minimized failing run.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The last run that failed, of what is left.
     pub report: Report,
-    /// What is done to the world.
+    /// The remaining steps.
     pub steps: Vec<Step>,
     /// How many steps there were.
     pub before: usize,
@@ -28,7 +27,7 @@ pub struct Shrunk {
     pub runs: usize,
 }
 
-/// Why there is nothing to make small.
+/// Why a run could not be shrunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotShrunk {
     /// The seed passes.
@@ -37,7 +36,7 @@ pub enum NotShrunk {
     NotRepeated(Violation),
 }
 
-/// How a candidate is played, and whether it fails in the way that is looked for.
+/// Runs candidate schedules and tests whether the same checker fails.
 struct Hunt {
     seed: u64,
     checker: &'static str,
@@ -57,8 +56,7 @@ impl Hunt {
     }
 }
 
-/// Makes a failing run small, with so many runs at most; `tell` hears how many
-/// steps are left.
+/// Shrinks a failing run within `runs_max` runs. `tell` receives the run count and the size of each candidate.
 pub fn shrink(
     options: &Options,
     runs_max: usize,
@@ -103,8 +101,7 @@ fn is_call(unit: &Unit) -> bool {
     unit.first().is_some_and(|step| matches!(step.act, Act::Call { .. }))
 }
 
-/// Takes out of the world what the failure does not need; says whether
-/// anything went.
+/// Disables the parameters that the failure does not need, and returns whether any changed.
 fn plain(draw: &mut Draw, left: &[Unit], hunt: &mut Hunt) -> bool {
     let last = left.iter().flatten().map(|step| step.at.0).max().unwrap_or(0);
     let changes: [&dyn Fn(&mut Draw); 8] = [
@@ -155,9 +152,7 @@ fn reaches(left: &[Unit], node: usize) -> bool {
     })
 }
 
-/// The items without any of which, in chunks of any size that was tried, it
-/// does not fail any more. Whoever fails with all of them must fail with what
-/// is returned.
+/// Removes chunks of decreasing size while `fails` stays true. If the input fails, so does the result.
 pub fn minimise<T: Clone>(mut items: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Vec<T> {
     if items.is_empty() || fails(&[]) {
         return Vec::new();

@@ -1,7 +1,7 @@
-//! The same seed under several protocols, to hold them against each other.
+//! Runs one seed under several protocols, to compare them.
 //!
-//! What is drawn before a world begins is the same for all: sizes, speeds, misfortunes
-//! and who calls. What is drawn on the way depends on what happens, and so differs.
+//! The initial parameters are the same for all: sizes, latencies, fault rates and clients. Random choices during a
+//! run depend on its events, and so differ.
 
 use crate::counts::Counts;
 use crate::figures::Figures;
@@ -16,9 +16,9 @@ use core::time::Duration;
 /// The runs, side by side.
 #[derive(Clone, Debug)]
 pub struct SideBySide {
-    /// What each gave, in the order in which they were asked for.
+    /// The reports, in the order of the requested protocols.
     pub reports: Vec<Report>,
-    /// Up to when the figures count: as long as faults came in all of them.
+    /// The period that the statistics cover: the shortest fault phase of any run.
     pub until: Duration,
 }
 

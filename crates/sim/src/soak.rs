@@ -1,4 +1,4 @@
-//! The big swarm: what many seeds gave, beside what that many must give.
+//! Reports a long swarm run and compares its coverage with the required totals.
 
 use crate::counts::{Counts, FAULTS_LEAST, OPERATIONS_LEAST};
 use crate::report::VERSION;
@@ -6,7 +6,7 @@ use crate::swarm::{Progress, SwarmReport};
 use core::fmt;
 use core::time::Duration;
 
-/// Seeds that a release rests on.
+/// The number of seeds required for a release.
 pub const SEEDS_WANTED: u64 = 100_000;
 
 /// What that many seeds must reach together, or they prove less than is claimed.
@@ -56,10 +56,10 @@ const FAULTS: &[&str] = &[
     "frames corrupted",
 ];
 
-/// What a big swarm gave, and what it cost.
+/// The result and cost of a long swarm run.
 #[derive(Clone, Debug)]
 pub struct Soak {
-    /// What it gave.
+    /// The result.
     pub swarm: SwarmReport,
     /// The processor time of all its threads.
     pub cpu: Duration,
@@ -89,7 +89,7 @@ impl Soak {
         TOTALS.iter().filter_map(lacks).collect()
     }
 
-    /// What of a total for all the seeds that are wanted falls to these.
+    /// Scales a required total to the number of seeds that ran.
     fn share(&self, wanted: u64) -> u64 {
         wanted.saturating_mul(self.seeds()).div_ceil(SEEDS_WANTED)
     }
@@ -100,7 +100,7 @@ impl Soak {
         self.swarm.passed() && (self.seeds() < SEEDS_WANTED || self.lacking().is_empty())
     }
 
-    /// One line that says it all, for a ledger.
+    /// A one-line summary for the results file.
     #[must_use]
     pub fn line(&self, commit: &str) -> String {
         let Self { swarm, cpu, .. } = self;
@@ -191,7 +191,7 @@ impl fmt::Display for Soak {
     }
 }
 
-/// How far it is, after `passed` of `most`.
+/// Formats a progress line after `passed` of at most `most`.
 #[must_use]
 pub fn progress(progress: &Progress, passed: Duration, most: Option<Duration>) -> String {
     let Progress { done, all, failed, counts, .. } = progress;

@@ -1,12 +1,12 @@
-//! Everything that happened, as one number to compare and, if wanted, as lines to read.
+//! Traces all events of a run as a hash and, optionally, as text.
 
 use base::Time;
 use base::checksum::hash64;
 
-/// Numbers of one thing that happens, with its time and what was before.
+/// The most numbers hashed per event, including its time and the previous hash.
 const NUMBERS_MAX: usize = 8;
 
-/// The story of a run. Two runs that did the same have the same hash.
+/// The trace of a run. Identical runs have the same hash.
 #[derive(Clone, Debug, Default)]
 pub struct Story {
     hash: u64,
@@ -14,13 +14,13 @@ pub struct Story {
 }
 
 impl Story {
-    /// A story that keeps its lines if `kept`.
+    /// Creates a trace, which stores text only if `kept`.
     #[must_use]
     pub fn new(kept: bool) -> Self {
         Self { hash: 0, lines: kept.then(Vec::new) }
     }
 
-    /// Something happened: its numbers go into the hash, its words to the reader.
+    /// Hashes the numbers of an event, and stores its description if text is kept.
     pub fn add(&mut self, now: Time, numbers: &[u64], say: impl FnOnce() -> String) {
         let mut bytes = [0; 8 * NUMBERS_MAX];
         debug_assert!(numbers.len() + 2 <= NUMBERS_MAX, "what does not fit is not in the hash");
@@ -36,7 +36,7 @@ impl Story {
         }
     }
 
-    /// The number that stands for everything that happened so far.
+    /// The hash of all events so far.
     #[must_use]
     pub const fn hash(&self) -> u64 {
         self.hash

@@ -1,4 +1,4 @@
-//! Many seeds, one sum.
+//! Runs many seeds and aggregates their reports.
 
 use crate::canary::Canary;
 use crate::check::Violation;
@@ -12,18 +12,18 @@ use core::ops::Range;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// What many seeds gave together.
+/// The aggregated result of many seeds.
 #[derive(Clone, Debug)]
 pub struct SwarmReport {
     /// The seeds.
     pub seeds: Range<u64>,
-    /// What each of them was asked.
+    /// The options of every run.
     pub options: Options,
     /// How much happened in all of them.
     pub counts: Counts,
-    /// Rare places that were reached.
+    /// Hit counts of the coverage marks.
     pub marks: Marks,
-    /// A number that stands for everything that happened in any of them.
+    /// The combined trace hash of all runs.
     pub trace: u64,
     /// How late the slowest healed cluster worked again.
     pub progress: Healing,
@@ -36,14 +36,13 @@ pub struct SwarmReport {
 }
 
 impl SwarmReport {
-    /// Whether nothing was wrong with any seed and something could have been, and
-    /// what is known to be wrong was seen to be.
+    /// Whether all seeds passed, the runs tested enough, and the canary was caught.
     #[must_use]
     pub fn passed(&self) -> bool {
         self.failed.is_empty() && self.blunt().is_none() && self.canary.caught()
     }
 
-    /// Why this proves little, if it does: the harness itself has failed then.
+    /// Why the runs tested too little, if they did. That is a failure of the harness.
     #[must_use]
     pub fn blunt(&self) -> Option<String> {
         let planned = self.options.scenario.is_some();
@@ -84,9 +83,9 @@ impl SwarmReport {
 pub enum Ending {
     /// Nothing was wrong.
     Well,
-    /// Nothing was wrong, and too little was done to say so.
+    /// No violation, but too few requests or faults.
     Short,
-    /// A judge objects.
+    /// A checker found a violation.
     Failed,
 }
 
@@ -113,9 +112,8 @@ pub fn swarm(seeds: Range<u64>) -> SwarmReport {
     swarm_with(seeds, &Options::default(), 1, &|_| ())
 }
 
-/// Runs every seed of the range, so many at a time, and tells after each how
-/// far it is. A world lives in one thread; what the sum says does not depend on
-/// how many there are.
+/// Runs the seeds on `jobs` threads and reports progress after each. Every run is single-threaded, so the result does
+/// not depend on `jobs`.
 #[must_use]
 pub fn swarm_with(
     seeds: Range<u64>,
@@ -129,7 +127,7 @@ pub fn swarm_with(
     })
 }
 
-/// The same, and begins no other seed when `tell` has said that it is enough.
+/// Like [`swarm_with`], but starts no further seed once `tell` returns `false`.
 #[must_use]
 pub fn swarm_while(
     seeds: Range<u64>,
@@ -176,7 +174,7 @@ pub fn swarm_while(
         work();
     });
     let sum = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
-    // Whoever began a seed ended it.
+    // Every started seed has finished.
     let seeds = seeds.start..next.into_inner().min(seeds.end);
     SwarmReport { seeds, marks: Marks::now().since(&before), ..sum }
 }

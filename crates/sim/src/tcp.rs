@@ -1,9 +1,8 @@
-//! The network between imagined nodes as TCP makes it: three connections in each direction
-//! of a pair, which share the bytes that their link carries in a second.
+//! Simulates TCP between nodes: three connections in each direction, which share the bandwidth of their link.
 //!
-//! A connection that lives delivers everything, once and in order, however late. What the
-//! link does not carry yet waits at the sender, within a bound. A connection ends for both
-//! sides, for one of them, or unnoticed, as when a firewall has forgotten it.
+//! A live connection delivers everything once and in order, however late. Unsent data waits in a bounded queue at the
+//! sender. Both ends, one end or neither may notice that a connection broke, the last as when a firewall drops its
+//! state.
 
 mod evidence;
 
@@ -27,13 +26,13 @@ pub(crate) enum Wire {
     Resend { key: Key, number: u64, since: Time, pause: Duration },
     /// The sender learns that its connection has ended.
     Closed { key: Key, number: u64 },
-    /// The receiver does.
+    /// The receiver learns that the connection has ended.
     Left { key: Key },
     /// A connection is dialled.
     Dial { key: Key, call: u64 },
-    /// It was greeted.
+    /// The handshake completes.
     Opened { key: Key, call: u64 },
-    /// Connections that were dialled beside others are greeted.
+    /// The handshake of standby connections completes.
     Beside { way: (usize, usize), attempt: u64 },
 }
 
@@ -41,16 +40,16 @@ pub(crate) enum Wire {
 /// its link carries in a few milliseconds.
 const PIECE_BYTES_MIN: u64 = 4 << 10;
 const PIECES_PER_SECOND: u64 = 200;
-/// More unsent bytes than this are much, and less than that little, as in the server.
+/// The high and low watermarks of unsent bytes, as in the server.
 const FULL_BYTES: usize = 1 << 20;
 const FREE_BYTES: usize = 256 << 10;
 /// Bytes that are on their way without an acknowledgement, at most.
 const WINDOW_BYTES: usize = 4 << 20;
 
-/// Who sends, who receives, and what.
+/// Sender, receiver and traffic class.
 pub(crate) type Key = (usize, usize, Class);
 
-/// Who is told that a connection has ended.
+/// Which ends are notified when a connection breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Hears {
     /// Both ends, soon.
@@ -59,7 +58,7 @@ pub enum Hears {
     Sender,
     /// The node that receives.
     Receiver,
-    /// Neither: what is sent comes to nothing.
+    /// Neither: sent data is silently lost.
     Nobody,
 }
 
@@ -91,14 +90,14 @@ pub(crate) enum Taken {
     Yes,
     /// There is no connection.
     Shut,
-    /// More waits already than may.
+    /// The send queue is full.
     Full,
 }
 
-/// What a node hears of the queue of a connection.
+/// A notification about a send queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Queue {
-    /// Something found no room, and what is sent from now on does.
+    /// Earlier frames may be lost; new ones are accepted again.
     Lost,
     /// Whether more may be sent.
     Room(bool),
@@ -117,9 +116,9 @@ struct Line {
     waits: VecDeque<Parcel>,
     sent: usize,
     bytes: usize,
-    /// Frames found no room since the sender was last told of losses.
+    /// Frames were dropped since the last loss notification.
     gap: bool,
-    /// The sender was told that much waits.
+    /// The sender was notified of backpressure.
     full: bool,
     /// What arrived nowhere because packets are lost at present: sent again, in order.
     stalled: VecDeque<Parcel>,
@@ -127,7 +126,7 @@ struct Line {
     unheard: usize,
     /// When the last frame arrives that has left.
     last: Time,
-    /// Names the attempt to open the next connection: older ones come to nothing.
+    /// The id of the current dial attempt. Older attempts are ignored.
     call: u64,
 }
 
@@ -144,7 +143,7 @@ struct Link {
     delay: Duration,
     /// When what was taken has left.
     free: Time,
-    /// Whether somebody comes back when it is free.
+    /// Whether an event is scheduled for when the link is free.
     armed: bool,
     /// Whose turn was last.
     turn: usize,
@@ -161,7 +160,7 @@ pub(crate) struct Tcp {
     lines: Vec<Line>,
     /// What the first node knows of the second one.
     evidence: BTreeMap<(usize, usize), Evidence>,
-    /// What is dialled beside connections that may be dead.
+    /// Standby connections, dialled because the current ones may be dead.
     beside: BTreeMap<(usize, usize), Beside>,
     attempts: u64,
 }
@@ -242,7 +241,7 @@ impl Tcp {
         self.attempts
     }
 
-    /// The old connections live: nothing is dialled beside them any more.
+    /// Cancels the standby connections, because the current ones are alive.
     pub(crate) fn keep(&mut self, way: (usize, usize)) {
         self.beside.remove(&way);
     }
@@ -252,8 +251,7 @@ impl Tcp {
         self.beside.get(&way).is_some_and(|it| it.attempt == attempt && !it.greeted)
     }
 
-    /// The new connections were greeted, or are to take the place of the old ones. Says whether
-    /// they do so now.
+    /// Records a completed handshake or a replacement request. Returns `true` once both have happened.
     pub(crate) fn beside(&mut self, way: (usize, usize), greeted: bool, replaces: bool) -> bool {
         let Some(beside) = self.beside.get_mut(&way) else { return false };
         beside.greeted |= greeted;
@@ -288,9 +286,8 @@ impl Tcp {
         Taken::Yes
     }
 
-    /// Sends what the link takes now, a piece of each connection in turn. Returns what has
-    /// left wholly with the time at which it arrives, and when to come back, if that is
-    /// needed and nobody does yet.
+    /// Transmits what the link accepts now, round-robin over its connections. Returns the fully sent frames with
+    /// their arrival times, and the time of the next call if one must be scheduled.
     pub(crate) fn pump(
         &mut self,
         now: Time,
@@ -334,7 +331,7 @@ impl Tcp {
         (left, again)
     }
 
-    /// Whoever was to come back to a link does.
+    /// Handles the event scheduled for when the link is free.
     pub(crate) fn on_free(&mut self, way: (usize, usize)) {
         self.links.get_mut(&way).into_iter().for_each(|link| link.armed = false);
     }
@@ -354,9 +351,8 @@ impl Tcp {
         lost.into_iter().chain([Queue::Room(true)]).collect()
     }
 
-    /// A frame arrives where its way ends. If packets are lost there, or their
-    /// acknowledgements and too much has gone without one, it is kept, and everything
-    /// behind it. Returns what the receiver reads, and whether somebody must try again.
+    /// Handles an arriving frame. It stalls, with all later ones, if packets are being lost, or if acknowledgements
+    /// are being lost and the window is full. Returns the delivered frame, and whether to schedule a retransmission.
     pub(crate) fn on_arrival(
         &mut self,
         parcel: Parcel,
@@ -387,7 +383,7 @@ impl Tcp {
         self.line(key).number
     }
 
-    /// Whether this connection is the one of this number and the sender believes in it.
+    /// Whether the connection has this number and the sender considers it open.
     pub(crate) fn is_current(&self, key: Key, number: u64) -> bool {
         let line = self.line(key);
         line.open && line.number == number

@@ -1,4 +1,5 @@
-//! Watchers: each follows some keys through crashes, always from where it was told last.
+//! Simulates watch clients. Each follows a key range across crashes, and resumes after the last revision that it
+//! received.
 
 use crate::ask;
 use crate::check::Violation;
@@ -16,7 +17,7 @@ use node::event::WatchEvent;
 /// How often a watcher looks after its watch.
 const ROUND: Duration = Duration::from_millis(200);
 
-/// Batches that a patient watcher takes.
+/// An effectively unlimited flow-control credit, in batches.
 const PLENTY: u32 = 1 << 20;
 
 /// An open watch.
@@ -25,7 +26,7 @@ struct Open {
     node: usize,
     key: WatchKey,
     stream: Stream,
-    /// Batches it was told and has not made room for again.
+    /// Received batches whose credit has not been returned.
     owed: u32,
 }
 
@@ -33,17 +34,16 @@ struct Open {
 #[derive(Debug)]
 pub struct Watchers {
     prng: Prng,
-    /// To whoever is asked.
     line: Line,
     open: Vec<Option<Open>>,
     /// Where each watcher's present watch history stands in the history.
     watch_histories: Vec<usize>,
-    /// Nobody closes a watch any more, and everybody has plenty of room.
+    /// Whether watches now stay open, with unlimited credit.
     still: bool,
 }
 
 impl Watchers {
-    /// Watchers that have opened nothing yet; the first alarms are set.
+    /// Creates the watchers and schedules their first actions.
     pub fn new(
         draw: &CallerDraw,
         mut prng: Prng,
@@ -59,8 +59,7 @@ impl Watchers {
         Self { prng, line: Line::new(), open, watch_histories, still: false }
     }
 
-    /// A watcher looks after its watch: opens it, gives it room, or moves it to
-    /// another node.
+    /// Runs a watcher's periodic action: it opens or closes its watch, returns credit or requests progress.
     pub fn on_alarm(&mut self, watcher: usize, world: &mut World, history: &History) {
         world.remind(ROUND, Alarm::Watcher(watcher));
         let line = &mut self.line;
@@ -96,8 +95,7 @@ impl Watchers {
         }
     }
 
-    /// Opens one more watch, of everything from a revision on, with plenty of
-    /// room; returns the place of its watch history.
+    /// Opens an extra watch of all keys from a revision on, with unlimited credit. Returns the index of its history.
     pub fn witness(
         &mut self,
         node: usize,
@@ -113,8 +111,7 @@ impl Watchers {
         history.watch_histories.len() - 1
     }
 
-    /// From now on nobody closes a watch, and everybody has room for all that
-    /// there is to tell: these are open.
+    /// Stops closing watches and grants unlimited credit. Returns the open watches.
     pub fn settle(&mut self, world: &mut World) -> Vec<WatchKey> {
         self.still = true;
         let open = self.open.iter().flatten();
@@ -122,20 +119,20 @@ impl Watchers {
         open.map(|it| it.key).collect()
     }
 
-    /// The places of the tales of those that are open still.
+    /// The history indexes of those watches in `keys` that are still open.
     pub fn still_open<'a>(&'a self, keys: &'a [WatchKey]) -> impl Iterator<Item = usize> + 'a {
         let open = self.open.iter().zip(&self.watch_histories);
         let ours = |open: &Option<Open>| open.as_ref().is_some_and(|it| keys.contains(&it.key));
         open.filter(move |(open, _)| ours(open)).map(|(_, watch_history)| *watch_history)
     }
 
-    /// Whether anybody watches.
+    /// Whether any watch is open.
     #[must_use]
     pub fn any_open(&self) -> bool {
         self.open.iter().any(Option::is_some)
     }
 
-    /// News of a watch.
+    /// Handles a watch event from a lane.
     pub fn on_event(
         &mut self,
         key: WatchKey,

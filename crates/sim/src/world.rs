@@ -1,5 +1,4 @@
-//! Imagined machines with the lane's own code, one queue of what happens next,
-//! and a time that jumps to it.
+//! Holds the simulated hosts, network and event queue, and advances time from event to event.
 
 mod faults;
 mod look;
@@ -32,7 +31,7 @@ use node::event::{Action, Caller, Event, Request, Response, WatchEvent, WatchOpe
 use node::users::ROOT;
 use std::collections::BTreeMap;
 
-/// What will happen.
+/// A scheduled event.
 #[derive(Debug)]
 enum Happening {
     Turn { node: usize, process: u64 },
@@ -48,7 +47,7 @@ enum Happening {
     Alarm(Alarm),
 }
 
-/// For whom a disk operation is.
+/// The issuer of a disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Slot {
     /// The lane's log.
@@ -61,12 +60,12 @@ enum Slot {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fate {
     Well,
-    /// It is said to be done and is not.
+    /// It is acknowledged before it is durable.
     Lie,
     Failed,
 }
 
-/// What those who play with the world asked to be reminded of.
+/// A timer set by a workload, fault injector or checker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Alarm {
     /// A caller's pause is over.
@@ -75,7 +74,7 @@ pub enum Alarm {
     Patience(RequestId),
     /// A watcher looks after its watch.
     Watcher(usize),
-    /// Somebody who was refused may ask again.
+    /// A rejected probe may be retried.
     Again,
     /// The next fault is due.
     Fault,
@@ -83,7 +82,7 @@ pub enum Alarm {
     Restart(usize),
     /// A cut ends.
     Mend(u64),
-    /// A disk that is full has room again.
+    /// A full disk has free space again.
     Free(usize),
     /// A node is to crash in the middle of its next disk operation.
     Doom(usize),
@@ -97,43 +96,43 @@ pub enum Alarm {
     Operator,
     /// A node is to lose its disk.
     Loss(usize),
-    /// Much is written at a node that nobody hears.
+    /// An isolated node receives a burst of writes.
     Flood(usize),
     /// The step of this number of a script is due.
     Step(usize),
-    /// A scene of a scenario begins.
+    /// A step of a scenario is due.
     Scene(usize),
-    /// Whoever wants to know whether the cluster has settled asks again.
+    /// The stability check sends its next probes.
     Settle,
-    /// Whoever wants to know whether the cluster goes on looks again.
+    /// The progress checker takes its next sample.
     Look,
-    /// One of those who use the keyspace of several shards goes on.
+    /// An actor of the shard workload is due.
     Shards(usize),
-    /// Whoever changes the members goes on.
+    /// The membership workload is due.
     Members,
-    /// One of those who make and delete keyspaces goes on.
+    /// A tenant of the churn workload is due.
     Churn(usize),
-    /// One of those whose rights come and go goes on, or who gives and takes them.
+    /// An actor of the permission workload is due.
     Rights(usize),
 }
 
-/// What the world tells callers.
+/// An event that the world reports to the workloads.
 #[derive(Debug)]
 pub enum Observed {
     /// An answer.
     Answer {
-        /// To which ask.
+        /// The request id.
         id: RequestId,
-        /// What it says.
+        /// The response.
         answer: Response,
-        /// Whether the node knew all that lives before this one have told.
+        /// Whether the node knew everything that its earlier processes had served.
         whole: bool,
     },
-    /// News of a watch.
+    /// A watch event.
     Watch {
         /// Which watch.
         key: WatchKey,
-        /// What it says.
+        /// The event.
         event: WatchEvent,
     },
     /// A node says that it leads the default group.
@@ -170,25 +169,25 @@ pub struct Keep {
     pub story: bool,
     /// What a picture needs.
     pub recording: bool,
-    /// What was done to the world, to do it again.
+    /// The faults and requests, for replay.
     pub steps: bool,
-    /// What the judges looked at.
+    /// The input of the checkers.
     pub evidence: bool,
 }
 
-/// The world.
+/// A simulated cluster and its environment.
 #[derive(Debug)]
 pub struct World {
     now: Time,
-    /// Names what was queued, asked and stamped: each gets another number.
+    /// The last unique number given to an event, request or timestamp.
     last: u64,
     queue: EventQueue<Happening>,
     hosts: Vec<Host>,
     nodes: BTreeMap<NodeId, usize>,
     net: Net,
-    /// The connections between nodes, if they are those of TCP.
+    /// The TCP connections, if the run simulates them.
     tcp: Option<Tcp>,
-    /// What was sent over them, where somebody looks whether it had to be.
+    /// The retransmission checker, if enabled.
     pub(crate) economy: Option<Economy>,
     prng: Prng,
     turn: Duration,
@@ -198,38 +197,38 @@ pub struct World {
     fails: bool,
     /// Whether all groups change their members, and not only shards that move.
     fluid: bool,
-    /// Who asks if nobody else says who it is.
+    /// The identity that replaces an anonymous caller.
     caller: Caller,
     /// No fault happens any more.
     healed: bool,
-    /// Since when, and when messages came after it that were sent before.
+    /// When faults were healed. `strays` has the arrival times of messages that were in flight then.
     calm: Time,
     strays: Vec<Time>,
-    /// Who has lost a disk.
+    /// The node that has lost a disk.
     lost: Option<usize>,
-    /// More may go bad than is promised to be survived.
+    /// Whether corruption may exceed the guarantees.
     rotten: bool,
     /// How the nodes vote.
     voters: Voters,
     agree: Agree,
-    /// Who holds the shards, if their keyspace keeps its number of replicas.
+    /// Checks the replica counts of shards whose replication factor is fixed.
     copies: Copies,
     /// When the keyspace last had a new leader.
     led: Time,
     /// What the nodes applied.
     applied_log: AppliedLog,
     observed: Vec<Observed>,
-    /// What a turn wants done, kept for its room.
+    /// A reusable buffer for the actions of a turn.
     actions: Vec<Action>,
     /// Everything that was done to it before it was healed, if that is kept.
     done: Option<Vec<Step>>,
-    /// What can be seen of it.
+    /// The events for diagrams.
     pub recording: Recording,
-    /// What happened, as a number and as lines.
+    /// The event trace.
     pub story: Story,
     /// How much happened.
     pub counts: Counts,
-    /// What must not be and was seen to be.
+    /// The violations found.
     pub found: Vec<Violation>,
 }
 
@@ -281,30 +280,30 @@ impl World {
         }
     }
 
-    /// This moment, later than every other that was asked for.
+    /// Returns a timestamp that is ordered after all earlier ones.
     pub fn at(&mut self) -> At {
         At { time: self.now, order: self.number() }
     }
 
-    /// A node is to stop in good order; it says when it may.
+    /// Begins a graceful shutdown. The node reports when it may be stopped.
     pub fn leave(&mut self, node: usize) {
         self.done(|| Act::Deed(Deed::Leave { node }));
         self.story.add(self.now, &[17, node as u64], || format!("leave {}", name(node)));
         self.give(node, Event::Leave);
     }
 
-    /// What a node showed of its state at a place of the log is held against the others'.
+    /// Compares a node's state hash at a log index with those of the others.
     pub fn compare(&mut self, node: usize, state: (Index, u64)) {
         self.found.extend(self.agree.state(node, GroupId::DEFAULT, state));
     }
 
-    /// What the nodes applied, taken away: nothing is applied after it.
+    /// Takes the applied log. Nothing may be applied afterwards.
     #[must_use]
     pub fn take_applied_log(&mut self) -> Vec<Line> {
         self.applied_log.take()
     }
 
-    /// Asks a node; `None` if it is down.
+    /// Sends a request to a node; `None` if it is down.
     pub fn ask(&mut self, node: usize, mut request: Request) -> Option<RequestId> {
         self.host(node).lane.as_ref()?;
         if request.caller == Caller::Anonymous {
@@ -335,7 +334,7 @@ impl World {
         self.give(node, Event::Watch { key, open });
     }
 
-    /// Gives a watch room for more.
+    /// Grants flow-control credit to a watch.
     pub fn credit(&mut self, node: usize, key: WatchKey, batches: u32) {
         self.give(node, Event::Credit { keys: vec![key], batches });
     }
@@ -350,23 +349,23 @@ impl World {
         self.give(node, Event::Unwatch { key });
     }
 
-    /// What callers were told since this was last asked.
+    /// Takes the events observed since the last call.
     pub fn take_observed(&mut self) -> Vec<Observed> {
         core::mem::take(&mut self.observed)
     }
 
-    /// Reminds of something later.
+    /// Sets a timer that fires after a delay.
     pub fn remind(&mut self, after: Duration, alarm: Alarm) {
         self.queue(after, Happening::Alarm(alarm));
     }
 
-    /// Reminds of something then, behind all that happens at that time.
+    /// Sets a timer that fires at `at`, after all other events of that time.
     pub fn remind_at(&mut self, at: Time, alarm: Alarm) {
         let last = (1 << 63) + self.number();
         self.queue.add(at.max(self.now), last, Happening::Alarm(alarm));
     }
 
-    /// Something is done that a script can do again.
+    /// Records an action for replay in a script.
     pub fn done(&mut self, act: impl FnOnce() -> Act) {
         if let Some(done) = self.done.as_mut().filter(|_| !self.healed) {
             done.push(Step { at: self.now, place: done.len(), act: act() });
@@ -378,14 +377,14 @@ impl World {
         self.done.take().unwrap_or_default()
     }
 
-    /// Something can be seen at a node.
+    /// Records an event at a node for diagrams.
     pub(crate) fn show(&mut self, kind: Kind, node: usize, content: impl FnOnce() -> String) {
         let now = self.now;
         self.recording.add(|| Shot::new(kind, now, Some(node), content()));
     }
 
-    /// Lets the next thing happen, unless it is later than `end`; says whether
-    /// it did, and of what it reminds.
+    /// Processes the next event. Returns `None` if there is none up to `end`, and otherwise the timer that fired, if
+    /// any.
     pub fn step(&mut self, end: Time) -> Option<Option<Alarm>> {
         let (at, happening) = self.queue.next(end)?;
         self.now = at;

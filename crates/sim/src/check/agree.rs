@@ -1,23 +1,23 @@
-//! Do replicas that applied as much hold the same, are checkpoints of one place
-//! the same bytes, and has a term one leader?
+//! Checks agreement: replicas at the same index have the same state and identical checkpoints, and each term has at
+//! most one leader.
 
 use super::Violation;
 use crate::history::name;
 use base::{GroupId, Index};
 use std::collections::BTreeMap;
 
-/// What nodes were seen to hold and to say, over all their lives.
+/// The states, checkpoints and leaders observed so far, across restarts.
 #[derive(Clone, Debug, Default)]
 pub struct Agree {
     hashes: BTreeMap<(GroupId, Index), (u64, usize)>,
     checkpoints: BTreeMap<(GroupId, Index), (u64, usize)>,
     leaders: BTreeMap<(GroupId, u64), usize>,
-    /// Checkpoints that were held against another node's.
+    /// How many checkpoints were compared with another node's.
     compared: u64,
 }
 
 impl Agree {
-    /// A replica has applied this far and its state has this hash.
+    /// Checks a replica's state hash at an applied index.
     pub fn state(
         &mut self,
         node: usize,
@@ -32,8 +32,7 @@ impl Agree {
         (other_hash != hash).then(|| Violation::new("agree", what()))
     }
 
-    /// A node has a checkpoint of this place, and its chunks have names that
-    /// give this hash. Chunks are named by their bytes.
+    /// Checks a checkpoint at an index. The hash covers the names of its chunks, which are content-addressed.
     pub fn checkpoint(
         &mut self,
         node: usize,
@@ -49,7 +48,7 @@ impl Agree {
         (other_hash != hash).then(|| Violation::new("agree", what()))
     }
 
-    /// A node says who leads.
+    /// Checks the leader that `node` reports for a term.
     pub fn leader(
         &mut self,
         node: usize,
@@ -71,7 +70,7 @@ impl Agree {
         self.leaders.len()
     }
 
-    /// Checkpoints of one place that two nodes had.
+    /// How many checkpoints were compared between nodes.
     #[must_use]
     pub const fn checkpoints(&self) -> u64 {
         self.compared

@@ -1,12 +1,11 @@
-//! Do the chunks of a backup make the state that was backed up, and is that all there was?
+//! Checks that a backup is complete and restores to the original state.
 
 use super::Violation;
 use base::{Index, KeyspaceId, Revision};
 use kv::snapshot::SnapshotRestore;
 use node::snapshot::Snapshot;
 
-/// A backup that does not say that it may lack something has everything that a client was
-/// told before it was asked for.
+/// Checks that a backup not marked as partial contains every write acknowledged before it was requested.
 #[must_use]
 pub fn lacks(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
     let revision = snapshot.revision();
@@ -18,8 +17,7 @@ pub fn lacks(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
     })
 }
 
-/// The place of the backup and the hash of the state that its chunks make; what
-/// other nodes have there must be the same.
+/// Restores a backup. Returns its log index and state hash, for comparison with the replicas.
 pub fn restore(mut snapshot: Snapshot, keyspace: KeyspaceId) -> Result<(Index, u64), Violation> {
     let mut restore = SnapshotRestore::new(keyspace);
     let wrong = |what: String| Violation::new("backup", what);

@@ -1,11 +1,11 @@
-//! Does log time keep to the clocks: never back, and no faster than the fastest of them?
+//! Checks that log time is monotonic and advances no faster than the fastest node clock.
 
 use super::Violation;
 use super::replay::Replay;
 use base::Time;
 
-/// Judges the clock of every entry; no clock is faster than `fast` thousandths
-/// of the world's, which began at zero.
+/// Checks the log time of every entry. `fast` is the highest clock rate, in thousandths of simulated time, which
+/// starts at zero.
 #[must_use]
 pub fn check(replay: &Replay, fast: u64) -> Option<Violation> {
     let mut before = 0;

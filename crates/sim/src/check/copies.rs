@@ -1,12 +1,11 @@
-//! Does a shard keep as many copies as it had? Only a dead member may take one with it, and then
-//! somebody has called it dead.
+//! Checks that a shard's replica count drops only when a member was declared dead.
 
 use super::Violation;
 use base::{GroupId, NodeId};
 use consensus::members::Members;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who holds the shards. A voter of a group has all of its log.
+/// Tracks the replicas of each shard. Every voter counts as a full copy.
 #[derive(Clone, Debug, Default)]
 pub struct Copies {
     shards: BTreeMap<GroupId, Shard>,
@@ -18,23 +17,23 @@ pub struct Copies {
 struct Shard {
     /// How many copies it began with.
     least: usize,
-    /// As its leaders have named them last.
+    /// The voters that the leader last reported.
     holders: Vec<NodeId>,
 }
 
 impl Copies {
-    /// A member is removed whatever it holds.
+    /// Records that a member was declared dead, and may be removed whatever it holds.
     pub fn on_given_up(&mut self, node: NodeId) {
         self.given_up.insert(node);
     }
 
-    /// The leader of a shard's group says who takes part from now on.
+    /// Checks a new membership reported by a shard's leader.
     pub fn on_members(&mut self, group: GroupId, members: &Members) -> Option<Violation> {
         if group <= GroupId::DEFAULT || members.is_joint() {
             return None;
         }
         let holders = members.voters().to_vec();
-        // It may be on its way to other nodes when it is first seen: its first holders came all at once.
+        // The shard may already be moving when first seen. Its initial replicas are those that joined together first.
         let oldest = holders.iter().map(|node| members.life(*node)).min().unwrap_or_default();
         let founders = holders.iter().filter(|node| members.life(**node) == oldest);
         let first = || Shard { least: founders.count(), holders: holders.clone() };

@@ -1,11 +1,11 @@
-//! Is what was deleted gone, and is a keyspace that is made anew under the same name a new one?
+//! Checks that a deleted keyspace leaves nothing behind, and is empty when re-created under the same name.
 
 use super::Violation;
 use crate::history::name;
 use base::GroupId;
 use std::collections::BTreeSet;
 
-/// What a keyspace must and may hold that is deleted and made anew under one name. No key is written twice.
+/// The expected contents of a keyspace that is repeatedly deleted and re-created. No key is written twice.
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
     /// Written since the keyspace was last made, and acknowledged.
@@ -29,7 +29,7 @@ impl Contents {
         };
     }
 
-    /// Holds the keys that a read found against what is known.
+    /// Checks the keys that a read returned.
     #[must_use]
     pub fn check(&self, found: &[u64]) -> Option<Violation> {
         let lost = self.acknowledged.iter().find(|key| !found.contains(key));
@@ -40,7 +40,7 @@ impl Contents {
         lost.or(old).map(|what| Violation::new("deleted", what))
     }
 
-    /// The same where each write added one to a counter.
+    /// Checks the sum of a counter keyspace, to which each write added one.
     #[must_use]
     pub fn check_count(&self, sum: i64) -> Option<Violation> {
         let (least, unknown) = (self.acknowledged.len() as i64, self.unknown.len() as i64);
@@ -50,16 +50,16 @@ impl Contents {
     }
 }
 
-/// The groups of which a node's disk still holds something.
+/// The groups that still have data on a node's disk.
 #[derive(Clone, Debug, Default)]
 pub struct Held {
-    /// Those of which there are checkpoints.
+    /// Groups with checkpoints.
     pub checkpoints: BTreeSet<GroupId>,
-    /// Those that the file names which says where the log begins.
+    /// Groups named in the log start offset file.
     pub floor: BTreeSet<GroupId>,
 }
 
-/// Whether a node has cleared away every group that is none of the `living`.
+/// Checks that a node has removed every group that is not in `living`.
 #[must_use]
 pub fn leftovers(node: usize, held: &Held, living: &BTreeSet<GroupId>) -> Option<Violation> {
     let of = |what: &str, groups: &BTreeSet<GroupId>| {

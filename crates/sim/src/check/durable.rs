@@ -1,11 +1,10 @@
-//! Does every node, in the end, hold everything that any node ever applied?
+//! Checks that every node ends up with every entry that any node applied.
 
 use super::Violation;
 use crate::history::name;
 use base::Index;
 
-/// Judges how far each node applied the log. That what it applied is the same
-/// is judged entry by entry, whenever it happens.
+/// Checks each node's applied index. The entries themselves are compared as they are applied.
 #[must_use]
 pub fn check(last: Index, nodes: &[Index]) -> Vec<Violation> {
     let short = nodes.iter().enumerate().filter(|(_, applied)| **applied != last);

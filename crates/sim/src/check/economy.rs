@@ -1,5 +1,5 @@
-//! Is anything sent twice? What a node sends over a connection that lives arrives: to send
-//! an entry again is a waste, and on a narrow link it delays all that is new.
+//! Checks for needless retransmission. A live connection delivers everything, so resending an entry wastes bandwidth
+//! and delays new entries on a slow link.
 
 use super::Violation;
 use crate::history::name;
@@ -12,15 +12,14 @@ use node::event::Class;
 use node::frame_summary::{What, frame_summary};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of the bytes of entries that were sent once, so many hundredths may be sent again.
+/// Allowed retransmitted bytes, as a percentage of the bytes sent once.
 const AGAIN_PERCENT_MAX: u64 = 20;
-/// So much may be sent again in any case: the entries of a first message that the follower
-/// had to refuse, because its log parts from the leader's earlier.
+/// A fixed allowance for a first message that the follower rejects because its log diverges earlier.
 const AGAIN_BYTES_FREE: u64 = 64 << 10;
-/// What an entry takes beside its body.
+/// The overhead per entry.
 const ENTRY_BYTES: u64 = 16;
 
-/// For what entries are sent, and under which leadership.
+/// The group, whether the entries were pulled, and the term.
 type Purpose = (GroupId, bool, u64);
 
 /// What was sent from one node to another since the connections between them were new.
@@ -32,16 +31,16 @@ struct Account {
     largest: u64,
 }
 
-/// What all nodes sent to each other.
+/// Counts the entry bytes sent between each pair of nodes.
 #[derive(Debug, Default)]
 pub struct Economy {
     accounts: BTreeMap<(usize, usize), Account>,
-    /// What was seen first. The world goes on: others may see what it leads to.
+    /// The first violation. The run continues, so that other checkers can see its consequences.
     pub found: Option<Violation>,
 }
 
 impl Economy {
-    /// A connection between these two was replaced, or had no room: what was sent may be lost.
+    /// Resets the count after a reconnect or queue overflow, which may have lost messages.
     pub fn on_lost(&mut self, way: (usize, usize)) {
         self.accounts.remove(&way);
     }
@@ -85,7 +84,7 @@ impl Economy {
     }
 }
 
-/// The entries of a message, whether they were asked for, and under which leadership.
+/// Returns whether the entries were pulled, the term, and the entries of a message.
 fn entries(message: &ProtocolMessage) -> Option<(bool, u64, &[Entry])> {
     match message {
         ProtocolMessage::Raft(it) => match &it.content {

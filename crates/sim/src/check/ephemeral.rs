@@ -1,5 +1,4 @@
-//! Leases and alarms have no revision: is there an order for what callers were
-//! told of each of them? This judge does not look at the log.
+//! Checks linearizability of leases and alarms, which have no revision. It uses only the client history, not the log.
 
 use super::Violation;
 use super::flag::{Act, Call, misfit};
@@ -15,7 +14,7 @@ enum Thing {
     Alarm(Alarm),
 }
 
-/// Judges what was told of every lease and of every alarm.
+/// Checks the responses about each lease and each alarm.
 #[must_use]
 pub fn check(ops: &[Op]) -> Vec<Violation> {
     let mut things: BTreeMap<Thing, Vec<Call>> = BTreeMap::new();
@@ -55,8 +54,7 @@ fn retried(ops: &[Op]) -> BTreeMap<usize, At> {
     twice.flat_map(begun).collect()
 }
 
-/// Which of the attempts took effect only the log knows: some time after the
-/// first one began.
+/// Weakens a retried call. Without the log, it is only known to take effect after the first attempt began.
 fn once(call: Call, begin: At) -> Option<Call> {
     let act = match call.act {
         Act::Turn { from } => Act::Perhaps { to: !from },
@@ -119,7 +117,7 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Thing, Act)> {
     act.into_iter().collect()
 }
 
-/// Lists show each thing that somebody named, or do not show it.
+/// Treats each list response as a read of every known lease or alarm.
 fn lists(ops: &[Op], things: &mut BTreeMap<Thing, Vec<Call>>) {
     for (place, op) in ops.iter().enumerate() {
         let Some((end, answer)) = op.answered() else { continue };

@@ -1,4 +1,4 @@
-//! Everything that a run leaves behind, and all judges together.
+//! Collects the results of a run and passes them to all end-of-run checkers.
 
 use super::lease::Late;
 use super::linear::Rules;
@@ -8,16 +8,16 @@ use crate::applied_log::Line;
 use crate::history::History;
 use base::Index;
 
-/// What a run leaves behind.
+/// The input of the end-of-run checkers.
 #[derive(Clone, Debug)]
 pub struct Evidence {
-    /// What callers and watchers did and were told.
+    /// The client requests, responses and watch events.
     pub history: History,
     /// What the nodes applied.
     pub lines: Vec<Line>,
     /// How far each node applied it in the end.
     pub held: Vec<Index>,
-    /// The tales that were to be told everything up to the end.
+    /// Indexes of the watch histories that must be complete up to the last revision.
     pub whole: Vec<usize>,
     /// What nodes may do by themselves.
     pub rules: Rules,
@@ -30,7 +30,7 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// Does the log again and holds everything against it.
+    /// Replays the log and runs all checkers against it.
     #[must_use]
     pub fn judge(&self) -> Vec<Violation> {
         let replay = match Replay::new(&self.lines) {

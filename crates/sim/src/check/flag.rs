@@ -1,5 +1,4 @@
-//! Is there one order, in real time, in which a thing was there and not there
-//! as everybody was told? Without any log: only what callers saw counts.
+//! Checks linearizability of a boolean register from the client history alone.
 //!
 //! This is the search of Wing and Gong ("Testing and verifying concurrent
 //! objects", 1993) for one bit, done as Lowe does it ("Testing for
@@ -9,33 +8,32 @@
 use crate::history::At;
 use std::collections::BTreeSet;
 
-/// More possible states than this are not followed.
+/// The search gives up above this many states.
 const STATES_MAX: usize = 20_000;
 
-/// What a call says of the thing.
+/// An operation on the register.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Act {
-    /// It was seen to be there, or not.
+    /// Read this value.
     See(bool),
-    /// It came or went; it had been as `from` before.
+    /// Inverted the value.
     Turn {
-        /// Whether it was there.
+        /// The previous value.
         from: bool,
     },
-    /// It is there now, or not, whatever was before. With an end that nobody
-    /// knows it may also never happen.
+    /// Wrote a value unconditionally. If its outcome is unknown, it may never take effect.
     Perhaps {
-        /// Whether it is there now.
+        /// The new value.
         to: bool,
     },
 }
 
-/// A call about the thing.
+/// An operation with its real-time interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Call {
-    /// Its place in the history.
+    /// Its index in the history.
     pub place: usize,
-    /// What it says.
+    /// The operation.
     pub act: Act,
     /// When it began.
     pub begin: At,
@@ -43,15 +41,15 @@ pub struct Call {
     pub end: Option<At>,
 }
 
-/// The thing there or not, and the calls under way that took effect already.
+/// The register's value, and the pending calls that are already linearized.
 type State = (bool, Taken);
 
-/// Places of calls under way.
+/// A bit set of the slots of pending calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 struct Taken([u64; PLACES_MAX / 64]);
 
-/// More calls under way at one time are not followed: each that may take effect
-/// doubles the states, so these are too many long before.
+/// The search gives up above this many concurrent calls. Each can double the states, so the state limit is reached
+/// long before.
 const PLACES_MAX: usize = 256;
 
 impl Taken {
@@ -74,15 +72,15 @@ impl Taken {
     }
 }
 
-/// The first call that fits no order; the thing is not there at first, and goes
-/// to `drift` by itself at any time.
+/// Returns the first call that cannot be linearized. The register starts as `false`, and may change to `drift`
+/// spontaneously at any time.
 #[must_use]
 pub fn misfit(calls: &[Call], drift: bool) -> Option<Call> {
     let begins = calls.iter().enumerate().map(|(it, call)| (call.begin, false, it));
     let ends = calls.iter().enumerate().filter_map(|(it, call)| Some((call.end?, true, it)));
     let mut moments: Vec<(At, bool, usize)> = begins.chain(ends).collect();
     moments.sort_unstable();
-    // Each call under way has a place of its own, which the next one gets after it.
+    // Each pending call occupies a slot, which is reused when the call ends.
     let mut under_way: [Option<usize>; PLACES_MAX] = [None; PLACES_MAX];
     let mut states: BTreeSet<State> = BTreeSet::from([(false, Taken::default())]);
     for (_, ends, it) in moments {
@@ -100,8 +98,7 @@ pub fn misfit(calls: &[Call], drift: bool) -> Option<Call> {
     None
 }
 
-/// The states that are possible when the call at this place has ended; `None` if
-/// they are too many.
+/// The possible states after the call in slot `ending` returns; `None` if there are too many.
 fn ending(
     calls: &[Call],
     ending: usize,

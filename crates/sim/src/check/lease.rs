@@ -1,8 +1,7 @@
-//! Does a lease live as long as its holder was promised, and no longer than it must?
+//! Checks that leases expire neither too early nor too late.
 //!
-//! A holder counts from the moment in which it asked for the grant or for a
-//! renewal that was acknowledged. The leader's clock may be fast, and so end
-//! the lease earlier by the world's clock, but by no more than its rate says.
+//! The TTL counts from when the holder sent the grant or its last acknowledged renewal. A leader with a fast clock
+//! may expire the lease earlier in simulated time, but only in proportion to its clock rate.
 
 use super::Violation;
 use super::replay::{Done, Replay};
@@ -18,24 +17,22 @@ use std::collections::{BTreeMap, BTreeSet};
 struct LeaseTerm {
     id: i64,
     ttl_s: u64,
-    /// Whether who asked for it numbered that: the same message twice is the same lease,
-    /// which then has its full time again.
+    /// Whether the grant had a sequence number. A duplicate then returns the same lease and resets its TTL.
     numbered: bool,
-    /// When it was asked for, and when it was there.
+    /// When the grant was requested.
     asked: At,
     granted: At,
-    /// When it was over, and whether its time was over.
+    /// When it ended, and whether by expiry.
     end: Option<(At, bool)>,
 }
 
-/// Judges all leases of the log; no clock is faster than `fast` thousandths of
-/// the world's.
+/// Checks that no lease expired early. `fast` is the highest clock rate, in thousandths.
 #[must_use]
 pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
     let (renewed, terms) = (renewals(ops), terms(ops, replay));
     let early = |term: &LeaseTerm| {
         let (end, _) = term.end.filter(|(_, expired)| *expired)?;
-        // What was answered when the id was granted anew may be about that lease.
+        // A response that arrives after the id was granted again may refer to the new lease.
         let anew = terms.iter().filter(|it| it.id == term.id && it.granted >= end);
         let anew = anew.map(|it| it.granted).min();
         let ours = |(asked, answered): &&(At, At)| {
@@ -51,21 +48,20 @@ pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
     terms.iter().filter_map(early).collect()
 }
 
-/// When leases must be over, if nobody renews them.
+/// Bounds on how late an unrenewed lease may expire.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Late {
-    /// From then on no fault happened, nobody renewed and no leader was new.
+    /// After this time there were no faults, renewals or leader changes.
     pub quiet: Time,
-    /// When messages came since the healing that were sent before it. A renewal that
-    /// got no answer is asked again, and a cut may hold the first message back: when
-    /// that comes to the leader it renews the lease once more, which nobody forbids. So
-    /// does a numbered grant: its holder was told that the lease is new.
+    /// Arrival times of messages that were sent before healing and delivered after it. A partition may delay the
+    /// first attempt of a retried renewal, which then legitimately renews the lease again. So does a numbered grant,
+    /// whose response reports a new lease.
     pub strays: Vec<Time>,
     /// The slowest clock, in thousandths of the world's.
     pub slow: u64,
     /// How much later than by its time a lease may end.
     pub slack: Duration,
-    /// What each new leader may cost a lease before all was quiet, if nothing else went wrong.
+    /// The allowed delay per leader change before `quiet`, if there were no other faults.
     pub failover: Option<Duration>,
 }
 
@@ -73,7 +69,7 @@ pub struct Late {
 /// the cluster is quiet.
 pub const LATE_ELECTIONS_MAX: u32 = 2;
 
-/// Judges how long leases outlive their time.
+/// Checks that no lease expired too late.
 #[must_use]
 pub fn late(ops: &[Op], replay: &Replay, late: &Late) -> Vec<Violation> {
     let (renewed, wanted) = (renewals(ops), wanted(ops));
@@ -96,8 +92,8 @@ pub fn late(ops: &[Op], replay: &Replay, late: &Late) -> Vec<Violation> {
     terms(ops, replay).iter().filter_map(too_long).collect()
 }
 
-/// Judges leases under leaders that come and go: what nobody renews ends at most its own time
-/// late, beside what the new leaders cost. Of a leader's own time, a sixteenth may be lost.
+/// Checks expiry under leader changes. An unrenewed lease may end one TTL late, plus a sixteenth of the TTL, plus
+/// `cost` per leader.
 #[must_use]
 pub fn late_under_new_leaders(
     ops: &[Op],
@@ -125,14 +121,14 @@ pub fn late_under_new_leaders(
     terms(ops, replay).iter().filter_map(too_long).collect()
 }
 
-/// In the end, when nobody renews and time enough has passed, no lease is left.
+/// Checks that no lease remains at the end, long enough after renewals have stopped.
 #[must_use]
 pub fn all_gone(replay: &Replay) -> Option<Violation> {
     let left: Vec<i64> = replay.end().leases.keys().copied().collect();
     (!left.is_empty()).then(|| Violation::new("lease", format!("never ended: {left:?}")))
 }
 
-/// A time by the fastest clock, in the world's.
+/// Converts a TTL measured by a clock of rate `fast` to simulated time.
 #[must_use]
 pub fn least(ttl_s: u64, fast: u64) -> Duration {
     Duration::from_nanos(ttl_s * 1_000_000_000_000 / fast)
@@ -153,7 +149,7 @@ fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(At, At)>> {
     renewals
 }
 
-/// The leases that somebody wanted to renew, whatever came of it.
+/// The leases with at least one renewal attempt, whatever its outcome.
 fn wanted(ops: &[Op]) -> BTreeSet<i64> {
     let renews = |op: &Op| match &op.what {
         What::Lease(ask) if ask.renew => Some(ask.id),

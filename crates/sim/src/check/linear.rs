@@ -1,14 +1,12 @@
-//! Could one keyspace on one machine have given these answers, in real time?
+//! Checks that the client history is linearizable.
 //!
-//! A search is not needed: the log says in which order the changes were made,
-//! and every answer must be that of the naive keyspace at some place of the
-//! log. A change has its own place; a question may have any that shows what it
-//! was told, not before what was answered when it began, nor behind what was
-//! applied when it ended. The places are a witness of linearizability (Herlihy
-//! and Wing, "Linearizability", 1990).
+//! No search is needed, because the log orders the writes. Every response must match the reference model at some log
+//! position. A write has its own position. A read may have any matching position between the last one observed before
+//! it began and the last one applied when it ended. These positions are a witness of linearizability (Herlihy and
+//! Wing, "Linearizability", 1990).
 //!
-//! A write that is sent again under its number is one operation, which begins when it is asked
-//! for first: any entry with its number may answer it.
+//! Retries with the same sequence number are one operation, which begins with the first attempt. Any entry with that
+//! number may supply the response.
 
 use super::Violation;
 use super::model::takes_room;
@@ -22,13 +20,13 @@ use std::collections::BTreeMap;
 /// What nodes may do by themselves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Rules {
-    /// Room is limited: they may refuse writes and raise alarms.
+    /// There is a quota: nodes may reject writes and raise alarms.
     pub quota: bool,
     /// History is limited: they may compact it.
     pub keeps: bool,
 }
 
-/// Judges the requests against the log.
+/// Checks the requests against the log.
 #[must_use]
 pub fn check(ops: &[Op], replay: &Replay, rules: Rules) -> Vec<Violation> {
     let (places, numbered) = (BTreeMap::new(), BTreeMap::new());
@@ -42,9 +40,9 @@ struct Judge<'a> {
     ops: &'a [Op],
     replay: &'a Replay,
     rules: Rules,
-    /// Where each write stands in the log.
+    /// The log position of each write.
     places: BTreeMap<usize, usize>,
-    /// What had been seen when a numbered write was asked for first.
+    /// The highest position observed before the first attempt of each numbered write.
     numbered: BTreeMap<(u64, u64), usize>,
     found: Vec<Violation>,
 }
@@ -54,8 +52,7 @@ impl<'a> Judge<'a> {
         self.found.push(Violation::new("linear", what));
     }
 
-    /// Everything in the log was asked for, once, before it was there, and by
-    /// somebody who was not told that it would not be.
+    /// Checks that each entry appears once, and belongs to an earlier request that was not reported as failed.
     fn log(&mut self) {
         for (place, step) in self.replay.steps.iter().enumerate() {
             let Some(done) = &step.done else { continue };
@@ -90,10 +87,9 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Every answer is the naive keyspace's at a place that real time allows.
-    /// A serializable read may be behind others, but not behind what its node
-    /// answered before, in this life or an earlier one. One that does not know what
-    /// it told in earlier lives is held to what it told in this one.
+    /// Checks that every response matches the model at a position that real-time order allows. A serializable read
+    /// may be stale, but must be monotonic per node, across restarts. If a node does not know what it served before a
+    /// restart, only its current process counts.
     fn answers(&mut self) {
         let mut all = Floor::default();
         let mut members: BTreeMap<(usize, Option<u64>), Floor> = BTreeMap::new();
@@ -109,7 +105,7 @@ impl<'a> Judge<'a> {
             match self.place(place, op, answer, floor) {
                 Ok(Some(seen)) => {
                     all.add(complete, seen);
-                    // About a lease the leader answers, wherever it was asked.
+                    // The leader serves lease requests, whichever node received them.
                     if !matches!(op.what, What::Lease(_)) {
                         member.add(complete, seen);
                     }
@@ -120,7 +116,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// The first place at which the answer is right; `None` if it needs none.
+    /// The first log position that matches the response; `None` if it needs none.
     fn place(
         &self,
         op: usize,
@@ -129,7 +125,7 @@ impl<'a> Judge<'a> {
         floor: usize,
     ) -> Result<Option<usize>, String> {
         if let What::Write(command, number) = &asked.what {
-            // A number is used up by an entry of the log, even if that is refused.
+            // A sequence number is consumed by a log entry, even if the command is rejected.
             let off_log = number.is_none() && self.lacks_room(command, answer);
             return self.write(op, asked, answer, floor, off_log);
         }
@@ -145,7 +141,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Whether the node that was asked may have refused this for want of room.
+    /// Whether the receiving node may have rejected the command for lack of space.
     fn lacks_room(&self, command: &Command, answer: &Response) -> bool {
         let refused = matches!(
             answer,
@@ -182,7 +178,7 @@ impl<'a> Judge<'a> {
         Ok(Some(place))
     }
 
-    /// Where another copy of a numbered write stands that gives this answer.
+    /// The position of another attempt of a numbered write that gives this response.
     fn copy(&self, asked: &Op, answer: &Response) -> Option<usize> {
         let What::Write(_, Some(number)) = &asked.what else { return None };
         let from = self.numbered.get(number)? + 1;
@@ -195,8 +191,7 @@ impl<'a> Judge<'a> {
         (from..=asked.top.min(self.replay.steps.len())).find(right)
     }
 
-    /// The places at which a question may have been answered: those of the
-    /// revision that came with the answer, as far as anybody was.
+    /// The candidate positions of a read: those with the response's revision, up to `top`.
     fn range(&self, answer: &Response, top: usize) -> core::ops::Range<usize> {
         let steps = self.replay.steps.get(..=top).unwrap_or(&self.replay.steps);
         let Response::Service(Answer::Kv(reply)) = answer else { return 0..steps.len() };
@@ -214,7 +209,7 @@ impl<'a> Judge<'a> {
                 let ttl = step.rest.leases.get(&ask.id).copied().unwrap_or(0);
                 let full = status.remaining_ms == ttl * 1_000;
                 let time = if ask.renew { full } else { status.remaining_ms <= ttl * 1_000 };
-                // The keys are read after the leader's word, perhaps much later.
+                // The keys are read after the leader's response, perhaps much later.
                 let hung = |step: &Step| {
                     let hung = step.rest.leases.contains_key(&ask.id);
                     let keys = hung.then(|| self.replay.model.hanging(step.revision, ask.id));
@@ -241,8 +236,8 @@ impl<'a> Judge<'a> {
     }
 }
 
-/// Whether this is what the request asked for. The node that is asked picks a
-/// free id for a lease without one, and raises times that are too short.
+/// Whether the logged command matches the request. The receiving node assigns missing lease ids and raises TTLs that
+/// are too short.
 fn asks(op: &Op, done: &Done) -> bool {
     let What::Write(command, number) = &op.what else { return false };
     if *number != done.number {

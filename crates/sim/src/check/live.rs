@@ -1,4 +1,4 @@
-//! After the healing, does the cluster get back to work in time?
+//! Checks liveness: the cluster must recover in bounded time after all faults are healed.
 
 use super::Violation;
 use crate::history::name;
@@ -10,8 +10,7 @@ use core::time::Duration;
 /// the first write, wherever that is asked for.
 pub const COMMIT_ELECTIONS_MAX: u32 = 10;
 
-/// How many election timeouts the healed nodes may take until they hold the
-/// same, though nobody asks for anything new.
+/// How many election timeouts the healed nodes may take to converge without new requests.
 pub const CALM_ELECTIONS_MAX: u32 = 20;
 
 /// How many election timeouts it may take for all of it: a write
@@ -21,7 +20,7 @@ pub const ELECTIONS_MAX: u32 = 20;
 /// How soon a healed cluster worked again, in thousandths of its election timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
-    /// Until all nodes held the same, before anybody asked for anything new.
+    /// Until all nodes converged, without new requests.
     pub level: Option<u64>,
     /// From then on until the first write was acknowledged anywhere; none was,
     /// if this is `None`.
@@ -31,7 +30,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// What was reached after so long.
+    /// Converts a duration to thousandths of an election timeout.
     #[must_use]
     pub fn thousandths(after: Duration, election: Duration) -> u64 {
         u64::try_from(after.as_nanos() * 1_000 / election.as_nanos().max(1)).unwrap_or(u64::MAX)
@@ -85,19 +84,19 @@ pub type States = Vec<(GroupId, Option<(Index, u64)>)>;
 pub struct Healed {
     /// Whether it acknowledged a write.
     pub wrote: bool,
-    /// Whether nothing that it promised is lost.
+    /// Whether it has repaired any data loss.
     pub whole: bool,
     /// How far it applied each group, and the hash of what it holds.
     pub states: States,
 }
 
-/// Whether nothing is left to be waited for.
+/// Whether the cluster has fully recovered.
 #[must_use]
 pub fn done(nodes: &[Healed]) -> bool {
     check(nodes, Duration::ZERO).is_empty()
 }
 
-/// What is still lacking after `waited`.
+/// Reports the recovery conditions that are unmet after `waited`.
 #[must_use]
 pub fn check(nodes: &[Healed], waited: Duration) -> Vec<Violation> {
     let mut found = Vec::new();
@@ -116,7 +115,7 @@ pub fn check(nodes: &[Healed], waited: Duration) -> Vec<Violation> {
     found
 }
 
-/// Which nodes do not hold what the first one holds after `waited`.
+/// Reports the nodes whose state differs from the first node's after `waited`.
 #[must_use]
 pub fn uneven(states: &[States], waited: Duration) -> Vec<Violation> {
     let Some(first) = states.first() else { return Vec::new() };

@@ -1,4 +1,4 @@
-//! Small histories for the tests of the checkers: a log made by hand, and who asked for it.
+//! Builds small logs and histories for the checkers' tests.
 
 use super::replay::{Replay, tag};
 use crate::applied_log::Line;
@@ -13,7 +13,7 @@ pub(crate) fn at(millis: u64) -> At {
     At { time: Time(millis * 1_000_000), order: millis }
 }
 
-/// An entry that the request at a place of the history asked for.
+/// A log entry for the request at the given history index.
 pub(crate) fn line(asked: Option<usize>, number: Number, millis: u64, command: &Command) -> Line {
     let envelope = Envelope {
         keyspace: KeyspaceId(1),
@@ -45,7 +45,7 @@ pub(crate) fn op(what: What, from: u64, to: u64, answer: Response) -> Op {
     Op { client: 0, node: 0, process: None, what, invoke, complete, top, outcome }
 }
 
-/// A request whose outcome nobody knows.
+/// A request with an unknown outcome.
 pub(crate) fn unknown(what: What, from: u64) -> Op {
     let (invoke, outcome) = (at(from), Outcome::Unknown);
     Op { client: 0, node: 0, process: None, what, invoke, complete: None, top: 0, outcome }

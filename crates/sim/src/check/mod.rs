@@ -1,4 +1,4 @@
-//! Is what happened allowed? One room per question, each shown bad histories first.
+//! The correctness checkers, one module per property. Each is first tested against bad histories.
 
 pub mod agree;
 pub mod backup;
@@ -26,10 +26,10 @@ pub mod watch;
 
 use core::fmt;
 
-/// Something that must never be.
+/// A violation of a safety or liveness property.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// Who noticed.
+    /// The checker that found it.
     pub checker: &'static str,
     /// What is wrong.
     pub what: String,

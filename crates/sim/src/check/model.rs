@@ -1,5 +1,5 @@
-//! What should a keyspace answer? A naive one, made of copies, that shares no
-//! code with the real one.
+//! A naive reference model of a keyspace. It copies the state for every revision, and shares no code with the real
+//! store.
 
 mod draft;
 mod rest;
@@ -27,10 +27,10 @@ use select::Pairs;
 pub struct Model {
     /// The state at revision 1, 2, 3 and so on.
     states: Vec<Pairs>,
-    /// Everything that watches can be told, from revision 2 on.
+    /// All watch events, from revision 2 on.
     history: Vec<Batch>,
     rest: Rc<Rest>,
-    /// The last number of each client and what it was answered.
+    /// Each client's last sequence number and cached reply.
     last: BTreeMap<u64, (u64, Option<Reply>)>,
 }
 
@@ -52,7 +52,7 @@ impl Model {
         Revision(self.states.len() as u64)
     }
 
-    /// What it holds beside the pairs.
+    /// The current leases, alarms and compaction revision.
     #[must_use]
     pub fn rest(&self) -> Rc<Rest> {
         Rc::clone(&self.rest)
@@ -64,14 +64,14 @@ impl Model {
         &self.history
     }
 
-    /// The keys that hung on a lease at a revision.
+    /// The keys attached to a lease at a revision.
     #[must_use]
     pub fn hanging(&self, at: Revision, lease: i64) -> Vec<Bytes> {
         let pairs = self.view(at, &self.rest).state(at).into_iter().flat_map(BTreeMap::values);
         pairs.filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect()
     }
 
-    /// Does a command, unless its number says that it was done before.
+    /// Applies a command, unless its sequence number marks it as a duplicate.
     pub fn apply(&mut self, number: Number, clock: u64, command: &Command) -> Reply {
         let Some((client, number)) = number else { return self.run(clock, command) };
         let (last, kept) = self.last.get(&client).cloned().unwrap_or_default();
@@ -206,7 +206,7 @@ impl Model {
         self.states.push(pairs);
     }
 
-    /// What a question would be answered at revision `at`, with this beside it.
+    /// Evaluates a query at revision `at`, with the given unversioned state.
     #[must_use]
     pub fn read(&self, at: Revision, rest: &Rest, query: &Query) -> Reply {
         let view = self.view(at, rest);

@@ -1,4 +1,4 @@
-//! Does a retry under the same number get the answer that the first one got?
+//! Checks that a retry with the same sequence number gets the original response.
 
 use super::Violation;
 use super::replay::{Done, Replay};
@@ -7,8 +7,7 @@ use kv::command::{KvError, Reply};
 use node::event::{Answer, Response};
 use std::collections::BTreeMap;
 
-/// Judges all requests that carry a number: they are answered alike, and as the
-/// one that took effect was.
+/// Checks that all attempts of a numbered write get the response of the one that took effect.
 #[must_use]
 pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
     let mut first: BTreeMap<(u64, u64), &Op> = BTreeMap::new();
@@ -40,8 +39,8 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
     found
 }
 
-/// Whether it is only about this attempt: the first answer is not kept any more, or the caller must first show
-/// that it may still hear it.
+/// Whether the error applies only to this attempt: the original reply is no longer cached, or the client's
+/// permissions must be checked again.
 const fn tells_nothing(answer: &Response) -> bool {
     matches!(
         answer,

@@ -1,10 +1,9 @@
-//! What must have been seen by whoever asks now: how far the log was, at the
-//! least, when an earlier answer was given.
+//! Tracks the lowest log position that real-time order allows a new request to observe.
 
 use crate::history::At;
 use std::collections::BTreeSet;
 
-/// Answers by their time, and the furthest place of those that are over.
+/// Responses by completion time, and the highest position among those already completed.
 #[derive(Clone, Debug, Default)]
 pub struct Floor {
     ends: BTreeSet<(At, usize)>,
@@ -12,13 +11,12 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// An answer was given then, by a state at least this far.
+    /// Records a response at time `at` that reflects at least this log position.
     pub fn add(&mut self, at: At, place: usize) {
         self.ends.insert((at, place));
     }
 
-    /// The place that every request sees which begins then; the requests are
-    /// asked about in the order in which they begin.
+    /// The position that a request starting at `begin` must observe. Call it in order of start time.
     pub fn at(&mut self, begin: At) -> usize {
         while let Some((_, place)) = self.ends.first().copied().filter(|(at, _)| *at < begin) {
             self.floor = self.floor.max(place);

@@ -1,6 +1,5 @@
-//! Does the cluster go on while things are wrong? While a quorum of nodes is well, and
-//! every two of them reach each other, somebody leads and writes are committed, within a
-//! time that follows from how long disks and messages take.
+//! Checks progress during faults. While a quorum is healthy and fully connected, it must elect a leader and commit
+//! writes within a bound derived from disk and network latency.
 
 use super::Violation;
 use crate::draw::Limits;
@@ -12,7 +11,7 @@ use consensus::quorum::{Quorum, Voters};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// What can be seen of a cluster at one moment.
+/// The observable state of a cluster at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Sight {
     /// By node: it runs.
@@ -21,17 +20,16 @@ pub struct Sight {
     pub well: Vec<bool>,
     /// Which nodes reach each other, in both directions.
     pub joined: Links,
-    /// Who says that it leads the keyspace.
+    /// The nodes that consider themselves leader of the keyspace.
     pub leads: Vec<usize>,
     /// The last entry of the keyspace that any node has applied.
     pub committed: Index,
-    /// How much longer than usual an election may take: while links and disks bring a node what others have,
-    /// while a fault makes round trips longer, and until the kernel gives up a connection
-    /// for entries that a firewall has forgotten.
+    /// Extra time allowed for an election: for nodes to catch up, for slowed round trips, and for the kernel to time
+    /// out a bulk connection that a firewall has dropped.
     pub transfer: Duration,
 }
 
-/// Looks again and again.
+/// Checks periodic samples of the cluster for stalls.
 #[derive(Debug)]
 pub struct Monitor {
     limits: Limits,
@@ -59,7 +57,7 @@ impl Monitor {
         Self { limits, voters, well, joined, changed: Time::ZERO, led, wrote, committed, transfer }
     }
 
-    /// Looks at the cluster; says what has taken too long.
+    /// Records a sample, and reports an overdue election or commit.
     pub fn look(&mut self, now: Time, sight: &Sight) -> Option<Violation> {
         self.note(now, sight);
         if now.since(self.led) <= self.limits.lead && now.since(self.wrote) <= self.limits.commit {
@@ -122,8 +120,7 @@ impl Monitor {
         }
     }
 
-    /// Those who are enough to elect and to commit, and have been well for the longest time;
-    /// and since when.
+    /// The quorum for both election and commit that has been healthy the longest, and since when.
     fn quorum(&self) -> Option<(Time, Vec<usize>)> {
         let nodes = self.well.len();
         let sets = (0_u32..1 << nodes)

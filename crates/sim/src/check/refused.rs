@@ -1,4 +1,4 @@
-//! Was what was refused refused with a reason that there was?
+//! Checks that every rejection of a request had a real cause.
 
 use super::Violation;
 use crate::history::{Op, Outcome, What};
@@ -8,7 +8,7 @@ use node::event::RequestError;
 /// Values of this size and more are large.
 const LARGE_BYTES: usize = 100_000;
 
-/// Judges refusals; `short` says whether room was ever short anywhere.
+/// Checks the failed requests. `short` is whether quota or disk space was ever short.
 #[must_use]
 pub fn check(ops: &[Op], short: bool) -> Vec<Violation> {
     let unfounded = |op: &&Op| match op.outcome {

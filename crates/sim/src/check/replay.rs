@@ -1,5 +1,4 @@
-//! The log done again by the naive keyspace: what every entry must have
-//! changed and answered.
+//! Replays the log on the reference model, to compute each entry's expected state and reply.
 
 use super::model::{Model, Rest};
 use crate::applied_log::Line;
@@ -16,7 +15,7 @@ pub struct Step {
     pub at: At,
     /// The entry's log time, in milliseconds.
     pub clock: u64,
-    /// The command and what it must be answered; `None` at a leader's first entry.
+    /// The command and its expected reply; `None` if the entry is not a command.
     pub done: Option<Done>,
     /// Whether it is a leader's first entry.
     pub opens: bool,
@@ -29,18 +28,17 @@ pub struct Step {
 /// A command of the log.
 #[derive(Clone, Debug)]
 pub struct Done {
-    /// Which request it was, by its place in the history; `None` if a node
-    /// itself asked.
+    /// The history index of its request; `None` if a node proposed it on its own.
     pub asked: Option<usize>,
     /// Its number.
     pub number: Number,
     /// The command.
     pub command: Command,
-    /// What it must be answered.
+    /// The expected reply.
     pub reply: Reply,
 }
 
-/// The log done again.
+/// The result of replaying a log.
 #[derive(Clone, Debug)]
 pub struct Replay {
     /// The keyspace in the end.
@@ -50,7 +48,7 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Does the log again; says what is wrong with it if a body cannot be read.
+    /// Replays the log. Fails if an entry cannot be decoded.
     pub fn new(lines: &[Line]) -> Result<Self, String> {
         let mut model = Model::default();
         let first = Step {
@@ -101,15 +99,15 @@ impl Replay {
         })
     }
 
-    /// The keyspace in the end, beside its pairs.
+    /// The final unversioned state.
     #[must_use]
     pub fn end(&self) -> Rc<Rest> {
         self.model.rest()
     }
 }
 
-/// Requests travel under their place in the history, counted from 1, in the
-/// field that is for people only; what nodes propose has nothing there.
+/// The tag that links a log entry to its request: the history index plus 1, carried in the informational `wall_ms`
+/// field. It is 0 in the nodes' own proposals.
 #[must_use]
 pub const fn tag(place: usize) -> u64 {
     place as u64 + 1

@@ -1,36 +1,36 @@
-//! Is a right worth nothing any more once its loss was acknowledged?
+//! Checks that a permission has no effect once its revocation is acknowledged.
 //!
-//! Judged by what is served and by what the keyspace holds: while nobody may write it, its keys stay as they are,
-//! however long a write was on its way.
+//! Both responses and contents are checked: while the permission is revoked, the keys must not change, however long a
+//! write was in flight.
 
 use super::Violation;
 use base::Time;
 use core::time::Duration;
 
-/// So long after its loss a right may still be good for what one node tells of its own state.
+/// How long a revoked permission may still allow serializable reads.
 const WEAK: Duration = Duration::from_secs(5);
 
-/// What is known of the only right to write a keyspace.
+/// Tracks the only write permission of a keyspace.
 #[derive(Clone, Debug, Default)]
 pub struct Right {
-    /// When its loss was acknowledged; none: it may be had.
+    /// When its revocation was acknowledged; `None` while it may be granted.
     lost: Option<Time>,
     /// What the keyspace held after that.
     held: Option<Vec<u64>>,
 }
 
 impl Right {
-    /// Whoever took it away was told that this is done.
+    /// Records that the revocation was acknowledged.
     pub const fn on_lost(&mut self, now: Time) {
         self.lost = Some(now);
     }
 
-    /// It is about to be given back.
+    /// Records that the permission is about to be granted again.
     pub fn on_given(&mut self) {
         *self = Self::default();
     }
 
-    /// Something was served that needs the right; `weak` if from the state of one node.
+    /// Checks a served request that needs the permission. `weak` marks a serializable read.
     #[must_use]
     pub fn on_served(&self, asked: Time, weak: bool) -> Option<Violation> {
         let lost = self.lost? + if weak { WEAK } else { Duration::ZERO };

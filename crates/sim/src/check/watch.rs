@@ -1,4 +1,4 @@
-//! Was every watcher told what it asked for: whole, in order, once, without a gap?
+//! Checks that watchers receive whole revisions, in order, exactly once and without gaps.
 
 use super::Violation;
 use super::model::inside;
@@ -8,7 +8,7 @@ use base::Revision;
 use kv::command::Change;
 use std::collections::BTreeSet;
 
-/// Judges a watcher's watch history against the log.
+/// Checks a watch history against the log.
 #[must_use]
 pub fn check(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation> {
     let from = watch_history.from?;
@@ -38,7 +38,7 @@ pub fn check(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation>
     progress(watch_history, replay, from).or_else(|| broken_off(watch_history, replay, from))
 }
 
-/// Judges whether a watcher was told everything up to the end.
+/// Checks that a watcher received every event up to the last revision.
 #[must_use]
 pub fn whole(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation> {
     let from = watch_history.from.filter(|_| watch_history.compacted.is_none())?;
@@ -54,7 +54,7 @@ fn wrong(watch_history: &WatchHistory, what: String) -> Option<Violation> {
     ))
 }
 
-/// What this watcher must be told of the revisions from one to another.
+/// The batches that the watcher must receive for revisions `from..=to`.
 fn wanted(
     watch_history: &WatchHistory,
     replay: &Replay,
@@ -71,8 +71,7 @@ fn wanted(
         .collect()
 }
 
-/// Whether it is this batch that was told. At a compacted revision the pairs
-/// before may not be kept any more.
+/// Whether a received batch matches the expected one. Previous values may be missing at a compacted revision.
 fn is(wanted: &Batch, batches: &Batch, compacted: bool) -> bool {
     let same = |(wanted, batches): (&Change, &Change)| {
         let known = batches.previous.is_none() && compacted || batches.previous == wanted.previous;
@@ -83,7 +82,7 @@ fn is(wanted: &Batch, batches: &Batch, compacted: bool) -> bool {
         && wanted.1.iter().zip(&batches.1).all(same)
 }
 
-/// "Everything up to here was told" is true.
+/// Checks that each progress notification follows all events up to its revision.
 fn progress(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Option<Violation> {
     watch_history.progress.iter().find_map(|(revision, batches)| {
         let count = wanted(watch_history, replay, from, *revision).len();
@@ -93,7 +92,7 @@ fn progress(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Op
     })
 }
 
-/// A watch history breaks off only where history was compacted beyond it.
+/// Checks that a watch was cancelled as compacted only if its next revision was compacted.
 fn broken_off(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Option<Violation> {
     let (oldest, top) = watch_history.compacted?;
     let next = watch_history.resume().unwrap_or(from);

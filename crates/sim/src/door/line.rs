@@ -1,16 +1,15 @@
-//! The bytes between clients and servers.
+//! Encodes and decodes the messages between clients and servers.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 
-/// Room for many messages: it is used again when nobody reads them any more.
+/// The size of the encoding buffer, which is reused once its messages are dropped.
 const ROOM_BYTES: usize = 64 << 10;
 
-/// One message in so many goes as bytes.
+/// One in this many messages is really encoded.
 const EACH: u64 = 8;
 
-/// A line over which every message comes as it was sent: what goes wrong between
-/// clients and servers is that one of them is gone.
+/// A reliable client connection. The only simulated failure is that one end goes away.
 #[derive(Debug)]
 pub(crate) struct Line {
     room: BytesMut,
@@ -22,16 +21,15 @@ impl Line {
         Self { room: BytesMut::with_capacity(ROOM_BYTES), sent: 0 }
     }
 
-    /// A message at the other end. The code that makes bytes of it and a message of
-    /// them is generated and the same at both ends, so that most are handed over as
-    /// they are: bytes for all would cost a tenth of the simulator's speed.
+    /// Returns the message as the other end receives it. The codec is generated and the same at both ends, so most
+    /// messages skip it: encoding all would slow the simulator by a tenth.
     pub(crate) fn carry<M: Message + Default + PartialEq>(&mut self, message: M) -> M {
         self.sent += 1;
         if !self.sent.is_multiple_of(EACH) {
             return message;
         }
         let read = M::decode(self.bytes(&message)).expect("a message that was just encoded");
-        // What came through as it was is made of memory that others hold anyway.
+        // Prefer the original, whose memory is already shared.
         if read == message { message } else { read }
     }
 

@@ -1,5 +1,4 @@
-//! Reads an answer as a client does: by nothing but what the message says. A message that
-//! contradicts itself is a fault of the API.
+//! Decodes responses as a client does, from the message alone. An inconsistent message is a bug in the API layer.
 
 use api::etcd::header::Header;
 use api::etcd::wire::etcdserverpb as wire;
@@ -23,7 +22,7 @@ pub(super) fn reply(
     Ok(Response::Service(Answer::Kv(Reply { revision: head(header, from)?, result: Ok(result) })))
 }
 
-/// The revision of a header that says who answered.
+/// Checks that a header identifies the responding member, and returns its revision.
 pub(super) fn head(header: Option<wire::ResponseHeader>, from: Header) -> Read<Revision> {
     let head = header.ok_or("an answer without a header")?;
     let wanted = from.at(revision(head.revision)).wire();
@@ -85,7 +84,7 @@ fn operation(op: wire::ResponseOp, seen: &mut Seen) -> Read<OpReply> {
     Ok(reply)
 }
 
-/// A renewal says what the lease lives from now on, and nothing if it is gone.
+/// Decodes a renewal: the new TTL, or zero if the lease is gone.
 pub(super) fn kept_alive(response: &wire::LeaseKeepAliveResponse) -> Response {
     let ttl_s = response.ttl.cast_unsigned();
     Response::Service(Answer::Lease {
@@ -94,7 +93,7 @@ pub(super) fn kept_alive(response: &wire::LeaseKeepAliveResponse) -> Response {
     })
 }
 
-/// What is left of a lease, in whole seconds; less than none if it is gone.
+/// Decodes the remaining TTL, which is in whole seconds, and negative if the lease is gone.
 pub(super) fn time_to_live(response: wire::LeaseTimeToLiveResponse) -> Response {
     let remaining_ms = u64::try_from(response.ttl).unwrap_or(0) * 1_000;
     let status = LeaseStatus { ttl_s: response.granted_ttl.cast_unsigned(), remaining_ms };

@@ -1,4 +1,5 @@
-//! What a client knows after an error: whether anything was done, by the code and the text of etcd.
+//! Classifies errors as a client does: etcd's status code and text determine whether the request may have taken
+//! effect.
 
 use super::read::Read;
 use crate::history::Outcome;
@@ -19,7 +20,7 @@ enum Meaning {
 
 use Meaning::{Keyspace, Node};
 
-/// The texts, as clients of etcd know them. Numbers are not among what they say.
+/// The error texts that etcd clients recognize. They carry no numeric details.
 const TEXTS: &[(&str, Meaning)] = &[
     ("key is not provided", Keyspace(KvError::EmptyKey)),
     ("key not found", Keyspace(KvError::KeyNotFound)),
@@ -49,7 +50,7 @@ const TEXTS: &[(&str, Meaning)] = &[
     ("server stopped", Node(RequestError::Stopped)),
 ];
 
-/// What the lane refused, if it did: where it stood, and why.
+/// The lane's original error, if any, with the keyspace's revision.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Said {
     keyspace: Option<(Revision, KvError)>,
@@ -68,8 +69,8 @@ impl Said {
     }
 }
 
-/// What a client makes of a refusal. The numbers that no text has are the lane's,
-/// so that the judges see them: where the keyspace stood, and those of its reason.
+/// Converts an error status into an outcome. The checkers need the revision and the error's numeric details, which
+/// the text lacks, so these come from the lane's error.
 pub(super) fn read(status: &Status, answered: Said) -> Read<Outcome> {
     let text = status.text.strip_prefix("etcdserver: ");
     let known = TEXTS.iter().find(|(known, _)| text == Some(known));
@@ -78,11 +79,11 @@ pub(super) fn read(status: &Status, answered: Said) -> Read<Outcome> {
     };
     let certain = nothing_done(status.code);
     Ok(match *meaning {
-        // A full disk and a keyspace without room are one to a client.
+        // A client cannot distinguish a full disk from an exceeded quota.
         Keyspace(KvError::NoSpace) if certain && answered.node == Some(RequestError::NoSpace) => {
             Outcome::Failed(RequestError::NoSpace)
         }
-        // So are a read and a write that came too late.
+        // Reads and writes that follow a permission change also share one text.
         Keyspace(KvError::RightsChanged) if answered.node == Some(RequestError::RightsChanged) => {
             Outcome::Failed(RequestError::RightsChanged)
         }
@@ -97,7 +98,7 @@ pub(super) fn read(status: &Status, answered: Said) -> Read<Outcome> {
     })
 }
 
-/// Whether the code alone says that the request was looked at and left.
+/// Whether the code alone guarantees that the request had no effect.
 const fn nothing_done(code: Code) -> bool {
     matches!(
         code,

@@ -1,4 +1,4 @@
-//! A client's watch: a stream of etcd's, whose messages it reads one by one.
+//! Simulates the client of an etcd watch stream.
 
 use super::line::Line;
 use super::read::{self, Read, head};
@@ -27,27 +27,27 @@ pub(crate) struct Stream {
     /// The server's end.
     served: WatchStream,
     node: NodeId,
-    /// The id of the watch, once the client was told.
+    /// The watch id, once the client has received it.
     id: Option<i64>,
 }
 
-/// What a client reads.
+/// A decoded watch response.
 #[derive(Debug)]
 pub(crate) enum Heard {
     /// The watch is there, at this revision.
     Created(Revision),
     /// Whole revisions.
     Observed(Vec<Batch>),
-    /// Everything up to here was told.
+    /// All events up to this revision were delivered.
     Bookmark(Revision),
-    /// What it asked for is gone; this is the oldest that there is.
+    /// The requested revision is compacted; this is the oldest available one.
     Compacted(Revision),
     /// The watch is over, or was never opened.
     Ended,
 }
 
 impl Stream {
-    /// Asks a node for a watch that goes on with a watch history; says what the lane is to open.
+    /// Creates a watch that resumes `watch_history`. Also returns the request for the lane.
     pub(crate) fn open(
         line: &mut Line,
         watch_history: &WatchHistory,
@@ -73,7 +73,7 @@ impl Stream {
         }
     }
 
-    /// Asks how far the watch is; says of which ones the lane is to tell.
+    /// Sends a progress request and returns the watches that the lane must report on.
     pub(crate) fn ask_progress(&mut self, line: &mut Line, key: WatchKey) -> Vec<WatchKey> {
         let asked = RequestUnion::ProgressRequest(wire::WatchProgressRequest {});
         let progress = |out| match out {
@@ -83,8 +83,8 @@ impl Stream {
         self.ask(line, asked, key).into_iter().flat_map(progress).collect()
     }
 
-    /// The client is done with the watch; says which ones the lane is to close. Who
-    /// has not heard its id yet ends the stream.
+    /// Cancels the watch and returns the watches that the lane must close. A client without a watch id closes the
+    /// whole stream.
     pub(crate) fn close(mut self, line: &mut Line, key: WatchKey) -> Vec<WatchKey> {
         let Some(watch_id) = self.id else { return self.served.keys().collect() };
         let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id });
@@ -100,7 +100,7 @@ impl Stream {
         self.served.on_request(request, face(self.node), || key)
     }
 
-    /// What the client reads when the lane says something about its watch.
+    /// Translates a watch event of the lane into what the client receives.
     pub(crate) fn hear(
         &mut self,
         line: &mut Line,
@@ -130,7 +130,7 @@ impl Stream {
         self.read(line, responses, kept)
     }
 
-    /// Reads message by message; one that is a part of a larger one waits for the rest.
+    /// Decodes responses and reassembles fragments.
     fn read<'a>(
         &mut self,
         line: &mut Line,
@@ -170,7 +170,7 @@ impl Stream {
         })
     }
 
-    /// WatchChanges, revision by revision. None is newer than the header says.
+    /// Groups events by revision. None may be newer than the header.
     fn events<'a>(
         &self,
         response: &wire::WatchResponse,
@@ -207,14 +207,13 @@ fn create(watch_history: &WatchHistory) -> wire::WatchCreateRequest {
         start_revision: watch_history.resume().map_or(0, |it| it.0.cast_signed()),
         filters: filters.map(|(_, filter)| i32::from(*filter)).collect(),
         prev_kv: watch_history.want_previous,
-        // Some put parts together, some take everything in one piece.
+        // Every other watcher accepts fragments.
         fragment: watch_history.watcher.is_multiple_of(2),
         ..Default::default()
     }
 }
 
-/// What an event says. `kept` is the node's own, whose memory is shared where it
-/// says the same.
+/// Decodes an event. If it equals the node's own change, `kept`, their memory is shared.
 fn change(event: mvccpb::Event, kept: Option<&Change>) -> Read<Change> {
     let kv = event.kv.ok_or("an event without a pair")?;
     let previous = kept.and_then(|it| it.previous.as_ref());

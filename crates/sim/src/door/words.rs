@@ -1,4 +1,4 @@
-//! Writes a request as a client does: as etcd's documents say, whatever the server makes of it.
+//! Builds wire requests as etcd's documentation specifies, independently of the server's translation.
 
 use api::etcd::wire::etcdserverpb as wire;
 use api::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -10,7 +10,7 @@ use kv::command::{
     TxnOp,
 };
 
-/// A range; `old` says that the member's own state will do.
+/// A range request.
 pub(super) fn range(query: &RangeQuery, old: bool) -> wire::RangeRequest {
     let (key, range_end) = keys(&query.range);
     let (order, target) = match query.sort {
@@ -52,7 +52,7 @@ pub(super) fn delete(delete: &DeleteRange) -> wire::DeleteRangeRequest {
     wire::DeleteRangeRequest { key, range_end, prev_kv: delete.want_previous }
 }
 
-/// A transaction; `old` says so of every range in it.
+/// A transaction; `old` applies to every range in it.
 pub(super) fn txn(txn: &Txn, old: bool) -> wire::TxnRequest {
     let branch = |ops: &[TxnOp]| ops.iter().map(|it| op(it, old)).collect();
     wire::TxnRequest {

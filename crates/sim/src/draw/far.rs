@@ -1,5 +1,4 @@
-//! Worlds whose nodes are far from each other and whose disks are slow, from beginning to
-//! end. What such a cluster may take for an election follows from both.
+//! Draws runs with permanently high network and disk latency, and derives their election deadlines.
 
 use super::{Draw, Limits, NetDraw, Network, ProtocolKind, Theme, WireDraw, ms, one_of, some, us};
 use base::limits::FRAME_BYTES_MAX;
@@ -9,7 +8,7 @@ use core::time::Duration;
 /// Of all syncs that an election may wait for, one after the other: the one that was under
 /// way, the vote's, the voters', the opening entry's at both, and one for chance.
 const SYNCS_MAX: u32 = 6;
-/// Times at which nobody hears a leader, or two stand at once.
+/// Election timeouts allowed for failure detection and split votes.
 const ELECTIONS_MAX: u32 = 4;
 
 impl Draw {
@@ -42,11 +41,10 @@ impl Draw {
         Limits { lead: lead + history, commit: commit + history }
     }
 
-    /// What stands for an election timeout where it is demanded that something happens
-    /// within some of them.
+    /// The unit of liveness deadlines: the election timeout, scaled up in high-latency runs.
     #[must_use]
     pub fn election_budget(&self) -> Duration {
-        // A node that was away is sent what it lacks, over the link that carries what is new.
+        // Catch-up traffic shares the link with new entries.
         let away = (self.faults.down + self.faults.cut) / 10;
         if self.is_far() { self.limits().lead / ELECTIONS_MAX + away } else { self.election }
     }
@@ -57,8 +55,8 @@ impl Draw {
         matches!(self.theme, Theme::Far | Theme::Wan)
     }
 
-    /// What carries messages in a world that is not about distance: TCP in most, unless one is
-    /// asked for. Drawn beside everything else, so that a world is the same without it.
+    /// Selects the network model of a low-latency run: usually TCP, unless `network` is given. A separate random
+    /// stream leaves the other parameters unchanged.
     pub(crate) fn connect(&mut self, network: Option<Network>, prng: &Prng) {
         let mut prng = prng.clone().fork().fork().fork().fork();
         let drawn = if prng.chance(1, 8) { Network::Lossy } else { Network::Tcp };
@@ -75,7 +73,7 @@ impl Draw {
         self.faults.hang_ups = one_of(&mut prng, &[0, 1_000]);
     }
 
-    /// Nodes far apart, links of any width, disks of any speed: all alike or one worse.
+    /// Draws link latency, bandwidth and disk speed. One disk may be slower than the others.
     pub(super) fn stretch(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 3, 3, 5]);
         (self.heartbeat, self.election) = (ms(100), ms(1_000));
@@ -131,8 +129,8 @@ impl Draw {
         (self.disk.slow, self.disk.fails) = (0, 0);
     }
 
-    /// Callers who write as much as the links carry easily: what they wait for at one time
-    /// takes a link some milliseconds or some hundred.
+    /// Sizes the workload to the bandwidth: all pending writes together occupy a link for a few hundred milliseconds
+    /// at most.
     fn write_much(&mut self, prng: &mut Prng, rate: u64) {
         let callers = &mut self.callers;
         callers.callers = if self.disk.max > ms(100) { 32 } else { one_of(prng, &[8, 16]) };

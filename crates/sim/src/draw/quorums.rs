@@ -1,22 +1,22 @@
-//! How much is enough in a world where it need not be a majority.
+//! Draws flexible and weighted quorums.
 
 use super::{Draw, one_of};
 use base::NodeId;
 use base::prng::Prng;
 use consensus::quorum::Voters;
 
-/// By the number of nodes: what elects, what commits, and what the first vote weighs.
+/// By cluster size: the election quorum, the commit quorum and the weight of the first voter.
 const THREE: &[(u32, u32, u32)] = &[(2, 2, 1), (1, 3, 1), (2, 3, 2)];
 const FIVE: &[(u32, u32, u32)] = &[(3, 3, 1), (4, 2, 1), (2, 4, 1), (4, 3, 2), (3, 4, 2)];
 const SEVEN: &[(u32, u32, u32)] = &[(4, 4, 1), (5, 3, 1), (3, 5, 1), (6, 3, 2)];
 
 impl Draw {
-    /// Everybody has one vote, and majorities decide.
+    /// Gives each node one vote, with majority quorums.
     pub(crate) fn count_equally(&mut self) {
         self.voters = Voters::majority((0..self.nodes).map(voter));
     }
 
-    /// Draws quorums, beside everything else: the world is the same with majorities.
+    /// Draws quorums from a separate random stream, which leaves the other parameters unchanged.
     pub(crate) fn count_flexibly(&mut self, prng: &Prng) {
         self.count_equally();
         let choice = match self.nodes {
@@ -33,7 +33,7 @@ impl Draw {
     }
 }
 
-/// How a node is called among the voters of a draw.
+/// The voter id of a node.
 pub(crate) const fn voter(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
 }

@@ -1,11 +1,11 @@
-//! What a theme makes of a world that was drawn.
+//! Adapts the drawn parameters to a theme.
 
 use super::{Draw, Theme, ms, one_of, some};
 use base::prng::Prng;
 use core::time::Duration;
 
 impl Draw {
-    /// Makes the world one of its theme, and leaves out what would prove nothing.
+    /// Applies the theme and removes useless parameter combinations.
     pub(super) fn shape(&mut self, prng: &mut Prng) {
         match self.theme {
             Theme::Mixed => {
@@ -33,16 +33,15 @@ impl Draw {
         self.keep_in_proportion();
     }
 
-    /// Disks that lose what stands in the log. Drawn beside everything else too.
+    /// Draws corruption rates from a separate random stream.
     fn harm_disks(&mut self, prng: &Prng) {
         let mut prng = prng.clone().fork().fork().fork();
         self.faults.harm = one_of(&mut prng, &[0, 1_000, 3_000]);
         self.faults.rot_both = one_of(&mut prng, &[0, 0, 0, 300]);
     }
 
-    /// What would prove nothing, or take long and show little: clocks that jump
-    /// where time matters, many nodes for few callers, and a checkpoint of all that
-    /// is large for every value that is.
+    /// Avoids useless or slow combinations: clock jumps where time matters, many nodes with few clients, and a
+    /// checkpoint after every large value.
     fn keep_in_proportion(&mut self) {
         self.callers.callers += 2 * self.nodes.saturating_sub(3);
         if self.callers.holders > 0 || self.keep_history.is_some() {
@@ -54,19 +53,18 @@ impl Draw {
         }
     }
 
-    /// Disks that are full now and then. Drawn beside everything else, so that the
-    /// worlds without them are what they were.
+    /// Draws the rate of full disks from a separate random stream, which leaves other runs unchanged.
     fn fill_disks(&mut self, prng: &Prng) {
         self.faults.fills = one_of(&mut prng.clone().fork(), &[0, 0, 1_000]);
     }
 
-    /// Many small writes over few keys and a small quota, now and then, with
-    /// nobody there who makes room. Drawn beside everything else too.
+    /// Sometimes selects many small writes, few keys, a small quota and no client compaction. Uses a separate random
+    /// stream.
     fn crowd(&mut self, prng: &Prng) {
         let mut prng = prng.clone().fork().fork();
         self.crowds = prng.chance(1, 8);
         if self.crowds {
-            // Room for what many callers write while the log carries out a compaction.
+            // Leave space for the writes that arrive while a compaction goes through the log.
             self.quota = Some(prng.between(160_000, 320_000));
             self.keep_history = Some(Duration::from_secs(3_600));
             (self.callers.callers, self.callers.think) = (6, prng.span(ms(2), ms(10)));
@@ -84,29 +82,28 @@ impl Draw {
         (self.faults.cut, self.faults.jumps) = (self.election * 5, 0);
     }
 
-    /// Three to five nodes whose disks keep what they have: a shard may be on one of them alone.
+    /// Three to five nodes without data loss, because a shard may have a single replica.
     fn share(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 4, 5]);
         (self.quota, self.keep_history) = (None, None);
         (self.callers.callers, self.callers.large, self.callers.holders) = (4, 0, 0);
         (self.faults.rot, self.faults.rot_both, self.faults.harm) = (0, 0, 0);
         (self.faults.losses, self.faults.fills, self.faults.jumps) = (0, 0, 0);
-        // Drawn beside everything else: the same world has its members for good.
+        // A separate random stream leaves the other parameters unchanged.
         let mut beside = prng.clone().fork();
         if beside.chance(1, 2) {
             self.faults.members = self.election * some(beside.between(2, 12));
         }
-        // Whoever hears that a connection ended hears of the next one too, or nobody hears anything.
+        // Nodes notice either all connection changes or none.
         self.faults.notice = one_of(prng, &[0, 10_000]);
-        // Beside everything else too.
+        // Another separate random stream.
         let mut beside = prng.clone().fork().fork();
         if self.theme == Theme::Shards && beside.chance(1, 3) {
             self.make_and_delete(one_of(&mut beside, &[2, 8, 24]));
         }
     }
 
-    /// Keyspaces of up to so many shards come and go. Logs are short, for they forget what was deleted
-    /// when they drop a file.
+    /// Enables keyspace churn. Segments are small, because a log forgets deleted groups when it drops a segment.
     pub(crate) const fn make_and_delete(&mut self, shards_max: u64) {
         self.churn = shards_max;
         (self.segment_bytes, self.checkpoint_bytes) = (16 << 10, 16 << 10);

@@ -1,11 +1,11 @@
-//! What carries messages between nodes, and how long a majority may take over it.
+//! The parameters of the network models, and the progress deadlines of a healthy quorum.
 
 use core::time::Duration;
 
-/// How long a far world may take, while a majority is well.
+/// The deadlines of a high-latency run while a quorum is healthy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Until somebody leads.
+    /// Until a leader is elected.
     pub lead: Duration,
     /// Until something is committed, while callers write.
     pub commit: Duration,
@@ -16,7 +16,7 @@ impl Limits {
     pub(crate) const TRIPS_MAX: u32 = 10;
 }
 
-/// What connections between nodes are like, where they are those of TCP.
+/// The parameters of simulated TCP connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WireDraw {
     /// The longest round trip: each pair of nodes has one between half of this and all.
@@ -29,11 +29,11 @@ pub struct WireDraw {
     pub late: u64,
     /// How long a connection goes on though nothing that is sent is acknowledged.
     pub patience: Duration,
-    /// By what the pauses of kernels and dialling nodes are measured: an election timeout.
+    /// The unit of retransmission and redial delays: an election timeout.
     pub unit: Duration,
 }
 
-/// What carries messages between nodes.
+/// The network model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Network {
     /// Connections: what is sent over one arrives once and in order, until it ends.
@@ -46,7 +46,7 @@ impl Network {
     /// Both.
     pub const ALL: &[Self] = &[Self::Tcp, Self::Lossy];
 
-    /// Its name for people.
+    /// Its display name.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {

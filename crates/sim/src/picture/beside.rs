@@ -1,4 +1,4 @@
-//! What stands beside the diagram of several protocols: their figures, and a glossary.
+//! Renders the statistics and glossary tables of a protocol comparison.
 
 use super::window::escaped;
 use crate::recording::words::{GLOSSARY, Row, title};

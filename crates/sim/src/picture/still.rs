@@ -1,4 +1,4 @@
-//! A still: a part of a run as one drawing, for pages that are read.
+//! Renders part of a run as a static SVG, for documents.
 
 use super::window::{Window, escaped};
 use crate::history::name;
@@ -12,9 +12,9 @@ const WIDTH: f64 = 1100.0;
 const LEFT: f64 = 44.0;
 const TOP: f64 = 56.0;
 const ROW: f64 = 110.0;
-/// The width of a message on an arrow, more or less.
+/// The approximate width of one character of an arrow's label.
 const MESSAGE: f64 = 5.8;
-/// With more messages than these only claims are named.
+/// Above this many messages, only election messages are labelled.
 const WORDS_MAX: usize = 40;
 /// Where the name of a protocol stands, if there are several.
 const HEAD: f64 = 34.0;

@@ -1,4 +1,4 @@
-//! Which part of a run a picture begins with.
+//! Selects the time range that a diagram shows initially.
 
 use crate::recording::{Kind, Shot};
 use crate::report::Report;

@@ -1,4 +1,4 @@
-//! How messages of Multi-Paxos read in a picture.
+//! Describes Multi-Paxos messages for diagrams.
 
 use super::Kind;
 use consensus::paxos::message::{Content, Message};

@@ -1,4 +1,4 @@
-//! Raft's messages in words, with their names from the paper.
+//! Describes Raft messages for diagrams, with their names from the paper.
 
 use super::Kind;
 use consensus::entry::{Entry, Place};

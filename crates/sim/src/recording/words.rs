@@ -1,5 +1,5 @@
-//! What each protocol calls the same thing: for legends, tables and the glossary of
-//! a picture. docs/glossary.md has the words that are no messages.
+//! Maps concepts to each protocol's terminology, for a diagram's legends, tables and glossary. docs/glossary.md has
+//! the terms that are not messages.
 
 use super::Kind;
 use consensus::kind::ProtocolKind;
@@ -24,7 +24,7 @@ pub const fn term(protocol: ProtocolKind) -> &'static str {
     }
 }
 
-/// Where its words are from, and which are ours.
+/// A note on which terms come from the protocol's paper and which are ours.
 #[must_use]
 pub const fn paper(protocol: ProtocolKind) -> &'static str {
     match protocol {
@@ -46,7 +46,7 @@ pub const fn paper(protocol: ProtocolKind) -> &'static str {
     }
 }
 
-/// The name of a kind in its words, or, of several protocols, in our own words.
+/// The protocol's name for an event kind, or a neutral name if `protocol` is `None`.
 #[must_use]
 pub const fn kind(kind: Kind, protocol: Option<ProtocolKind>) -> &'static str {
     match (kind, protocol) {
@@ -64,14 +64,14 @@ pub const fn kind(kind: Kind, protocol: Option<ProtocolKind>) -> &'static str {
     }
 }
 
-/// One thing with three names.
+/// One concept and its name in each protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
     /// What it is.
     pub what: &'static str,
     /// How its messages begin, for each of [`ProtocolKind::ALL`].
     pub messages: [&'static [&'static str]; 3],
-    /// What is said where there is no message, or beside it.
+    /// A remark in place of, or in addition to, the message names.
     pub beside: [&'static str; 3],
 }
 

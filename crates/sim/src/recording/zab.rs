@@ -1,4 +1,4 @@
-//! Zab's messages in words, with their names from the paper.
+//! Describes Zab messages for diagrams, with their names from the paper.
 
 use super::Kind;
 use consensus::entry::{Entry, Place};

@@ -1,5 +1,5 @@
-//! A log that goes bad in silence: only what some other record or head vouches for,
-//! so that no start can take it for the torn end of the last write.
+//! Injects silent log corruption. It targets only data that another record or header proves durable, so recovery
+//! cannot mistake it for a torn write.
 
 use crate::disk::SimDisk;
 use base::prng::Prng;
@@ -8,13 +8,13 @@ use journal::memory::{Piece, SECTOR_BYTES};
 /// The file that says where the log begins.
 const FLOOR: &str = "wal-0.floor";
 
-/// Sectors that one misfortune spoils, at most.
+/// The most sectors that one fault corrupts.
 const SECTORS_MAX: u64 = 8;
 
 /// What happens to the bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum How {
-    /// One bit of one of them is the other way round.
+    /// One bit is flipped.
     Bit,
     /// Whole sectors are zeros.
     Zeros,
@@ -22,7 +22,7 @@ enum How {
     Misplaced,
 }
 
-/// Something durable changes; says what and where.
+/// Corrupts durable data and returns a description.
 pub(super) fn spoil(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
     let memory = disk.memory();
     let floor = memory.content(FLOOR).map(<[u8]>::len);
@@ -76,9 +76,8 @@ fn range(piece: &Piece, how: How, prng: &mut Prng) -> (usize, usize) {
     }
 }
 
-/// Whether some piece that was not hit says that one of those that cannot be read any
-/// more was durable. What was hit may still be whole: in a record's last bytes nothing
-/// stands.
+/// Whether an untouched piece proves that a now unreadable one was durable. A piece that was hit may still be valid,
+/// because a record ends in padding.
 fn is_vouched(before: &[Piece], after: &[Piece], (file, begin, end): (&str, usize, usize)) -> bool {
     let hit = |it: &&Piece| it.file == file && it.begin < end && begin < it.end;
     let vouched = before.iter().filter(|it| !hit(it)).map(|it| it.durable).max();

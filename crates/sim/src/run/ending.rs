@@ -1,5 +1,4 @@
-//! What is demanded of a world when nothing goes wrong any more: that its nodes
-//! come to hold the same, that they serve, and that all judges are content.
+//! Runs the phase after healing: nodes must converge, serve requests and pass all checkers.
 
 use super::Game;
 use crate::check::evidence::Evidence;
@@ -19,7 +18,8 @@ use base::{GroupId, Index, RequestId, Revision, Time};
 use core::time::Duration;
 use node::event::{Answer, Response};
 
-/// How fast a clock may run that jumps, in thousandths: of time nothing is promised then.
+/// The rate bound for a clock that jumps, in thousandths. It is effectively unlimited, because no timing guarantee
+/// applies.
 const ANY_RATE: u64 = 1 << 40;
 /// How often a node that refuses is asked again within an election timeout.
 const ASKS_PER_ELECTION: u32 = 16;
@@ -37,7 +37,7 @@ struct Proof {
 }
 
 impl Game {
-    /// Whoever began to change a member ends that: each machine must get one.
+    /// Completes a member replacement in progress, so that each machine has a member.
     pub(super) fn fill_up(&mut self, election: Duration) {
         let end = self.world.now() + election * members::ELECTIONS_MAX;
         while self.world.found.is_empty() && !self.members.are_whole() {
@@ -47,9 +47,8 @@ impl Game {
         }
     }
 
-    /// Though nobody asks for anything new, the healed nodes must come to hold
-    /// the same: what was lost on its way is missed without a later write. What a node lacks
-    /// takes a link time too.
+    /// Requires the nodes to converge without new requests: they must detect lost messages without a later write. The
+    /// deadline includes transfer time.
     pub(super) fn calm_down(&mut self, election: Duration) {
         let healed = self.world.now();
         let limit = election * live::CALM_ELECTIONS_MAX + self.world.transfer_time();
@@ -100,7 +99,7 @@ impl Game {
                     |op| matches!(&op.outcome, Outcome::Ok(Response::Service(Answer::Kv(reply))) if reply.result.is_ok()),
                 );
                 for proof in proofs.iter_mut().filter(|it| it.asked == Some(id)) {
-                    // A node that refuses at once refuses as fast as one can ask.
+                    // Back off, so that immediate errors do not cause a busy loop.
                     let again = now + election / ASKS_PER_ELECTION;
                     *proof = Proof { asked: None, wrote: ok, again };
                     self.world.remind(election / ASKS_PER_ELECTION, Alarm::Again);
@@ -112,7 +111,7 @@ impl Game {
         self.world.found.extend(self.progress.late(transfer));
     }
 
-    /// What was written to several shards is there, at every node, and they come to rest.
+    /// Requires every node to serve all sharded keys, and all shard moves to finish.
     pub(super) fn show_shards(&mut self, election: Duration) {
         let Self { world, shards: Some(shards), .. } = self else { return };
         shards.finish(world);
@@ -150,7 +149,7 @@ impl Game {
         self.world.found.extend(late);
     }
 
-    /// Whose rights came and went may have them now, at every node.
+    /// Requires every node to serve the user whose permissions changed.
     pub(super) fn serve_user(&mut self, election: Duration) {
         let Self { world, rights: Some(rights), .. } = self else { return };
         if !world.found.is_empty() {
@@ -190,8 +189,8 @@ impl Game {
         proofs.iter().enumerate().map(healed).collect()
     }
 
-    /// Nobody renews any more: what is left of all leases passes. A new leader gives each its
-    /// whole time again, and a connection that stalls can make one after the healing too.
+    /// Waits for all leases to expire. A new leader resets their TTLs, and a stalled connection can cause an election
+    /// even after healing.
     pub(super) fn outlive(&mut self, draw: &Draw) {
         if draw.callers.holders == 0 {
             return;
@@ -214,10 +213,9 @@ impl Game {
         (0..self.world.size()).all(|node| self.world.applied_by(node) == last)
     }
 
-    /// The log is done again; every node tells what it keeps of its history;
-    /// everything is held against it.
+    /// Watches the retained history on every node, replays the log and runs the checkers.
     pub(super) fn judge(&mut self, draw: &Draw) {
-        // A node that has not confirmed the rights of users lets nobody watch.
+        // A node rejects watches until it has confirmed the users' permissions.
         let end = self.world.now() + draw.election_budget() * live::ELECTIONS_MAX;
         while draw.has_users()
             && !self.world.knows_rights(draw.election)

@@ -1,5 +1,5 @@
-//! What a node knows of another's process by their connections: up when both directions are
-//! open, down as soon as one is not, and down again when nothing can come any more.
+//! Derives a peer's status from its connections: up when both directions are open, down as soon as one is not, and
+//! down again when the last incoming connection closes.
 
 use node::event::Class;
 
@@ -12,8 +12,7 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
-    /// A connection to the other node was opened, or is closed or refused. Says whether the
-    /// lane is told something.
+    /// Records the state of an outgoing connection. Returns the status to report to the lane, if any.
     pub(crate) fn outgoing(&mut self, class: Class, open: bool) -> Option<bool> {
         if class != Class::Urgent {
             return None;
@@ -22,7 +21,7 @@ impl Evidence {
         self.say(if open { self.urgent().then_some(true) } else { Some(false) })
     }
 
-    /// The same for a connection of the other node.
+    /// The same for an incoming connection.
     pub(crate) fn incoming(&mut self, class: Class, open: bool) -> Option<bool> {
         self.incoming.get_mut(class as usize).into_iter().for_each(|it| *it = open);
         if open {

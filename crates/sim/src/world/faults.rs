@@ -1,4 +1,4 @@
-//! The ways in which a world goes wrong, and how it is healed.
+//! Applies faults to the world and heals them.
 
 use super::{Happening, Observed, World};
 use crate::check::Violation;
@@ -53,13 +53,13 @@ impl World {
                 self.story
                     .add(now, &[3, node as u64], || format!("crash {} in recovery", name(node)));
             }
-            // Somebody starts it again, and then it can be read.
+            // A later restart can read the disk.
             Err(NoStart::Misread(why)) => {
                 self.counts.misreads += 1;
                 self.show(Kind::Disk, node, || format!("does not start: {why}"));
                 self.story.add(now, &[23, node as u64], || format!("start {node} not: {why}"));
             }
-            // The same, and it starts when there is room.
+            // A later restart succeeds once there is free space.
             Err(NoStart::NoRoom(why)) => {
                 self.counts.no_start += 1;
                 self.show(Kind::Disk, node, || format!("does not start: {why}"));
@@ -130,9 +130,9 @@ impl World {
         self.host_mut(node).disk.misread(after);
     }
 
-    /// A disk is gone, and its node is down. One node at most loses disks, only
-    /// after the directory has the life of its first one, and only while enough
-    /// others are up: more is not promised. Says whether it happened.
+    /// Destroys a node's disk and crashes the node; returns whether it did. To stay within the guarantees, only one
+    /// node ever loses disks, only after the metadata group has recorded its first incarnation, and only while enough
+    /// others are up.
     pub fn lose(&mut self, node: usize) -> bool {
         let others: Vec<usize> = self.up().into_iter().filter(|it| *it != node).collect();
         let id = self.host(node).id;
@@ -154,8 +154,7 @@ impl World {
         true
     }
 
-    /// A node has stopped because it is no member any more: its machine is wiped, and stays off
-    /// until somebody is let in there.
+    /// Wipes the machine of a removed member. It stays off until a new member joins there.
     pub(super) fn vacate(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
         let id = self.host(node).id;
@@ -177,7 +176,7 @@ impl World {
         self.start(node, None);
     }
 
-    /// Something on the disk of a node that is down goes bad.
+    /// Corrupts the disk of a node that is down.
     pub fn rot(&mut self, node: usize, rot: Rot) {
         self.done(|| Act::Deed(Deed::Rot { node, rot }));
         let mut prng = self.prng.fork();
@@ -198,8 +197,7 @@ impl World {
         self.story.add(self.now, &[19, node as u64], content);
     }
 
-    /// Whether the others can go on without this node and those that do not count
-    /// already: who has lost something, or has never been a voter yet.
+    /// Whether a quorum remains without this node, the nodes that lost data, and those that were never voters.
     fn may_hurt(&self, node: usize) -> bool {
         let hurt = |it: &usize| self.host(*it).checkpoints.hurt || !self.host(*it).disk.votes();
         let well: Vec<NodeId> =
@@ -216,7 +214,7 @@ impl World {
         self.story.add(self.now, &[16, node as u64, rest], || format!("full  {}", name(node)));
     }
 
-    /// A node's disk has room again.
+    /// Removes the space limit of a node's disk.
     pub fn free(&mut self, node: usize) {
         self.done(|| Act::Deed(Deed::Free { node }));
         self.host_mut(node).disk.free();
@@ -224,7 +222,7 @@ impl World {
         self.story.add(self.now, &[17, node as u64], || format!("free  {}", name(node)));
     }
 
-    /// The network is cut until it is mended; the cut has this name.
+    /// Starts a network fault and returns the id with which to end it.
     pub fn cut(&mut self, cut: Cut) -> u64 {
         let name = self.number();
         self.cut_as(name, cut);
@@ -252,8 +250,7 @@ impl World {
         self.net.cut(name, cut);
     }
 
-    /// Does what a script says, as it was done when it was recorded. What is
-    /// asked of a node is the operator's.
+    /// Performs a scripted action. The operator handles those that are requests to a node.
     pub fn act(&mut self, deed: &Deed) {
         match *deed {
             Deed::Crash { node, crash, moment } => self.crash(node, crash, moment),
@@ -327,7 +324,8 @@ impl World {
         self.start(node, None);
     }
 
-    /// A process whose lane has stopped is ended; if nobody else starts it, it starts.
+    /// Kills a process whose lane has halted. After healing, also restarts it, because the fault injector no longer
+    /// does.
     pub(super) fn replace(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
         if self.healed {
@@ -356,7 +354,7 @@ impl World {
         self.sockets(node, false);
     }
 
-    /// Both ends hear that a connection has ended, and that there is another one.
+    /// Breaks a connection. Each end may be notified of the break and of the reconnect.
     pub(super) fn hang_up(&mut self, way: &Way) {
         self.net.end(self.now, way);
         for (node, peer) in [(way.from, way.to), (way.to, way.from)] {

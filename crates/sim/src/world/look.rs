@@ -1,4 +1,4 @@
-//! What can be seen of a world. Nothing here changes it.
+//! Read-only queries of the world's state.
 
 use super::World;
 use crate::applied_log::AppliedLog;
@@ -48,7 +48,7 @@ impl World {
         self.host(node).id
     }
 
-    /// Which life of a node this is.
+    /// The number of a node's current process.
     #[must_use]
     pub fn process(&self, node: usize) -> u64 {
         self.host(node).process
@@ -81,7 +81,7 @@ impl World {
         self.hosts.iter().all(knows)
     }
 
-    /// Every shard as each node has it, for people.
+    /// Describes every shard on every node, for diagnostics.
     #[must_use]
     pub fn shards(&self) -> String {
         let mut text = String::new();
@@ -104,14 +104,14 @@ impl World {
         self.host(node).disk.held()
     }
 
-    /// Whether nothing that a node promised is lost.
+    /// Whether a node is up and has no unrepaired data loss.
     #[must_use]
     pub fn is_whole(&self, node: usize) -> bool {
         let host = self.host(node);
         !host.checkpoints.hurt && host.lane.as_ref().is_some_and(|lane| !lane.is_healing())
     }
 
-    /// What whoever judges the cluster at work can see of it.
+    /// Samples the cluster for the progress checker.
     #[must_use]
     pub fn sight(&self) -> Sight {
         let runs = |host: &Host| host.lane.is_some() && !host.halted && host.paused <= self.now;
@@ -138,7 +138,7 @@ impl World {
         }
     }
 
-    /// How long links and disks need before everybody can take part again.
+    /// How long links and disks need until all nodes have caught up.
     fn catch_up_time(&self) -> Duration {
         if self.is_behind_a_log() {
             return self.transfer_time();
@@ -159,8 +159,8 @@ impl World {
             + sync * SEGMENT_SYNCS * segments
     }
 
-    /// How long nobody can know that what a node sends to another one does not arrive: heartbeats do, over
-    /// a connection of their own, and a firewall has forgotten the one for entries.
+    /// How long a bulk connection that a firewall dropped can go undetected, while heartbeats still arrive over their
+    /// own connection.
     fn silence(&self) -> Duration {
         let Some(tcp) = &self.tcp else { return Duration::ZERO };
         let dead = tcp.dead();
@@ -216,7 +216,7 @@ impl World {
         self.applied_log.lines().len()
     }
 
-    /// How far a node has applied the log of the keyspace in this life.
+    /// The keyspace's applied index in a node's current process.
     #[must_use]
     pub fn applied_by(&self, node: usize) -> Index {
         self.host(node).applied

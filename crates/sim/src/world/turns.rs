@@ -1,4 +1,4 @@
-//! The turns of imagined nodes: what reaches a lane, and what it wants done.
+//! Runs the turns of simulated nodes: delivers events to lanes and performs their actions.
 
 use super::{Fate, Happening, Observed, Slot, World};
 use crate::check::Violation;
@@ -21,7 +21,7 @@ use node::job::Job;
 const HUNG_POLL: Duration = Duration::from_millis(10);
 
 impl World {
-    /// Something happens to a node; it looks at it in its next turn.
+    /// Queues an event for the node's next turn.
     pub(super) fn give(&mut self, node: usize, event: Event) {
         if self.host(node).lane.is_some() {
             self.host_mut(node).inbox.push(event);
@@ -29,7 +29,7 @@ impl World {
         }
     }
 
-    /// A turn comes soon, so that what arrives meanwhile has company.
+    /// Schedules a turn after a short delay, so that events are batched.
     pub(super) fn wake(&mut self, node: usize) {
         let wait = self.prng.span(Duration::ZERO, self.turn);
         let host = self.host_mut(node);
@@ -91,7 +91,7 @@ impl World {
                 self.observed.push(Observed::Watch { key, event });
             }
             Action::Note(note) => self.on_note(node, &note),
-            // Everybody can be reached here, and callers say who they are.
+            // The simulator needs no peer addresses, and requests carry their caller's identity.
             Action::Peers(_) | Action::Identity(_) => {}
             Action::Connect { peer, connections } => {
                 let peer = self.nodes.get(&peer).copied().filter(|_| self.tcp.is_some());
@@ -101,8 +101,7 @@ impl World {
         }
     }
 
-    /// A lane that stops because its disk failed does what it should; the
-    /// process is replaced when somebody has noticed.
+    /// Handles a halted lane. Halting after a disk failure is correct, and the process is restarted after a delay.
     fn on_halt(&mut self, node: usize, process: u64, why: &Halt) {
         self.show(Kind::Disk, node, || format!("stops for good: {why:?}"));
         self.story.add(self.now, &[14, node as u64], || format!("halt  {} {why:?}", name(node)));
@@ -119,7 +118,7 @@ impl World {
         }
     }
 
-    /// A job is added to those that are done in turns.
+    /// Adds a background job to the round-robin queue.
     fn hire(&mut self, node: usize, process: u64, work: Job) {
         let works = &mut self.host_mut(node).works;
         works.push_back(work);
@@ -301,8 +300,7 @@ impl World {
         });
     }
 
-    /// What arrives is looked at as the real server does: a frame whose checksum
-    /// does not fit is dropped, and the connection with it.
+    /// Receives a frame. As in the real server, a checksum mismatch drops the frame and the connection.
     pub(super) fn on_frame(&mut self, way: Way, frame: Bytes, reel: Reel) {
         let Way { from, to, sum, .. } = way;
         if self.host(to).lane.is_none() {
@@ -340,7 +338,7 @@ impl World {
             return self.queue(HUNG_POLL, disk);
         }
         if self.host(node).process == process {
-            // What began before the healing, and takes long, does not fail behind it.
+            // A slow operation that began before healing must not fail after it.
             let fate = if self.healed && fate == Fate::Failed { Fate::Well } else { fate };
             self.show_disk(node, fate, slot, begun);
             let disk: &mut SimDisk = &mut self.host_mut(node).disk;
@@ -392,8 +390,7 @@ impl World {
         }
     }
 
-    /// Sees to it that the node's next deadline is not missed. A turn that is
-    /// due anyway arms it itself.
+    /// Schedules the node's next deadline, unless a pending turn will do so.
     pub(super) fn arm(&mut self, node: usize) {
         let now = self.now;
         let host = self.host_mut(node);
@@ -410,7 +407,7 @@ impl World {
         }
     }
 
-    /// What the turn changed of the node's state is held against the others'.
+    /// Compares the entries and states that the turn produced with those of other nodes.
     fn watch_state(&mut self, node: usize) {
         let at = self.at();
         let Self { hosts, applied_log, recording, found, agree, .. } = self;

@@ -1,5 +1,4 @@
-//! The connections of imagined nodes, where they are those of TCP: dialled, broken, silent
-//! for a while, and replaced.
+//! Drives the simulated TCP connections: dialling, failure, stalls and replacement.
 
 use super::{Happening, World};
 use crate::net::Way;
@@ -41,7 +40,7 @@ impl World {
         }
     }
 
-    /// A frame is sent over its connection, or lost if there is none or no room.
+    /// Sends a frame, or drops it if its connection is closed or full.
     pub(super) fn send_over(&mut self, way: Way, frame: Bytes) {
         let (from, to, sent) = (way.from, way.to, way.sent);
         self.counts.frames += 1;
@@ -82,7 +81,7 @@ impl World {
         }
     }
 
-    /// A frame arrives, or what becomes of it is up to the kernel.
+    /// Delivers an arriving frame, or schedules its retransmission.
     pub(super) fn on_parcel(&mut self, parcel: Parcel) {
         let Way { from, to, class, line: number, .. } = parcel.way;
         let (now, reel, pause) = (self.now, parcel.reel, self.tcp().trip(from, to));
@@ -157,7 +156,7 @@ impl World {
         }
     }
 
-    /// A connection ends, and those who hear of it do.
+    /// Breaks a connection and notifies the given ends.
     pub(super) fn end(&mut self, key: Key, hears: Hears) {
         let (from, to, _) = key;
         let Some(number) = self.tcp().kill(key) else { return };
@@ -216,7 +215,7 @@ impl World {
             return self.dial(key, later);
         }
         self.open(key);
-        // Who is called by a peer that was not reached tries again at once.
+        // A node that accepts a connection from an unreachable peer redials at once.
         for class in Class::ALL {
             if !self.tcp().is_open((to, from, class)) {
                 self.dial((to, from, class), Duration::ZERO);
@@ -224,8 +223,7 @@ impl World {
         }
     }
 
-    /// A new connection is there: both ends hear of it, and the sender first hears what that
-    /// means for all that it sent before.
+    /// Opens a connection and notifies both ends. The sender first learns that earlier frames may be lost.
     fn open(&mut self, key: Key) {
         let (from, to, class) = key;
         self.tcp().open(key);
@@ -272,7 +270,7 @@ impl World {
         }
     }
 
-    /// New connections take the place of those that are open, of which nobody hears anything.
+    /// Replaces the open connections without reporting them as closed.
     fn replace_lines(&mut self, (from, to): (usize, usize)) {
         self.counts.replaced += 1;
         for key in Class::ALL.map(|class| (from, to, class)) {
@@ -291,8 +289,7 @@ impl World {
         }
     }
 
-    /// What was sent over a connection may be lost, and what is sent from now on is not; or it
-    /// has room, or none.
+    /// Notifies the sender of possible frame loss or of a change in queue capacity.
     fn tell_queue(&mut self, (from, to, class): Key, news: Queue) {
         let peer = self.host(to).id;
         let event = match news {
@@ -305,8 +302,7 @@ impl World {
         self.give(from, event);
     }
 
-    /// A process has begun: it dials all others, and whoever wrote to the one before it
-    /// learns that this is over.
+    /// Dials all peers of a new process, and closes their connections to the previous process.
     pub(super) fn plug_in(&mut self, node: usize) {
         let soon = self.tcp().dial_soon();
         for peer in (0..self.size()).filter(|peer| *peer != node) {

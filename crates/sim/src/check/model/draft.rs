@@ -1,4 +1,4 @@
-//! A command or a question at work on a copy of one state.
+//! Executes a command or query on a copy of one state of the model.
 
 use super::rest::Rest;
 use super::select::{Pairs, holds, inside, range};
@@ -19,7 +19,7 @@ pub(super) struct View<'a> {
     pub(super) rest: &'a Rest,
 }
 
-/// A command at work on a copy.
+/// A working copy of the state, with the changes made so far.
 pub(super) struct Draft<'a> {
     view: View<'a>,
     pairs: Pairs,

@@ -1,27 +1,27 @@
-//! What a keyspace holds beside its pairs.
+//! The unversioned state of the model: leases, alarms and the compaction revision.
 
 use base::Revision;
 use kv::command::Alarm;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a keyspace holds beside its pairs.
+/// The state of a keyspace other than its key-value pairs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rest {
     /// The revision of the last compaction.
     pub compacted: Option<Revision>,
     /// The leases and their times in seconds.
     pub leases: BTreeMap<i64, u64>,
-    /// By the log's clock, in milliseconds, when the newest lease of an id has had its
-    /// time, as far as the log knows. Before that it is not meant by who ends what is over.
+    /// The deadline of the newest lease of each id, in milliseconds of log time. An expiry command has no effect on
+    /// the lease before then.
     pub over: BTreeMap<i64, u64>,
-    /// Those that were not renewed since, whoever leads.
+    /// Leases that a new leader has extended and that were not renewed since. Later leaders do not extend them again.
     pub fixed: BTreeSet<i64>,
-    /// The alarms that stand.
+    /// The active alarms.
     pub alarms: BTreeSet<Alarm>,
 }
 
 impl Rest {
-    /// This lease, if there is one, has its whole time from this clock on.
+    /// Restarts the TTL of a lease, if it exists, at `clock`.
     pub(super) fn renew(&mut self, id: i64, clock: u64) {
         if let Some(ttl_s) = self.leases.get(&id) {
             self.over.insert(id, clock + ttl_s * 1_000);

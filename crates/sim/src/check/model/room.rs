@@ -1,4 +1,4 @@
-//! What takes room: commands that may add something, and replies that are kept.
+//! Space accounting in the model: commands that may add data, and the size of cached replies.
 
 use kv::command::{Command, KeyValue, OpReply, Reply, Txn, TxnOp};
 
@@ -19,7 +19,7 @@ pub fn takes_room(command: &Command) -> bool {
     }
 }
 
-/// What it takes to keep a reply; larger ones are not kept.
+/// The size of a reply, which decides whether it is cached.
 pub(super) fn size(reply: &Reply) -> u64 {
     fn pair(kv: &KeyValue) -> u64 {
         128 + (kv.key.len() + kv.value.len()) as u64

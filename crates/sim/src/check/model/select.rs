@@ -1,4 +1,4 @@
-//! Which pairs a query or a compare is about, and what it says of them.
+//! Evaluates range queries and compares in the model.
 
 use base::Revision;
 use bytes::Bytes;
@@ -35,8 +35,7 @@ pub(super) fn range(pairs: &Pairs, query: &RangeQuery) -> RangeReply {
     match query.sort {
         None => {}
         Some((_, Some(sort))) => order(&mut left, sort),
-        // Without a direction only what the cut leaves and one pair more is
-        // sorted, unless bounds made it look at all of them.
+        // Without a direction only the first `limit + 1` pairs are sorted, unless revision bounds forced a full scan.
         Some((target, None)) => {
             if (query.modified, query.create) == ((0, 0), (0, 0)) && query.limit != 0 {
                 left.truncate(limit.saturating_add(1));

@@ -10,7 +10,7 @@ use consensus::entry::Entry;
 
 /// An entry and when a node applied it for the first time.
 #[derive(Clone, Debug)]
-pub struct Line {
+pub struct AppliedEntry {
     /// The entry.
     pub entry: Entry,
     /// When any node had applied it.
@@ -20,12 +20,12 @@ pub struct Line {
 /// All entries that any node has applied, in order.
 #[derive(Clone, Debug, Default)]
 pub struct AppliedLog {
-    lines: Vec<Line>,
+    lines: Vec<AppliedEntry>,
 }
 
 impl AppliedLog {
     /// Records that `node` applied `entry`. A conflicting entry or a gap is a violation.
-    pub fn tell(&mut self, node: usize, entry: &Entry, at: At) -> Option<Violation> {
+    pub fn record(&mut self, node: usize, entry: &Entry, at: At) -> Option<Violation> {
         let place = usize::try_from(entry.index.prev().0).unwrap_or(usize::MAX);
         match self.lines.get(place) {
             Some(line) if line.entry == *entry => None,
@@ -35,7 +35,7 @@ impl AppliedLog {
                 Some(Violation::new("chronicle", what))
             }
             None if place == self.lines.len() => {
-                self.lines.push(Line { entry: entry.clone(), at });
+                self.lines.push(AppliedEntry { entry: entry.clone(), at });
                 None
             }
             None => Some(Violation::new("chronicle", format!("{} skips to {entry:?}", name(node)))),
@@ -50,13 +50,13 @@ impl AppliedLog {
 
     /// Removes and returns all entries.
     #[must_use]
-    pub fn take(&mut self) -> Vec<Line> {
+    pub fn take(&mut self) -> Vec<AppliedEntry> {
         core::mem::take(&mut self.lines)
     }
 
     /// All entries, in log order.
     #[must_use]
-    pub const fn lines(&self) -> &[Line] {
+    pub const fn lines(&self) -> &[AppliedEntry] {
         self.lines.as_slice()
     }
 }
@@ -75,13 +75,13 @@ mod tests {
     #[test]
     fn what_was_applied_stays() {
         let mut applied_log = AppliedLog::default();
-        let mut tell =
-            |node, index, body| applied_log.tell(node, &entry(index, body), At::default());
-        assert_eq!(tell(0, 1, "a"), None);
-        assert_eq!(tell(0, 2, "b"), None);
-        assert_eq!(tell(1, 1, "a"), None);
-        assert!(tell(1, 2, "c").unwrap().what.contains("stood before"));
-        assert!(tell(1, 4, "d").unwrap().what.contains("skips"));
+        let mut record =
+            |node, index, body| applied_log.record(node, &entry(index, body), At::default());
+        assert_eq!(record(0, 1, "a"), None);
+        assert_eq!(record(0, 2, "b"), None);
+        assert_eq!(record(1, 1, "a"), None);
+        assert!(record(1, 2, "c").unwrap().what.contains("stood before"));
+        assert!(record(1, 4, "d").unwrap().what.contains("skips"));
         assert_eq!(applied_log.last(), Index(2));
     }
 }

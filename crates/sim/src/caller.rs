@@ -1,14 +1,14 @@
 //! Drives the simulated clients. Each sends one request at a time to a random node, and records the outcome in the
 //! history.
 
-use crate::ask;
+use crate::generate;
 use crate::check::{Violation, replay};
-use crate::client_model::{ClientModel, Common};
-use crate::door::{self, line::Line};
+use crate::client_model::{ClientModel, SharedClientState};
+use crate::etcd_api::{self, connection::ClientConnection};
 use crate::draw::CallerDraw;
 use crate::history::{History, Op, Outcome, What};
-use crate::script::Act;
-use crate::world::{Alarm, World};
+use crate::script::ScriptAction;
+use crate::world::{Timer, World};
 use base::RequestId;
 use base::prng::Prng;
 use core::time::Duration;
@@ -18,34 +18,34 @@ use std::collections::BTreeMap;
 
 /// All simulated clients.
 #[derive(Debug)]
-pub struct Callers {
-    common: Common,
-    people: Vec<ClientModel>,
-    line: Line,
+pub struct SimClients {
+    common: SharedClientState,
+    clients: Vec<ClientModel>,
+    connection: ClientConnection,
     patience: Duration,
     /// The history index of each pending request.
     waiting: BTreeMap<RequestId, usize>,
     /// Whether clients have stopped starting new operations.
-    still: bool,
+    stopped: bool,
 }
 
-impl Callers {
+impl SimClients {
     /// Creates the clients and schedules their first requests.
     pub fn new(draw: CallerDraw, quota: bool, prng: Prng, world: &mut World) -> Self {
         let (count, patience) = (draw.callers + draw.holders, draw.patience);
-        let mut common = Common::new(draw, prng, quota);
-        let people: Vec<ClientModel> =
+        let mut common = SharedClientState::new(draw, prng, quota);
+        let clients: Vec<ClientModel> =
             (0..count).map(|it| ClientModel::new(it, &mut common)).collect();
-        for (caller, client_model) in people.iter().enumerate() {
-            world.remind(client_model.pause(&mut common), Alarm::Caller(caller));
+        for (caller, client_model) in clients.iter().enumerate() {
+            world.set_timer(client_model.pause(&mut common), Timer::Caller(caller));
         }
-        let (line, waiting) = (Line::new(), BTreeMap::new());
-        Self { common, people, line, patience, waiting, still: false }
+        let (connection, waiting) = (ClientConnection::new(), BTreeMap::new());
+        Self { common, clients, connection, patience, waiting, stopped: false }
     }
 
     /// Stops starting new operations. Pending ones run to completion.
     pub const fn stop(&mut self) {
-        self.still = true;
+        self.stopped = true;
     }
 
     /// Makes future values distinct from those that a script writes.
@@ -56,7 +56,7 @@ impl Callers {
     /// Whether no request is pending and no numbered write needs a retry.
     #[must_use]
     pub fn idle(&self) -> bool {
-        self.waiting.is_empty() && !self.people.iter().any(ClientModel::wonders)
+        self.waiting.is_empty() && !self.clients.iter().any(ClientModel::needs_retry)
     }
 
     /// Whether this request is under way.
@@ -66,22 +66,22 @@ impl Callers {
     }
 
     /// Sends a client's next request after its think time.
-    pub fn on_alarm(&mut self, caller: usize, world: &mut World, history: &mut History) {
-        let Self { common, people, still, .. } = self;
-        let Some(client_model) = people.get_mut(caller) else { return };
-        if *still && !client_model.wonders() {
+    pub fn on_timer(&mut self, caller: usize, world: &mut World, history: &mut History) {
+        let Self { common, clients, stopped, .. } = self;
+        let Some(client_model) = clients.get_mut(caller) else { return };
+        if *stopped && !client_model.needs_retry() {
             return;
         }
         let node = common.prng.pick(&world.up()).copied();
-        let what = client_model.wants(common);
+        let what = client_model.next_request(common);
         if node.and_then(|node| self.ask(caller, node, what, world, history)).is_none() {
-            self.rest_longer(caller, world);
+            self.schedule_with_backoff(caller, world);
         }
     }
 
     /// Sends a probe write to `node`, independently of the workload. Under a quota it is a delete, which needs no
     /// space.
-    pub fn prove(
+    pub fn send_probe(
         &mut self,
         caller: usize,
         node: usize,
@@ -93,7 +93,7 @@ impl Callers {
             Command::DeleteRange(DeleteRange { range: KeyRange::One(key), want_previous: false })
         } else {
             let value = self.common.value();
-            Command::Put(ask::put(&mut self.common.prng, key, &value))
+            Command::Put(generate::put(&mut self.common.prng, key, &value))
         };
         self.ask(caller, node, What::Write(command, None), world, history)
     }
@@ -122,32 +122,32 @@ impl Callers {
         let place = self.waiting.remove(&id)?;
         let op = history.ops.get_mut(place)?;
         op.process = op.process.filter(|_| !whole);
-        let heard = door::hear(&mut self.line, &op.what, answer, world.id(op.node));
+        let outcome = etcd_api::translate_response(&mut self.connection, &op.what, answer, world.id(op.node));
         let client = op.client;
-        if self.hears(place, heard, world, history) {
-            self.rest_longer(client, world)
+        if self.record_outcome(place, outcome, world, history) {
+            self.schedule_with_backoff(client, world)
         } else {
-            self.rest(client, world)
+            self.schedule_next(client, world)
         }
         Some(place)
     }
 
     /// Records the outcome of a request and returns whether it failed.
-    fn hears(
+    fn record_outcome(
         &mut self,
         place: usize,
-        heard: Result<Outcome, String>,
+        outcome: Result<Outcome, String>,
         world: &mut World,
         history: &mut History,
     ) -> bool {
         let Some(op) = history.ops.get_mut(place) else { return false };
-        op.outcome = heard.unwrap_or_else(|what| {
+        op.outcome = outcome.unwrap_or_else(|what| {
             world.found.push(Violation::new("door", what));
             Outcome::Unknown
         });
         match &op.outcome {
             Outcome::Ok(_) => world.counts.ok += 1,
-            Outcome::Failed(RequestError::NoSpace) => world.counts.no_room += 1,
+            Outcome::Failed(RequestError::NoSpace) => world.counts.no_space += 1,
             Outcome::Failed(_) => world.counts.failed += 1,
             Outcome::Unknown => world.counts.unknown += 1,
         }
@@ -155,18 +155,18 @@ impl Callers {
             op.complete = Some(world.at());
             op.top = world.applied();
         }
-        if let Some(client_model) = self.people.get_mut(op.client) {
-            client_model.learns(op, &mut self.common);
+        if let Some(client_model) = self.clients.get_mut(op.client) {
+            client_model.on_outcome(op, &mut self.common);
         }
         matches!(op.outcome, Outcome::Failed(_))
     }
 
     /// Handles a client timeout. The request may still take effect.
-    pub fn on_patience(&mut self, id: RequestId, world: &mut World, history: &History) {
+    pub fn on_timeout(&mut self, id: RequestId, world: &mut World, history: &History) {
         if let Some(op) = self.waiting.remove(&id).and_then(|place| history.ops.get(place)) {
             world.counts.unknown += 1;
             world.forget(op.node, id);
-            self.rest(op.client, world);
+            self.schedule_next(op.client, world);
         }
     }
 
@@ -183,22 +183,22 @@ impl Callers {
             self.waiting.remove(&id);
             world.counts.unknown += 1;
             if let Some(op) = history.ops.get(place) {
-                self.rest(op.client, world);
+                self.schedule_next(op.client, world);
             }
         }
     }
 
-    fn rest(&mut self, caller: usize, world: &mut World) {
-        if let Some(client_model) = self.people.get(caller) {
-            world.remind(client_model.pause(&mut self.common), Alarm::Caller(caller));
+    fn schedule_next(&mut self, caller: usize, world: &mut World) {
+        if let Some(client_model) = self.clients.get(caller) {
+            world.set_timer(client_model.pause(&mut self.common), Timer::Caller(caller));
         }
     }
 
     /// Adds a backoff, so that immediate errors do not cause a busy loop.
-    fn rest_longer(&mut self, caller: usize, world: &mut World) {
-        if let Some(client_model) = self.people.get(caller) {
+    fn schedule_with_backoff(&mut self, caller: usize, world: &mut World) {
+        if let Some(client_model) = self.clients.get(caller) {
             let longer = self.common.prng.span(Duration::ZERO, self.patience / 8);
-            world.remind(client_model.pause(&mut self.common) + longer, Alarm::Caller(caller));
+            world.set_timer(client_model.pause(&mut self.common) + longer, Timer::Caller(caller));
         }
     }
 
@@ -212,20 +212,20 @@ impl Callers {
         history: &mut History,
     ) -> Option<RequestId> {
         let place = history.ops.len();
-        let asked = door::ask(&mut self.line, &what, replay::tag(place));
+        let asked = etcd_api::translate_request(&mut self.connection, &what, replay::tag(place));
         let (invoke, process, outcome) = (world.at(), Some(world.process(node)), Outcome::Unknown);
         let op = |what| Op { client, node, process, what, invoke, complete: None, top: 0, outcome };
-        let ask = match asked {
-            Ok(ask) => ask,
+        let request = match asked {
+            Ok(request) => request,
             Err(why) => {
                 history.ops.push(op(what));
-                self.hears(place, door::refused(&why), world, history);
+                self.record_outcome(place, etcd_api::refused(&why), world, history);
                 return None;
             }
         };
-        let id = world.ask(node, ask)?;
-        world.done(|| Act::Call { client, node, what: what.clone() });
-        world.remind(self.patience, Alarm::Patience(id));
+        let id = world.ask(node, request)?;
+        world.done(|| ScriptAction::Call { client, node, what: what.clone() });
+        world.set_timer(self.patience, Timer::ClientTimeout(id));
         self.waiting.insert(id, place);
         history.ops.push(op(what));
         Some(id)

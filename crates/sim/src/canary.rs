@@ -26,7 +26,7 @@ pub struct Canary {
 impl Canary {
     /// Runs both cases.
     #[must_use]
-    pub fn fly() -> Self {
+    pub fn run_both() -> Self {
         let lies = |seed| {
             let report = run(Options { seed, lying_disk: true, ..Options::default() });
             Some((seed, report.violations.into_iter().next()?))
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn it_is_caught_by_whoever_can_see() {
-        let canary = Canary::fly();
+        let canary = Canary::run_both();
         assert!(canary.caught(), "{canary}");
         let blind = Canary { history: None, ..canary };
         assert!(!blind.caught() && blind.to_string().contains("WAS NOT NOTICED"));

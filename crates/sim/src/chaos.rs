@@ -1,13 +1,13 @@
 //! Injects random faults and schedules their end.
 
-use crate::disk::{Crash, Moment, Sick};
+use crate::disk::{Crash, Moment, DiskFault};
 use crate::draw::FaultDraw;
 use crate::figure8::Figure8;
 use crate::net::{Cut, Links};
 use crate::rot::Rot;
-use crate::script::{Act, Deed};
-use crate::tcp::Hears;
-use crate::world::{Alarm, World};
+use crate::script::{ScriptAction, Intervention};
+use crate::tcp::NotifiedEnds;
+use crate::world::{Timer, World};
 use base::prng::Prng;
 use core::time::Duration;
 use node::event::Class;
@@ -19,7 +19,7 @@ pub struct Chaos {
     prng: Prng,
     /// Decides which logs are corrupted. It is a separate stream, so that runs without log corruption are unaffected.
     harm: Prng,
-    over: bool,
+    stopped: bool,
     figure8: Option<Figure8>,
     /// The node that most recently reported itself leader.
     leader: Option<usize>,
@@ -32,19 +32,19 @@ impl Chaos {
     pub fn new(draw: FaultDraw, prng: Prng, world: &mut World) -> Self {
         let harm = prng.clone().fork();
         let mut chaos =
-            Self { draw, prng, harm, over: false, figure8: None, leader: None, waits: None };
-        chaos.again(world);
+            Self { draw, prng, harm, stopped: false, figure8: None, leader: None, waits: None };
+        chaos.schedule_next(world);
         chaos
     }
 
     /// A disabled injector, for runs whose faults come from a scenario or script.
     pub fn none(world: &mut World) -> Self {
-        Self { over: true, ..Self::new(FaultDraw::none(), Prng::new(0), world) }
+        Self { stopped: true, ..Self::new(FaultDraw::none(), Prng::new(0), world) }
     }
 
     /// Stops injecting faults, and abandons a figure 8 sequence in progress.
     pub const fn stop(&mut self) {
-        self.over = true;
+        self.stopped = true;
         self.figure8 = None;
     }
 
@@ -52,24 +52,24 @@ impl Chaos {
     pub fn on_fault(&mut self, world: &mut World) {
         if self.draw.after_commit > 0 && self.prng.chance(self.draw.after_commit, 10_000) {
             self.waits = Some(world.applied());
-        } else if !self.over {
-            self.strike(world);
-            self.again(world);
+        } else if !self.stopped {
+            self.inject_fault(world);
+            self.schedule_next(world);
         }
     }
 
     /// Injects the fault that has waited for a commit, if there was one. A cluster that is stuck gets no further
     /// fault, which would excuse it before the progress checker or free it.
-    pub fn maybe_strike(&mut self, world: &mut World) {
+    pub fn maybe_inject_fault(&mut self, world: &mut World) {
         if self.waits.take_if(|applied| world.applied() > *applied).is_some() {
-            self.strike(world);
-            self.again(world);
+            self.inject_fault(world);
+            self.schedule_next(world);
         }
     }
 
     /// Injects one random fault now.
-    pub fn strike(&mut self, world: &mut World) {
-        if self.over || self.figure8.is_some() {
+    pub fn inject_fault(&mut self, world: &mut World) {
+        if self.stopped || self.figure8.is_some() {
             return;
         }
         if self.prng.chance(self.draw.losses, 10_000) {
@@ -82,7 +82,7 @@ impl Chaos {
             return self.fill(world);
         }
         if self.prng.chance(self.draw.sick, 10_000) {
-            return self.sicken(world);
+            return self.degrade_disk(world);
         }
         if self.draw.hang_ups > 0 && self.prng.chance(self.draw.hang_ups, 10_000) {
             return self.hang_up(world);
@@ -93,10 +93,10 @@ impl Chaos {
         if let Some(leader) = self.leader.filter(|_| self.prng.chance(self.draw.isolated, 10_000)) {
             return self.isolate(leader, world);
         }
-        let beyond = self.prng.chance(self.draw.beyond, 10_000);
+        let majority_crashes = self.prng.chance(self.draw.majority_crashes, 10_000);
         match self.prng.below(12) {
-            5 if beyond => self.crash_all(world),
-            6 if beyond => self.crash_majority(world),
+            5 if majority_crashes => self.crash_all(world),
+            6 if majority_crashes => self.crash_majority(world),
             7 => self.pause(world),
             8..=11 => self.cut(world),
             _ => self.crash_one(world),
@@ -105,7 +105,7 @@ impl Chaos {
 
     /// A node comes back; sometimes it crashes while it reads its log.
     pub fn on_restart(&mut self, node: usize, world: &mut World) {
-        if self.over || world.up().contains(&node) {
+        if self.stopped || world.up().contains(&node) {
             return;
         }
         if self.prng.chance(self.draw.misreads, 10_000) {
@@ -113,7 +113,7 @@ impl Chaos {
         }
         let limit = self.prng.chance(1, 5).then(|| self.prng.between(1, 12));
         world.counts.restarts += 1;
-        world.done(|| Act::Deed(Deed::Start { node, limit }));
+        world.done(|| ScriptAction::Intervention(Intervention::Start { node, limit }));
         world.start(node, limit);
         if !world.up().contains(&node) {
             self.on_gone(node, world);
@@ -132,7 +132,7 @@ impl Chaos {
         }
         let most = if self.prng.chance(1, 3) { self.draw.down / 50 } else { self.draw.down };
         let wait = self.prng.span(Duration::from_millis(1), most);
-        world.remind(wait, Alarm::Restart(node));
+        world.set_timer(wait, Timer::Restart(node));
     }
 
     /// Records a new leader, and may isolate it right after its first messages.
@@ -141,25 +141,25 @@ impl Chaos {
         if let Some(figure8) = &mut self.figure8 {
             if figure8.on_leader(node, world) {
                 let soon = self.prng.span(Duration::ZERO, self.draw.moment);
-                world.remind(soon, Alarm::Figure8Turn);
+                world.set_timer(soon, Timer::Figure8Turn);
             }
             return;
         }
-        if !self.over && self.prng.chance(self.draw.figure8, 10_000) {
+        if !self.stopped && self.prng.chance(self.draw.figure8, 10_000) {
             self.figure8 = Some(Figure8::begin(node, world));
-            return world.remind(self.draw.election * 12, Alarm::Figure8End);
+            return world.set_timer(self.draw.election * 12, Timer::Figure8End);
         }
-        if !self.over && self.prng.chance(self.draw.coups, 10_000) {
+        if !self.stopped && self.prng.chance(self.draw.coups, 10_000) {
             world.counts.coups += 1;
             let soon = self.prng.span(Duration::ZERO, self.draw.election / 4);
             let soon = if self.prng.chance(1, 2) { Duration::ZERO } else { soon };
-            world.remind(soon, Alarm::Isolate(node));
+            world.set_timer(soon, Timer::Isolate(node));
         }
     }
 
     /// Runs the last step of the figure 8 sequence.
     pub fn on_figure8_turn(&mut self, world: &mut World) {
-        if let Some(figure8) = self.figure8.as_mut().filter(|_| !self.over) {
+        if let Some(figure8) = self.figure8.as_mut().filter(|_| !self.stopped) {
             figure8.turn(world);
         }
     }
@@ -173,19 +173,19 @@ impl Chaos {
 
     /// A node is cut off for a while.
     pub fn isolate(&mut self, node: usize, world: &mut World) {
-        if !self.over {
+        if !self.stopped {
             world.counts.isolations += 1;
             let name = world.cut(Cut::Isolate(node));
             if self.leader == Some(node) && self.prng.chance(self.draw.floods, 10_000) {
-                world.remind(self.draw.election / 2, Alarm::Flood(node));
+                world.set_timer(self.draw.election / 2, Timer::Flood(node));
             }
-            world.remind(self.prng.span(Duration::ZERO, self.draw.cut), Alarm::Mend(name));
+            world.set_timer(self.prng.span(Duration::ZERO, self.draw.cut), Timer::Mend(name));
         }
     }
 
     /// May schedule a crash for the moment when `node` has installed a checkpoint.
     pub fn on_behind(&mut self, node: usize, world: &mut World) {
-        if !self.over && self.prng.chance(self.draw.flips, 10_000) {
+        if !self.stopped && self.prng.chance(self.draw.flips, 10_000) {
             world.crash(node, self.power_or_kill(), Moment::InFlip);
         }
     }
@@ -193,7 +193,7 @@ impl Chaos {
     /// Destroys the disk of a node that followed while another was isolated, then isolates the leader. The next
     /// election must not lose the entries that the disk held.
     pub fn on_loss(&mut self, node: usize, world: &mut World) {
-        if !self.over && world.lose(node) {
+        if !self.stopped && world.lose(node) {
             self.leader.into_iter().for_each(|leader| self.isolate(leader, world));
         }
     }
@@ -211,21 +211,21 @@ impl Chaos {
         };
         world.counts.isolations += 1;
         let name = world.cut(Cut::Isolate(away));
-        world.remind(self.draw.election, Alarm::Mend(name));
-        world.remind(self.draw.election * 9 / 10, Alarm::Loss(node));
+        world.set_timer(self.draw.election, Timer::Mend(name));
+        world.set_timer(self.draw.election * 9 / 10, Timer::Loss(node));
     }
 
     /// A node crashes when it next writes, if enough others are up.
-    pub fn on_doom(&mut self, node: usize, world: &mut World) {
-        if !self.over && world.up().len() * 2 > world.size() + 1 {
+    pub fn crash_in_sync(&mut self, node: usize, world: &mut World) {
+        if !self.stopped && world.up().len() * 2 > world.size() + 1 {
             world.crash(node, self.power_or_kill(), Moment::InSync);
         }
     }
 
-    fn again(&mut self, world: &mut World) {
+    fn schedule_next(&mut self, world: &mut World) {
         if self.draw.every > Duration::ZERO {
             let wait = self.prng.span(Duration::ZERO, self.draw.every * 2);
-            world.remind(wait, Alarm::Fault);
+            world.set_timer(wait, Timer::Fault);
         }
     }
 
@@ -233,7 +233,7 @@ impl Chaos {
         let up = world.up();
         let minority = (world.size() - 1) / 2;
         let few = world.size() - up.len() < minority.max(1);
-        let allowed = few || self.prng.chance(self.draw.beyond, 10_000);
+        let allowed = few || self.prng.chance(self.draw.majority_crashes, 10_000);
         if let Some(node) = self.prng.pick(&up).copied().filter(|_| allowed) {
             self.crash(node, world);
         }
@@ -272,17 +272,17 @@ impl Chaos {
         let calm = self.prng.span(self.draw.election, self.draw.election * 3);
         for node in 0..world.size() {
             let name = world.cut(Cut::Isolate(node));
-            world.remind(calm, Alarm::Mend(name));
+            world.set_timer(calm, Timer::Mend(name));
         }
         for _ in 0..self.prng.below(world.size() as u64) {
             let node = self.prng.below(world.size() as u64) as usize;
-            world.remind(calm * 9 / 10, Alarm::Doom(node));
+            world.set_timer(calm * 9 / 10, Timer::CrashInSync(node));
         }
         if self.prng.chance(1, 2) {
             let (one, other) = self.pair(world);
             for cut in [Cut::OneWay(one, other), Cut::OneWay(other, one)] {
                 let name = world.cut(cut);
-                world.remind(calm * 2, Alarm::Mend(name));
+                world.set_timer(calm * 2, Timer::Mend(name));
             }
         }
     }
@@ -295,7 +295,7 @@ impl Chaos {
         let span = self.draw.election * 2;
         for node in up {
             world.fill(node, self.prng.below(24 << 10));
-            world.remind(self.prng.span(span / 2, span * 3), Alarm::Free(node));
+            world.set_timer(self.prng.span(span / 2, span * 3), Timer::Free(node));
         }
     }
 
@@ -313,12 +313,12 @@ impl Chaos {
     }
 
     /// A disk is slow, or does not answer at all: the leader's, more often than not.
-    fn sicken(&mut self, world: &mut World) {
+    fn degrade_disk(&mut self, world: &mut World) {
         let any = self.prng.pick(&world.up()).copied();
         let leader = self.leader.filter(|_| self.prng.chance(1, 2));
         if let Some(node) = leader.or(any) {
-            let sick = if self.prng.chance(1, 2) { Sick::Slow } else { Sick::Hung };
-            world.sicken(node, sick, self.prng.span(self.draw.election, self.draw.cut * 2));
+            let sick = if self.prng.chance(1, 2) { DiskFault::Slow } else { DiskFault::Hung };
+            world.degrade_disk(node, sick, self.prng.span(self.draw.election, self.draw.cut * 2));
         }
     }
 
@@ -327,8 +327,8 @@ impl Chaos {
         world.counts.hang_ups += 1;
         let pair = self.pair(world);
         let class = self.prng.pick(&Class::ALL).copied().filter(|_| self.prng.chance(1, 2));
-        let hears = self.prng.pick(Hears::ALL).copied().unwrap_or(Hears::Both);
-        world.hang_up_between(pair, class, hears);
+        let notified = self.prng.pick(NotifiedEnds::ALL).copied().unwrap_or(NotifiedEnds::Both);
+        world.hang_up_between(pair, class, notified);
     }
 
     /// A clock jumps, by a little or by an hour.
@@ -363,7 +363,7 @@ impl Chaos {
             }
         };
         let name = world.cut(cut);
-        world.remind(self.prng.span(Duration::ZERO, self.draw.cut), Alarm::Mend(name));
+        world.set_timer(self.prng.span(Duration::ZERO, self.draw.cut), Timer::Mend(name));
     }
 
     /// A random subset of the links, usually symmetric.

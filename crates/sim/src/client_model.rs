@@ -3,7 +3,7 @@
 //! Ordinary clients read and write. Lease holders create a lease, attach a key, renew it for a while and let it end.
 //! A client that numbers its writes retries with the same sequence number until it knows the outcome.
 
-use crate::ask;
+use crate::generate;
 use crate::draw::CallerDraw;
 use crate::history::{Number, Op, Outcome, What};
 use base::Revision;
@@ -20,7 +20,7 @@ const LEASES_KNOWN: usize = 6;
 
 /// The state shared by all clients.
 #[derive(Debug)]
-pub(crate) struct Common {
+pub(crate) struct SharedClientState {
     pub(crate) draw: CallerDraw,
     pub(crate) prng: Prng,
     /// The newest revision in any response.
@@ -35,10 +35,10 @@ pub(crate) struct Common {
 
 /// A lease that a client holds.
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct HeldLease {
     id: i64,
     ttl: Duration,
-    hung: bool,
+    key_attached: bool,
     /// How often it is renewed still.
     renewals: u64,
 }
@@ -49,12 +49,12 @@ pub(crate) struct ClientModel {
     /// The number of its last write, if it numbers them.
     number: Number,
     /// The write to retry, because its outcome is unknown.
-    again: Option<What>,
+    retry: Option<What>,
     holder: bool,
-    held: Option<Held>,
+    held: Option<HeldLease>,
 }
 
-impl Common {
+impl SharedClientState {
     pub(crate) const fn new(draw: CallerDraw, prng: Prng, quota: bool) -> Self {
         let known = Revision(1);
         Self { draw, prng, known, quota, leases: Vec::new(), alarms: Vec::new(), values: 0 }
@@ -96,7 +96,7 @@ impl Common {
             return Command::Compact(Compact { revision, physical: prng.chance(1, 3) });
         }
         if self.quota && self.prng.chance(1, 12) {
-            return self.make_room();
+            return self.reclaim_space();
         }
         if self.draw.holders > 0 && self.prng.chance(1, 20) {
             let id = self.some_lease();
@@ -106,17 +106,17 @@ impl Common {
             };
         }
         let value = self.value();
-        let command = ask::command(&mut self.prng, self.draw.keys, &value, &self.leases);
-        if self.quota { ask::turn(&self.prng, command) } else { command }
+        let command = generate::command(&mut self.prng, self.draw.keys, &value, &self.leases);
+        if self.quota { generate::maybe_swap_branches(&self.prng, command) } else { command }
     }
 
     /// A command that an operator would use to recover from a full quota.
-    fn make_room(&mut self) -> Command {
+    fn reclaim_space(&mut self) -> Command {
         match (self.prng.below(3), self.alarms.first()) {
             (0, _) => Command::Compact(Compact { revision: self.known, physical: false }),
             (1, Some(alarm)) => Command::Alarm(AlarmChange { alarm: *alarm, raise: false }),
             _ => Command::DeleteRange(kv::command::DeleteRange {
-                range: ask::everything(),
+                range: generate::everything(),
                 want_previous: false,
             }),
         }
@@ -126,7 +126,7 @@ impl Common {
         self.prng.pick(&self.leases).copied().unwrap_or(404)
     }
 
-    fn question(&mut self) -> What {
+    fn next_read(&mut self) -> What {
         if self.draw.holders > 0 && self.prng.chance(1, 10) {
             let id = self.some_lease();
             return match self.prng.below(3) {
@@ -138,56 +138,56 @@ impl Common {
         if self.quota && self.prng.chance(1, 10) {
             return What::Alarms;
         }
-        let query = ask::query(&mut self.prng, self.draw.keys, self.known);
+        let query = generate::query(&mut self.prng, self.draw.keys, self.known);
         let weak = self.prng.chance(1, 3);
         What::Read(query, if weak { Level::Serializable } else { Level::Linearizable })
     }
 }
 
 impl ClientModel {
-    pub(crate) fn new(caller: usize, common: &mut Common) -> Self {
+    pub(crate) fn new(caller: usize, common: &mut SharedClientState) -> Self {
         let numbers = common.prng.chance(common.draw.numbered, 10_000);
         let number = numbers.then_some((caller as u64 + 1, 0));
-        Self { number, again: None, holder: caller >= common.draw.callers, held: None }
+        Self { number, retry: None, holder: caller >= common.draw.callers, held: None }
     }
 
     /// Whether a numbered write still needs a definite outcome.
-    pub(crate) const fn wonders(&self) -> bool {
-        self.again.is_some()
+    pub(crate) const fn needs_retry(&self) -> bool {
+        self.retry.is_some()
     }
 
-    pub(crate) fn wants(&mut self, common: &mut Common) -> What {
-        if let Some(again) = &self.again {
-            return again.clone();
+    pub(crate) fn next_request(&mut self, common: &mut SharedClientState) -> What {
+        if let Some(retry) = &self.retry {
+            return retry.clone();
         }
         let what = if self.holder {
-            self.hold(common)
+            self.next_lease_request(common)
         } else if common.prng.chance(3, 5) {
             What::Write(common.write(), None)
         } else {
-            common.question()
+            common.next_read()
         };
         match (what, &mut self.number) {
             (What::Write(command, _), Some((client, last))) => {
                 *last += 1;
                 let what = What::Write(command, Some((*client, *last)));
-                self.again = Some(what.clone());
+                self.retry = Some(what.clone());
                 what
             }
             (what, _) => what,
         }
     }
 
-    fn hold(&mut self, common: &mut Common) -> What {
+    fn next_lease_request(&mut self, common: &mut SharedClientState) -> What {
         let Some(held) = &mut self.held else {
             let (id, ttl_s) = (0, common.prng.between(1, TTL_S_MAX));
             return What::Write(Command::LeaseGrant(LeaseGrant { id, ttl_s }), None);
         };
         let id = held.id;
-        if !core::mem::replace(&mut held.hung, true) {
+        if !core::mem::replace(&mut held.key_attached, true) {
             let key = format!("k{}", common.prng.below(common.draw.keys)).into();
             let value = common.value();
-            let put = ask::put(&mut common.prng, key, &value);
+            let put = generate::put(&mut common.prng, key, &value);
             return What::Write(Command::Put(Put { lease: Some(id), ..put }), None);
         }
         if held.renewals > 0 {
@@ -202,10 +202,10 @@ impl ClientModel {
     }
 
     /// How long it waits before it asks again.
-    pub(crate) fn pause(&self, common: &mut Common) -> Duration {
-        let Common { prng, draw, .. } = common;
+    pub(crate) fn pause(&self, common: &mut SharedClientState) -> Duration {
+        let SharedClientState { prng, draw, .. } = common;
         match &self.held {
-            Some(held) if held.hung && self.again.is_none() => {
+            Some(held) if held.key_attached && self.retry.is_none() => {
                 // Some are late, and find their lease gone or almost.
                 let late = prng.chance(1, 6);
                 let (low, high) = if late {
@@ -220,10 +220,10 @@ impl ClientModel {
     }
 
     /// What it learns from an answer to its last request.
-    pub(crate) fn learns(&mut self, op: &Op, common: &mut Common) {
+    pub(crate) fn on_outcome(&mut self, op: &Op, common: &mut SharedClientState) {
         if op.outcome == Outcome::Failed(RequestError::TooLarge) {
             // No attempt was accepted, so a smaller write can reuse the sequence number.
-            let free = self.again.take().and(self.number.as_mut());
+            let free = self.retry.take().and(self.number.as_mut());
             free.into_iter().for_each(|(_, last)| *last -= 1);
         }
         let Outcome::Ok(answer) = &op.outcome else { return };
@@ -232,7 +232,7 @@ impl ClientModel {
         let late = Err(KvError::RightsChanged);
         let late = matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result == late);
         if matches!(&op.what, What::Write(_, Some(_))) && !late {
-            self.again = None;
+            self.retry = None;
         }
         match answer {
             Response::Service(Answer::Kv(Reply {
@@ -242,7 +242,7 @@ impl ClientModel {
                 let renewals = common.prng.below(5);
                 let ttl = Duration::from_secs(*ttl_s);
                 self.held =
-                    Some(Held { id: *id, ttl, hung: false, renewals }).filter(|_| self.holder);
+                    Some(HeldLease { id: *id, ttl, key_attached: false, renewals }).filter(|_| self.holder);
             }
             Response::Service(Answer::Lease { status, .. }) if status.ttl_s == 0 => {
                 self.held = None

@@ -10,7 +10,7 @@ pub const OPERATIONS_LEAST: u64 = 1_000;
 pub const FAULTS_LEAST: u64 = 10;
 
 macro_rules! counts {
-    ($($(#[$doc:meta])* $name:ident $say:literal,)+) => {
+    ($($(#[$doc:meta])* $name:ident $label:literal,)+) => {
         /// How often each kind of thing happened.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
         pub struct Counts {
@@ -26,8 +26,8 @@ macro_rules! counts {
 
             /// Every counter with its display name.
             #[must_use]
-            pub const fn all(&self) -> [(&'static str, u64); [$($say),+].len()] {
-                [$(($say, self.$name)),+]
+            pub const fn all(&self) -> [(&'static str, u64); [$($label),+].len()] {
+                [$(($label, self.$name)),+]
             }
         }
 
@@ -153,7 +153,7 @@ counts! {
     /// Compactions while a watch was open.
     compactions "compactions under open watches",
     /// Requests rejected immediately for lack of disk space.
-    no_room "refused for want of room",
+    no_space "refused for want of room",
     /// Requests that were answered.
     ok "ok",
     /// Requests that were refused and not done.

@@ -1,6 +1,6 @@
 //! Simulates a node's disk: latency, failures, torn writes and, optionally, false sync acknowledgements.
 
-use crate::check::deleted::Held;
+use crate::check::deleted::StoredGroups;
 use crate::draw::DiskDraw;
 use base::prng::Prng;
 use base::{GroupId, Time};
@@ -33,7 +33,7 @@ pub enum Moment {
 
 /// A temporary disk fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Sick {
+pub enum DiskFault {
     /// Operations take many times as long.
     Slow,
     /// Operations do not complete.
@@ -57,7 +57,7 @@ pub struct SimDisk {
     /// Operations until the crash, while a node reads its log back.
     left: Option<u64>,
     /// The current fault and its end.
-    sick: Option<(Sick, Time)>,
+    sick: Option<(DiskFault, Time)>,
     /// Reads until one fails, when a node reads its log back.
     misread: Option<u64>,
     /// Writes lost or torn by power losses since the last start.
@@ -75,7 +75,7 @@ pub struct Flip {
 
 /// An operation that was begun.
 #[derive(Clone, Copy, Debug)]
-pub struct Begun {
+pub struct PendingDiskOp {
     /// Its name.
     pub op_id: OpId,
     /// The delay until its completion is reported.
@@ -97,19 +97,19 @@ impl SimDisk {
     }
 
     /// Makes the disk slow or hung until `until`.
-    pub const fn sicken(&mut self, sick: Sick, until: Time) {
+    pub const fn degrade_disk(&mut self, sick: DiskFault, until: Time) {
         self.sick = Some((sick, until));
     }
 
     /// Whether nothing that was begun ends now.
     #[must_use]
     pub fn hangs(&self, now: Time) -> bool {
-        self.sick.is_some_and(|(sick, until)| sick == Sick::Hung && now < until)
+        self.sick.is_some_and(|(sick, until)| sick == DiskFault::Hung && now < until)
     }
 
     /// Whether it is slow or hangs.
     #[must_use]
-    pub fn is_sick(&self, now: Time) -> bool {
+    pub fn is_degraded(&self, now: Time) -> bool {
         self.sick.is_some_and(|(_, until)| now < until)
     }
 
@@ -130,7 +130,7 @@ impl SimDisk {
     }
 
     /// Begins an operation; says when it ends.
-    pub fn begin(&mut self, op: DiskOp, now: Time, prng: &mut Prng) -> Begun {
+    pub fn begin(&mut self, op: DiskOp, now: Time, prng: &mut Prng) -> PendingDiskOp {
         let is_slow = self.sick.is_some_and(|(_, until)| now < until);
         let slow = if is_slow || prng.chance(self.draw.slow, 10_000) { SLOW } else { 1 };
         let usual = prng.span(self.draw.min, self.draw.max);
@@ -140,7 +140,7 @@ impl SimDisk {
         let lie = (self.draw.lies && matches!(op, DiskOp::Write { .. })).then(|| answered * 100);
         let fails = prng.chance(self.draw.fails, 10_000);
         let flips = self.note_flip(&op);
-        Begun { op_id: self.memory.begin(op), answered, lie, fails, flips }
+        PendingDiskOp { op_id: self.memory.begin(op), answered, lie, fails, flips }
     }
 
     fn note_flip(&mut self, op: &DiskOp) -> bool {
@@ -160,7 +160,7 @@ impl SimDisk {
     }
 
     /// Corrupts a file with the given name prefix, by a bit flip or a misdirected write. Returns which file.
-    pub fn spoil(&mut self, begin: &str, prng: &mut Prng) -> Option<String> {
+    pub fn corrupt(&mut self, begin: &str, prng: &mut Prng) -> Option<String> {
         let files: Vec<(String, u64)> = self.memory.list().ok()?;
         let manifest = self.memory.content(&format!("{begin}.manifest")).unwrap_or_default();
         // A chunk left by an attempt that ran out of space belongs to no checkpoint, and is never read.
@@ -192,10 +192,10 @@ impl SimDisk {
 
     /// The groups of which it holds something.
     #[must_use]
-    pub fn held(&self) -> Held {
+    pub fn held(&self) -> StoredGroups {
         let (checkpoints, floor) =
             (self.memory.groups_with_checkpoints(), self.memory.groups_in_floor(0));
-        Held { checkpoints, floor }
+        StoredGroups { checkpoints, floor }
     }
 
     /// The underlying files, for injecting corruption.

@@ -10,7 +10,7 @@ pub use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
 use core::fmt;
 use core::time::Duration;
-pub use wire::{Limits, Network, WireDraw};
+pub use wire::{ProgressDeadlines, Network, WireDraw};
 
 /// The focus of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -97,7 +97,7 @@ pub struct Draw {
     /// How long history is kept before it is compacted by itself.
     pub keep_history: Option<Duration>,
     /// Only history can fill the quota, never live data, so no request may fail for lack of space.
-    pub crowds: bool,
+    pub history_fills_quota: bool,
     /// The most shards of keyspaces that are made and deleted all the time; 0: there are none.
     pub churn: u64,
     /// What the network does.
@@ -191,7 +191,7 @@ pub struct FaultDraw {
     /// Crashes that are power losses, the others being `kill -9`.
     pub power: u64,
     /// Crashes that may take the majority with them.
-    pub beyond: u64,
+    pub majority_crashes: u64,
     /// Faults that isolate all nodes at once.
     pub storms: u64,
     /// Faults that fill a node's disk for a while.
@@ -270,7 +270,7 @@ impl Draw {
             clocks: one_of(prng, &[0, 0, 1, 50, 100]),
             quota: prng.chance(1, 8).then(|| prng.between(40_000, 200_000)),
             keep_history: prng.chance(1, 8).then(|| prng.span(ms(200), ms(1_500))),
-            crowds: false,
+            history_fills_quota: false,
             churn: 0,
             net: NetDraw::new(prng, heartbeat),
             wire: None,
@@ -295,7 +295,7 @@ impl Draw {
     /// Whether live data may exceed the quota.
     #[must_use]
     pub const fn is_short(&self) -> bool {
-        self.quota.is_some() && !self.crowds
+        self.quota.is_some() && !self.history_fills_quota
     }
 
     /// Disables all random faults, including those of the network and disks.
@@ -303,7 +303,7 @@ impl Draw {
         self.net.quiet();
         (self.disk.slow, self.disk.fails) = (0, 0);
         (self.clocks, self.quota, self.keep_history) = (0, None, None);
-        self.crowds = false;
+        self.history_fills_quota = false;
         self.churn = 0;
         (self.callers.large, self.callers.compactions) = (0, 0);
         self.faults = FaultDraw { election: self.election, ..FaultDraw::none() };
@@ -375,7 +375,7 @@ impl FaultDraw {
             cut: zero,
             pause: zero,
             power: 0,
-            beyond: 0,
+            majority_crashes: 0,
             storms: 0,
             fills: 0,
             isolated: 0,
@@ -409,7 +409,7 @@ impl FaultDraw {
             cut: election * some(prng.between(1, 5)),
             pause: if prng.chance(1, 6) { ms(4_000) } else { election * 4 },
             power: prng.pick(&[2_000, 5_000, 10_000]).copied().unwrap_or(5_000),
-            beyond: one_of(prng, &[0, 500, 3_000]),
+            majority_crashes: one_of(prng, &[0, 500, 3_000]),
             storms: 1_500,
             fills: 0,
             isolated: 0,
@@ -463,10 +463,10 @@ impl fmt::Display for Draw {
             f,
             "  net    delay {delay_min:.1?} to {delay_max:.1?}; of 10000 frames {loss} lost, {twice} twice, {reorder} out of order, {corrupt} corrupted"
         )?;
-        if let Some(WireDraw { trip, rate, room, late, patience, .. }) = &self.wire {
+        if let Some(WireDraw { trip, rate, queue_bytes, late, patience, .. }) = &self.wire {
             writeln!(
                 f,
-                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, room for {room} bytes, {late} of 10000 frames sent again by the kernel, given up after {patience:.1?}"
+                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, room for {queue_bytes} bytes, {late} of 10000 frames sent again by the kernel, given up after {patience:.1?}"
             )?;
         }
         let DiskDraw { min, max, slow, fails, lies } = self.disk;
@@ -493,11 +493,11 @@ impl fmt::Display for Draw {
             f,
             "  disks  of 10000 nodes that are down {rot} find a damaged checkpoint, {rot_both} two of them, {harm} a damaged log, of 10000 faults {losses} take a disk; checkpoints every {checkpoint_bytes} bytes, sweeps of {sweep_per_turn}; an operator every {operator:.1?}"
         )?;
-        let FaultDraw { every, down, cut, pause, power, beyond, .. } = self.faults;
+        let FaultDraw { every, down, cut, pause, power, majority_crashes, .. } = self.faults;
         let FaultDraw { storms, fills, coups, notice, sick, jumps, misreads, .. } = self.faults;
         write!(
             f,
-            "  fault  every {every:.1?}, down {down:.1?}, cut {cut:.1?}, pause {pause:.1?}; of 10000 crashes {power} cut the power, {beyond} may take a majority, {notice} are noticed; of 10000 faults {storms} are storms, {fills} fill a disk, {sick} make one slow or hang, {jumps} a clock jump; of 10000 starts {misreads} fail to read; of 10000 leaders {coups} are cut off"
+            "  fault  every {every:.1?}, down {down:.1?}, cut {cut:.1?}, pause {pause:.1?}; of 10000 crashes {power} cut the power, {majority_crashes} may take a majority, {notice} are noticed; of 10000 faults {storms} are storms, {fills} fill a disk, {sick} make one slow or hang, {jumps} a clock jump; of 10000 starts {misreads} fail to read; of 10000 leaders {coups} are cut off"
         )
     }
 }

@@ -6,7 +6,7 @@ use crate::world::World;
 
 /// Where the plan stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Scene {
+enum Figure8Phase {
     /// The first leader writes alone.
     Alone,
     /// The second one was cut off as well; the first is back.
@@ -18,26 +18,26 @@ enum Scene {
 pub struct Figure8 {
     first: usize,
     cut: u64,
-    scene: Scene,
+    phase: Figure8Phase,
 }
 
 impl Figure8 {
     /// A new leader is cut off, with everything that is written at it.
     pub fn begin(first: usize, world: &mut World) -> Self {
-        Self { first, cut: world.cut(Cut::Isolate(first)), scene: Scene::Alone }
+        Self { first, cut: world.cut(Cut::Isolate(first)), phase: Figure8Phase::Alone }
     }
 
     /// Handles a new leader and returns whether the last step is due.
     pub fn on_leader(&mut self, node: usize, world: &mut World) -> bool {
-        match self.scene {
-            Scene::Alone if node != self.first => {
+        match self.phase {
+            Figure8Phase::Alone if node != self.first => {
                 world.mend(self.cut);
                 self.cut = world.cut(Cut::Isolate(node));
-                self.scene = Scene::Back(node);
+                self.phase = Figure8Phase::Back(node);
                 false
             }
-            Scene::Alone => false,
-            Scene::Back(second) => node == self.first && node != second,
+            Figure8Phase::Alone => false,
+            Figure8Phase::Back(second) => node == self.first && node != second,
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) struct Host {
     /// The keyspace's applied index in this process.
     pub(crate) applied: Index,
     /// A crash that waits for its trigger.
-    pub(crate) doom: Option<(Crash, Moment)>,
+    pub(crate) pending_crash: Option<(Crash, Moment)>,
     /// The last reported state of each group in this process.
     shown: BTreeMap<GroupId, (Index, u64)>,
     /// For when a deadline is queued.
@@ -64,13 +64,13 @@ pub(crate) struct Host {
 
 /// Why a node does not start.
 #[derive(Debug)]
-pub(crate) enum NoStart {
+pub(crate) enum StartError {
     /// It crashes while it reads its log.
     Crashed,
     /// A read failed; another one may not.
     Misread(String),
     /// The disk is temporarily full.
-    NoRoom(String),
+    NoSpace(String),
     /// It refuses.
     Error(String),
 }
@@ -86,7 +86,7 @@ pub(crate) fn local(now: Time, host: &Host) -> Time {
 }
 
 /// The first moment at which the machine's own clock shows `due`.
-pub(crate) fn worldly(due: Time, host: &Host) -> Time {
+pub(crate) fn to_world_time(due: Time, host: &Host) -> Time {
     let passed = due.0.saturating_sub((Time::ZERO + host.ahead).0);
     Time(passed.saturating_mul(1_000).div_ceil(host.rate))
 }
@@ -106,7 +106,7 @@ impl Host {
             awake: false,
             paused: Time::ZERO,
             applied: Index::ZERO,
-            doom: None,
+            pending_crash: None,
             shown: BTreeMap::new(),
             armed: None,
             ahead: any_clock(prng),
@@ -127,7 +127,7 @@ impl Host {
         now: Time,
         seed: u64,
         limit: Option<u64>,
-    ) -> Result<(NodeId, String), NoStart> {
+    ) -> Result<(NodeId, String), StartError> {
         self.options.seed = seed;
         self.options.incarnation = seed;
         self.disk.reopen();
@@ -139,13 +139,13 @@ impl Host {
         self.disk.limit(None);
         self.misread = misread && !self.disk.read_well();
         if crashed {
-            return Err(NoStart::Crashed);
+            return Err(StartError::Crashed);
         }
         let full = self.disk.is_limited();
         let booted = booted.map_err(|why| match why {
-            _ if self.misread => NoStart::Misread(why.to_string()),
-            _ if full && why.wants_room() => NoStart::NoRoom(why.to_string()),
-            _ => NoStart::Error(why.to_string()),
+            _ if self.misread => StartError::Misread(why.to_string()),
+            _ if full && why.wants_room() => StartError::NoSpace(why.to_string()),
+            _ => StartError::Error(why.to_string()),
         })?;
         (self.id, self.cluster) = (booted.me, booted.cluster);
         self.lane = Some(booted.lane);
@@ -160,7 +160,7 @@ impl Host {
         self.works.clear();
         self.awake = false;
         self.armed = None;
-        self.doom = None;
+        self.pending_crash = None;
         self.applied = Index::ZERO;
         self.shown.clear();
         self.paused = Time::ZERO;
@@ -200,20 +200,20 @@ impl Host {
     }
 
     /// Visits the entries applied since the last call, except those covered by an installed checkpoint.
-    pub(crate) fn applied_entries(&mut self, mut show: impl FnMut(&Entry)) {
+    pub(crate) fn applied_entries(&mut self, mut visit: impl FnMut(&Entry)) {
         let Some(lane) = &self.lane else { return };
         let Some(applied) = lane.applied(GroupId::DEFAULT) else { return };
         while self.applied < applied {
             self.applied = self.applied.next();
             if let Some(entry) = lane.entry(GroupId::DEFAULT, self.applied) {
-                show(entry);
+                visit(entry);
             }
         }
     }
 
     /// Visits the states that changed since the last call. The metadata group changes rarely and its hash is not
     /// cached, so it is hashed only when its applied index moves.
-    pub(crate) fn new_states(&mut self, mut show: impl FnMut(GroupId, (Index, u64))) {
+    pub(crate) fn new_states(&mut self, mut visit: impl FnMut(GroupId, (Index, u64))) {
         let Some(lane) = &self.lane else { return };
         for group in [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here()) {
             let shown = self.shown.get(&group).copied();
@@ -224,7 +224,7 @@ impl Host {
             let state = lane.state_hash(group);
             if let Some(state) = state.filter(|_| state != shown) {
                 self.shown.insert(group, state);
-                show(group, state);
+                visit(group, state);
             }
         }
     }
@@ -301,7 +301,7 @@ mod tests {
             let draw = Draw { clocks: 100, ..Draw::new(&mut Prng::new(seed), None, false) };
             let host = Host::new(&draw, 0, &mut prng);
             let due = local(Time(prng.below(1 << 40)), &host) + Duration::from_nanos(seed);
-            let at = worldly(due, &host);
+            let at = to_world_time(due, &host);
             assert!(local(at, &host) >= due);
             assert!(local(Time(at.0 - 1), &host) < due);
         }

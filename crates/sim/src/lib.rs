@@ -5,7 +5,7 @@
 //! only their environment is simulated.
 
 pub mod applied_log;
-pub mod ask;
+pub mod generate;
 pub mod caller;
 pub mod canary;
 pub mod chaos;
@@ -14,7 +14,7 @@ pub mod churn;
 mod client_model;
 pub mod counts;
 pub mod disk;
-mod door;
+mod etcd_api;
 pub mod draw;
 mod event_queue;
 pub mod figure8;
@@ -39,7 +39,7 @@ pub mod shards;
 pub mod shrink;
 pub mod side_by_side;
 pub mod soak;
-pub mod story;
+pub mod trace;
 pub mod swarm;
 mod tcp;
 pub mod watcher;

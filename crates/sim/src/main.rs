@@ -22,11 +22,11 @@ const FROM: u64 = 1_000_000;
 const TICK: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-struct Asked {
+struct SoakArgs {
     seeds: Range<u64>,
-    most: Option<Duration>,
+    time_limit: Option<Duration>,
     jobs: usize,
-    segment_index: Option<String>,
+    results_file: Option<String>,
     commit: String,
     protocol: ProtocolKind,
     theme: Option<Theme>,
@@ -35,38 +35,38 @@ struct Asked {
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    let asked = match read(&words) {
-        Ok(asked) => asked,
+    let args = match parse_args(&words) {
+        Ok(args) => args,
         Err(why) => return fail(&why),
     };
     // Open the results file first, so that an error shows before the long run.
-    let segment_index = asked.segment_index.as_ref().map(|file| {
+    let results_file = args.results_file.as_ref().map(|file| {
         OpenOptions::new()
             .create(true)
             .append(true)
             .open(file)
             .map_err(|why| format!("{file}: {why}"))
     });
-    let segment_index = match segment_index.transpose() {
-        Ok(segment_index) => segment_index,
+    let results_file = match results_file.transpose() {
+        Ok(results_file) => results_file,
         Err(why) => return fail(&why),
     };
-    let soak = soak(&asked);
-    say(&soak.to_string());
-    if let Some(mut file) = segment_index
-        && let Err(why) = writeln!(file, "{}", soak.line(&asked.commit))
+    let soak = soak(&args);
+    print_line(&soak.to_string());
+    if let Some(mut file) = results_file
+        && let Err(why) = writeln!(file, "{}", soak.line(&args.commit))
     {
         return fail(&format!("the ledger: {why}"));
     }
     if soak.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn read(words: &[String]) -> Result<Asked, String> {
-    let mut asked = Asked {
+fn parse_args(words: &[String]) -> Result<SoakArgs, String> {
+    let mut args = SoakArgs {
         seeds: FROM..u64::MAX,
-        most: None,
+        time_limit: None,
         jobs: 2,
-        segment_index: None,
+        results_file: None,
         commit: "unknown".into(),
         protocol: ProtocolKind::default(),
         theme: None,
@@ -78,34 +78,34 @@ fn read(words: &[String]) -> Result<Asked, String> {
         let value = words.next().ok_or_else(|| format!("{flag} needs a value"))?;
         let number = || value.parse::<u64>().map_err(|_| format!("{flag} {value}: no number"));
         match flag.as_str() {
-            "--minutes" => asked.most = Some(Duration::from_secs(60 * number()?)),
+            "--minutes" => args.time_limit = Some(Duration::from_secs(60 * number()?)),
             "--from" => from = Some(number()?),
             "--seeds" => range = Some(seeds(value).ok_or(format!("--seeds {value}: write A..B"))?),
-            "--jobs" => asked.jobs = usize::try_from(number()?.clamp(1, 64)).unwrap_or(1),
-            "--ledger" => asked.segment_index = Some(value.clone()),
+            "--jobs" => args.jobs = usize::try_from(number()?.clamp(1, 64)).unwrap_or(1),
+            "--ledger" => args.results_file = Some(value.clone()),
             "--protocol" => {
                 let kind = ProtocolKind::named(value);
-                asked.protocol = kind.ok_or_else(|| format!("{flag} {value}: no protocol"))?;
+                args.protocol = kind.ok_or_else(|| format!("{flag} {value}: no protocol"))?;
             }
             "--theme" => {
                 let theme = Theme::ALL.iter().find(|theme| theme.word() == value).copied();
-                asked.theme = Some(theme.ok_or_else(|| format!("{flag} {value}: no theme"))?);
+                args.theme = Some(theme.ok_or_else(|| format!("{flag} {value}: no theme"))?);
             }
             "--network" => {
                 let network = Network::named(value);
-                asked.network = Some(network.ok_or_else(|| format!("{flag} {value}: no network"))?);
+                args.network = Some(network.ok_or_else(|| format!("{flag} {value}: no network"))?);
             }
-            "--commit" => asked.commit.clone_from(value),
+            "--commit" => args.commit.clone_from(value),
             _ => return Err(format!("{flag} is not known")),
         }
     }
-    asked.seeds = match (range, from) {
+    args.seeds = match (range, from) {
         (Some(_), Some(_)) => return Err("--seeds says all: --from is one too many".into()),
         (Some(range), None) => range,
-        (None, _) if asked.most.is_none() => return Err("--minutes M or --seeds A..B".into()),
+        (None, _) if args.time_limit.is_none() => return Err("--minutes M or --seeds A..B".into()),
         (None, from) => from.unwrap_or(FROM)..u64::MAX,
     };
-    Ok(asked)
+    Ok(args)
 }
 
 fn seeds(text: &str) -> Option<Range<u64>> {
@@ -114,28 +114,28 @@ fn seeds(text: &str) -> Option<Range<u64>> {
     (!range.is_empty()).then_some(range)
 }
 
-fn soak(asked: &Asked) -> Soak {
+fn soak(args: &SoakArgs) -> Soak {
     let begun = Instant::now();
-    let text = Mutex::new(begun);
-    let (protocol, theme, network) = (asked.protocol, asked.theme, asked.network);
+    let last_report = Mutex::new(begun);
+    let (protocol, theme, network) = (args.protocol, args.theme, args.network);
     let flexible = protocol.takes_any_quorums();
     let options = Options { protocol, flexible, theme, network, ..Options::default() };
-    let swarm = swarm_while(asked.seeds.clone(), &options, asked.jobs, &|now| {
+    let swarm = swarm_while(args.seeds.clone(), &options, args.jobs, &|now| {
         let passed = begun.elapsed();
         // Report the seed now, so that it can be investigated while the run continues.
         if now.ending != Ending::Well {
             let again = options.again(now.seed);
             let _ = writeln!(io::stderr(), "{:?}: trimaran sim run {again}", now.ending);
         }
-        let mut text = text.lock().unwrap_or_else(PoisonError::into_inner);
-        if text.elapsed() >= TICK {
-            *text = Instant::now();
+        let mut last_report = last_report.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_report.elapsed() >= TICK {
+            *last_report = Instant::now();
             // A failed write to stderr cannot be reported.
-            let _ = writeln!(io::stderr(), "{}", progress(&now, passed, asked.most));
+            let _ = writeln!(io::stderr(), "{}", progress(&now, passed, args.time_limit));
         }
-        asked.most.is_none_or(|most| passed < most)
+        args.time_limit.is_none_or(|time_limit| passed < time_limit)
     });
-    Soak { swarm, cpu: cpu(), wall: begun.elapsed(), jobs: asked.jobs }
+    Soak { swarm, cpu: cpu(), wall: begun.elapsed(), jobs: args.jobs }
 }
 
 /// User and system CPU time of all threads: fields 14 and 15 of `/proc/self/stat`, in hundredths of a second. Field 2
@@ -152,7 +152,7 @@ fn fail(why: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn say(text: &str) {
+fn print_line(text: &str) {
     // Ignore a closed stdout.
     let _ = writeln!(io::stdout(), "{text}");
 }
@@ -161,20 +161,20 @@ fn say(text: &str) {
 mod tests {
     use super::*;
 
-    fn asked(text: &str) -> Result<Asked, String> {
-        read(&text.split_whitespace().map(ToString::to_string).collect::<Vec<_>>())
+    fn args(text: &str) -> Result<SoakArgs, String> {
+        parse_args(&text.split_whitespace().map(ToString::to_string).collect::<Vec<_>>())
     }
 
     #[test]
     fn it_does_what_was_asked() {
-        let it = asked("--seeds 5..9 --jobs 3 --ledger here").expect("words");
-        assert_eq!((it.seeds, it.jobs, it.segment_index.as_deref()), (5..9, 3, Some("here")));
-        let it = asked("--minutes 2 --from 7").expect("words");
-        assert_eq!((it.seeds.start, it.most), (7, Some(Duration::from_secs(120))));
+        let it = args("--seeds 5..9 --jobs 3 --ledger here").expect("words");
+        assert_eq!((it.seeds, it.jobs, it.results_file.as_deref()), (5..9, 3, Some("here")));
+        let it = args("--minutes 2 --from 7").expect("words");
+        assert_eq!((it.seeds.start, it.time_limit), (7, Some(Duration::from_secs(120))));
         for wrong in
             ["", "--seeds 9..5", "--seeds 1..2 --from 3", "--minutes", "--dance 1", "--theme x"]
         {
-            assert!(asked(wrong).is_err(), "{wrong}");
+            assert!(args(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -93,20 +93,20 @@ fn joins(pair: (usize, usize), link: (usize, usize)) -> bool {
 
 /// The metadata of a frame in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Way {
+pub(crate) struct FrameRoute {
     pub(crate) from: usize,
     pub(crate) to: usize,
     pub(crate) class: Class,
     pub(crate) sent: Time,
     /// The connection number, if the run simulates TCP.
-    pub(crate) line: u64,
+    pub(crate) connection: u64,
     /// The original checksum, if the frame was corrupted.
     pub(crate) sum: Option<u32>,
 }
 
 /// The network.
 #[derive(Debug)]
-pub struct Net {
+pub struct SimNetwork {
     draw: NetDraw,
     prng: Prng,
     /// How long a frame may be held back by a cut.
@@ -117,7 +117,7 @@ pub struct Net {
     ended: BTreeMap<(usize, usize, Class), Time>,
 }
 
-impl Net {
+impl SimNetwork {
     /// A network without partitions.
     #[must_use]
     pub fn new(draw: NetDraw, hold: Duration, prng: Prng) -> Self {
@@ -155,7 +155,7 @@ impl Net {
     }
 
     /// Sometimes returns a copy of the frame with a few bits flipped.
-    pub(crate) fn spoil(&mut self, frame: &Bytes) -> Option<Bytes> {
+    pub(crate) fn corrupt(&mut self, frame: &Bytes) -> Option<Bytes> {
         if self.draw.corrupt == 0 || !self.prng.chance(self.draw.corrupt, 10_000) {
             return None;
         }
@@ -168,17 +168,17 @@ impl Net {
     }
 
     /// A connection ends.
-    pub(crate) fn end(&mut self, now: Time, way: &Way) {
+    pub(crate) fn end(&mut self, now: Time, way: &FrameRoute) {
         self.ended.insert((way.from, way.to, way.class), now);
     }
 
     /// Whether the connection has ended since this was sent.
-    pub(crate) fn ended(&self, way: &Way) -> bool {
+    pub(crate) fn ended(&self, way: &FrameRoute) -> bool {
         let ended = self.ended.get(&(way.from, way.to, way.class));
         ended.is_some_and(|ended| *ended >= way.sent)
     }
 
-    /// Cuts until [`Net::mend`] is called with this name.
+    /// Cuts until [`SimNetwork::mend`] is called with this name.
     pub fn cut(&mut self, name: u64, cut: Cut) {
         self.cuts.insert(name, cut);
     }
@@ -234,16 +234,16 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn net(corrupt: u64) -> Net {
+    fn net(corrupt: u64) -> SimNetwork {
         let draw = NetDraw { delay_min: MS, delay_max: MS, loss: 0, twice: 0, reorder: 0, corrupt };
-        Net::new(draw, MS, Prng::new(1))
+        SimNetwork::new(draw, MS, Prng::new(1))
     }
 
     #[test]
     fn a_cut_stops_what_it_names_and_nothing_else() {
         let mut net = net(0);
         net.cut(1, Cut::Links(Links::default().and(0, 1).and(2, 0)));
-        let passes = |net: &Net, from, to| net.passes(Time(5), from, to);
+        let passes = |net: &SimNetwork, from, to| net.passes(Time(5), from, to);
         assert!(!passes(&net, 0, 1) && passes(&net, 1, 0));
         assert!(!passes(&net, 2, 0) && passes(&net, 0, 2) && passes(&net, 1, 2));
         net.mend(1);
@@ -254,7 +254,7 @@ mod tests {
     fn a_flapping_link_is_there_in_turns_and_a_slow_one_late() {
         let mut net = net(0);
         net.cut(1, Cut::Flap(0, 1, MS));
-        let at = |net: &Net, ms: u32| net.passes(Time::ZERO + MS * ms, 1, 0);
+        let at = |net: &SimNetwork, ms: u32| net.passes(Time::ZERO + MS * ms, 1, 0);
         assert_eq!([0, 1, 2, 3].map(|ms| at(&net, ms)), [true, false, true, false]);
         assert!(net.passes(Time::ZERO + MS, 0, 2));
         net.mend(1);
@@ -273,8 +273,8 @@ mod tests {
         let frame = Bytes::from_static(b"any frame at all");
         let mut net = net(10_000);
         for _ in 0..200 {
-            let spoilt = net.spoil(&frame).expect("every frame is spoilt");
-            assert!(spoilt == frame || crc32c(&spoilt) != crc32c(&frame));
+            let corrupted_frame = net.corrupt(&frame).expect("every frame is spoilt");
+            assert!(corrupted_frame == frame || crc32c(&corrupted_frame) != crc32c(&frame));
         }
     }
 }

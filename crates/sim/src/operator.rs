@@ -1,11 +1,11 @@
 //! Simulates an operator that transfers leadership, stops nodes gracefully and takes backups during the run.
 
-use crate::ask;
+use crate::generate;
 use crate::check::backup;
 use crate::disk::{Crash, Moment};
-use crate::door::KEYSPACE;
-use crate::script::{Act, Deed};
-use crate::world::{Alarm, World};
+use crate::etcd_api::KEYSPACE;
+use crate::script::{ScriptAction, Intervention};
+use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{RequestId, Revision};
 use core::time::Duration;
@@ -18,7 +18,7 @@ pub struct Operator {
     prng: Prng,
     /// The mean time between actions; zero disables them.
     every: Duration,
-    over: bool,
+    stopped: bool,
     /// The node that most recently reported itself leader.
     leader: Option<usize>,
     /// The newest revision in any client response.
@@ -31,14 +31,14 @@ impl Operator {
     /// Creates the operator and schedules its first action.
     pub fn new(every: Duration, prng: Prng, world: &mut World) -> Self {
         let (leader, newest, waiting) = (None, Revision::ZERO, BTreeMap::new());
-        let mut operator = Self { prng, every, over: false, leader, newest, waiting };
-        operator.again(world);
+        let mut operator = Self { prng, every, stopped: false, leader, newest, waiting };
+        operator.schedule_next(world);
         operator
     }
 
     /// Nothing more is done.
     pub const fn stop(&mut self) {
-        self.over = true;
+        self.stopped = true;
     }
 
     /// Records a new leader.
@@ -54,8 +54,8 @@ impl Operator {
     }
 
     /// Performs a random action.
-    pub fn on_alarm(&mut self, world: &mut World) {
-        if self.over {
+    pub fn on_timer(&mut self, world: &mut World) {
+        if self.stopped {
             return;
         }
         match self.prng.below(4) {
@@ -63,7 +63,7 @@ impl Operator {
             2 => self.back_up(world),
             _ => self.ask_to_leave(world),
         }
-        self.again(world);
+        self.schedule_next(world);
     }
 
     /// Handles a response and returns whether it belongs to the operator.
@@ -84,7 +84,7 @@ impl Operator {
 
     /// A node has handed over what it led, or waited long enough for that.
     pub fn on_left(&mut self, node: usize, world: &mut World) {
-        if !self.over {
+        if !self.stopped {
             world.counts.stops += 1;
             world.crash(node, Crash::Kill, Moment::Now);
         }
@@ -96,24 +96,24 @@ impl Operator {
         let asked = self.leader.filter(|_| self.prng.chance(7, 8)).or(any);
         let to = self.prng.below(world.size() as u64) as usize;
         if let Some(node) = asked {
-            self.act(&Deed::Move { node, to }, world);
+            self.act(&Intervention::Move { node, to }, world);
         }
     }
 
     /// Performs a scripted action, if it is an operator action.
-    pub fn act(&mut self, deed: &Deed, world: &mut World) {
-        match *deed {
-            Deed::Move { node, to } => {
+    pub fn act(&mut self, intervention: &Intervention, world: &mut World) {
+        match *intervention {
+            Intervention::Move { node, to } => {
                 world.counts.moves += 1;
                 let to = world.id(to);
-                world.done(|| Act::Deed(deed.clone()));
-                self.ask(node, ask::of_cluster(Body::MoveLeader(to)), world);
+                world.done(|| ScriptAction::Intervention(intervention.clone()));
+                self.ask(node, generate::of_cluster(Body::MoveLeader(to)), world);
             }
-            Deed::Backup { node } => {
-                world.done(|| Act::Deed(deed.clone()));
+            Intervention::Backup { node } => {
+                world.done(|| ScriptAction::Intervention(intervention.clone()));
                 self.ask(
                     node,
-                    ask::request(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: true })),
+                    generate::request(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: true })),
                     world,
                 );
             }
@@ -123,7 +123,7 @@ impl Operator {
 
     fn back_up(&mut self, world: &mut World) {
         if let Some(node) = self.prng.pick(&world.up()).copied() {
-            self.act(&Deed::Backup { node }, world);
+            self.act(&Intervention::Backup { node }, world);
         }
     }
 
@@ -135,16 +135,16 @@ impl Operator {
         }
     }
 
-    fn ask(&mut self, node: usize, ask: Request, world: &mut World) {
-        if let Some(id) = world.ask(node, ask) {
+    fn ask(&mut self, node: usize, request: Request, world: &mut World) {
+        if let Some(id) = world.ask(node, request) {
             self.waiting.insert(id, (node, self.newest));
         }
     }
 
-    fn again(&mut self, world: &mut World) {
+    fn schedule_next(&mut self, world: &mut World) {
         if self.every > Duration::ZERO {
             let wait = self.prng.span(Duration::ZERO, self.every * 2);
-            world.remind(wait, Alarm::Operator);
+            world.set_timer(wait, Timer::Operator);
         }
     }
 }

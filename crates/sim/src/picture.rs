@@ -1,7 +1,7 @@
 //! Renders a run as a self-contained HTML page or a static SVG.
 
-mod beside;
-mod still;
+mod comparison;
+mod svg;
 mod window;
 
 use crate::json::quoted;
@@ -13,7 +13,7 @@ use base::Time;
 use consensus::kind::ProtocolKind;
 use core::fmt::Write;
 use core::slice;
-pub use still::svg;
+pub use svg::svg;
 pub use window::Window;
 use window::escaped;
 
@@ -32,7 +32,7 @@ pub fn html(report: &Report, window: Window) -> String {
 /// One page for all: a band for each protocol, on one axis of time.
 #[must_use]
 pub fn html_side_by_side(side_by_side: &SideBySide, window: Window) -> String {
-    page(&side_by_side.reports, &side_by_side.draw(), &beside::tables(side_by_side), window)
+    page(&side_by_side.reports, &side_by_side.draw(), &comparison::tables(side_by_side), window)
 }
 
 fn page(reports: &[Report], draw: &str, beside: &str, window: Window) -> String {
@@ -97,12 +97,12 @@ fn cut(recording: &[Shot], most: usize) -> (Vec<&Shot>, Option<String>) {
         left.push(format!("everything after {}", shot.at));
         shots.truncate(most);
     }
-    let say = || {
+    let note = || {
         let (all, left) = (recording.len(), left.join(", "));
         format!("This run has {all} events, too many for a page. Left out: {left}.")
     };
-    let say = (!left.is_empty()).then(say);
-    (shots, say)
+    let note = (!left.is_empty()).then(note);
+    (shots, note)
 }
 
 fn data(reports: &[Report], window: Window) -> String {

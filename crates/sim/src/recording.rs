@@ -162,7 +162,7 @@ pub fn leaderships(recording: &[Shot]) -> Vec<Leadership> {
 
 /// The range of events recorded for one frame, used to mark them as lost.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Reel {
+pub struct FrameEvents {
     from: usize,
     to: usize,
 }
@@ -175,10 +175,10 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// Creates a recording, which stores events only if `rolls`.
+    /// Creates a recording, which stores events only if `enabled`.
     #[must_use]
-    pub fn new(rolls: bool, protocol: ProtocolKind) -> Self {
-        Self { shots: rolls.then(Vec::new), protocol }
+    pub fn new(enabled: bool, protocol: ProtocolKind) -> Self {
+        Self { shots: enabled.then(Vec::new), protocol }
     }
 
     /// What a leadership's number is called.
@@ -200,8 +200,8 @@ impl Recording {
         (from, to): (usize, usize),
         (at, arrives): (Time, Option<Time>),
         frame: &Bytes,
-    ) -> Reel {
-        let Some(shots) = &mut self.shots else { return Reel::default() };
+    ) -> FrameEvents {
+        let Some(shots) = &mut self.shots else { return FrameEvents::default() };
         let begin = shots.len();
         shots.extend(frame_summary(frame).into_iter().map(|it| {
             let (kind, term, content) = described(&it);
@@ -215,18 +215,18 @@ impl Recording {
                 ..Shot::new(kind, at, Some(from), content)
             }
         }));
-        Reel { from: begin, to: shots.len() }
+        FrameEvents { from: begin, to: shots.len() }
     }
 
     /// A frame is lost on its way.
-    pub fn lost(&mut self, reel: Reel) {
-        let shots = self.shots.iter_mut().flat_map(|all| all.get_mut(reel.from..reel.to));
+    pub fn lost(&mut self, frame_events: FrameEvents) {
+        let shots = self.shots.iter_mut().flat_map(|all| all.get_mut(frame_events.from..frame_events.to));
         shots.flatten().for_each(|shot| shot.lost = true);
     }
 
     /// Returns all events, including client requests, in time order.
     #[must_use]
-    pub fn develop(self, history: &History) -> Vec<Shot> {
+    pub fn into_events(self, history: &History) -> Vec<Shot> {
         let Some(mut shots) = self.shots else { return Vec::new() };
         shots.extend(history.ops.iter().map(|op| {
             let (lost, came) = match &op.outcome {
@@ -303,7 +303,7 @@ mod tests {
     fn no_recording_no_shots() {
         let mut recording = Recording::default();
         recording.add(|| unreachable!("nobody looks"));
-        assert!(recording.develop(&History::default()).is_empty());
+        assert!(recording.into_events(&History::default()).is_empty());
     }
 
     #[test]
@@ -323,9 +323,9 @@ mod tests {
         let shot = |content: &str| Shot::new(Kind::Note, Time(1), Some(0), content.into());
         recording.add(|| shot("a"));
         recording.add(|| shot("b"));
-        recording.lost(Reel { from: 1, to: 2 });
+        recording.lost(FrameEvents { from: 1, to: 2 });
         let lost: Vec<bool> =
-            recording.develop(&History::default()).iter().map(|shot| shot.lost).collect();
+            recording.into_events(&History::default()).iter().map(|shot| shot.lost).collect();
         assert_eq!(lost, [false, true]);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::check::Violation;
 use crate::check::evidence::Evidence;
-use crate::check::live::Progress;
+use crate::check::live::RecoveryTimes;
 use crate::counts::Counts;
 use crate::draw::Draw;
 use crate::recording::Shot;
@@ -38,7 +38,7 @@ pub struct Report {
     /// What happened, line by line, if that was asked for.
     pub story: Vec<String>,
     /// How soon the healed cluster worked again.
-    pub progress: Progress,
+    pub progress: RecoveryTimes,
     /// The input of the checkers, if kept.
     pub evidence: Option<Evidence>,
     /// The violations found.

@@ -13,11 +13,11 @@
 //! An unanswered attempt may take effect late. Role names are therefore never reused, so a late change to a deleted
 //! role has no effect.
 
-use crate::ask;
+use crate::generate;
 use crate::check::Violation;
 use crate::check::rights::Right;
 use crate::history::name;
-use crate::world::{Alarm, World};
+use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{KeyspaceId, RequestId, Time};
 use bytes::Bytes;
@@ -39,7 +39,7 @@ pub(crate) const ELECTIONS_MAX: u32 = 200;
 
 /// What the administrator does, in this order and from `Role` on again and again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+enum AdminStep {
     /// From now on authentication is enabled. A node that has not applied this serves weak reads to everybody,
     /// so the keyspace comes after it.
     Begin,
@@ -54,9 +54,9 @@ enum Stage {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Asked {
+enum RightsRequest {
     /// By the administrator.
-    Step(Stage),
+    Step(AdminStep),
     /// By the user: something that it may do if it has the right.
     Use { weak: bool },
     /// By the user: something that it may never do.
@@ -65,11 +65,11 @@ enum Asked {
 
 /// The administrator and the user.
 #[derive(Debug)]
-pub struct Rights {
+pub struct RightsWorkload {
     prng: Prng,
     /// An election timeout.
-    patience: Duration,
-    stage: Stage,
+    election_timeout: Duration,
+    stage: AdminStep,
     /// The number of the role that is given or taken.
     role: u64,
     right: Right,
@@ -78,30 +78,30 @@ pub struct Rights {
     /// Grows with every key.
     last: u64,
     /// The node, actor, kind and start time of each pending request.
-    waiting: BTreeMap<RequestId, (usize, usize, Asked, Time)>,
-    over: bool,
+    waiting: BTreeMap<RequestId, (usize, usize, RightsRequest, Time)>,
+    stopped: bool,
     /// In the end: how many nodes have served the user.
     served: Option<usize>,
 }
 
-impl Rights {
+impl RightsWorkload {
     /// Creates the workload and schedules its first requests.
-    pub fn new(patience: Duration, prng: Prng, world: &mut World) -> Self {
-        (0..ACTORS).for_each(|actor| world.remind(patience, Alarm::Rights(actor)));
+    pub fn new(election_timeout: Duration, prng: Prng, world: &mut World) -> Self {
+        (0..ACTORS).for_each(|actor| world.set_timer(election_timeout, Timer::Rights(actor)));
         let (right, waiting, secured) = Default::default();
-        let (stage, role, last, over, served) = (Stage::Begin, 0, 0, false, None);
-        Self { prng, patience, stage, role, right, secured, last, waiting, over, served }
+        let (stage, role, last, stopped, served) = (AdminStep::Begin, 0, 0, false, None);
+        Self { prng, election_timeout, stage, role, right, secured, last, waiting, stopped, served }
     }
 
     /// Nothing more is asked.
     pub const fn stop(&mut self) {
-        self.over = true;
+        self.stopped = true;
     }
 
     /// Everything is healed: now each node serves the user once more.
     pub fn finish(&mut self, world: &mut World) {
-        (self.over, self.served) = (false, Some(0));
-        (0..ACTORS).for_each(|actor| world.remind(Duration::ZERO, Alarm::Rights(actor)));
+        (self.stopped, self.served) = (false, Some(0));
+        (0..ACTORS).for_each(|actor| world.set_timer(Duration::ZERO, Timer::Rights(actor)));
     }
 
     /// Whether all nodes have served the user.
@@ -123,29 +123,29 @@ impl Rights {
     }
 
     /// Sends an actor's next request.
-    pub fn on_alarm(&mut self, actor: usize, world: &mut World) {
-        if self.over || self.waiting.values().any(|(_, other, ..)| *other == actor) {
+    pub fn on_timer(&mut self, actor: usize, world: &mut World) {
+        if self.stopped || self.waiting.values().any(|(_, other, ..)| *other == actor) {
             return;
         }
         let Some(any) = self.prng.pick(&world.up()).copied() else {
-            return self.again(actor, world);
+            return self.schedule_next(actor, world);
         };
         let node = self.served.filter(|node| actor > 0 && *node < world.size()).unwrap_or(any);
         let (asked, request) = if actor == 0 { self.administrate(world) } else { self.next() };
         match world.ask(node, request) {
             Some(id) => drop(self.waiting.insert(id, (node, actor, asked, world.now()))),
-            None => self.again(actor, world),
+            None => self.schedule_next(actor, world),
         }
     }
 
-    fn again(&mut self, actor: usize, world: &mut World) {
-        let long = actor == 0 && self.stage == Stage::Take;
-        let most = if long { self.patience * 4 } else { self.patience / 4 };
+    fn schedule_next(&mut self, actor: usize, world: &mut World) {
+        let long = actor == 0 && self.stage == AdminStep::Take;
+        let most = if long { self.election_timeout * 4 } else { self.election_timeout / 4 };
         // Sometimes keep the permission revoked until even serializable reads must fail.
-        let looks = matches!(self.stage, Stage::Look(_)) && actor == 0;
+        let looks = matches!(self.stage, AdminStep::Look(_)) && actor == 0;
         let rest = if looks && self.prng.chance(1, 32) { Duration::from_secs(6) } else { most };
         let wait = self.prng.span(Duration::ZERO, rest);
-        world.remind(wait, Alarm::Rights(actor));
+        world.set_timer(wait, Timer::Rights(actor));
     }
 
     fn role(&self) -> Bytes {
@@ -153,12 +153,12 @@ impl Rights {
     }
 
     /// What the administrator asks now.
-    fn administrate(&mut self, world: &World) -> (Asked, Request) {
-        let change = |change| ask::of_cluster(Body::ChangeUsers(change));
+    fn administrate(&mut self, world: &World) -> (RightsRequest, Request) {
+        let change = |change| generate::of_cluster(Body::ChangeUsers(change));
         let request = match self.stage {
-            Stage::Keyspace => {
+            AdminStep::Keyspace => {
                 // If members can leave, the remaining nodes must be able to hold all replicas.
-                let most = (world.size() - usize::from(world.is_fluid())).min(3);
+                let most = (world.size() - usize::from(world.changes_members())).min(3);
                 let new = NewKeyspace {
                     name: NAME.into(),
                     service: ServiceKind::Etcd,
@@ -167,36 +167,36 @@ impl Rights {
                     partition: Partition::default(),
                     protocol: None,
                 };
-                ask::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(new)))
+                generate::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(new)))
             }
-            Stage::Begin => change(UsersChange::Begin {
+            AdminStep::Begin => change(UsersChange::Begin {
                 password: Bytes::from_static(b"hash"),
                 secret: Bytes::from_static(b"secret"),
             }),
-            Stage::User => change(UsersChange::AddUser { name: NAME.into(), password: None }),
-            Stage::Role => {
+            AdminStep::User => change(UsersChange::AddUser { name: NAME.into(), password: None }),
+            AdminStep::Role => {
                 // Use a new name for each attempt, because an earlier one may take effect late.
                 self.role += 1;
                 change(UsersChange::AddRole(self.role()))
             }
-            Stage::Permit => {
+            AdminStep::Permit => {
                 let (key, range_end) = (Bytes::from_static(b"0"), Bytes::from_static(b"a"));
                 let scope = Scope { keyspace: keyspace(), key, range_end };
                 let permission = Permission { scope, access: Access::ReadWrite };
                 change(UsersChange::GrantPermission { role: self.role(), permission })
             }
-            Stage::Give => {
+            AdminStep::Give => {
                 self.right.on_given();
                 change(UsersChange::GrantRole { user: NAME.into(), role: self.role() })
             }
-            Stage::Take => change(UsersChange::DeleteRole(self.role())),
-            Stage::Look(_) => ask::keys_of(keyspace()),
+            AdminStep::Take => change(UsersChange::DeleteRole(self.role())),
+            AdminStep::Look(_) => generate::keys_of(keyspace()),
         };
-        (Asked::Step(self.stage), request)
+        (RightsRequest::Step(self.stage), request)
     }
 
     /// What the user asks next.
-    fn next(&mut self) -> (Asked, Request) {
+    fn next(&mut self) -> (RightsRequest, Request) {
         let caller = Caller::User { name: NAME.into(), since: u64::MAX };
         self.last += 1;
         let put = |key: String| Put {
@@ -206,20 +206,20 @@ impl Rights {
             want_previous: false,
         };
         let own = put(format!("{:08}", self.last));
-        let write = |command: Command| ask::request(keyspace(), Body::Write(command.into()));
+        let write = |command: Command| generate::request(keyspace(), Body::Write(command.into()));
         let drawn = if self.served.is_some() { 0 } else { self.prng.below(8) };
         let (asked, request) = match drawn {
-            0..=3 => (Asked::Use { weak: false }, write(Command::Put(own))),
-            4 => (Asked::Use { weak: false }, ask::keys_of(keyspace())),
+            0..=3 => (RightsRequest::Use { weak: false }, write(Command::Put(own))),
+            4 => (RightsRequest::Use { weak: false }, generate::keys_of(keyspace())),
             5 | 6 => {
-                let read = ask::keys_of(keyspace()).with(Level::Serializable);
-                (Asked::Use { weak: true }, read)
+                let read = generate::keys_of(keyspace()).with(Level::Serializable);
+                (RightsRequest::Use { weak: true }, read)
             }
             _ => {
                 // Which branch is taken is not known when the caller's rights are looked at.
                 let (own, other) = (vec![TxnOp::Put(own)], vec![TxnOp::Put(put("other".into()))]);
                 let txn = Txn { compare: Vec::new(), success: own, failure: other };
-                (Asked::Forbidden, write(Command::Txn(txn)))
+                (RightsRequest::Forbidden, write(Command::Txn(txn)))
             }
         };
         (asked, Request { caller, ..request })
@@ -228,11 +228,11 @@ impl Rights {
     /// Handles a response and returns whether it belongs to this workload.
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         let Some((node, actor, asked, at)) = self.waiting.remove(&id) else { return false };
-        if let Some(what) = self.hear((node, at), asked, answer, world) {
+        if let Some(what) = self.check_response((node, at), asked, answer, world) {
             let what = format!("{}, asked for {asked:?}: {}", name(node), what.what);
             world.found.push(Violation::new("rights", what));
         }
-        self.again(actor, world);
+        self.schedule_next(actor, world);
         true
     }
 
@@ -243,14 +243,14 @@ impl Rights {
             lost.map(|(id, (_, actor, ..))| (*id, *actor)).collect();
         for (id, actor) in lost {
             self.waiting.remove(&id);
-            self.again(actor, world);
+            self.schedule_next(actor, world);
         }
     }
 
-    fn hear(
+    fn check_response(
         &mut self,
         (node, at): (usize, Time),
-        asked: Asked,
+        asked: RightsRequest,
         answer: &Response,
         world: &mut World,
     ) -> Option<Violation> {
@@ -261,57 +261,57 @@ impl Rights {
 
         let wrong = |what: String| Some(Violation::new("rights", what));
         match (asked, answer) {
-            (Asked::Use { weak }, _) if done.is_some() => {
+            (RightsRequest::Use { weak }, _) if done.is_some() => {
                 self.served = self.served.map(|served| served + usize::from(served == node));
                 self.right.on_served(at, weak)
             }
-            (Asked::Use { .. }, _) => None,
-            (Asked::Forbidden, _) => done
+            (RightsRequest::Use { .. }, _) => None,
+            (RightsRequest::Forbidden, _) => done
                 .filter(|_| self.secured.is_some_and(|secured| at > secured))
                 .and_then(|_| wrong("one branch is not permitted".into())),
-            (Asked::Step(_), Response::Error(RequestError::Denied | RequestError::Nobody)) => {
+            (RightsRequest::Step(_), Response::Error(RequestError::Denied | RequestError::Nobody)) => {
                 wrong("an administrator may do everything".into())
             }
             // It may still be done.
             (_, Response::Error(_)) => None,
-            (Asked::Step(Stage::Look(left)), _) => {
+            (RightsRequest::Step(AdminStep::Look(left)), _) => {
                 let Some(OpReply::Range(found)) = done else { return wrong(format!("{answer:?}")) };
-                self.stage = left.checked_sub(1).map_or(Stage::Role, Stage::Look);
-                self.right.on_read(at, &ask::numbers(found))
+                self.stage = left.checked_sub(1).map_or(AdminStep::Role, AdminStep::Look);
+                self.right.on_read(at, &generate::numbers(found))
             }
-            (Asked::Step(stage), Response::Users(Ok(_)) | Response::Keyspaces(_))
+            (RightsRequest::Step(stage), Response::Users(Ok(_)) | Response::Keyspaces(_))
             // An earlier attempt did it.
-            | (Asked::Step(stage @ Stage::Keyspace), Response::KeyspaceUnchanged(KeyspaceError::Exists))
-            | (Asked::Step(stage @ Stage::User), Response::Users(Err(UsersError::UserExists)))
-            | (Asked::Step(stage @ Stage::Take), Response::Users(Err(UsersError::RoleUnknown))) => {
+            | (RightsRequest::Step(stage @ AdminStep::Keyspace), Response::KeyspaceUnchanged(KeyspaceError::Exists))
+            | (RightsRequest::Step(stage @ AdminStep::User), Response::Users(Err(UsersError::UserExists)))
+            | (RightsRequest::Step(stage @ AdminStep::Take), Response::Users(Err(UsersError::RoleUnknown))) => {
                 self.on_step(stage, world);
                 None
             }
-            (Asked::Step(Stage::Keyspace), Response::KeyspaceUnchanged(_)) => None,
-            (Asked::Step(_), other) => wrong(format!("{other:?}")),
+            (RightsRequest::Step(AdminStep::Keyspace), Response::KeyspaceUnchanged(_)) => None,
+            (RightsRequest::Step(_), other) => wrong(format!("{other:?}")),
         }
     }
 
     /// The administrator has done this.
-    fn on_step(&mut self, done: Stage, world: &mut World) {
+    fn on_step(&mut self, done: AdminStep, world: &mut World) {
         self.stage = match done {
-            Stage::Keyspace => Stage::User,
-            Stage::Begin => {
+            AdminStep::Keyspace => AdminStep::User,
+            AdminStep::Begin => {
                 self.secured = Some(world.now());
-                Stage::Keyspace
+                AdminStep::Keyspace
             }
-            Stage::User => Stage::Role,
-            Stage::Role => Stage::Permit,
-            Stage::Permit => Stage::Give,
+            AdminStep::User => AdminStep::Role,
+            AdminStep::Role => AdminStep::Permit,
+            AdminStep::Permit => AdminStep::Give,
             // In the end the user keeps its right.
-            Stage::Give if self.served.is_some() => Stage::Give,
-            Stage::Give => Stage::Take,
-            Stage::Take => {
+            AdminStep::Give if self.served.is_some() => AdminStep::Give,
+            AdminStep::Give => AdminStep::Take,
+            AdminStep::Take => {
                 world.counts.revoked += 1;
                 self.right.on_lost(world.now());
-                Stage::Look(self.prng.between(1, 4))
+                AdminStep::Look(self.prng.between(1, 4))
             }
-            Stage::Look(left) => Stage::Look(left),
+            AdminStep::Look(left) => AdminStep::Look(left),
         };
     }
 }

@@ -27,7 +27,7 @@ pub enum Rot {
 pub(crate) struct Checkpoints {
     groups: BTreeMap<GroupId, Group>,
     /// Acknowledged data may be lost, and no repair has been reported yet.
-    pub(crate) hurt: bool,
+    pub(crate) lost_data: bool,
     /// The next start must report log corruption.
     reported: bool,
 }
@@ -98,7 +98,7 @@ impl Checkpoints {
         };
         let mut files = Vec::new();
         for slot in slots {
-            let Some(file) = disk.spoil(slot, prng) else { continue };
+            let Some(file) = disk.corrupt(slot, prng) else { continue };
             files.push(file);
             let reported = **slot == newest && !group.twins;
             let damaged = if reported { Damaged::Observed } else { Damaged::Perhaps };
@@ -108,14 +108,14 @@ impl Checkpoints {
             return None;
         }
         group.spare = false;
-        self.hurt |= rot == Rot::Both;
+        self.lost_data |= rot == Rot::Both;
         Some(files)
     }
 
     /// Something durable in the log changes; says what.
     pub(crate) fn rot_log(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
-        let what = log::spoil(disk, prng)?;
-        (self.hurt, self.reported) = (true, true);
+        let what = log::corrupt(disk, prng)?;
+        (self.lost_data, self.reported) = (true, true);
         Some(what)
     }
 
@@ -126,8 +126,8 @@ impl Checkpoints {
         let heals = report.contains("is healed from the others");
         let noticed = report.contains("the log was damaged") || heals;
         let blind = core::mem::take(&mut self.reported) && !noticed;
-        let made_up = noticed && !self.hurt;
-        self.hurt &= heals;
+        let made_up = noticed && !self.lost_data;
+        self.lost_data &= heals;
         if heals {
             // The rebuilt log reaches back only to each group's newest checkpoint.
             self.groups.values_mut().for_each(|group| group.spare = false);
@@ -155,9 +155,9 @@ impl Checkpoints {
 
 /// Checks a startup report for missed or falsely reported corruption.
 fn wrong(known: &Group, group: GroupId, report: &str) -> Option<Violation> {
-    let says = format!("a damaged checkpoint of {group} was passed over, ");
-    let named: Vec<&str> = report.split("; ").filter_map(|it| it.strip_prefix(&says)).collect();
-    let slots = ["a", "b"].map(|message| format!("state-{}-{message}", group.0));
+    let prefix = format!("a damaged checkpoint of {group} was passed over, ");
+    let named: Vec<&str> = report.split("; ").filter_map(|it| it.strip_prefix(&prefix)).collect();
+    let slots = ["a", "b"].map(|suffix| format!("state-{}-{suffix}", group.0));
     let is_of = |named: &&str, slot: &String| named.starts_with(slot.as_str());
     let nowhere = named.iter().find(|named| !slots.iter().any(|slot| is_of(named, slot)));
     let is_wrong = |slot: &&String| {
@@ -222,8 +222,8 @@ mod tests {
     }
 
     fn passed_over(names: &[&str]) -> String {
-        let says = |it: &&str| format!("; a damaged checkpoint of g0 was passed over, {it}: x");
-        let names: String = names.iter().map(says).collect();
+        let prefix = |it: &&str| format!("; a damaged checkpoint of g0 was passed over, {it}: x");
+        let names: String = names.iter().map(prefix).collect();
         format!("3 records; g0 from a checkpoint at i7{names}")
     }
 

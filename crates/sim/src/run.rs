@@ -2,27 +2,27 @@
 
 mod ending;
 
-use crate::caller::Callers;
+use crate::caller::SimClients;
 use crate::chaos::Chaos;
 use crate::check::Violation;
 use crate::check::evidence::Evidence;
-use crate::check::live::Progress;
+use crate::check::live::RecoveryTimes;
 use crate::check::progress::Monitor;
 use crate::churn::Churn;
 use crate::counts::OPERATIONS_LEAST;
 use crate::draw::{Draw, Network, ProtocolKind, Theme};
 use crate::history::{History, Op};
-use crate::members::Members;
+use crate::members::MembershipWorkload;
 use crate::operator::Operator;
 use crate::report::{Marks, Report, VERSION};
-use crate::rights::Rights;
+use crate::rights::RightsWorkload;
 use crate::runner::ScenarioRunner;
 use crate::scenario::Scenario;
-use crate::script::{Act, Step};
+use crate::script::{ScriptAction, Step};
 use crate::settle::Settle;
-use crate::shards::Shards;
+use crate::shards::ShardWorkload;
 use crate::watcher::Watchers;
-use crate::world::{Alarm, Keep, Observed, World};
+use crate::world::{Timer, Keep, Observed, World};
 use base::prng::Prng;
 use base::{RequestId, Time};
 use core::time::Duration;
@@ -34,7 +34,7 @@ const FLOOD: usize = 80;
 const LONGER_MAX: Duration = Duration::from_secs(300);
 
 /// The sampling interval of the progress checker.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The options of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -71,7 +71,7 @@ impl Options {
         words.push_str(&format!("--seed {VERSION}-{seed}"));
         for (flag, value) in [
             (" --theme ", self.theme.map(|theme| theme.word().to_owned())),
-            (" --protocol ", self.spoken().map(|kind| kind.name().to_owned())),
+            (" --protocol ", self.non_default_protocol().map(|kind| kind.name().to_owned())),
             (" --flexible", self.flexible.then(String::new)),
             (" --network ", self.network.map(|network| network.word().to_owned())),
             (" --nodes ", self.nodes.map(|nodes| nodes.to_string())),
@@ -84,7 +84,7 @@ impl Options {
     }
 
     /// The protocol, if it is not the usual one.
-    fn spoken(&self) -> Option<ProtocolKind> {
+    fn non_default_protocol(&self) -> Option<ProtocolKind> {
         Some(self.protocol).filter(|kind| *kind != ProtocolKind::default())
     }
 
@@ -122,7 +122,7 @@ pub fn run(options: Options) -> Report {
     let draw = options.draw(&mut prng);
     let again = options.again(options.seed);
     let least = options.time.is_none() && options.scenario.is_none();
-    let plan = Plan { keep: options.keep, scenario: options.scenario, script: None, least };
+    let plan = RunPlan { keep: options.keep, scenario: options.scenario, script: None, least };
     Report { again, ..play(options.seed, draw, prng, plan) }
 }
 
@@ -132,12 +132,12 @@ pub fn run_script(seed: u64, draw: Draw, keep: Keep, script: Vec<Step>) -> Repor
     let mut prng = Prng::new(seed);
     // Advance the generator to the state that it had in the original run.
     drop(Draw::new(&mut prng, Some(draw.theme), draw.disk.lies));
-    play(seed, draw, prng, Plan { keep, script: Some(script), ..Plan::default() })
+    play(seed, draw, prng, RunPlan { keep, script: Some(script), ..RunPlan::default() })
 }
 
 /// The settings of a run that are not drawn.
 #[derive(Clone, Debug, Default)]
-struct Plan {
+struct RunPlan {
     /// Whether it goes on until it has done enough to prove something.
     least: bool,
     keep: Keep,
@@ -145,20 +145,20 @@ struct Plan {
     script: Option<Vec<Step>>,
 }
 
-fn play(seed: u64, mut draw: Draw, prng: Prng, plan: Plan) -> Report {
+fn play(seed: u64, mut draw: Draw, prng: Prng, plan: RunPlan) -> Report {
     let before = Marks::now();
     let keeps_evidence = plan.keep.evidence;
-    let mut game = Game::new(&draw, prng, plan);
-    let ended = catch_unwind(AssertUnwindSafe(|| game.play(&draw)));
+    let mut simulation = Simulation::new(&draw, prng, plan);
+    let ended = catch_unwind(AssertUnwindSafe(|| simulation.play(&draw)));
     if let Err(panic) = ended {
-        game.world.found.push(Violation::new("invariant", words(panic.as_ref())));
+        simulation.world.found.push(Violation::new("invariant", words(panic.as_ref())));
     }
-    draw.chaos = game.lasted;
-    let mut counts = game.world.counts;
-    (counts.elections, counts.states, counts.checkpoints) = game.world.agreed();
-    let history = game.evidence.as_ref().map_or(&game.history, |it| &it.history);
-    counts.millis = u64::try_from(game.world.now().since(Time::ZERO).as_millis()).unwrap_or(0);
-    let (trace, steps) = (game.world.story.hash(), game.world.take_done());
+    draw.chaos = simulation.lasted;
+    let mut counts = simulation.world.counts;
+    (counts.elections, counts.states, counts.checkpoints) = simulation.world.agreed();
+    let history = simulation.evidence.as_ref().map_or(&simulation.history, |it| &it.history);
+    counts.millis = u64::try_from(simulation.world.now().since(Time::ZERO).as_millis()).unwrap_or(0);
+    let (trace, steps) = (simulation.world.story.hash(), simulation.world.take_done());
     Report {
         seed,
         again: format!("--seed {VERSION}-{seed}"),
@@ -167,12 +167,12 @@ fn play(seed: u64, mut draw: Draw, prng: Prng, plan: Plan) -> Report {
         marks: Marks::now().since(&before),
         trace,
         steps,
-        settled: game.settle.and_then(|settle| settle.percent()),
-        recording: game.world.recording.develop(history),
-        progress: game.progress,
-        evidence: game.evidence.filter(|_| keeps_evidence),
-        story: game.world.story.into_lines(),
-        violations: game.world.found,
+        settled: simulation.settle.and_then(|settle| settle.percent()),
+        recording: simulation.world.recording.into_events(history),
+        progress: simulation.progress,
+        evidence: simulation.evidence.filter(|_| keeps_evidence),
+        story: simulation.world.story.into_lines(),
+        violations: simulation.world.found,
     }
 }
 
@@ -182,9 +182,9 @@ fn words(panic: &(dyn std::any::Any + Send)) -> String {
 }
 
 /// A world with its workloads, fault injectors and checkers.
-struct Game {
+struct Simulation {
     world: World,
-    callers: Callers,
+    callers: SimClients,
     watchers: Watchers,
     chaos: Chaos,
     operator: Operator,
@@ -195,17 +195,17 @@ struct Game {
     /// What a new leader may cost a lease that nobody renews, if the scenario demands that.
     failover: Option<Duration>,
     /// The keyspace of several shards, if the world is about one.
-    shards: Option<Shards>,
-    members: Members,
+    shards: Option<ShardWorkload>,
+    members: MembershipWorkload,
     /// Keyspaces that come and go, if there are any.
     churn: Option<Churn>,
     /// A user whose rights come and go, if the world is about one.
-    rights: Option<Rights>,
+    rights: Option<RightsWorkload>,
     history: History,
     /// What is done instead of what would be drawn.
     script: Option<Vec<Step>>,
     /// How soon the healed cluster worked again.
-    progress: Progress,
+    progress: RecoveryTimes,
     /// When the cluster had recovered and all clients were idle.
     quiet: Time,
     /// The input of the checkers.
@@ -216,12 +216,12 @@ struct Game {
     lasted: Duration,
 }
 
-impl Game {
-    fn new(draw: &Draw, mut prng: Prng, plan: Plan) -> Self {
+impl Simulation {
+    fn new(draw: &Draw, mut prng: Prng, plan: RunPlan) -> Self {
         let mut history = History::default();
         let mut world = World::new(draw, prng.fork(), plan.keep);
         let quota = draw.is_short();
-        let callers = Callers::new(draw.callers.clone(), quota, prng.fork(), &mut world);
+        let callers = SimClients::new(draw.callers.clone(), quota, prng.fork(), &mut world);
         let watchers = Watchers::new(&draw.callers, prng.fork(), &mut world, &mut history);
         let mut chaos = Chaos::new(draw.faults.clone(), prng.fork(), &mut world);
         if plan.scenario.is_some() {
@@ -234,20 +234,20 @@ impl Game {
         let failover = scenario.leases.map(|elections| draw.election * elections);
         let runner = ScenarioRunner::new(scenario, &mut world);
         let shared = draw.theme == Theme::Shards;
-        let shards = shared.then(|| Shards::new(draw.election, prng.fork(), &mut world));
+        let shards = shared.then(|| ShardWorkload::new(draw.election, prng.fork(), &mut world));
         let every = draw.faults.members;
-        let members = Members::new(every, draw.election, prng.fork(), &mut world);
+        let members = MembershipWorkload::new(every, draw.election, prng.fork(), &mut world);
         let churn = (draw.churn > 0)
             .then(|| Churn::new(draw.churn, draw.election, prng.fork(), &mut world));
-        let rights = draw.has_users().then(|| Rights::new(draw.election, prng.fork(), &mut world));
+        let rights = draw.has_users().then(|| RightsWorkload::new(draw.election, prng.fork(), &mut world));
         let (script, least, lasted) = (plan.script, plan.least, draw.chaos);
-        let (progress, evidence) = (Progress::default(), None);
+        let (progress, evidence) = (RecoveryTimes::default(), None);
         let monitor =
             draw.is_far().then(|| Monitor::new(draw.protocol_limits(), draw.voters.clone()));
         if monitor.is_some() {
-            world.remind(LOOK_EVERY, Alarm::Look);
+            world.set_timer(SAMPLE_INTERVAL, Timer::SampleProgress);
         }
-        let mut game = Self {
+        let mut simulation = Self {
             world,
             callers,
             watchers,
@@ -269,8 +269,8 @@ impl Game {
             least,
             lasted,
         };
-        game.follow_script();
-        game
+        simulation.follow_script();
+        simulation
     }
 
     /// Disables random faults and requests, and schedules the steps of the script.
@@ -281,18 +281,18 @@ impl Game {
         self.callers.stop();
         self.callers.number_apart();
         for (number, step) in steps.iter().enumerate() {
-            self.world.remind_at(step.at, Alarm::Step(number));
+            self.world.set_timer_at(step.at, Timer::Step(number));
         }
     }
 
     fn on_step(&mut self, number: usize) {
         let Self { world, callers, operator, history, script, .. } = self;
         match script.as_ref().and_then(|steps| steps.get(number)).map(|step| &step.act) {
-            Some(Act::Deed(deed)) => {
-                world.act(deed);
-                operator.act(deed, world);
+            Some(ScriptAction::Intervention(intervention)) => {
+                world.act(intervention);
+                operator.act(intervention, world);
             }
-            Some(Act::Call { client, node, what }) => {
+            Some(ScriptAction::Call { client, node, what }) => {
                 callers.ask(*client, *node, what.clone(), world, history);
             }
             None => {}
@@ -301,7 +301,7 @@ impl Game {
 
     fn play(&mut self, draw: &Draw) {
         (0..self.world.size()).for_each(|node| self.world.start(node, None));
-        let end = self.suffer(draw);
+        let end = self.run_faults(draw);
         let unsettled = self.settle.as_mut().and_then(|settle| settle.end(end));
         self.world.found.extend(unsettled);
         self.monitor = None;
@@ -310,28 +310,28 @@ impl Game {
         self.operator.stop();
         self.callers.stop();
         self.members.stop();
-        self.shards.iter_mut().for_each(Shards::stop);
+        self.shards.iter_mut().for_each(ShardWorkload::stop);
         self.churn.iter_mut().for_each(Churn::stop);
-        self.rights.iter_mut().for_each(Rights::stop);
+        self.rights.iter_mut().for_each(RightsWorkload::stop);
         if self.world.found.is_empty() {
             self.world.heal();
-            self.fill_up(draw.election_budget());
-            self.calm_down(draw.election_budget());
+            self.finish_member_change(draw.election_budget());
+            self.await_convergence(draw.election_budget());
             self.recover(draw.election_budget());
-            self.show_shards(draw.election_budget());
-            self.forget_deleted(draw.election_budget());
-            self.serve_user(draw.election_budget());
+            self.check_shards(draw.election_budget());
+            self.check_deleted(draw.election_budget());
+            self.check_user_access(draw.election_budget());
         }
         if self.world.found.is_empty() {
-            self.outlive(draw);
+            self.await_lease_expiry(draw);
             self.judge(draw);
         }
-        let wasted = self.world.economy.take().and_then(|economy| economy.found);
+        let wasted = self.world.retransmission.take().and_then(|retransmission| retransmission.found);
         self.world.found.extend(wasted);
     }
 
     /// Processes one event, if there is one, and passes its responses to the stability check.
-    fn play_on(&mut self, end: Time) -> bool {
+    fn advance(&mut self, end: Time) -> bool {
         let Some(answered) = self.step(end) else { return false };
         if let Some(settle) = &mut self.settle {
             let now = self.world.now();
@@ -344,12 +344,12 @@ impl Game {
 
     /// Injects faults for the drawn duration, extended within a bound until there were enough requests and faults.
     /// Returns the end time.
-    fn suffer(&mut self, draw: &Draw) -> Time {
+    fn run_faults(&mut self, draw: &Draw) -> Time {
         let begun = self.world.now();
         let mut end = begun + draw.chaos;
         let most = end + LONGER_MAX;
         while self.world.found.is_empty() {
-            if self.play_on(end) {
+            if self.advance(end) {
                 continue;
             }
             let enough = !self.least || self.world.counts.are_enough();
@@ -360,7 +360,7 @@ impl Game {
             // Under the progress checker, the cluster needs time to recover between faults.
             if self.world.counts.operations() >= OPERATIONS_LEAST && self.monitor.is_none() {
                 // Only the fault count is too low, so inject one now.
-                self.chaos.strike(&mut self.world);
+                self.chaos.inject_fault(&mut self.world);
             }
             end += draw.election;
         }
@@ -370,59 +370,59 @@ impl Game {
 
     /// Processes one event and returns the completed requests.
     fn step(&mut self, end: Time) -> Option<Vec<(RequestId, usize)>> {
-        let alarm = self.world.step(end)?;
+        let timer = self.world.step(end)?;
         let Self { world, callers, watchers, chaos, operator, runner, .. } = self;
         let Self { settle, shards, members, churn, rights, history, .. } = self;
-        match alarm {
-            Some(Alarm::Step(number)) => self.on_step(number),
-            Some(Alarm::Settle) => {
+        match timer {
+            Some(Timer::Step(number)) => self.on_step(number),
+            Some(Timer::Settle) => {
                 if let Some(settle) = settle {
-                    settle.on_alarm(callers, world, history);
+                    settle.on_timer(callers, world, history);
                 }
             }
-            Some(Alarm::Look) => {
+            Some(Timer::SampleProgress) => {
                 if let Some(monitor) = &mut self.monitor {
-                    world.found.extend(monitor.look(world.now(), &world.sight()));
-                    world.remind(LOOK_EVERY, Alarm::Look);
-                    chaos.maybe_strike(world);
+                    world.found.extend(monitor.on_sample(world.now(), &world.sample()));
+                    world.set_timer(SAMPLE_INTERVAL, Timer::SampleProgress);
+                    chaos.maybe_inject_fault(world);
                 }
             }
-            Some(Alarm::Scene(number)) => runner.on_scene(number, world, operator),
-            Some(Alarm::Caller(caller)) => callers.on_alarm(caller, world, history),
-            Some(Alarm::Patience(id)) => callers.on_patience(id, world, history),
-            Some(Alarm::Watcher(watcher)) => watchers.on_alarm(watcher, world, history),
-            Some(Alarm::Fault) => chaos.on_fault(world),
-            Some(Alarm::Restart(node)) => chaos.on_restart(node, world),
-            Some(Alarm::Mend(name)) => world.mend(name),
-            Some(Alarm::Free(node)) => world.free(node),
-            Some(Alarm::Doom(node)) => chaos.on_doom(node, world),
-            Some(Alarm::Figure8Turn) => chaos.on_figure8_turn(world),
-            Some(Alarm::Figure8End) => chaos.on_figure8_end(world),
-            Some(Alarm::Isolate(node)) => chaos.isolate(node, world),
-            Some(Alarm::Operator) => operator.on_alarm(world),
-            Some(Alarm::Flood(node)) => {
+            Some(Timer::ScenarioStep(number)) => runner.on_scene(number, world, operator),
+            Some(Timer::Caller(caller)) => callers.on_timer(caller, world, history),
+            Some(Timer::ClientTimeout(id)) => callers.on_timeout(id, world, history),
+            Some(Timer::Watcher(watcher)) => watchers.on_timer(watcher, world, history),
+            Some(Timer::Fault) => chaos.on_fault(world),
+            Some(Timer::Restart(node)) => chaos.on_restart(node, world),
+            Some(Timer::Mend(name)) => world.mend(name),
+            Some(Timer::Free(node)) => world.free(node),
+            Some(Timer::CrashInSync(node)) => chaos.crash_in_sync(node, world),
+            Some(Timer::Figure8Turn) => chaos.on_figure8_turn(world),
+            Some(Timer::Figure8End) => chaos.on_figure8_end(world),
+            Some(Timer::Isolate(node)) => chaos.isolate(node, world),
+            Some(Timer::Operator) => operator.on_timer(world),
+            Some(Timer::Flood(node)) => {
                 for _ in 0..FLOOD {
-                    callers.prove(usize::MAX, node, world, history);
+                    callers.send_probe(usize::MAX, node, world, history);
                 }
             }
-            Some(Alarm::Loss(node)) => chaos.on_loss(node, world),
-            Some(Alarm::Shards(actor)) => {
-                shards.iter_mut().for_each(|shards| shards.on_alarm(actor, world));
+            Some(Timer::Loss(node)) => chaos.on_loss(node, world),
+            Some(Timer::Shards(actor)) => {
+                shards.iter_mut().for_each(|shards| shards.on_timer(actor, world));
             }
-            Some(Alarm::Members) => members.on_alarm(world),
-            Some(Alarm::Churn(tenant)) => {
-                churn.iter_mut().for_each(|churn| churn.on_alarm(tenant, world));
+            Some(Timer::Members) => members.on_timer(world),
+            Some(Timer::Churn(tenant)) => {
+                churn.iter_mut().for_each(|churn| churn.on_timer(tenant, world));
             }
-            Some(Alarm::Rights(actor)) => {
-                rights.iter_mut().for_each(|rights| rights.on_alarm(actor, world));
+            Some(Timer::Rights(actor)) => {
+                rights.iter_mut().for_each(|rights| rights.on_timer(actor, world));
             }
-            Some(Alarm::Again) | None => {}
+            Some(Timer::Again) | None => {}
         }
-        Some(self.tell())
+        Some(self.dispatch_observed())
     }
 
     /// Dispatches the world's observations to the workloads, and returns the completed requests.
-    fn tell(&mut self) -> Vec<(RequestId, usize)> {
+    fn dispatch_observed(&mut self) -> Vec<(RequestId, usize)> {
         let Self { world, callers, watchers, chaos, operator, runner, .. } = self;
         let Self { settle, shards, members, churn, rights, history, .. } = self;
         let mut answered = Vec::new();

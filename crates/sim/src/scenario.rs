@@ -85,21 +85,21 @@ pub struct Scenario {
     /// How many election timeouts a new leader may cost a lease that nobody renews.
     pub leases: Option<u32>,
     /// The steps, in order.
-    pub scenes: Vec<Scene>,
+    pub scenes: Vec<ScenarioStep>,
 }
 
 /// A command and its time.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Scene {
+pub struct ScenarioStep {
     /// How long after the beginning.
     pub at: Duration,
     /// What is to be done.
-    pub order: Order,
+    pub order: ScenarioCommand,
 }
 
 /// Selects the nodes that a command applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Who {
+pub enum NodeSelector {
     /// This one.
     Node(usize),
     /// The current leader.
@@ -115,28 +115,28 @@ pub enum Who {
 /// A scenario command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the words of the format say it")]
-pub enum Order {
-    Kill(Who),
-    Power(Who),
-    Start(Who),
-    Pause(Who, Duration),
-    Slow(Who, Duration),
-    Hang(Who, Duration),
-    Jump(Who, Duration),
-    Isolate(Who),
-    Between(Who, Who),
-    OneWay(Who, Who),
-    Mend(Option<Who>),
-    Fill(Who),
-    Free(Who),
-    Lose(Who),
-    Leave(Who),
-    Move(Who),
+pub enum ScenarioCommand {
+    Kill(NodeSelector),
+    Power(NodeSelector),
+    Start(NodeSelector),
+    Pause(NodeSelector, Duration),
+    Slow(NodeSelector, Duration),
+    Hang(NodeSelector, Duration),
+    Jump(NodeSelector, Duration),
+    Isolate(NodeSelector),
+    Between(NodeSelector, NodeSelector),
+    OneWay(NodeSelector, NodeSelector),
+    Mend(Option<NodeSelector>),
+    Fill(NodeSelector),
+    Free(NodeSelector),
+    Lose(NodeSelector),
+    Leave(NodeSelector),
+    Move(NodeSelector),
 }
 
 /// A syntax error and its position.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Fault {
+pub struct ScenarioError {
     /// The line, from 1.
     pub line: usize,
     /// The word in it, from 1.
@@ -145,7 +145,7 @@ pub struct Fault {
     pub what: String,
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for ScenarioError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}, word {}: {}", self.line, self.word, self.what)
     }
@@ -171,11 +171,11 @@ fn about(text: &str) -> String {
 
 impl Scenario {
     /// Reads a scenario.
-    pub fn parse(text: &str) -> Result<Self, Fault> {
+    pub fn parse(text: &str) -> Result<Self, ScenarioError> {
         let mut scenario = Self { about: about(text), ..Self::default() };
         for (number, line) in text.lines().enumerate() {
             let line = line.split('#').next().unwrap_or_default();
-            let mut words = Words::new(number + 1, line);
+            let mut words = LineTokens::new(number + 1, line);
             if words.left() {
                 scenario.read(&mut words)?;
                 words.end()?;
@@ -187,7 +187,7 @@ impl Scenario {
         Ok(scenario)
     }
 
-    fn read(&mut self, words: &mut Words<'_>) -> Result<(), Fault> {
+    fn read(&mut self, words: &mut LineTokens<'_>) -> Result<(), ScenarioError> {
         match words.next("a setting or `at`")? {
             "nodes" => {
                 let nodes = words.number("1 to 7")?;
@@ -214,7 +214,7 @@ impl Scenario {
             "at" => {
                 let at = words.time()?;
                 let order = order(words, self.nodes.unwrap_or(3))?;
-                self.scenes.push(Scene { at, order });
+                self.scenes.push(ScenarioStep { at, order });
             }
             _ => {
                 let known = "nodes, theme, time, calls, pause, churn, settle, leases or at";
@@ -224,7 +224,7 @@ impl Scenario {
         Ok(())
     }
 
-    fn read_calls(&mut self, words: &mut Words<'_>) -> Result<(), Fault> {
+    fn read_calls(&mut self, words: &mut LineTokens<'_>) -> Result<(), ScenarioError> {
         let count = words.number("how many")?;
         let few = usize::try_from(count).ok().filter(|count| *count <= 64);
         let few = few.ok_or_else(|| words.bad("64 is the most"))?;
@@ -243,8 +243,8 @@ impl Scenario {
     pub fn last_cut(&self) -> Option<Duration> {
         let cuts = self.scenes.iter().filter(|scene| {
             let order = &scene.order;
-            let cut = matches!(order, Order::Isolate(_) | Order::Between(..) | Order::OneWay(..));
-            cut || matches!(order, Order::Hang(..) | Order::Pause(..))
+            let cut = matches!(order, ScenarioCommand::Isolate(_) | ScenarioCommand::Between(..) | ScenarioCommand::OneWay(..));
+            cut || matches!(order, ScenarioCommand::Hang(..) | ScenarioCommand::Pause(..))
         });
         cuts.map(|scene| scene.at).max()
     }
@@ -272,46 +272,46 @@ const VERBS: &[&str] = &[
     "lose", "leave", "move",
 ];
 
-fn order(words: &mut Words<'_>, size: usize) -> Result<Order, Fault> {
+fn order(words: &mut LineTokens<'_>, size: usize) -> Result<ScenarioCommand, ScenarioError> {
     let verb = words.next("what is to be done")?;
     if !VERBS.contains(&verb) {
         return Err(words.bad(&format!("known are {}", VERBS.join(", "))));
     }
     if verb == "mend" && !words.left() {
-        return Ok(Order::Mend(None));
+        return Ok(ScenarioCommand::Mend(None));
     }
-    let who = words.who(size)?;
+    let selector = words.selector(size)?;
     Ok(match verb {
-        "kill" => Order::Kill(who),
-        "power" => Order::Power(who),
-        "start" => Order::Start(who),
-        "pause" => Order::Pause(who, words.time()?),
-        "slow" => Order::Slow(who, words.time()?),
-        "hang" => Order::Hang(who, words.time()?),
-        "jump" => Order::Jump(who, words.time()?),
-        "mend" => Order::Mend(Some(who)),
-        "fill" => Order::Fill(who),
-        "free" => Order::Free(who),
-        "lose" => Order::Lose(who),
-        "leave" => Order::Leave(who),
-        "move" => Order::Move(who),
-        _ if !words.left() => Order::Isolate(who),
+        "kill" => ScenarioCommand::Kill(selector),
+        "power" => ScenarioCommand::Power(selector),
+        "start" => ScenarioCommand::Start(selector),
+        "pause" => ScenarioCommand::Pause(selector, words.time()?),
+        "slow" => ScenarioCommand::Slow(selector, words.time()?),
+        "hang" => ScenarioCommand::Hang(selector, words.time()?),
+        "jump" => ScenarioCommand::Jump(selector, words.time()?),
+        "mend" => ScenarioCommand::Mend(Some(selector)),
+        "fill" => ScenarioCommand::Fill(selector),
+        "free" => ScenarioCommand::Free(selector),
+        "lose" => ScenarioCommand::Lose(selector),
+        "leave" => ScenarioCommand::Leave(selector),
+        "move" => ScenarioCommand::Move(selector),
+        _ if !words.left() => ScenarioCommand::Isolate(selector),
         _ if words.peek() == Some("to") => {
             words.next("to")?;
-            Order::OneWay(who, words.who(size)?)
+            ScenarioCommand::OneWay(selector, words.selector(size)?)
         }
-        _ => Order::Between(who, words.who(size)?),
+        _ => ScenarioCommand::Between(selector, words.selector(size)?),
     })
 }
 
 /// The words of a line, with the place of the one that was read last.
-struct Words<'a> {
+struct LineTokens<'a> {
     line: usize,
     read: usize,
     words: Vec<&'a str>,
 }
 
-impl<'a> Words<'a> {
+impl<'a> LineTokens<'a> {
     fn new(line: usize, text: &'a str) -> Self {
         Self { line, read: 0, words: text.split_whitespace().collect() }
     }
@@ -324,13 +324,13 @@ impl<'a> Words<'a> {
         self.words.get(self.read).copied()
     }
 
-    fn next(&mut self, wanted: &str) -> Result<&'a str, Fault> {
+    fn next(&mut self, wanted: &str) -> Result<&'a str, ScenarioError> {
         let word = self.peek();
         self.read += 1;
         word.ok_or_else(|| self.fault(format!("{wanted} is missing")))
     }
 
-    fn end(&mut self) -> Result<(), Fault> {
+    fn end(&mut self) -> Result<(), ScenarioError> {
         match self.peek() {
             None => Ok(()),
             Some(word) => {
@@ -340,12 +340,12 @@ impl<'a> Words<'a> {
         }
     }
 
-    fn number(&mut self, wanted: &str) -> Result<u64, Fault> {
+    fn number(&mut self, wanted: &str) -> Result<u64, ScenarioError> {
         let word = self.next(wanted)?;
         word.parse().map_err(|_| self.fault(format!("{word:?} is no number")))
     }
 
-    fn time(&mut self) -> Result<Duration, Fault> {
+    fn time(&mut self) -> Result<Duration, ScenarioError> {
         let word = self.next("a time such as 500ms or 2s")?;
         let split = word.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(word.len());
         let (number, unit) = word.split_at(split);
@@ -358,29 +358,29 @@ impl<'a> Words<'a> {
         time.filter(|time| *time <= TIME_MAX).ok_or_else(why)
     }
 
-    fn who(&mut self, size: usize) -> Result<Who, Fault> {
+    fn selector(&mut self, size: usize) -> Result<NodeSelector, ScenarioError> {
         let word = self.next("a node")?;
         match word {
-            "leader" => return Ok(Who::Leader),
-            "follower" => return Ok(Who::Follower(0)),
-            "others" => return Ok(Who::Others),
-            "all" => return Ok(Who::All),
+            "leader" => return Ok(NodeSelector::Leader),
+            "follower" => return Ok(NodeSelector::Follower(0)),
+            "others" => return Ok(NodeSelector::Others),
+            "all" => return Ok(NodeSelector::All),
             _ => {}
         }
         let number = |name: &str| {
             let number = word.strip_prefix(name).and_then(|number| number.parse::<usize>().ok());
             number.and_then(|number| number.checked_sub(1)).filter(|node| *node < size)
         };
-        let follower = number("follower").map(Who::Follower);
+        let follower = number("follower").map(NodeSelector::Follower);
         let why = || {
             self.fault(format!(
                 "{word:?} is none of n1 to n{size}, leader, follower, others and all"
             ))
         };
-        number("n").map(Who::Node).or(follower).ok_or_else(why)
+        number("n").map(NodeSelector::Node).or(follower).ok_or_else(why)
     }
 
-    fn elections(&mut self) -> Result<u32, Fault> {
+    fn elections(&mut self) -> Result<u32, ScenarioError> {
         let count = self.number("how many election timeouts")?;
         let few = u32::try_from(count).ok().filter(|count| (1..=100).contains(count));
         let few = few.ok_or_else(|| self.bad("1 to 100 elections"))?;
@@ -390,7 +390,7 @@ impl<'a> Words<'a> {
         }
     }
 
-    fn shards(&mut self) -> Result<u64, Fault> {
+    fn shards(&mut self) -> Result<u64, ScenarioError> {
         let count = self.number("how many shards")?;
         if !(1..=1_000).contains(&count) {
             return Err(self.bad("1 to 1000 shards"));
@@ -402,13 +402,13 @@ impl<'a> Words<'a> {
     }
 
     /// An error about the last token read.
-    fn bad(&self, what: &str) -> Fault {
+    fn bad(&self, what: &str) -> ScenarioError {
         let word = self.read.checked_sub(1).and_then(|at| self.words.get(at)).copied();
         self.fault(format!("{:?}: {what}", word.unwrap_or_default()))
     }
 
-    fn fault(&self, what: String) -> Fault {
-        Fault { line: self.line, word: self.read.max(1), what }
+    fn fault(&self, what: String) -> ScenarioError {
+        ScenarioError { line: self.line, word: self.read.max(1), what }
     }
 }
 
@@ -431,11 +431,11 @@ mod tests {
         let text =
             "# A.\nnodes 5\nat 1s cut n1 to n2 # so\n\nat 1500ms pause leader 200ms\nat 2s mend";
         let scenario = Scenario::parse(text).expect("a scenario");
-        let orders: Vec<Order> = scenario.scenes.into_iter().map(|scene| scene.order).collect();
+        let orders: Vec<ScenarioCommand> = scenario.scenes.into_iter().map(|scene| scene.order).collect();
         let wanted = [
-            Order::OneWay(Who::Node(0), Who::Node(1)),
-            Order::Pause(Who::Leader, Duration::from_millis(200)),
-            Order::Mend(None),
+            ScenarioCommand::OneWay(NodeSelector::Node(0), NodeSelector::Node(1)),
+            ScenarioCommand::Pause(NodeSelector::Leader, Duration::from_millis(200)),
+            ScenarioCommand::Mend(None),
         ];
         assert_eq!(orders, wanted);
     }

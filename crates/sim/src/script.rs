@@ -1,10 +1,10 @@
 //! Represents faults and requests as data: recorded from a run, hand-written, or produced by shrinking.
 
-use crate::disk::{Crash, Moment, Sick};
+use crate::disk::{Crash, Moment, DiskFault};
 use crate::history::{What, name};
 use crate::net::Cut;
 use crate::rot::Rot;
-use crate::tcp::Hears;
+use crate::tcp::NotifiedEnds;
 use base::Time;
 use core::fmt;
 use core::time::Duration;
@@ -12,7 +12,7 @@ use node::event::Class;
 
 /// A fault, the end of a fault, or an operator action.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Deed {
+pub enum Intervention {
     /// A node crashes.
     Crash {
         /// Which node.
@@ -44,11 +44,11 @@ pub enum Deed {
         span: Duration,
     },
     /// A disk is slow or hangs for a while.
-    Sicken {
+    DegradeDisk {
         /// Which node.
         node: usize,
         /// How.
-        sick: Sick,
+        sick: DiskFault,
         /// For how long.
         span: Duration,
     },
@@ -80,7 +80,7 @@ pub enum Deed {
         /// Those of one class, or all.
         class: Option<Class>,
         /// Which ends are notified.
-        hears: Hears,
+        notified: NotifiedEnds,
     },
     /// A disk is full, up to so many bytes.
     Fill {
@@ -127,9 +127,9 @@ pub enum Deed {
 
 /// An intervention or a client request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Act {
+pub enum ScriptAction {
     /// An intervention.
-    Deed(Deed),
+    Intervention(Intervention),
     /// A request.
     Call {
         /// Which client.
@@ -149,7 +149,7 @@ pub struct Step {
     /// Its position in the script, which orders simultaneous steps.
     pub place: usize,
     /// The action.
-    pub act: Act,
+    pub act: ScriptAction,
 }
 
 /// Steps that belong together, like a cut and its end.
@@ -172,12 +172,12 @@ pub fn units(steps: Vec<Step>) -> Vec<Unit> {
 }
 
 /// Whether the second act ends what the first began.
-fn ends(first: &Act, second: &Act) -> bool {
-    let (Act::Deed(first), Act::Deed(second)) = (first, second) else { return false };
+fn ends(first: &ScriptAction, second: &ScriptAction) -> bool {
+    let (ScriptAction::Intervention(first), ScriptAction::Intervention(second)) = (first, second) else { return false };
     match (first, second) {
-        (Deed::Crash { node, .. } | Deed::Lose { node }, Deed::Start { node: again, .. })
-        | (Deed::Fill { node, .. }, Deed::Free { node: again }) => node == again,
-        (Deed::Cut { name, .. }, Deed::Mend { name: again }) => name == again,
+        (Intervention::Crash { node, .. } | Intervention::Lose { node }, Intervention::Start { node: again, .. })
+        | (Intervention::Fill { node, .. }, Intervention::Free { node: again }) => node == again,
+        (Intervention::Cut { name, .. }, Intervention::Mend { name: again }) => name == again,
         _ => false,
     }
 }
@@ -190,7 +190,7 @@ pub fn steps<'a>(units: impl IntoIterator<Item = &'a Unit>) -> Vec<Step> {
     steps
 }
 
-impl fmt::Display for Deed {
+impl fmt::Display for Intervention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Crash { node, crash, moment } => {
@@ -214,10 +214,10 @@ impl fmt::Display for Deed {
             Self::Jump { node, span } => {
                 write!(f, "the clock of {} jumps ahead by {span:.1?}", name(*node))
             }
-            Self::Sicken { node, sick: Sick::Slow, span } => {
+            Self::DegradeDisk { node, sick: DiskFault::Slow, span } => {
                 write!(f, "the disk of {} is slow for {span:.1?}", name(*node))
             }
-            Self::Sicken { node, sick: Sick::Hung, span } => {
+            Self::DegradeDisk { node, sick: DiskFault::Hung, span } => {
                 write!(f, "the disk of {} hangs for {span:.1?}", name(*node))
             }
             Self::Misread { node, .. } => {
@@ -225,10 +225,10 @@ impl fmt::Display for Deed {
             }
             Self::Cut { cut, .. } => cut.fmt(f),
             Self::Mend { .. } => f.write_str("a cut is mended"),
-            Self::HangUp { one, other, class, hears } => {
+            Self::HangUp { one, other, class, notified } => {
                 let which = class.map_or("all".into(), |class| format!("{class:?}"));
                 let (one, other) = (name(*one), name(*other));
-                write!(f, "connections of {one} and {other} end ({which}), told to {hears:?}")
+                write!(f, "connections of {one} and {other} end ({which}), told to {notified:?}")
             }
             Self::Fill { node, .. } => write!(f, "the disk of {} is full", name(*node)),
             Self::Free { node } => write!(f, "the disk of {} has room again", name(*node)),
@@ -275,10 +275,10 @@ impl fmt::Display for Cut {
     }
 }
 
-impl fmt::Display for Act {
+impl fmt::Display for ScriptAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Deed(deed) => deed.fmt(f),
+            Self::Intervention(intervention) => intervention.fmt(f),
             Self::Call { client, node, what } => {
                 let who = match *client {
                     usize::MAX => "somebody".into(),
@@ -294,8 +294,8 @@ impl fmt::Display for Act {
 mod tests {
     use super::*;
 
-    fn step(at: u64, deed: Deed) -> Step {
-        Step { at: Time(at), place: 0, act: Act::Deed(deed) }
+    fn step(at: u64, intervention: Intervention) -> Step {
+        Step { at: Time(at), place: 0, act: ScriptAction::Intervention(intervention) }
     }
 
     fn number(mut steps: Vec<Step>) -> Vec<Step> {
@@ -305,15 +305,15 @@ mod tests {
 
     #[test]
     fn what_belongs_together_stays_together() {
-        let crash = |node| Deed::Crash { node, crash: Crash::Kill, moment: Moment::Now };
-        let start = |node| Deed::Start { node, limit: None };
-        let cut = |name| Deed::Cut { name, cut: Cut::Isolate(0) };
+        let crash = |node| Intervention::Crash { node, crash: Crash::Kill, moment: Moment::Now };
+        let start = |node| Intervention::Start { node, limit: None };
+        let cut = |name| Intervention::Cut { name, cut: Cut::Isolate(0) };
         let all = number(vec![
             step(1, crash(0)),
             step(2, cut(7)),
             step(3, start(0)),
             step(4, crash(0)),
-            step(5, Deed::Mend { name: 7 }),
+            step(5, Intervention::Mend { name: 7 }),
             step(6, start(0)),
         ]);
         let units = units(all.clone());
@@ -326,9 +326,9 @@ mod tests {
     /// began later than that of the start: what was recorded did not fail again.
     #[test]
     fn what_is_done_at_one_time_keeps_its_order() {
-        let crash = Deed::Crash { node: 0, crash: Crash::Kill, moment: Moment::Now };
-        let misread = Deed::Misread { node: 0, after: 3 };
-        let start = Deed::Start { node: 0, limit: None };
+        let crash = Intervention::Crash { node: 0, crash: Crash::Kill, moment: Moment::Now };
+        let misread = Intervention::Misread { node: 0, after: 3 };
+        let start = Intervention::Start { node: 0, limit: None };
         let all = number(vec![step(1, crash), step(2, misread), step(2, start)]);
         let units = units(all.clone());
         assert_eq!(units.len(), 2);

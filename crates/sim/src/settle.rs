@@ -3,18 +3,18 @@
 //! The check is for partial partitions. A write sent after the last cut must be acknowledged within the given number
 //! of election timeouts. After that the leader must not change, and writes must still succeed at the end.
 
-use crate::caller::Callers;
+use crate::caller::SimClients;
 use crate::check::Violation;
 use crate::history::{History, Outcome};
 use crate::scenario::Scenario;
-use crate::world::{Alarm, World};
+use crate::world::{Timer, World};
 use base::{RequestId, Time};
 use core::time::Duration;
 use node::event::{Answer, Response};
 use std::collections::BTreeMap;
 
 /// How often every node is asked, in an election timeout.
-const ASKS_PER_ELECTION: u32 = 4;
+const PROBES_PER_ELECTION: u32 = 4;
 
 /// Probes the cluster with writes and tracks leader changes.
 #[derive(Debug)]
@@ -38,22 +38,22 @@ impl Settle {
     /// Returns `None` unless the scenario requires the check and contains a cut.
     pub fn new(scenario: &Scenario, election: Duration, world: &mut World) -> Option<Self> {
         let (elections, cut) = (scenario.settle?, Time::ZERO + scenario.last_cut()?);
-        world.remind_at(cut, Alarm::Settle);
+        world.set_timer_at(cut, Timer::Settle);
         let asked = BTreeMap::new();
         let (first, last, led, over) = (None, None, None, false);
         Some(Self { cut, election, elections, asked, first, last, led, over })
     }
 
     /// Every node is asked for a write.
-    pub fn on_alarm(&mut self, callers: &mut Callers, world: &mut World, history: &mut History) {
+    pub fn on_timer(&mut self, callers: &mut SimClients, world: &mut World, history: &mut History) {
         if self.over {
             return;
         }
         for node in 0..world.size() {
-            let asked = callers.prove(usize::MAX, node, world, history);
+            let asked = callers.send_probe(usize::MAX, node, world, history);
             self.asked.extend(asked.map(|id| (id, world.now())));
         }
-        world.remind(self.election / ASKS_PER_ELECTION, Alarm::Settle);
+        world.set_timer(self.election / PROBES_PER_ELECTION, Timer::Settle);
     }
 
     /// An answer came.

@@ -8,10 +8,10 @@
 //! One key is written repeatedly with sequence numbers. An unanswered write is retried, even if its shard has moved,
 //! and must take effect exactly once.
 
-use crate::ask;
+use crate::generate;
 use crate::check::Violation;
 use crate::history::name;
-use crate::world::{Alarm, World};
+use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{KeyspaceId, NodeId, RequestId};
 use bytes::Bytes;
@@ -41,7 +41,7 @@ pub(crate) const ELECTIONS_MAX: u32 = 200;
 
 /// What was asked.
 #[derive(Clone, Debug)]
-enum Asked {
+enum ShardRequest {
     Make,
     Grant,
     Put(u64),
@@ -59,29 +59,29 @@ enum Asked {
 
 /// The final checks, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Demand {
+enum ShardCheck {
     /// This node shows all keys.
-    Show(usize),
+    ReadAt(usize),
     /// The lease can be revoked.
     Revoke,
     /// Its keys go, and no others.
     Gone,
     /// All shards are where they should be.
-    Rest,
+    Stable,
     Nothing,
 }
 
 /// The sharded keyspace workload.
 #[derive(Debug)]
-pub struct Shards {
+pub struct ShardWorkload {
     prng: Prng,
     protocol: ProtocolKind,
     /// An election timeout.
-    patience: Duration,
+    election_timeout: Duration,
     nodes: usize,
     /// The keyspace as last read from the metadata group.
     seen: Option<Keyspace>,
-    waiting: BTreeMap<RequestId, (usize, usize, Asked)>,
+    waiting: BTreeMap<RequestId, (usize, usize, ShardRequest)>,
     asked: u64,
     /// What was acknowledged, in this order.
     known: Vec<u64>,
@@ -92,21 +92,21 @@ pub struct Shards {
     leased: BTreeSet<u64>,
     /// How often it was to be revoked.
     revokes: usize,
-    demand: Option<Demand>,
+    final_check: Option<ShardCheck>,
 }
 
-impl Shards {
+impl ShardWorkload {
     /// Creates the workload and schedules its first requests.
-    pub fn new(patience: Duration, mut prng: Prng, world: &mut World) -> Self {
+    pub fn new(election_timeout: Duration, mut prng: Prng, world: &mut World) -> Self {
         let protocol = prng.pick(ProtocolKind::ALL).copied().unwrap_or_default();
-        (0..ACTORS).for_each(|actor| world.remind(patience, Alarm::Shards(actor)));
+        (0..ACTORS).for_each(|actor| world.set_timer(election_timeout, Timer::Shards(actor)));
         let (seen, waiting, known, leased) = Default::default();
-        let (lease, demand, asked, nodes) = (None, None, 0, world.size());
+        let (lease, final_check, asked, nodes) = (None, None, 0, world.size());
         let (counted, revokes) = (0, 0);
         Self {
             prng,
             protocol,
-            patience,
+            election_timeout,
             nodes,
             seen,
             waiting,
@@ -116,38 +116,38 @@ impl Shards {
             lease,
             leased,
             revokes,
-            demand,
+            final_check,
         }
     }
 
     /// Nothing new is written or moved.
     pub const fn stop(&mut self) {
-        if self.demand.is_none() {
-            self.demand = Some(Demand::Nothing);
+        if self.final_check.is_none() {
+            self.final_check = Some(ShardCheck::Nothing);
         }
     }
 
     /// Starts the final checks, after healing.
     pub fn finish(&mut self, world: &mut World) {
         if self.seen.is_some() {
-            self.demand = Some(Demand::Show(0));
-            world.remind(Duration::ZERO, Alarm::Shards(0));
+            self.final_check = Some(ShardCheck::ReadAt(0));
+            world.set_timer(Duration::ZERO, Timer::Shards(0));
         }
     }
 
     /// Whether the final checks have passed.
     pub fn is_done(&self) -> bool {
-        self.demand == Some(Demand::Nothing)
+        self.final_check == Some(ShardCheck::Nothing)
     }
 
     /// Reports the final check that is unmet at the deadline.
     pub fn late(&self, world: &World) -> Option<Violation> {
-        let demand = self.demand.filter(|demand| *demand != Demand::Nothing)?;
-        let what = match demand {
-            Demand::Show(node) => format!("{} does not show all keys", name(node)),
-            Demand::Revoke => "the lease cannot be revoked".into(),
-            Demand::Gone => "keys of the lease outlive it".into(),
-            Demand::Rest | Demand::Nothing => "shards are still on their way".into(),
+        let final_check = self.final_check.filter(|final_check| *final_check != ShardCheck::Nothing)?;
+        let what = match final_check {
+            ShardCheck::ReadAt(node) => format!("{} does not show all keys", name(node)),
+            ShardCheck::Revoke => "the lease cannot be revoked".into(),
+            ShardCheck::Gone => "keys of the lease outlive it".into(),
+            ShardCheck::Stable | ShardCheck::Nothing => "shards are still on their way".into(),
         };
         let shards = self.seen.iter().flat_map(|it| &it.shards);
         let wanted =
@@ -158,47 +158,47 @@ impl Shards {
     }
 
     /// Sends an actor's next request.
-    pub fn on_alarm(&mut self, actor: usize, world: &mut World) {
+    pub fn on_timer(&mut self, actor: usize, world: &mut World) {
         if self.waiting.values().any(|(_, other, _)| *other == actor) {
             return;
         }
         let any = self.prng.pick(&world.up()).copied();
-        let (node, asked, ask) = match (self.demand, any) {
-            (Some(Demand::Nothing), _) => return,
+        let (node, asked, request) = match (self.final_check, any) {
+            (Some(ShardCheck::Nothing), _) => return,
             (Some(_), _) if actor > 0 => return,
-            (Some(demand), node) => self.demanded(demand, node.unwrap_or(0)),
-            (None, None) => return self.again(actor, world),
+            (Some(final_check), node) => self.final_check_request(final_check, node.unwrap_or(0)),
+            (None, None) => return self.schedule_next(actor, world),
             (None, Some(node)) => match self.next(actor, world) {
-                Some((asked, ask)) => (node, asked, ask),
-                None => return self.again(actor, world),
+                Some((asked, request)) => (node, asked, request),
+                None => return self.schedule_next(actor, world),
             },
         };
-        match world.ask(node, ask) {
+        match world.ask(node, request) {
             Some(id) => drop(self.waiting.insert(id, (node, actor, asked))),
-            None => self.again(actor, world),
+            None => self.schedule_next(actor, world),
         }
     }
 
-    fn again(&mut self, actor: usize, world: &mut World) {
-        let wait = self.prng.span(Duration::ZERO, self.patience / 2);
-        world.remind(wait, Alarm::Shards(actor));
+    fn schedule_next(&mut self, actor: usize, world: &mut World) {
+        let wait = self.prng.span(Duration::ZERO, self.election_timeout / 2);
+        world.set_timer(wait, Timer::Shards(actor));
     }
 
     /// What an actor asks next, if anything makes sense yet.
-    fn next(&mut self, actor: usize, world: &World) -> Option<(Asked, Request)> {
+    fn next(&mut self, actor: usize, world: &World) -> Option<(ShardRequest, Request)> {
         if actor + 1 == ACTORS {
             return Some(self.next_move(world));
         }
         self.seen.as_ref()?;
         if self.lease.is_none() && actor == 0 {
             let grant = Command::LeaseGrant(LeaseGrant { id: 0, ttl_s: TTL_S });
-            return Some((Asked::Grant, write(grant)));
+            return Some((ShardRequest::Grant, write(grant)));
         }
         if self.prng.chance(1, 3) {
-            return Some((self.looked(), look()));
+            return Some((self.pending_read(), read_all()));
         }
         if actor == COUNTER && self.prng.chance(1, 2) {
-            return Some((Asked::Count(self.counted + 1), count(self.counted + 1)));
+            return Some((ShardRequest::Count(self.counted + 1), count(self.counted + 1)));
         }
         self.asked += 1;
         let (key, lease) = (self.asked, self.lease.filter(|_| self.prng.chance(1, 4)));
@@ -211,20 +211,20 @@ impl Shards {
             lease: Some(lease.unwrap_or_default()),
             want_previous: false,
         };
-        Some((Asked::Put(key), write(Command::Put(put))))
+        Some((ShardRequest::Put(key), write(Command::Put(put))))
     }
 
     /// The keyspace is made; then its shards are moved about.
-    fn next_move(&mut self, world: &World) -> (Asked, Request) {
-        let change = |change| ask::of_cluster(Body::ChangeKeyspaces(change));
+    fn next_move(&mut self, world: &World) -> (ShardRequest, Request) {
+        let change = |change| generate::of_cluster(Body::ChangeKeyspaces(change));
         let nodes = world.size() as u64;
         let Some(seen) = &self.seen else {
             if self.prng.chance(1, 2) {
                 // The keyspace may exist already, if a response was lost.
-                return (Asked::Shards, ask::of_cluster(Body::Read(StateQuery::Keyspaces)));
+                return (ShardRequest::Shards, generate::of_cluster(Body::Read(StateQuery::Keyspaces)));
             }
             // If members can leave, the remaining nodes must be able to hold all replicas.
-            let most = (nodes - u64::from(world.is_fluid())).min(3);
+            let most = (nodes - u64::from(world.changes_members())).min(3);
             let new = NewKeyspace {
                 name: NAME.into(),
                 service: ServiceKind::Etcd,
@@ -233,14 +233,14 @@ impl Shards {
                 partition: Partition::default(),
                 protocol: Some(self.protocol),
             };
-            return (Asked::Make, change(KeyspaceChange::Create(new)));
+            return (ShardRequest::Make, change(KeyspaceChange::Create(new)));
         };
         let any = |prng: &mut Prng| world.id(prng.below(nodes) as usize);
-        let deed = match self.prng.below(6) {
-            0 => return (Asked::Shards, ask::of_cluster(Body::Read(StateQuery::Keyspaces))),
+        let placement = match self.prng.below(6) {
+            0 => return (ShardRequest::Shards, generate::of_cluster(Body::Read(StateQuery::Keyspaces))),
             1 => KeyspaceChange::Drain { node: any(&mut self.prng), on: true },
             2 => KeyspaceChange::Drain { node: any(&mut self.prng), on: false },
-            3 if !world.is_fluid() => {
+            3 if !world.changes_members() => {
                 let replicas = self.prng.between(1, nodes.min(3)) as usize;
                 KeyspaceChange::Replicate { keyspace: id(), replicas }
             }
@@ -253,24 +253,24 @@ impl Shards {
                 KeyspaceChange::Place { group: group.unwrap_or_default(), nodes: all }
             }
         };
-        (Asked::Change, change(deed))
+        (ShardRequest::Change, change(placement))
     }
 
-    fn looked(&self) -> Asked {
-        Asked::Look { known: self.known.len(), counted: self.counted }
+    fn pending_read(&self) -> ShardRequest {
+        ShardRequest::Look { known: self.known.len(), counted: self.counted }
     }
 
-    fn demanded(&mut self, demand: Demand, any: usize) -> (usize, Asked, Request) {
-        match demand {
-            Demand::Show(node) => (node, self.looked(), look()),
-            Demand::Gone => (any, self.looked(), look()),
-            Demand::Revoke => {
+    fn final_check_request(&mut self, final_check: ShardCheck, any: usize) -> (usize, ShardRequest, Request) {
+        match final_check {
+            ShardCheck::ReadAt(node) => (node, self.pending_read(), read_all()),
+            ShardCheck::Gone => (any, self.pending_read(), read_all()),
+            ShardCheck::Revoke => {
                 let id = self.lease.unwrap_or_default();
                 self.revokes += 1;
-                (any, Asked::Revoke, write(Command::LeaseRevoke { id }))
+                (any, ShardRequest::Revoke, write(Command::LeaseRevoke { id }))
             }
-            Demand::Rest | Demand::Nothing => {
-                (any, Asked::Shards, ask::of_cluster(Body::Read(StateQuery::Keyspaces)))
+            ShardCheck::Stable | ShardCheck::Nothing => {
+                (any, ShardRequest::Shards, generate::of_cluster(Body::Read(StateQuery::Keyspaces)))
             }
         }
     }
@@ -279,11 +279,11 @@ impl Shards {
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         let Some((node, actor, asked)) = self.waiting.remove(&id) else { return false };
         world.counts.shared += 1;
-        if let Some(what) = self.hear(&asked, answer, world) {
+        if let Some(what) = self.check_response(&asked, answer, world) {
             let what = format!("{}, asked for {asked:?}: {what}", name(node));
             world.found.push(Violation::new("shards", what));
         }
-        self.again(actor, world);
+        self.schedule_next(actor, world);
         true
     }
 
@@ -293,12 +293,12 @@ impl Shards {
         let lost: Vec<(RequestId, usize)> = lost.map(|(id, (_, actor, _))| (*id, *actor)).collect();
         for (id, actor) in lost {
             self.waiting.remove(&id);
-            self.again(actor, world);
+            self.schedule_next(actor, world);
         }
     }
 
     /// Processes a response and describes the violation, if any.
-    fn hear(&mut self, asked: &Asked, answer: &Response, world: &mut World) -> Option<String> {
+    fn check_response(&mut self, asked: &ShardRequest, answer: &Response, world: &mut World) -> Option<String> {
         match (asked, answer) {
             (_, Response::Error(RequestError::NoSuchKeyspace)) => {
                 Some("the keyspace is there".into())
@@ -307,31 +307,31 @@ impl Shards {
             (_, Response::Error(_)) => None,
             (_, Response::Keyspaces(all)) => {
                 self.seen = all.iter().find(|it| it.name == NAME).cloned();
-                world.counts.reassigned += u64::from(matches!(asked, Asked::Change));
-                let rests = |it: &Keyspace| it.shards.iter().all(|shard| !shard.moving);
-                if self.demand == Some(Demand::Rest) && self.seen.as_ref().is_some_and(rests) {
-                    self.demand = Some(Demand::Nothing);
+                world.counts.reassigned += u64::from(matches!(asked, ShardRequest::Change));
+                let is_stable = |it: &Keyspace| it.shards.iter().all(|shard| !shard.moving);
+                if self.final_check == Some(ShardCheck::Stable) && self.seen.as_ref().is_some_and(is_stable) {
+                    self.final_check = Some(ShardCheck::Nothing);
                 }
                 None
             }
-            (Asked::Make, Response::KeyspaceUnchanged(KeyspaceError::Exists)) => None,
-            (Asked::Make | Asked::Change, Response::KeyspaceUnchanged(_)) => None,
+            (ShardRequest::Make, Response::KeyspaceUnchanged(KeyspaceError::Exists)) => None,
+            (ShardRequest::Make | ShardRequest::Change, Response::KeyspaceUnchanged(_)) => None,
             (_, Response::Service(Answer::Kv(Reply { result: Ok(reply), .. }))) => {
-                self.hear_reply(asked, reply)
+                self.check_reply(asked, reply)
             }
             (
-                Asked::Revoke,
+                ShardRequest::Revoke,
                 Response::Service(Answer::Kv(Reply {
                     result: Err(KvError::LeaseNotFound), ..
                 })),
             ) if self.revokes > 1 => {
                 // An earlier attempt succeeded, but its response was lost.
-                self.demand = Some(Demand::Gone);
+                self.final_check = Some(ShardCheck::Gone);
                 None
             }
             // It was on its way for so long that its lease is over.
             (
-                Asked::Put(_),
+                ShardRequest::Put(_),
                 Response::Service(Answer::Kv(Reply {
                     result: Err(KvError::LeaseNotFound), ..
                 })),
@@ -340,16 +340,16 @@ impl Shards {
         }
     }
 
-    fn hear_reply(&mut self, asked: &Asked, reply: &OpReply) -> Option<String> {
+    fn check_reply(&mut self, asked: &ShardRequest, reply: &OpReply) -> Option<String> {
         match (asked, reply) {
-            (Asked::Put(key), OpReply::Put { .. }) => self.known.push(*key),
-            (Asked::Count(times), OpReply::Put { .. }) => {
+            (ShardRequest::Put(key), OpReply::Put { .. }) => self.known.push(*key),
+            (ShardRequest::Count(times), OpReply::Put { .. }) => {
                 self.known.extend((*times == 1).then_some(COUNTED));
                 self.counted = *times;
             }
-            (Asked::Grant, OpReply::LeaseGrant { id, .. }) => self.lease = Some(*id),
-            (Asked::Revoke, OpReply::LeaseRevoke) => self.demand = Some(Demand::Gone),
-            (Asked::Look { known, counted }, OpReply::Range(found)) => {
+            (ShardRequest::Grant, OpReply::LeaseGrant { id, .. }) => self.lease = Some(*id),
+            (ShardRequest::Revoke, OpReply::LeaseRevoke) => self.final_check = Some(ShardCheck::Gone),
+            (ShardRequest::Look { known, counted }, OpReply::Range(found)) => {
                 return self.compare((*known, *counted), found);
             }
             (_, other) => return Some(format!("{other:?}")),
@@ -359,7 +359,7 @@ impl Shards {
 
     /// Checks that each acknowledged key appears once, and that no unwritten key appears.
     fn compare(&mut self, (known, counted): (usize, u64), found: &RangeReply) -> Option<String> {
-        let numbers = ask::numbers(found);
+        let numbers = generate::numbers(found);
         if numbers.len() != found.kvs.len() || numbers.len() as u64 != found.count {
             return Some(format!("{} keys of {}", numbers.len(), found.count));
         }
@@ -375,17 +375,17 @@ impl Shards {
             let acknowledged = self.counted;
             return Some(format!("{times} times counted, {acknowledged} times acknowledged"));
         }
-        let ends = self.demand == Some(Demand::Gone);
+        let ends = self.final_check == Some(ShardCheck::Gone);
         let there = |key: &&u64| numbers.binary_search(key).is_ok();
         let must = |key: &&u64| !ends || !self.leased.contains(key);
         let lost = self.known.iter().take(known).filter(must).find(|key| !there(key));
         if let Some(lost) = lost {
             return Some(format!("key {lost} was acknowledged and is not there"));
         }
-        match self.demand {
-            Some(Demand::Show(node)) => self.demand = Some(self.behind(node)),
-            Some(Demand::Gone) if !self.leased.iter().any(|key| there(&key)) => {
-                self.demand = Some(Demand::Rest);
+        match self.final_check {
+            Some(ShardCheck::ReadAt(node)) => self.final_check = Some(self.check_after(node)),
+            Some(ShardCheck::Gone) if !self.leased.iter().any(|key| there(&key)) => {
+                self.final_check = Some(ShardCheck::Stable);
             }
             _ => {}
         }
@@ -393,11 +393,11 @@ impl Shards {
     }
 
     /// What comes after a node that shows everything.
-    const fn behind(&self, node: usize) -> Demand {
+    const fn check_after(&self, node: usize) -> ShardCheck {
         match self.lease {
-            _ if node + 1 < self.nodes => Demand::Show(node + 1),
-            Some(_) => Demand::Revoke,
-            None => Demand::Rest,
+            _ if node + 1 < self.nodes => ShardCheck::ReadAt(node + 1),
+            Some(_) => ShardCheck::Revoke,
+            None => ShardCheck::Stable,
         }
     }
 }
@@ -407,7 +407,7 @@ fn id() -> KeyspaceId {
 }
 
 fn write(command: Command) -> Request {
-    ask::request(id(), Body::Write(command.into()))
+    generate::request(id(), Body::Write(command.into()))
 }
 
 /// The counted key is written for the `times`th time.
@@ -421,6 +421,6 @@ fn count(times: u64) -> Request {
     Request { number: Some((1, times)), ..write(Command::Put(put)) }
 }
 
-fn look() -> Request {
-    ask::keys_of(id())
+fn read_all() -> Request {
+    generate::keys_of(id())
 }

@@ -9,7 +9,7 @@ use crate::check::Violation;
 use crate::draw::Draw;
 use crate::report::Report;
 use crate::run::{Options, run, run_script};
-use crate::script::{Act, Step, Unit, steps, units};
+use crate::script::{ScriptAction, Step, Unit, steps, units};
 use crate::world::Keep;
 use core::fmt;
 use core::time::Duration;
@@ -37,14 +37,14 @@ pub enum NotShrunk {
 }
 
 /// Runs candidate schedules and tests whether the same checker fails.
-struct Hunt {
+struct Shrinker {
     seed: u64,
     checker: &'static str,
     runs: usize,
     runs_max: usize,
 }
 
-impl Hunt {
+impl Shrinker {
     fn fails(&mut self, draw: &Draw, units: &[Unit], keep: Keep) -> Option<Report> {
         if self.runs >= self.runs_max {
             return None;
@@ -56,20 +56,20 @@ impl Hunt {
     }
 }
 
-/// Shrinks a failing run within `runs_max` runs. `tell` receives the run count and the size of each candidate.
+/// Shrinks a failing run within `runs_max` runs. `on_progress` receives the run count and the size of each candidate.
 pub fn shrink(
     options: &Options,
     runs_max: usize,
-    tell: &mut dyn FnMut(usize, usize),
+    on_progress: &mut dyn FnMut(usize, usize),
 ) -> Result<Shrunk, NotShrunk> {
     let keep = Keep { steps: true, ..Keep::default() };
     let first = run(Options { keep, ..options.clone() });
     let Some(violation) = first.violations.first().cloned() else { return Err(NotShrunk::Passes) };
     let before = first.steps.len();
-    let mut hunt = Hunt { seed: options.seed, checker: violation.checker, runs: 1, runs_max };
+    let mut shrinker = Shrinker { seed: options.seed, checker: violation.checker, runs: 1, runs_max };
     let mut draw = first.draw;
     let mut left = units(first.steps);
-    if hunt.fails(&draw, &left, Keep::default()).is_none() {
+    if shrinker.fails(&draw, &left, Keep::default()).is_none() {
         return Err(NotShrunk::NotRepeated(violation));
     }
     loop {
@@ -79,30 +79,30 @@ pub fn shrink(
                 left.into_iter().partition(|unit| is_call(unit) == calls);
             let mut fails = |some: &[Unit]| {
                 let all: Vec<Unit> = kept.iter().chain(some).cloned().collect();
-                let fails = hunt.fails(&draw, &all, Keep::default()).is_some();
-                tell(hunt.runs, all.len());
+                let fails = shrinker.fails(&draw, &all, Keep::default()).is_some();
+                on_progress(shrinker.runs, all.len());
                 fails
             };
             let tried = minimise(tried, &mut fails);
             left = kept.into_iter().chain(tried).collect();
         }
-        let plainer = plain(&mut draw, &left, &mut hunt);
-        if (left.len() == count && !plainer) || hunt.runs >= runs_max {
+        let simplified = simplify_parameters(&mut draw, &left, &mut shrinker);
+        if (left.len() == count && !simplified) || shrinker.runs >= runs_max {
             break;
         }
     }
-    hunt.runs_max = usize::MAX;
+    shrinker.runs_max = usize::MAX;
     let keep = Keep { recording: true, story: true, ..Keep::default() };
-    let report = hunt.fails(&draw, &left, keep).ok_or(NotShrunk::NotRepeated(violation))?;
-    Ok(Shrunk { report, steps: steps(&left), before, runs: hunt.runs })
+    let report = shrinker.fails(&draw, &left, keep).ok_or(NotShrunk::NotRepeated(violation))?;
+    Ok(Shrunk { report, steps: steps(&left), before, runs: shrinker.runs })
 }
 
 fn is_call(unit: &Unit) -> bool {
-    unit.first().is_some_and(|step| matches!(step.act, Act::Call { .. }))
+    unit.first().is_some_and(|step| matches!(step.act, ScriptAction::Call { .. }))
 }
 
 /// Disables the parameters that the failure does not need, and returns whether any changed.
-fn plain(draw: &mut Draw, left: &[Unit], hunt: &mut Hunt) -> bool {
+fn simplify_parameters(draw: &mut Draw, left: &[Unit], shrinker: &mut Shrinker) -> bool {
     let last = left.iter().flatten().map(|step| step.at.0).max().unwrap_or(0);
     let changes: [&dyn Fn(&mut Draw); 8] = [
         &|it| it.nodes = if reaches(left, 3) { it.nodes } else { it.nodes.min(3) },
@@ -118,7 +118,7 @@ fn plain(draw: &mut Draw, left: &[Unit], hunt: &mut Hunt) -> bool {
     for change in changes {
         let mut candidate = draw.clone();
         change(&mut candidate);
-        if candidate != *draw && hunt.fails(&candidate, left, Keep::default()).is_some() {
+        if candidate != *draw && shrinker.fails(&candidate, left, Keep::default()).is_some() {
             *draw = candidate;
             any = true;
         }
@@ -128,26 +128,26 @@ fn plain(draw: &mut Draw, left: &[Unit], hunt: &mut Hunt) -> bool {
 
 /// Whether any step is about a node from this one on.
 fn reaches(left: &[Unit], node: usize) -> bool {
-    use crate::script::Deed;
+    use crate::script::Intervention;
     left.iter().flatten().any(|step| match &step.act {
-        Act::Call { node: it, .. } => *it >= node,
-        Act::Deed(Deed::Move { node: it, to }) => *it >= node || *to >= node,
-        Act::Deed(Deed::HangUp { one, other, .. }) => *one >= node || *other >= node,
-        Act::Deed(Deed::Cut { cut, .. }) => cut.nodes().iter().any(|it| *it >= node),
-        Act::Deed(Deed::Mend { .. }) => false,
-        Act::Deed(
-            Deed::Crash { node: it, .. }
-            | Deed::Start { node: it, .. }
-            | Deed::Pause { node: it, .. }
-            | Deed::Jump { node: it, .. }
-            | Deed::Sicken { node: it, .. }
-            | Deed::Misread { node: it, .. }
-            | Deed::Fill { node: it, .. }
-            | Deed::Free { node: it }
-            | Deed::Lose { node: it }
-            | Deed::Rot { node: it, .. }
-            | Deed::Leave { node: it }
-            | Deed::Backup { node: it },
+        ScriptAction::Call { node: it, .. } => *it >= node,
+        ScriptAction::Intervention(Intervention::Move { node: it, to }) => *it >= node || *to >= node,
+        ScriptAction::Intervention(Intervention::HangUp { one, other, .. }) => *one >= node || *other >= node,
+        ScriptAction::Intervention(Intervention::Cut { cut, .. }) => cut.nodes().iter().any(|it| *it >= node),
+        ScriptAction::Intervention(Intervention::Mend { .. }) => false,
+        ScriptAction::Intervention(
+            Intervention::Crash { node: it, .. }
+            | Intervention::Start { node: it, .. }
+            | Intervention::Pause { node: it, .. }
+            | Intervention::Jump { node: it, .. }
+            | Intervention::DegradeDisk { node: it, .. }
+            | Intervention::Misread { node: it, .. }
+            | Intervention::Fill { node: it, .. }
+            | Intervention::Free { node: it }
+            | Intervention::Lose { node: it }
+            | Intervention::Rot { node: it, .. }
+            | Intervention::Leave { node: it }
+            | Intervention::Backup { node: it },
         ) => *it >= node,
     })
 }
@@ -217,8 +217,8 @@ impl fmt::Display for Shrunk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::linear::{self, Rules};
-    use crate::check::made::{line, op, put, replay};
+    use crate::check::linear::{self, Housekeeping};
+    use crate::check::fixtures::{line, op, put, replay};
     use crate::history::{Op, What};
     use base::Revision;
     use kv::command::{OpReply, Reply};
@@ -243,7 +243,7 @@ mod tests {
                 Response::Service(Answer::Kv(reply)),
             ));
         }
-        linear::check(&ops, &replay(&lines), Rules::default())
+        linear::check(&ops, &replay(&lines), Housekeeping::default())
     }
 
     #[test]

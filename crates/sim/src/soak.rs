@@ -180,7 +180,7 @@ impl fmt::Display for Soak {
             )?;
             violations.iter().try_for_each(|violation| writeln!(f, "  {violation}"))?;
         }
-        if let Some(why) = swarm.blunt() {
+        if let Some(why) = swarm.inconclusive() {
             writeln!(f, "FAILED: {why}")?;
         }
         let lacking = self.lacking();

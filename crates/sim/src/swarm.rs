@@ -2,7 +2,7 @@
 
 use crate::canary::Canary;
 use crate::check::Violation;
-use crate::check::live::Progress as Healing;
+use crate::check::live::RecoveryTimes;
 use crate::counts::Counts;
 use crate::report::{Marks, Report, VERSION, write_result};
 use crate::run::{Options, run};
@@ -26,7 +26,7 @@ pub struct SwarmReport {
     /// The combined trace hash of all runs.
     pub trace: u64,
     /// How late the slowest healed cluster worked again.
-    pub progress: Healing,
+    pub progress: RecoveryTimes,
     /// What became of the canary: without it a swarm proves nothing.
     pub canary: Canary,
     /// The seeds that failed, in order, and what was wrong.
@@ -39,12 +39,12 @@ impl SwarmReport {
     /// Whether all seeds passed, the runs tested enough, and the canary was caught.
     #[must_use]
     pub fn passed(&self) -> bool {
-        self.failed.is_empty() && self.blunt().is_none() && self.canary.caught()
+        self.failed.is_empty() && self.inconclusive().is_none() && self.canary.caught()
     }
 
     /// Why the runs tested too little, if they did. That is a failure of the harness.
     #[must_use]
-    pub fn blunt(&self) -> Option<String> {
+    pub fn inconclusive(&self) -> Option<String> {
         let planned = self.options.scenario.is_some();
         match (self.counts.faults(), self.short.as_slice()) {
             (0, _) if !planned => Some("no fault was injected: this proves nothing".into()),
@@ -119,23 +119,23 @@ pub fn swarm_with(
     seeds: Range<u64>,
     options: &Options,
     jobs: usize,
-    tell: &(dyn Fn(Progress) + Sync),
+    on_progress: &(dyn Fn(Progress) + Sync),
 ) -> SwarmReport {
     swarm_while(seeds, options, jobs, &|progress| {
-        tell(progress);
+        on_progress(progress);
         true
     })
 }
 
-/// Like [`swarm_with`], but starts no further seed once `tell` returns `false`.
+/// Like [`swarm_with`], but starts no further seed once `on_progress` returns `false`.
 #[must_use]
 pub fn swarm_while(
     seeds: Range<u64>,
     options: &Options,
     jobs: usize,
-    tell: &(dyn Fn(Progress) -> bool + Sync),
+    on_progress: &(dyn Fn(Progress) -> bool + Sync),
 ) -> SwarmReport {
-    let canary = Canary::fly();
+    let canary = Canary::run_both();
     let before = Marks::now();
     let all = seeds.end.saturating_sub(seeds.start);
     let (next, done) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
@@ -146,7 +146,7 @@ pub fn swarm_while(
         counts: Counts::default(),
         marks: before.clone(),
         trace: 0,
-        progress: Healing::default(),
+        progress: RecoveryTimes::default(),
         canary,
         failed: Vec::new(),
         short: Vec::new(),
@@ -164,7 +164,7 @@ pub fn swarm_while(
                 (ending, sum.counts, sum.failed.len())
             };
             let done = done.fetch_add(1, Ordering::Relaxed) + 1;
-            if !tell(Progress { seed, ending, done, all, failed, counts }) {
+            if !on_progress(Progress { seed, ending, done, all, failed, counts }) {
                 goes_on.store(false, Ordering::Relaxed);
             }
         }
@@ -193,7 +193,7 @@ impl fmt::Display for SwarmReport {
             write_result(f, &self.options.again(*seed), violations)?;
         }
         writeln!(f, "canary\n{}", self.canary)?;
-        if let Some(why) = self.blunt() {
+        if let Some(why) = self.inconclusive() {
             writeln!(f, "FAILED: {why}")?;
         }
         write!(f, "{} failed", self.failed.len())

@@ -4,36 +4,36 @@
 //! sender. Both ends, one end or neither may notice that a connection broke, the last as when a firewall drops its
 //! state.
 
-mod evidence;
+mod peer_status;
 
 use crate::draw::WireDraw;
-use crate::net::Way;
-use crate::recording::Reel;
+use crate::net::FrameRoute;
+use crate::recording::FrameEvents;
 use base::Time;
 use base::prng::Prng;
 use bytes::Bytes;
 use core::time::Duration;
-use evidence::Evidence;
+use peer_status::PeerStatus;
 use node::event::Class;
 use std::collections::{BTreeMap, VecDeque};
 
 /// What happens to a connection.
 #[derive(Debug)]
-pub(crate) enum Wire {
+pub(crate) enum TcpEvent {
     /// What waits for a link may be sent.
     Free { way: (usize, usize) },
     /// What was lost is sent again, if packets arrive by now.
-    Resend { key: Key, number: u64, since: Time, pause: Duration },
+    Resend { key: ConnectionKey, number: u64, since: Time, pause: Duration },
     /// The sender learns that its connection has ended.
-    Closed { key: Key, number: u64 },
+    Closed { key: ConnectionKey, number: u64 },
     /// The receiver learns that the connection has ended.
-    Left { key: Key },
+    Left { key: ConnectionKey },
     /// A connection is dialled.
-    Dial { key: Key, call: u64 },
+    Dial { key: ConnectionKey, call: u64 },
     /// The handshake completes.
-    Opened { key: Key, call: u64 },
+    Opened { key: ConnectionKey, call: u64 },
     /// The handshake of standby connections completes.
-    Beside { way: (usize, usize), attempt: u64 },
+    Standby { way: (usize, usize), attempt: u64 },
 }
 
 /// What a connection may send before it is another one's turn: at least so much, and what
@@ -47,11 +47,11 @@ const FREE_BYTES: usize = 256 << 10;
 const WINDOW_BYTES: usize = 4 << 20;
 
 /// Sender, receiver and traffic class.
-pub(crate) type Key = (usize, usize, Class);
+pub(crate) type ConnectionKey = (usize, usize, Class);
 
 /// Which ends are notified when a connection breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Hears {
+pub enum NotifiedEnds {
     /// Both ends, soon.
     Both,
     /// The node that sends.
@@ -62,7 +62,7 @@ pub enum Hears {
     Nobody,
 }
 
-impl Hears {
+impl NotifiedEnds {
     /// Every way in which a connection may end.
     pub const ALL: &[Self] = &[Self::Both, Self::Sender, Self::Receiver, Self::Nobody];
 
@@ -77,35 +77,35 @@ impl Hears {
 
 /// A frame that waits or is on its way.
 #[derive(Clone, Debug)]
-pub(crate) struct Parcel {
-    pub(crate) way: Way,
+pub(crate) struct TcpFrame {
+    pub(crate) way: FrameRoute,
     pub(crate) frame: Bytes,
-    pub(crate) reel: Reel,
+    pub(crate) frame_events: FrameEvents,
 }
 
 /// What became of a frame that was to be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Taken {
+pub(crate) enum SendResult {
     /// It is sent when its turn comes.
-    Yes,
+    Queued,
     /// There is no connection.
-    Shut,
+    NotConnected,
     /// The send queue is full.
     Full,
 }
 
 /// A notification about a send queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Queue {
+pub(crate) enum QueueEvent {
     /// Earlier frames may be lost; new ones are accepted again.
     Lost,
     /// Whether more may be sent.
-    Room(bool),
+    Capacity(bool),
 }
 
 /// One connection, in its direction.
 #[derive(Debug, Default)]
-struct Line {
+struct TcpConnection {
     /// Which connection this is: the first has the number 1, and each further one the next.
     number: u64,
     /// Whether the sender believes that it is open.
@@ -113,7 +113,7 @@ struct Line {
     /// Whether nothing that is sent arrives.
     dead: bool,
     /// What was not sent yet; of the first frame, so many bytes were.
-    waits: VecDeque<Parcel>,
+    waits: VecDeque<TcpFrame>,
     sent: usize,
     bytes: usize,
     /// Frames were dropped since the last loss notification.
@@ -121,16 +121,16 @@ struct Line {
     /// The sender was notified of backpressure.
     full: bool,
     /// What arrived nowhere because packets are lost at present: sent again, in order.
-    stalled: VecDeque<Parcel>,
+    stalled: VecDeque<TcpFrame>,
     /// Bytes that arrived and whose acknowledgement did not.
-    unheard: usize,
+    unacked_bytes: usize,
     /// When the last frame arrives that has left.
     last: Time,
     /// The id of the current dial attempt. Older attempts are ignored.
     call: u64,
 }
 
-impl Line {
+impl TcpConnection {
     fn sends(&self) -> bool {
         self.open && !self.waits.is_empty() && self.stalled.is_empty()
     }
@@ -138,7 +138,7 @@ impl Line {
 
 /// What all connections from one node to another share.
 #[derive(Debug)]
-struct Link {
+struct SharedLink {
     /// From one end to the other.
     delay: Duration,
     /// When what was taken has left.
@@ -155,19 +155,19 @@ pub(crate) struct Tcp {
     draw: WireDraw,
     prng: Prng,
     nodes: usize,
-    links: BTreeMap<(usize, usize), Link>,
+    links: BTreeMap<(usize, usize), SharedLink>,
     /// All that may be, in the order of their keys.
-    lines: Vec<Line>,
+    connections: Vec<TcpConnection>,
     /// What the first node knows of the second one.
-    evidence: BTreeMap<(usize, usize), Evidence>,
+    peer_status: BTreeMap<(usize, usize), PeerStatus>,
     /// Standby connections, dialled because the current ones may be dead.
-    beside: BTreeMap<(usize, usize), Beside>,
+    standby: BTreeMap<(usize, usize), Standby>,
     attempts: u64,
 }
 
 /// New connections beside those from one node to another.
 #[derive(Clone, Copy, Debug, Default)]
-struct Beside {
+struct Standby {
     attempt: u64,
     greeted: bool,
     /// They are to take the place of the old ones.
@@ -181,32 +181,32 @@ impl Tcp {
         for (one, other) in (0..nodes).flat_map(|it| (0..it).map(move |other| (it, other))) {
             let delay = prng.span(draw.trip / 4, draw.trip / 2);
             for way in [(one, other), (other, one)] {
-                links.insert(way, Link { delay, free: Time::ZERO, armed: false, turn: 0 });
+                links.insert(way, SharedLink { delay, free: Time::ZERO, armed: false, turn: 0 });
             }
         }
-        let lines = (0..nodes * nodes * Class::COUNT).map(|_| Line::default()).collect();
-        let (evidence, beside) = (BTreeMap::new(), BTreeMap::new());
-        Self { draw, prng, nodes, links, lines, evidence, beside, attempts: 0 }
+        let connections = (0..nodes * nodes * Class::COUNT).map(|_| TcpConnection::default()).collect();
+        let (peer_status, standby) = (BTreeMap::new(), BTreeMap::new());
+        Self { draw, prng, nodes, links, connections, peer_status, standby, attempts: 0 }
     }
 
-    const fn place(&self, (from, to, class): Key) -> usize {
+    const fn place(&self, (from, to, class): ConnectionKey) -> usize {
         (from * self.nodes + to) * Class::COUNT + class as usize
     }
 
-    fn line(&self, key: Key) -> &Line {
-        self.lines.get(self.place(key)).expect("a world knows its nodes")
+    fn connection(&self, key: ConnectionKey) -> &TcpConnection {
+        self.connections.get(self.place(key)).expect("a world knows its nodes")
     }
 
-    fn line_mut(&mut self, key: Key) -> &mut Line {
+    fn connection_mut(&mut self, key: ConnectionKey) -> &mut TcpConnection {
         let place = self.place(key);
-        self.lines.get_mut(place).expect("a world knows its nodes")
+        self.connections.get_mut(place).expect("a world knows its nodes")
     }
 
     /// The connections of which this is true.
-    fn which(&self, is: impl Fn(&Line) -> bool) -> Vec<Key> {
+    fn which(&self, is: impl Fn(&TcpConnection) -> bool) -> Vec<ConnectionKey> {
         let ways = (0..self.nodes).flat_map(|from| (0..self.nodes).map(move |to| (from, to)));
         let keys = ways.flat_map(|(from, to)| Class::ALL.map(|class| (from, to, class)));
-        keys.filter(|key| is(self.line(*key))).collect()
+        keys.filter(|key| is(self.connection(*key))).collect()
     }
 
     /// How long a frame is on its way from one node to another, and its answer back.
@@ -235,30 +235,30 @@ impl Tcp {
     }
 
     /// New connections are dialled beside the old ones; returns the number of this attempt.
-    pub(crate) fn dial_beside(&mut self, way: (usize, usize)) -> u64 {
+    pub(crate) fn dial_standby(&mut self, way: (usize, usize)) -> u64 {
         self.attempts += 1;
-        self.beside.insert(way, Beside { attempt: self.attempts, ..Beside::default() });
+        self.standby.insert(way, Standby { attempt: self.attempts, ..Standby::default() });
         self.attempts
     }
 
     /// Cancels the standby connections, because the current ones are alive.
     pub(crate) fn keep(&mut self, way: (usize, usize)) {
-        self.beside.remove(&way);
+        self.standby.remove(&way);
     }
 
     /// Whether this attempt to dial beside the old connections goes on.
-    pub(crate) fn is_beside(&self, way: (usize, usize), attempt: u64) -> bool {
-        self.beside.get(&way).is_some_and(|it| it.attempt == attempt && !it.greeted)
+    pub(crate) fn is_dialling_standby(&self, way: (usize, usize), attempt: u64) -> bool {
+        self.standby.get(&way).is_some_and(|it| it.attempt == attempt && !it.greeted)
     }
 
     /// Records a completed handshake or a replacement request. Returns `true` once both have happened.
-    pub(crate) fn beside(&mut self, way: (usize, usize), greeted: bool, replaces: bool) -> bool {
-        let Some(beside) = self.beside.get_mut(&way) else { return false };
-        beside.greeted |= greeted;
-        beside.replaces |= replaces;
-        let now = beside.greeted && beside.replaces;
+    pub(crate) fn standby(&mut self, way: (usize, usize), greeted: bool, replaces: bool) -> bool {
+        let Some(standby) = self.standby.get_mut(&way) else { return false };
+        standby.greeted |= greeted;
+        standby.replaces |= replaces;
+        let now = standby.greeted && standby.replaces;
         if now {
-            self.beside.remove(&way);
+            self.standby.remove(&way);
         }
         now
     }
@@ -269,21 +269,21 @@ impl Tcp {
     }
 
     /// A frame is to be sent.
-    pub(crate) fn push(&mut self, mut parcel: Parcel) -> Taken {
-        let Way { from, to, class, .. } = parcel.way;
-        let room = self.draw.room;
-        let line = self.line_mut((from, to, class));
-        if !line.open {
-            return Taken::Shut;
+    pub(crate) fn push(&mut self, mut tcp_frame: TcpFrame) -> SendResult {
+        let FrameRoute { from, to, class, .. } = tcp_frame.way;
+        let queue_bytes = self.draw.queue_bytes;
+        let connection = self.connection_mut((from, to, class));
+        if !connection.open {
+            return SendResult::NotConnected;
         }
-        if line.bytes + parcel.frame.len() > room {
-            line.gap = true;
-            return Taken::Full;
+        if connection.bytes + tcp_frame.frame.len() > queue_bytes {
+            connection.gap = true;
+            return SendResult::Full;
         }
-        parcel.way.line = line.number;
-        line.bytes += parcel.frame.len();
-        line.waits.push_back(parcel);
-        Taken::Yes
+        tcp_frame.way.connection = connection.number;
+        connection.bytes += tcp_frame.frame.len();
+        connection.waits.push_back(tcp_frame);
+        SendResult::Queued
     }
 
     /// Transmits what the link accepts now, round-robin over its connections. Returns the fully sent frames with
@@ -293,39 +293,39 @@ impl Tcp {
         now: Time,
         way: (usize, usize),
         slow: Duration,
-    ) -> (Vec<(Time, Parcel)>, Option<Time>) {
+    ) -> (Vec<(Time, TcpFrame)>, Option<Time>) {
         let mut left = Vec::new();
         let place = self.place((way.0, way.1, Class::Urgent));
-        let lines = self.lines.get_mut(place..place + Class::COUNT).unwrap_or_default();
+        let connections = self.connections.get_mut(place..place + Class::COUNT).unwrap_or_default();
         let Some(link) = self.links.get_mut(&way) else { return (left, None) };
         let rate = self.draw.rate.max(1);
         while link.free <= now {
             let mut turns = (1..=Class::COUNT).map(|it| (link.turn + it) % Class::COUNT);
-            let sends = |turn: &usize| lines.get(*turn).is_some_and(Line::sends);
+            let sends = |turn: &usize| connections.get(*turn).is_some_and(TcpConnection::sends);
             let Some(turn) = turns.find(sends) else { break };
             link.turn = turn;
-            let Some(line) = lines.get_mut(turn) else { break };
+            let Some(connection) = connections.get_mut(turn) else { break };
             let mut piece = PIECE_BYTES_MIN.max(rate / PIECES_PER_SECOND) as usize;
             let mut bytes = 0;
-            while let Some(parcel) = line.waits.front().filter(|_| piece > 0) {
-                let rest = parcel.frame.len() - line.sent;
+            while let Some(tcp_frame) = connection.waits.front().filter(|_| piece > 0) {
+                let rest = tcp_frame.frame.len() - connection.sent;
                 let part = rest.min(piece);
-                (piece, bytes, line.sent) = (piece - part, bytes + part, line.sent + part);
+                (piece, bytes, connection.sent) = (piece - part, bytes + part, connection.sent + part);
                 if part < rest {
                     break;
                 }
-                let Some(parcel) = line.waits.pop_front() else { break };
-                (line.sent, line.bytes) = (0, line.bytes - parcel.frame.len());
+                let Some(tcp_frame) = connection.waits.pop_front() else { break };
+                (connection.sent, connection.bytes) = (0, connection.bytes - tcp_frame.frame.len());
                 let leaves = now + took(bytes, rate);
                 let late = self.prng.chance(self.draw.late, 10_000);
                 let late = if late { self.draw.unit / 5 + link.delay * 2 } else { Duration::ZERO };
-                line.last =
-                    (line.last + Duration::from_nanos(1)).max(leaves + link.delay + late + slow);
-                left.push((line.last, parcel));
+                connection.last =
+                    (connection.last + Duration::from_nanos(1)).max(leaves + link.delay + late + slow);
+                left.push((connection.last, tcp_frame));
             }
             link.free = now + took(bytes, rate).max(Duration::from_nanos(1));
         }
-        let waits = lines.iter().any(Line::sends);
+        let waits = connections.iter().any(TcpConnection::sends);
         let again = (waits && !link.armed).then_some(link.free);
         link.armed |= waits;
         (left, again)
@@ -337,134 +337,134 @@ impl Tcp {
     }
 
     /// What is new about the queue of a connection, in its order.
-    pub(crate) fn queue(&mut self, key: Key) -> Vec<Queue> {
-        let line = self.line_mut(key);
-        if line.open && !line.full && line.bytes > FULL_BYTES {
-            line.full = true;
-            return vec![Queue::Room(false)];
+    pub(crate) fn queue(&mut self, key: ConnectionKey) -> Vec<QueueEvent> {
+        let connection = self.connection_mut(key);
+        if connection.open && !connection.full && connection.bytes > FULL_BYTES {
+            connection.full = true;
+            return vec![QueueEvent::Capacity(false)];
         }
-        if !line.open || !line.full || line.bytes >= FREE_BYTES {
+        if !connection.open || !connection.full || connection.bytes >= FREE_BYTES {
             return Vec::new();
         }
-        line.full = false;
-        let lost = core::mem::take(&mut line.gap).then_some(Queue::Lost);
-        lost.into_iter().chain([Queue::Room(true)]).collect()
+        connection.full = false;
+        let lost = core::mem::take(&mut connection.gap).then_some(QueueEvent::Lost);
+        lost.into_iter().chain([QueueEvent::Capacity(true)]).collect()
     }
 
     /// Handles an arriving frame. It stalls, with all later ones, if packets are being lost, or if acknowledgements
     /// are being lost and the window is full. Returns the delivered frame, and whether to schedule a retransmission.
     pub(crate) fn on_arrival(
         &mut self,
-        parcel: Parcel,
+        tcp_frame: TcpFrame,
         (there, back): (bool, bool),
-    ) -> (Option<Parcel>, bool) {
-        let Way { from, to, class, line: number, .. } = parcel.way;
-        let line = self.line_mut((from, to, class));
-        if line.dead || line.number != number {
+    ) -> (Option<TcpFrame>, bool) {
+        let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.way;
+        let connection = self.connection_mut((from, to, class));
+        if connection.dead || connection.number != number {
             return (None, false);
         }
-        let first = line.stalled.is_empty() && line.unheard == 0;
-        if !line.stalled.is_empty() || !there || line.unheard > WINDOW_BYTES {
-            line.stalled.push_back(parcel);
+        let first = connection.stalled.is_empty() && connection.unacked_bytes == 0;
+        if !connection.stalled.is_empty() || !there || connection.unacked_bytes > WINDOW_BYTES {
+            connection.stalled.push_back(tcp_frame);
             return (None, first);
         }
-        line.unheard = if back { 0 } else { line.unheard + parcel.frame.len().max(1) };
-        (Some(parcel), first && !back)
+        connection.unacked_bytes = if back { 0 } else { connection.unacked_bytes + tcp_frame.frame.len().max(1) };
+        (Some(tcp_frame), first && !back)
     }
 
     /// Whether what was sent over its connection then still arrives.
-    pub(crate) fn arrives(&self, way: &Way) -> bool {
-        let line = self.line((way.from, way.to, way.class));
-        !line.dead && line.number == way.line
+    pub(crate) fn arrives(&self, way: &FrameRoute) -> bool {
+        let connection = self.connection((way.from, way.to, way.class));
+        !connection.dead && connection.number == way.connection
     }
 
     /// The number of the newest connection.
-    pub(crate) fn number(&self, key: Key) -> u64 {
-        self.line(key).number
+    pub(crate) fn number(&self, key: ConnectionKey) -> u64 {
+        self.connection(key).number
     }
 
     /// Whether the connection has this number and the sender considers it open.
-    pub(crate) fn is_current(&self, key: Key, number: u64) -> bool {
-        let line = self.line(key);
-        line.open && line.number == number
+    pub(crate) fn is_current(&self, key: ConnectionKey, number: u64) -> bool {
+        let connection = self.connection(key);
+        connection.open && connection.number == number
     }
 
     /// Packets arrive again, and so does all that was sent.
-    pub(crate) fn resume(&mut self, key: Key) -> VecDeque<Parcel> {
-        let line = self.line_mut(key);
-        line.unheard = 0;
-        core::mem::take(&mut line.stalled)
+    pub(crate) fn resume(&mut self, key: ConnectionKey) -> VecDeque<TcpFrame> {
+        let connection = self.connection_mut(key);
+        connection.unacked_bytes = 0;
+        core::mem::take(&mut connection.stalled)
     }
 
     /// Nothing that is sent over the connection arrives from now on. Says which one it was,
     /// if there was one.
-    pub(crate) fn kill(&mut self, key: Key) -> Option<u64> {
-        let line = Some(self.line_mut(key)).filter(|line| line.open && !line.dead)?;
-        line.dead = true;
-        line.stalled.clear();
-        Some(line.number)
+    pub(crate) fn kill(&mut self, key: ConnectionKey) -> Option<u64> {
+        let connection = Some(self.connection_mut(key)).filter(|connection| connection.open && !connection.dead)?;
+        connection.dead = true;
+        connection.stalled.clear();
+        Some(connection.number)
     }
 
     /// The sender closes the connection, or learns that it is closed: what waits is lost,
     /// and what has left may still arrive.
-    pub(crate) fn shut(&mut self, key: Key) -> Vec<Parcel> {
-        let line = self.line_mut(key);
-        (line.open, line.sent, line.bytes) = (false, 0, 0);
-        line.waits.drain(..).collect()
+    pub(crate) fn shut(&mut self, key: ConnectionKey) -> Vec<TcpFrame> {
+        let connection = self.connection_mut(key);
+        (connection.open, connection.sent, connection.bytes) = (false, 0, 0);
+        connection.waits.drain(..).collect()
     }
 
     /// A new connection is open.
-    pub(crate) fn open(&mut self, key: Key) {
-        let line = self.line_mut(key);
-        let (number, last, call) = (line.number + 1, line.last, line.call);
-        *line = Line { number, last, call, open: true, ..Line::default() };
+    pub(crate) fn open(&mut self, key: ConnectionKey) {
+        let connection = self.connection_mut(key);
+        let (number, last, call) = (connection.number + 1, connection.last, connection.call);
+        *connection = TcpConnection { number, last, call, open: true, ..TcpConnection::default() };
     }
 
     /// A connection is to be opened: the number of this attempt, which ends all others.
-    pub(crate) fn call(&mut self, key: Key) -> u64 {
-        let line = self.line_mut(key);
-        line.call += 1;
-        line.call
+    pub(crate) fn call(&mut self, key: ConnectionKey) -> u64 {
+        let connection = self.connection_mut(key);
+        connection.call += 1;
+        connection.call
     }
 
     /// Whether this attempt to open a connection goes on.
-    pub(crate) fn calls(&self, key: Key, call: u64) -> bool {
-        let line = self.line(key);
-        !line.open && line.call == call
+    pub(crate) fn is_dialling(&self, key: ConnectionKey, call: u64) -> bool {
+        let connection = self.connection(key);
+        !connection.open && connection.call == call
     }
 
     /// What a node knows of another one.
-    pub(crate) fn evidence(&mut self, node: usize, of: usize) -> &mut Evidence {
-        self.evidence.entry((node, of)).or_default()
+    pub(crate) fn peer_status(&mut self, node: usize, of: usize) -> &mut PeerStatus {
+        self.peer_status.entry((node, of)).or_default()
     }
 
     /// A process has ended, and all that it knew.
     pub(crate) fn forget(&mut self, node: usize) {
-        self.evidence.retain(|(knows, _), _| *knows != node);
-        self.beside.retain(|(dials, _), _| *dials != node);
+        self.peer_status.retain(|(knows, _), _| *knows != node);
+        self.standby.retain(|(dials, _), _| *dials != node);
     }
 
     /// Whether there is a connection, as the sender believes.
-    pub(crate) fn is_open(&self, key: Key) -> bool {
-        self.line(key).open
+    pub(crate) fn is_open(&self, key: ConnectionKey) -> bool {
+        self.connection(key).open
     }
 
     /// Which connections wait for packets that were lost.
-    pub(crate) fn stalled(&self) -> Vec<Key> {
-        self.which(|line| line.open && (!line.stalled.is_empty() || line.unheard > 0))
+    pub(crate) fn stalled(&self) -> Vec<ConnectionKey> {
+        self.which(|connection| connection.open && (!connection.stalled.is_empty() || connection.unacked_bytes > 0))
     }
 
     /// Which connections are open though nothing arrives over them.
-    pub(crate) fn dead(&self) -> Vec<Key> {
-        self.which(|line| line.open && line.dead)
+    pub(crate) fn dead(&self) -> Vec<ConnectionKey> {
+        self.which(|connection| connection.open && connection.dead)
     }
 
     /// Whether two nodes can write to each other: what is sent arrives.
     pub(crate) fn carries(&self, one: usize, other: usize) -> bool {
-        let flows = |line: &Line| line.open && !line.dead && line.stalled.is_empty();
+        let flows = |connection: &TcpConnection| connection.open && !connection.dead && connection.stalled.is_empty();
         let ways = [(one, other), (other, one)];
         ways.iter().all(|(from, to)| {
-            [Class::Urgent, Class::Bulk].iter().all(|class| flows(self.line((*from, *to, *class))))
+            [Class::Urgent, Class::Bulk].iter().all(|class| flows(self.connection((*from, *to, *class))))
         })
     }
 }
@@ -478,23 +478,23 @@ mod tests {
     use super::*;
 
     const WAY: (usize, usize) = (0, 1);
-    const BULK: Key = (0, 1, Class::Bulk);
-    const URGENT: Key = (0, 1, Class::Urgent);
+    const BULK: ConnectionKey = (0, 1, Class::Bulk);
+    const URGENT: ConnectionKey = (0, 1, Class::Urgent);
 
     /// Two nodes with a megabyte a second between them, and connections that are open.
     fn tcp() -> Tcp {
         let second = Duration::from_secs(1);
         let trip = Duration::from_millis(100);
-        let (rate, room) = (1_000_000, 2 << 20);
-        let draw = WireDraw { trip, rate, room, late: 0, patience: second, unit: second };
+        let (rate, queue_bytes) = (1_000_000, 2 << 20);
+        let draw = WireDraw { trip, rate, queue_bytes, late: 0, patience: second, unit: second };
         let mut tcp = Tcp::new(draw, 2, Prng::new(1));
         [BULK, URGENT].into_iter().for_each(|key| tcp.open(key));
         tcp
     }
 
-    fn parcel((from, to, class): Key, bytes: usize) -> Parcel {
-        let way = Way { from, to, class, sent: Time::ZERO, line: 0, sum: None };
-        Parcel { way, frame: Bytes::from(vec![0; bytes]), reel: Reel::default() }
+    fn tcp_frame((from, to, class): ConnectionKey, bytes: usize) -> TcpFrame {
+        let way = FrameRoute { from, to, class, sent: Time::ZERO, connection: 0, sum: None };
+        TcpFrame { way, frame: Bytes::from(vec![0; bytes]), frame_events: FrameEvents::default() }
     }
 
     /// Everything that waits is sent; when each frame arrives.
@@ -513,7 +513,7 @@ mod tests {
     fn a_link_carries_no_more_than_its_width_and_keeps_the_order_of_a_connection() {
         let mut tcp = tcp();
         for bytes in [500_000, 1, 500_000] {
-            assert_eq!(tcp.push(parcel(BULK, bytes)), Taken::Yes);
+            assert_eq!(tcp.push(tcp_frame(BULK, bytes)), SendResult::Queued);
         }
         let arrivals: Vec<Duration> = drain(&mut tcp).into_iter().map(|(_, at)| at).collect();
         assert_eq!(arrivals.len(), 3);
@@ -526,8 +526,8 @@ mod tests {
     #[test]
     fn little_overtakes_much_on_another_connection() {
         let mut tcp = tcp();
-        tcp.push(parcel(BULK, 1_000_000));
-        tcp.push(parcel(URGENT, 100));
+        tcp.push(tcp_frame(BULK, 1_000_000));
+        tcp.push(tcp_frame(URGENT, 100));
         let arrivals = drain(&mut tcp);
         assert_eq!(
             arrivals.iter().map(|it| it.0).collect::<Vec<_>>(),
@@ -539,13 +539,13 @@ mod tests {
     #[test]
     fn what_finds_no_room_is_lost_and_that_is_told_when_there_is_some() {
         let mut tcp = tcp();
-        assert_eq!(tcp.push(parcel((1, 0, Class::Bulk), 1)), Taken::Shut);
-        let taken = [(); 5].map(|()| tcp.push(parcel(BULK, 500_000)));
-        assert_eq!(taken, [Taken::Yes, Taken::Yes, Taken::Yes, Taken::Yes, Taken::Full]);
-        assert_eq!(tcp.queue(BULK), [Queue::Room(false)]);
+        assert_eq!(tcp.push(tcp_frame((1, 0, Class::Bulk), 1)), SendResult::NotConnected);
+        let taken = [(); 5].map(|()| tcp.push(tcp_frame(BULK, 500_000)));
+        assert_eq!(taken, [SendResult::Queued, SendResult::Queued, SendResult::Queued, SendResult::Queued, SendResult::Full]);
+        assert_eq!(tcp.queue(BULK), [QueueEvent::Capacity(false)]);
         assert_eq!(tcp.queue(BULK), [], "said once");
         assert_eq!(drain(&mut tcp).len(), 4);
-        assert_eq!(tcp.queue(BULK), [Queue::Lost, Queue::Room(true)]);
+        assert_eq!(tcp.queue(BULK), [QueueEvent::Lost, QueueEvent::Capacity(true)]);
         assert_eq!(tcp.queue(BULK), [], "said once");
     }
 
@@ -553,9 +553,9 @@ mod tests {
     fn packets_that_are_lost_hold_up_all_that_is_behind_them() {
         let mut tcp = tcp();
         let arrives = |tcp: &mut Tcp, bytes, passes| {
-            let mut parcel = parcel(BULK, bytes);
-            parcel.way.line = 1;
-            let (read, stalls) = tcp.on_arrival(parcel, passes);
+            let mut tcp_frame = tcp_frame(BULK, bytes);
+            tcp_frame.way.connection = 1;
+            let (read, stalls) = tcp.on_arrival(tcp_frame, passes);
             (read.map(|it| it.frame.len()), stalls)
         };
         assert_eq!(arrives(&mut tcp, 1, (true, true)), (Some(1), false));

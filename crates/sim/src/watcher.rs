@@ -1,13 +1,13 @@
 //! Simulates watch clients. Each follows a key range across crashes, and resumes after the last revision that it
 //! received.
 
-use crate::ask;
+use crate::generate;
 use crate::check::Violation;
-use crate::door::line::Line;
-use crate::door::stream::{Heard, Stream};
+use crate::etcd_api::connection::ClientConnection;
+use crate::etcd_api::stream::{WatchMessage, WatchClient};
 use crate::draw::CallerDraw;
 use crate::history::{History, WatchHistory};
-use crate::world::{Alarm, World};
+use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{Revision, WatchKey};
 use core::time::Duration;
@@ -18,14 +18,14 @@ use node::event::WatchEvent;
 const ROUND: Duration = Duration::from_millis(200);
 
 /// An effectively unlimited flow-control credit, in batches.
-const PLENTY: u32 = 1 << 20;
+const UNLIMITED_CREDIT: u32 = 1 << 20;
 
 /// An open watch.
 #[derive(Debug)]
-struct Open {
+struct OpenWatch {
     node: usize,
     key: WatchKey,
-    stream: Stream,
+    stream: WatchClient,
     /// Received batches whose credit has not been returned.
     owed: u32,
 }
@@ -34,12 +34,12 @@ struct Open {
 #[derive(Debug)]
 pub struct Watchers {
     prng: Prng,
-    line: Line,
-    open: Vec<Option<Open>>,
+    connection: ClientConnection,
+    open: Vec<Option<OpenWatch>>,
     /// Where each watcher's present watch history stands in the history.
     watch_histories: Vec<usize>,
     /// Whether watches now stay open, with unlimited credit.
-    still: bool,
+    draining: bool,
 }
 
 impl Watchers {
@@ -52,33 +52,33 @@ impl Watchers {
     ) -> Self {
         for watcher in 0..draw.watchers {
             history.watch_histories.push(watch_history(watcher, draw.keys, &mut prng));
-            world.remind(prng.span(Duration::ZERO, ROUND), Alarm::Watcher(watcher));
+            world.set_timer(prng.span(Duration::ZERO, ROUND), Timer::Watcher(watcher));
         }
         let watch_histories = (0..draw.watchers).collect();
         let open = (0..draw.watchers).map(|_| None).collect();
-        Self { prng, line: Line::new(), open, watch_histories, still: false }
+        Self { prng, connection: ClientConnection::new(), open, watch_histories, draining: false }
     }
 
     /// Runs a watcher's periodic action: it opens or closes its watch, returns credit or requests progress.
-    pub fn on_alarm(&mut self, watcher: usize, world: &mut World, history: &History) {
-        world.remind(ROUND, Alarm::Watcher(watcher));
-        let line = &mut self.line;
+    pub fn on_timer(&mut self, watcher: usize, world: &mut World, history: &History) {
+        world.set_timer(ROUND, Timer::Watcher(watcher));
+        let connection = &mut self.connection;
         let Some(slot) = self.open.get_mut(watcher) else { return };
         let watch_history =
             self.watch_histories.get(watcher).and_then(|place| history.watch_histories.get(*place));
         match slot {
-            Some(open) if self.still => {
-                world.credit(open.node, open.key, PLENTY);
+            Some(open) if self.draining => {
+                world.credit(open.node, open.key, UNLIMITED_CREDIT);
                 open.owed = 0;
             }
             Some(_) if self.prng.chance(1, 8) => {
                 let closed = slot.take().into_iter();
-                closed.for_each(|Open { node, key, stream, .. }| {
-                    stream.close(line, key).into_iter().for_each(|key| world.unwatch(node, key));
+                closed.for_each(|OpenWatch { node, key, stream, .. }| {
+                    stream.close(connection, key).into_iter().for_each(|key| world.unwatch(node, key));
                 });
             }
             Some(open) if self.prng.chance(1, 4) => {
-                let keys = open.stream.ask_progress(line, open.key);
+                let keys = open.stream.request_progress(connection, open.key);
                 keys.into_iter().for_each(|key| world.progress(open.node, key));
             }
             Some(open) => {
@@ -89,14 +89,14 @@ impl Watchers {
                 let node = self.prng.pick(&world.up()).copied();
                 let credit = u32::try_from(self.prng.between(1, 8)).unwrap_or(1);
                 *slot = node.zip(watch_history).and_then(|(node, watch_history)| {
-                    open(line, watch_history, node, credit, world)
+                    open(connection, watch_history, node, credit, world)
                 });
             }
         }
     }
 
     /// Opens an extra watch of all keys from a revision on, with unlimited credit. Returns the index of its history.
-    pub fn witness(
+    pub fn watch_all(
         &mut self,
         node: usize,
         from: Revision,
@@ -104,8 +104,8 @@ impl Watchers {
         history: &mut History,
     ) -> usize {
         let watcher = self.open.len();
-        let watch_history = WatchHistory::new(watcher, ask::everything(), Some(from));
-        self.open.push(open(&mut self.line, &watch_history, node, PLENTY, world));
+        let watch_history = WatchHistory::new(watcher, generate::everything(), Some(from));
+        self.open.push(open(&mut self.connection, &watch_history, node, UNLIMITED_CREDIT, world));
         self.watch_histories.push(history.watch_histories.len());
         history.watch_histories.push(watch_history);
         history.watch_histories.len() - 1
@@ -113,16 +113,16 @@ impl Watchers {
 
     /// Stops closing watches and grants unlimited credit. Returns the open watches.
     pub fn settle(&mut self, world: &mut World) -> Vec<WatchKey> {
-        self.still = true;
+        self.draining = true;
         let open = self.open.iter().flatten();
-        open.clone().for_each(|it| world.credit(it.node, it.key, PLENTY));
+        open.clone().for_each(|it| world.credit(it.node, it.key, UNLIMITED_CREDIT));
         open.map(|it| it.key).collect()
     }
 
     /// The history indexes of those watches in `keys` that are still open.
     pub fn still_open<'a>(&'a self, keys: &'a [WatchKey]) -> impl Iterator<Item = usize> + 'a {
         let open = self.open.iter().zip(&self.watch_histories);
-        let ours = |open: &Option<Open>| open.as_ref().is_some_and(|it| keys.contains(&it.key));
+        let ours = |open: &Option<OpenWatch>| open.as_ref().is_some_and(|it| keys.contains(&it.key));
         open.filter(move |(open, _)| ours(open)).map(|(_, watch_history)| *watch_history)
     }
 
@@ -140,40 +140,40 @@ impl Watchers {
         world: &mut World,
         history: &mut History,
     ) {
-        let is = |open: &Option<Open>| open.as_ref().is_some_and(|open| open.key == key);
+        let is = |open: &Option<OpenWatch>| open.as_ref().is_some_and(|open| open.key == key);
         let Some(watcher) = self.open.iter().position(is) else { return };
         let Some(Some(open)) = self.open.get_mut(watcher) else { return };
         if matches!(event, WatchEvent::Changes { .. }) {
             world.counts.batches += 1;
             open.owed += 1;
         }
-        match open.stream.hear(&mut self.line, key, event) {
-            Ok(heard) => heard.into_iter().for_each(|it| self.hears(watcher, it, world, history)),
+        match open.stream.translate_response(&mut self.connection, key, event) {
+            Ok(received) => received.into_iter().for_each(|it| self.on_message(watcher, it, world, history)),
             Err(what) => world.found.push(Violation::new("door", what)),
         }
     }
 
     /// A watcher reads a message.
-    fn hears(&mut self, watcher: usize, heard: Heard, world: &World, history: &mut History) {
+    fn on_message(&mut self, watcher: usize, received: WatchMessage, world: &World, history: &mut History) {
         let Some(slot) = self.open.get_mut(watcher) else { return };
         let Some(place) = self.watch_histories.get_mut(watcher) else { return };
         let Some(watch_history) = history.watch_histories.get_mut(*place) else { return };
-        match heard {
-            Heard::Created(revision) => {
+        match received {
+            WatchMessage::Created(revision) => {
                 watch_history.from = watch_history.from.or(Some(revision.next()))
             }
-            Heard::Observed(batches) => watch_history.batches.extend(batches),
-            Heard::Bookmark(revision) => {
+            WatchMessage::Events(batches) => watch_history.batches.extend(batches),
+            WatchMessage::Bookmark(revision) => {
                 watch_history.progress.push((revision, watch_history.batches.len()))
             }
-            Heard::Compacted(oldest) => {
+            WatchMessage::Compacted(oldest) => {
                 watch_history.compacted = Some((oldest, world.applied()));
                 let next = watch_history.after(oldest);
                 *slot = None;
                 *place = history.watch_histories.len();
                 history.watch_histories.push(next);
             }
-            Heard::Ended => *slot = None,
+            WatchMessage::Ended => *slot = None,
         }
     }
 
@@ -186,7 +186,7 @@ impl Watchers {
 }
 
 fn watch_history(watcher: usize, keys: u64, prng: &mut Prng) -> WatchHistory {
-    let range = some_keys(ask::key_range(prng, keys));
+    let range = some_keys(generate::key_range(prng, keys));
     WatchHistory {
         no_put: prng.chance(1, 8),
         no_delete: prng.chance(1, 8),
@@ -205,17 +205,17 @@ fn some_keys(range: KeyRange) -> KeyRange {
 }
 
 fn open(
-    line: &mut Line,
+    connection: &mut ClientConnection,
     watch_history: &WatchHistory,
     node: usize,
     credit: u32,
     world: &mut World,
-) -> Option<Open> {
+) -> Option<OpenWatch> {
     let key = world.watch_key(node)?;
-    match Stream::open(line, watch_history, world.id(node), key, credit) {
+    match WatchClient::open(connection, watch_history, world.id(node), key, credit) {
         Ok((stream, open)) => {
             world.watch(node, key, open);
-            Some(Open { node, key, stream, owed: 0 })
+            Some(OpenWatch { node, key, stream, owed: 0 })
         }
         Err(what) => {
             world.found.push(Violation::new("door", what));

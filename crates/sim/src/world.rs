@@ -1,26 +1,26 @@
 //! Holds the simulated hosts, network and event queue, and advances time from event to event.
 
 mod faults;
-mod look;
+mod query;
 mod turns;
-mod wires;
+mod connections;
 
-use crate::applied_log::{AppliedLog, Line};
+use crate::applied_log::{AppliedLog, AppliedEntry};
 use crate::check::Violation;
 use crate::check::agree::Agree;
 use crate::check::copies::Copies;
-use crate::check::economy::Economy;
+use crate::check::retransmission::RetransmissionChecker;
 use crate::counts::Counts;
 use crate::disk::Crash;
 use crate::draw::Draw;
 use crate::event_queue::EventQueue;
 use crate::history::{At, name};
 use crate::host::Host;
-use crate::net::{Net, Way};
-use crate::recording::{Kind, Recording, Reel, Shot};
-use crate::script::{Act, Deed, Step};
-use crate::story::Story;
-use crate::tcp::{Parcel, Tcp, Wire};
+use crate::net::{SimNetwork, FrameRoute};
+use crate::recording::{Kind, Recording, FrameEvents, Shot};
+use crate::script::{ScriptAction, Intervention, Step};
+use crate::trace::Trace;
+use crate::tcp::{TcpFrame, Tcp, TcpEvent};
 use base::prng::Prng;
 use base::{GroupId, Index, NodeId, RequestId, Time, WatchKey};
 use bytes::Bytes;
@@ -33,23 +33,23 @@ use std::collections::BTreeMap;
 
 /// A scheduled event.
 #[derive(Debug)]
-enum Happening {
+enum WorldEvent {
     Turn { node: usize, process: u64 },
     Deadline { node: usize, process: u64 },
-    Disk { node: usize, process: u64, op_id: OpId, fate: Fate, slot: Slot, begun: Time },
+    Disk { node: usize, process: u64, op_id: OpId, disk_outcome: DiskOutcome, issuer: DiskIssuer, begun: Time },
     Sync { node: usize, op_id: OpId },
-    Frame { way: Way, frame: Bytes, reel: Reel },
+    Frame { way: FrameRoute, frame: Bytes, frame_events: FrameEvents },
     Link { node: usize, peer: usize, up: bool },
-    Wire(Wire),
+    TcpEvent(TcpEvent),
     Crash { node: usize, process: u64, crash: Crash },
     Replace { node: usize, process: u64 },
     Vacate { node: usize, process: u64 },
-    Alarm(Alarm),
+    Timer(Timer),
 }
 
 /// The issuer of a disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Slot {
+enum DiskIssuer {
     /// The lane's log.
     Log,
     /// The first of its jobs.
@@ -58,8 +58,8 @@ enum Slot {
 
 /// How a disk operation ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
-    Well,
+enum DiskOutcome {
+    Completed,
     /// It is acknowledged before it is durable.
     Lie,
     Failed,
@@ -67,11 +67,11 @@ enum Fate {
 
 /// A timer set by a workload, fault injector or checker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Alarm {
+pub enum Timer {
     /// A caller's pause is over.
     Caller(usize),
     /// A caller has waited long enough for this answer.
-    Patience(RequestId),
+    ClientTimeout(RequestId),
     /// A watcher looks after its watch.
     Watcher(usize),
     /// A rejected probe may be retried.
@@ -85,7 +85,7 @@ pub enum Alarm {
     /// A full disk has free space again.
     Free(usize),
     /// A node is to crash in the middle of its next disk operation.
-    Doom(usize),
+    CrashInSync(usize),
     /// A node is to be cut off.
     Isolate(usize),
     /// The first leader of figure 8 falls for the second time.
@@ -101,11 +101,11 @@ pub enum Alarm {
     /// The step of this number of a script is due.
     Step(usize),
     /// A step of a scenario is due.
-    Scene(usize),
+    ScenarioStep(usize),
     /// The stability check sends its next probes.
     Settle,
     /// The progress checker takes its next sample.
-    Look,
+    SampleProgress,
     /// An actor of the shard workload is due.
     Shards(usize),
     /// The membership workload is due.
@@ -181,14 +181,14 @@ pub struct World {
     now: Time,
     /// The last unique number given to an event, request or timestamp.
     last: u64,
-    queue: EventQueue<Happening>,
+    queue: EventQueue<WorldEvent>,
     hosts: Vec<Host>,
     nodes: BTreeMap<NodeId, usize>,
-    net: Net,
+    net: SimNetwork,
     /// The TCP connections, if the run simulates them.
     tcp: Option<Tcp>,
     /// The retransmission checker, if enabled.
-    pub(crate) economy: Option<Economy>,
+    pub(crate) retransmission: Option<RetransmissionChecker>,
     prng: Prng,
     turn: Duration,
     segment_bytes: u64,
@@ -196,13 +196,13 @@ pub struct World {
     /// Whether disks may fail.
     fails: bool,
     /// Whether all groups change their members, and not only shards that move.
-    fluid: bool,
+    changes_members: bool,
     /// The identity that replaces an anonymous caller.
     caller: Caller,
     /// No fault happens any more.
     healed: bool,
     /// When faults were healed. `strays` has the arrival times of messages that were in flight then.
-    calm: Time,
+    healed_at: Time,
     strays: Vec<Time>,
     /// The node that has lost a disk.
     lost: Option<usize>,
@@ -225,7 +225,7 @@ pub struct World {
     /// The events for diagrams.
     pub recording: Recording,
     /// The event trace.
-    pub story: Story,
+    pub story: Trace,
     /// How much happened.
     pub counts: Counts,
     /// The violations found.
@@ -246,22 +246,22 @@ impl World {
             queue: EventQueue::default(),
             hosts,
             nodes: BTreeMap::new(),
-            net: Net::new(draw.net.clone(), draw.faults.cut, prng.fork()),
+            net: SimNetwork::new(draw.net.clone(), draw.faults.cut, prng.fork()),
             tcp,
-            economy: draw.is_far().then(Economy::default),
+            retransmission: draw.is_far().then(RetransmissionChecker::default),
             prng,
             turn: draw.turn,
             segment_bytes: draw.segment_bytes,
             notice: draw.faults.notice,
             fails: draw.disk.fails > 0,
-            fluid: draw.faults.members > Duration::ZERO,
+            changes_members: draw.faults.members > Duration::ZERO,
             caller: if draw.has_users() {
                 Caller::User { name: Bytes::from_static(ROOT), since: u64::MAX }
             } else {
                 Caller::Anonymous
             },
             healed: false,
-            calm: Time::ZERO,
+            healed_at: Time::ZERO,
             strays: Vec::new(),
             lost: None,
             rotten: draw.faults.rotten,
@@ -274,7 +274,7 @@ impl World {
             actions: Vec::new(),
             done: keep.steps.then(Vec::new),
             recording: Recording::new(keep.recording, draw.protocol),
-            story: Story::new(keep.story),
+            story: Trace::new(keep.story),
             counts: Counts::default(),
             found: Vec::new(),
         }
@@ -287,9 +287,9 @@ impl World {
 
     /// Begins a graceful shutdown. The node reports when it may be stopped.
     pub fn leave(&mut self, node: usize) {
-        self.done(|| Act::Deed(Deed::Leave { node }));
+        self.done(|| ScriptAction::Intervention(Intervention::Leave { node }));
         self.story.add(self.now, &[17, node as u64], || format!("leave {}", name(node)));
-        self.give(node, Event::Leave);
+        self.deliver(node, Event::Leave);
     }
 
     /// Compares a node's state hash at a log index with those of the others.
@@ -299,7 +299,7 @@ impl World {
 
     /// Takes the applied log. Nothing may be applied afterwards.
     #[must_use]
-    pub fn take_applied_log(&mut self) -> Vec<Line> {
+    pub fn take_applied_log(&mut self) -> Vec<AppliedEntry> {
         self.applied_log.take()
     }
 
@@ -313,13 +313,13 @@ impl World {
         self.story.add(self.now, &[1, node as u64, id.0], || {
             format!("ask   {} {id} {request:?}", name(node))
         });
-        self.give(node, Event::Request { id, request: request.into() });
+        self.deliver(node, Event::Request { id, request: request.into() });
         Some(id)
     }
 
     /// An answer is no longer wanted.
     pub fn forget(&mut self, node: usize, id: RequestId) {
-        self.give(node, Event::Forget { id });
+        self.deliver(node, Event::Forget { id });
     }
 
     /// A name for a watch; `None` if the node is down.
@@ -331,22 +331,22 @@ impl World {
     /// Opens a watch.
     pub fn watch(&mut self, node: usize, key: WatchKey, open: WatchOpen) {
         let open = WatchOpen { caller: self.caller.clone(), ..open };
-        self.give(node, Event::Watch { key, open });
+        self.deliver(node, Event::Watch { key, open });
     }
 
     /// Grants flow-control credit to a watch.
     pub fn credit(&mut self, node: usize, key: WatchKey, batches: u32) {
-        self.give(node, Event::Credit { keys: vec![key], batches });
+        self.deliver(node, Event::Credit { keys: vec![key], batches });
     }
 
     /// Asks how far a watch is.
     pub fn progress(&mut self, node: usize, key: WatchKey) {
-        self.give(node, Event::Progress { key, all: vec![key] });
+        self.deliver(node, Event::Progress { key, all: vec![key] });
     }
 
     /// Closes a watch.
     pub fn unwatch(&mut self, node: usize, key: WatchKey) {
-        self.give(node, Event::Unwatch { key });
+        self.deliver(node, Event::Unwatch { key });
     }
 
     /// Takes the events observed since the last call.
@@ -355,18 +355,18 @@ impl World {
     }
 
     /// Sets a timer that fires after a delay.
-    pub fn remind(&mut self, after: Duration, alarm: Alarm) {
-        self.queue(after, Happening::Alarm(alarm));
+    pub fn set_timer(&mut self, after: Duration, timer: Timer) {
+        self.queue(after, WorldEvent::Timer(timer));
     }
 
     /// Sets a timer that fires at `at`, after all other events of that time.
-    pub fn remind_at(&mut self, at: Time, alarm: Alarm) {
+    pub fn set_timer_at(&mut self, at: Time, timer: Timer) {
         let last = (1 << 63) + self.number();
-        self.queue.add(at.max(self.now), last, Happening::Alarm(alarm));
+        self.queue.add(at.max(self.now), last, WorldEvent::Timer(timer));
     }
 
     /// Records an action for replay in a script.
-    pub fn done(&mut self, act: impl FnOnce() -> Act) {
+    pub fn done(&mut self, act: impl FnOnce() -> ScriptAction) {
         if let Some(done) = self.done.as_mut().filter(|_| !self.healed) {
             done.push(Step { at: self.now, place: done.len(), act: act() });
         }
@@ -378,48 +378,48 @@ impl World {
     }
 
     /// Records an event at a node for diagrams.
-    pub(crate) fn show(&mut self, kind: Kind, node: usize, content: impl FnOnce() -> String) {
+    pub(crate) fn record_event(&mut self, kind: Kind, node: usize, content: impl FnOnce() -> String) {
         let now = self.now;
         self.recording.add(|| Shot::new(kind, now, Some(node), content()));
     }
 
     /// Processes the next event. Returns `None` if there is none up to `end`, and otherwise the timer that fired, if
     /// any.
-    pub fn step(&mut self, end: Time) -> Option<Option<Alarm>> {
-        let (at, happening) = self.queue.next(end)?;
+    pub fn step(&mut self, end: Time) -> Option<Option<Timer>> {
+        let (at, world_event) = self.queue.next(end)?;
         self.now = at;
-        match happening {
-            Happening::Turn { node, process } => self.on_turn(node, process),
-            Happening::Deadline { node, process } => self.on_deadline(node, process),
-            Happening::Disk { node, process, op_id, fate, slot, begun } => {
-                self.on_disk(node, process, (op_id, fate, slot), begun);
+        match world_event {
+            WorldEvent::Turn { node, process } => self.on_turn(node, process),
+            WorldEvent::Deadline { node, process } => self.on_deadline(node, process),
+            WorldEvent::Disk { node, process, op_id, disk_outcome, issuer, begun } => {
+                self.on_disk(node, process, (op_id, disk_outcome, issuer), begun);
             }
-            Happening::Sync { node, op_id } => drop(self.host_mut(node).disk.finish(op_id)),
-            Happening::Frame { way, frame, reel } if self.tcp.is_some() => {
-                self.on_parcel(Parcel { way, frame, reel });
+            WorldEvent::Sync { node, op_id } => drop(self.host_mut(node).disk.finish(op_id)),
+            WorldEvent::Frame { way, frame, frame_events } if self.tcp.is_some() => {
+                self.on_tcp_frame(TcpFrame { way, frame, frame_events });
             }
-            Happening::Frame { way, frame, reel } => self.on_frame(way, frame, reel),
-            Happening::Wire(wire) => self.on_wire(wire),
-            Happening::Link { node, peer, up } => {
+            WorldEvent::Frame { way, frame, frame_events } => self.on_frame(way, frame, frame_events),
+            WorldEvent::TcpEvent(wire) => self.on_tcp_event(wire),
+            WorldEvent::Link { node, peer, up } => {
                 let peer = self.host(peer).id;
-                self.give(node, Event::Link { peer, up });
+                self.deliver(node, Event::Link { peer, up });
             }
-            Happening::Crash { node, process, crash } => {
+            WorldEvent::Crash { node, process, crash } => {
                 if self.host(node).process == process && !self.healed {
                     self.crash_now(node, crash);
                 }
             }
-            Happening::Replace { node, process } => {
+            WorldEvent::Replace { node, process } => {
                 if self.host(node).process == process {
                     self.replace(node);
                 }
             }
-            Happening::Vacate { node, process } => {
+            WorldEvent::Vacate { node, process } => {
                 if self.host(node).process == process {
                     self.vacate(node);
                 }
             }
-            Happening::Alarm(alarm) => return Some(Some(alarm)),
+            WorldEvent::Timer(timer) => return Some(Some(timer)),
         }
         Some(None)
     }
@@ -437,12 +437,12 @@ impl World {
         self.last
     }
 
-    fn queue(&mut self, after: Duration, happening: Happening) {
+    fn queue(&mut self, after: Duration, world_event: WorldEvent) {
         let number = self.number();
-        self.queue.add(self.now + after, number, happening);
+        self.queue.add(self.now + after, number, world_event);
     }
 
-    fn queue_at(&mut self, at: Time, happening: Happening) {
-        self.queue(at.since(self.now), happening);
+    fn queue_at(&mut self, at: Time, world_event: WorldEvent) {
+        self.queue(at.since(self.now), world_event);
     }
 }

@@ -19,10 +19,10 @@ use kv::command::{
     LeaseGrant, LeaseStatus, OpReply, Put, Query, RangeQuery, Reply, Txn, TxnOp,
 };
 use node::event::{Answer, LeaseAsk, Level, RequestError, Response};
-use sim::applied_log::Line;
+use sim::applied_log::AppliedEntry;
 use sim::check::evidence::Evidence;
-use sim::check::lease::Late;
-use sim::check::linear::Rules;
+use sim::check::lease::ExpiryBounds;
+use sim::check::linear::Housekeeping;
 use sim::check::model::Model;
 use sim::check::replay;
 use sim::history::{At, History, Number, Op, Outcome, WatchHistory, What};
@@ -57,7 +57,7 @@ const GRANT: Command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
 #[derive(Default)]
 struct Scribe {
     model: Model,
-    lines: Vec<Line>,
+    lines: Vec<AppliedEntry>,
     ops: Vec<Op>,
 }
 
@@ -83,7 +83,7 @@ impl Scribe {
             clock: time,
             body: kv::encode::encode(&envelope, command),
         };
-        self.lines.push(Line { entry, at: at(time) });
+        self.lines.push(AppliedEntry { entry, at: at(time) });
     }
 
     /// A write that is asked, done 5 ms later and answered 10 ms later.
@@ -101,7 +101,7 @@ impl Scribe {
 
     fn read(&mut self, from: u64, query: RangeQuery, level: Level) {
         let query = Query::Range(query);
-        let reply = self.model.read(self.model.revision(), &self.model.rest(), &query);
+        let reply = self.model.read(self.model.revision(), &self.model.unversioned(), &query);
         self.op(What::Read(query, level), from, from + 10, Response::Service(Answer::Kv(reply)));
     }
 
@@ -164,9 +164,9 @@ fn good() -> Evidence {
         history: History { ops: scribe.ops, watch_histories: vec![watch_history, ours] },
         lines: scribe.lines,
         whole: vec![0, 1],
-        rules: Rules::default(),
+        rules: Housekeeping::default(),
         fast: 1_000,
-        late: Late {
+        late: ExpiryBounds {
             quiet: Time::ZERO,
             strays: Vec::new(),
             slow: 1_000,

@@ -326,7 +326,7 @@ fn stale(it: &mut Evidence, prng: &mut Prng) -> bool {
         let Some((_, Response::Service(Answer::Kv(reply)))) = op.answered() else { continue };
         let old = replay.steps.iter().rposition(|step| step.revision < reply.revision);
         let Some(step) = old.and_then(|place| replay.steps.get(place)) else { continue };
-        let answer = replay.model.read(step.revision, &step.rest, query);
+        let answer = replay.model.read(step.revision, &step.unversioned, query);
         if range.revision.is_none() && answer.result != reply.result {
             before.push((place, answer));
         }

@@ -25,7 +25,7 @@ pub fn check(replay: &Replay, fast: u64) -> Option<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::{line, put, replay};
+    use super::super::fixtures::{line, put, replay};
     use super::*;
 
     fn good(clocks: [u64; 2], fast: u64) -> bool {

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Tracks the replicas of each shard. Every voter counts as a full copy.
 #[derive(Clone, Debug, Default)]
 pub struct Copies {
-    shards: BTreeMap<GroupId, Shard>,
+    shards: BTreeMap<GroupId, ShardReplicas>,
     /// Members that were removed because they were dead.
     given_up: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Debug)]
-struct Shard {
+struct ShardReplicas {
     /// How many copies it began with.
     least: usize,
     /// The voters that the leader last reported.
@@ -36,7 +36,7 @@ impl Copies {
         // The shard may already be moving when first seen. Its initial replicas are those that joined together first.
         let oldest = holders.iter().map(|node| members.life(*node)).min().unwrap_or_default();
         let founders = holders.iter().filter(|node| members.life(**node) == oldest);
-        let first = || Shard { least: founders.count(), holders: holders.clone() };
+        let first = || ShardReplicas { least: founders.count(), holders: holders.clone() };
         let shard = self.shards.entry(group).or_insert_with(first);
         let before = core::mem::replace(&mut shard.holders, holders.clone());
         let mut lost = before.iter().filter(|node| !holders.contains(node));

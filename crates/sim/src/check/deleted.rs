@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 
 /// The expected contents of a keyspace that is repeatedly deleted and re-created. No key is written twice.
 #[derive(Clone, Debug, Default)]
-pub struct Contents {
+pub struct ExpectedContents {
     /// Written since the keyspace was last made, and acknowledged.
     acknowledged: BTreeSet<u64>,
     /// Written at any time, with an unknown outcome: these may take effect late.
     unknown: BTreeSet<u64>,
 }
 
-impl Contents {
+impl ExpectedContents {
     /// The keyspace was made: it is empty.
     pub fn on_made(&mut self) {
         self.acknowledged.clear();
@@ -52,7 +52,7 @@ impl Contents {
 
 /// The groups that still have data on a node's disk.
 #[derive(Clone, Debug, Default)]
-pub struct Held {
+pub struct StoredGroups {
     /// Groups with checkpoints.
     pub checkpoints: BTreeSet<GroupId>,
     /// Groups named in the log start offset file.
@@ -61,7 +61,7 @@ pub struct Held {
 
 /// Checks that a node has removed every group that is not in `living`.
 #[must_use]
-pub fn leftovers(node: usize, held: &Held, living: &BTreeSet<GroupId>) -> Option<Violation> {
+pub fn leftovers(node: usize, held: &StoredGroups, living: &BTreeSet<GroupId>) -> Option<Violation> {
     let of = |what: &str, groups: &BTreeSet<GroupId>| {
         let dead: Vec<&GroupId> = groups.difference(living).collect();
         let (count, first) = (dead.len(), dead.first()?);
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn keys_that_come_back_or_are_lost_are_seen() {
-        let mut contents = Contents::default();
+        let mut contents = ExpectedContents::default();
         contents.on_write(1, true);
         contents.on_write(2, false);
         assert!(contents.check(&[1]).is_none() && contents.check(&[1, 2]).is_none());
@@ -96,7 +96,7 @@ mod tests {
     fn what_is_left_of_deleted_groups_is_seen() {
         let groups = |ids: &[u64]| ids.iter().copied().map(GroupId).collect::<BTreeSet<_>>();
         let check = |checkpoints: &[u64], floor: &[u64]| {
-            let held = Held { checkpoints: groups(checkpoints), floor: groups(floor) };
+            let held = StoredGroups { checkpoints: groups(checkpoints), floor: groups(floor) };
             leftovers(0, &held, &groups(&[0, 1, 7]))
         };
         assert_eq!(check(&[0, 1], &[1, 7]), None);

@@ -1,7 +1,7 @@
 //! Checks linearizability of leases and alarms, which have no revision. It uses only the client history, not the log.
 
 use super::Violation;
-use super::flag::{Act, Call, misfit};
+use super::register::{RegisterOp, RegisterCall, first_non_linearizable};
 use crate::history::{At, Op, What};
 use kv::command::{Alarm, Command, KvError, OpReply};
 use node::event::{Answer, Response};
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// A lease or an alarm.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Thing {
+enum Subject {
     Lease(i64),
     Alarm(Alarm),
 }
@@ -17,25 +17,25 @@ enum Thing {
 /// Checks the responses about each lease and each alarm.
 #[must_use]
 pub fn check(ops: &[Op]) -> Vec<Violation> {
-    let mut things: BTreeMap<Thing, Vec<Call>> = BTreeMap::new();
+    let mut subjects: BTreeMap<Subject, Vec<RegisterCall>> = BTreeMap::new();
     let retried = retried(ops);
     for (place, op) in ops.iter().enumerate() {
         let first = retried.get(&place);
-        for (thing, act) in acts(op) {
+        for (subject, act) in acts(op) {
             let end = op.answered().map(|(at, _)| at);
-            let call = Call { place, act, begin: op.invoke, end };
+            let call = RegisterCall { place, act, begin: op.invoke, end };
             let call = first.map_or(Some(call), |begin| once(call, *begin));
-            things.entry(thing).or_default().extend(call);
+            subjects.entry(subject).or_default().extend(call);
         }
     }
-    lists(ops, &mut things);
-    let wrong = |(thing, calls): (&Thing, &Vec<Call>)| {
+    lists(ops, &mut subjects);
+    let wrong = |(subject, calls): (&Subject, &Vec<RegisterCall>)| {
         // A lease ends by itself, an alarm is raised by itself.
-        let call = misfit(calls, matches!(thing, Thing::Alarm(_)))?;
-        let what = format!("{thing:?}: no order fits {:?}", ops.get(call.place));
+        let call = first_non_linearizable(calls, matches!(subject, Subject::Alarm(_)))?;
+        let what = format!("{subject:?}: no order fits {:?}", ops.get(call.place));
         Some(Violation::new("ephemeral", what))
     };
-    things.iter().filter_map(wrong).collect()
+    subjects.iter().filter_map(wrong).collect()
 }
 
 /// The numbered requests that were asked more than once, with the time of the first.
@@ -55,47 +55,47 @@ fn retried(ops: &[Op]) -> BTreeMap<usize, At> {
 }
 
 /// Weakens a retried call. Without the log, it is only known to take effect after the first attempt began.
-fn once(call: Call, begin: At) -> Option<Call> {
+fn once(call: RegisterCall, begin: At) -> Option<RegisterCall> {
     let act = match call.act {
-        Act::Turn { from } => Act::Perhaps { to: !from },
-        Act::Perhaps { to } => Act::Perhaps { to },
-        Act::See(_) => return None,
+        RegisterOp::Flip { from } => RegisterOp::MaybeWrite { to: !from },
+        RegisterOp::MaybeWrite { to } => RegisterOp::MaybeWrite { to },
+        RegisterOp::Read(_) => return None,
     };
-    Some(Call { act, begin, end: None, ..call })
+    Some(RegisterCall { act, begin, end: None, ..call })
 }
 
 /// What a request says of single leases and alarms.
-fn acts(op: &Op) -> Vec<(Thing, Act)> {
+fn acts(op: &Op) -> Vec<(Subject, RegisterOp)> {
     let answer = op.answered().map(|(_, answer)| answer);
     match (&op.what, answer) {
         (What::Write(command, _), answer) => write(command, answer),
         (What::Lease(ask), Some(Response::Service(Answer::Lease { status, .. }))) => {
-            vec![(Thing::Lease(ask.id), Act::See(status.ttl_s > 0))]
+            vec![(Subject::Lease(ask.id), RegisterOp::Read(status.ttl_s > 0))]
         }
         _ => Vec::new(),
     }
 }
 
-fn write(command: &Command, answer: Option<&Response>) -> Vec<(Thing, Act)> {
+fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, RegisterOp)> {
     let result = match answer {
         Some(Response::Service(Answer::Kv(reply))) => Some(&reply.result),
         _ => None,
     };
     let act = match (command, result) {
         (Command::LeaseGrant(_), Some(Ok(OpReply::LeaseGrant { id, .. }))) => {
-            Some((Thing::Lease(*id), Act::Turn { from: false }))
+            Some((Subject::Lease(*id), RegisterOp::Flip { from: false }))
         }
         (Command::LeaseGrant(it), Some(Err(KvError::LeaseExists))) if it.id != 0 => {
-            Some((Thing::Lease(it.id), Act::See(true)))
+            Some((Subject::Lease(it.id), RegisterOp::Read(true)))
         }
         (Command::LeaseGrant(it), None) if it.id != 0 => {
-            Some((Thing::Lease(it.id), Act::Perhaps { to: true }))
+            Some((Subject::Lease(it.id), RegisterOp::MaybeWrite { to: true }))
         }
         (Command::LeaseRevoke { id }, Some(Ok(_))) => {
-            Some((Thing::Lease(*id), Act::Turn { from: true }))
+            Some((Subject::Lease(*id), RegisterOp::Flip { from: true }))
         }
         (Command::LeaseRevoke { id }, Some(Err(KvError::LeaseNotFound))) => {
-            Some((Thing::Lease(*id), Act::See(false)))
+            Some((Subject::Lease(*id), RegisterOp::Read(false)))
         }
         (Command::Put(put), Some(result)) => put.lease.filter(|id| *id != 0).and_then(|id| {
             let seen = match result {
@@ -103,14 +103,14 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Thing, Act)> {
                 Err(KvError::LeaseNotFound) => Some(false),
                 Err(_) => None,
             };
-            seen.map(|seen| (Thing::Lease(id), Act::See(seen)))
+            seen.map(|seen| (Subject::Lease(id), RegisterOp::Read(seen)))
         }),
         (Command::Alarm(it), Some(Ok(OpReply::Alarm(done)))) if !it.raise => {
-            let act = if done.is_empty() { Act::See(false) } else { Act::Turn { from: true } };
-            Some((Thing::Alarm(it.alarm), act))
+            let act = if done.is_empty() { RegisterOp::Read(false) } else { RegisterOp::Flip { from: true } };
+            Some((Subject::Alarm(it.alarm), act))
         }
         (Command::Alarm(it), None) if !it.raise => {
-            Some((Thing::Alarm(it.alarm), Act::Perhaps { to: false }))
+            Some((Subject::Alarm(it.alarm), RegisterOp::MaybeWrite { to: false }))
         }
         _ => None,
     };
@@ -118,20 +118,20 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Thing, Act)> {
 }
 
 /// Treats each list response as a read of every known lease or alarm.
-fn lists(ops: &[Op], things: &mut BTreeMap<Thing, Vec<Call>>) {
+fn lists(ops: &[Op], subjects: &mut BTreeMap<Subject, Vec<RegisterCall>>) {
     for (place, op) in ops.iter().enumerate() {
         let Some((end, answer)) = op.answered() else { continue };
-        let shown = |thing: &Thing| match (thing, answer) {
-            (Thing::Lease(id), Response::Service(Answer::Leases(ids))) => Some(ids.contains(id)),
-            (Thing::Alarm(alarm), Response::Service(Answer::Alarms(alarms))) => {
+        let shown = |subject: &Subject| match (subject, answer) {
+            (Subject::Lease(id), Response::Service(Answer::Leases(ids))) => Some(ids.contains(id)),
+            (Subject::Alarm(alarm), Response::Service(Answer::Alarms(alarms))) => {
                 Some(alarms.contains(alarm))
             }
             _ => None,
         };
-        for (thing, calls) in things.iter_mut() {
-            if let Some(shown) = shown(thing) {
-                let act = Act::See(shown);
-                calls.push(Call { place, act, begin: op.invoke, end: Some(end) });
+        for (subject, calls) in subjects.iter_mut() {
+            if let Some(shown) = shown(subject) {
+                let act = RegisterOp::Read(shown);
+                calls.push(RegisterCall { place, act, begin: op.invoke, end: Some(end) });
             }
         }
     }
@@ -139,7 +139,7 @@ fn lists(ops: &[Op], things: &mut BTreeMap<Thing, Vec<Call>>) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::{op, unknown};
+    use super::super::fixtures::{op, unknown};
     use super::*;
     use base::Revision;
     use kv::command::LeaseStatus;
@@ -201,12 +201,12 @@ mod tests {
     fn an_alarm_stands_until_it_is_called_off() {
         let off = AlarmChange { alarm: ALARM, raise: false };
         let off = wrote(Command::Alarm(off), 3, 4, Ok(OpReply::Alarm(vec![ALARM])));
-        let stands = |alarms, from, to| {
+        let has_alarm = |alarms, from, to| {
             op(What::Alarms, from, to, Response::Service(Answer::Alarms(alarms)))
         };
-        assert!(good(&[off.clone(), stands(vec![ALARM], 1, 2), stands(vec![], 5, 6)]));
-        let later = stands(vec![], 7, 8);
-        assert!(!good(&[off.clone(), stands(vec![ALARM], 5, 6), later.clone()]));
-        assert!(good(&[off, stands(vec![ALARM], 1, 2), later]));
+        assert!(good(&[off.clone(), has_alarm(vec![ALARM], 1, 2), has_alarm(vec![], 5, 6)]));
+        let later = has_alarm(vec![], 7, 8);
+        assert!(!good(&[off.clone(), has_alarm(vec![ALARM], 5, 6), later.clone()]));
+        assert!(good(&[off, has_alarm(vec![ALARM], 1, 2), later]));
     }
 }

@@ -1,10 +1,10 @@
 //! Collects the results of a run and passes them to all end-of-run checkers.
 
-use super::lease::Late;
-use super::linear::Rules;
+use super::lease::ExpiryBounds;
+use super::linear::Housekeeping;
 use super::replay::Replay;
 use super::{Violation, clock, durable, ephemeral, lease, linear, numbers, refused, watch};
-use crate::applied_log::Line;
+use crate::applied_log::AppliedEntry;
 use crate::history::History;
 use base::Index;
 
@@ -14,17 +14,17 @@ pub struct Evidence {
     /// The client requests, responses and watch events.
     pub history: History,
     /// What the nodes applied.
-    pub lines: Vec<Line>,
+    pub lines: Vec<AppliedEntry>,
     /// How far each node applied it in the end.
     pub held: Vec<Index>,
     /// Indexes of the watch histories that must be complete up to the last revision.
     pub whole: Vec<usize>,
     /// What nodes may do by themselves.
-    pub rules: Rules,
+    pub rules: Housekeeping,
     /// The fastest clock, in thousandths of the world's.
     pub fast: u64,
     /// When leases must be over.
-    pub late: Late,
+    pub late: ExpiryBounds,
     /// Whether a disk was full at some time.
     pub filled: bool,
 }

@@ -4,7 +4,7 @@
 //! may expire the lease earlier in simulated time, but only in proportion to its clock rate.
 
 use super::Violation;
-use super::replay::{Done, Replay};
+use super::replay::{AppliedCommand, Replay};
 use crate::history::{At, Op, What};
 use base::Time;
 use core::time::Duration;
@@ -50,7 +50,7 @@ pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
 
 /// Bounds on how late an unrenewed lease may expire.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Late {
+pub struct ExpiryBounds {
     /// After this time there were no faults, renewals or leader changes.
     pub quiet: Time,
     /// Arrival times of messages that were sent before healing and delivered after it. A partition may delay the
@@ -71,7 +71,7 @@ pub const LATE_ELECTIONS_MAX: u32 = 2;
 
 /// Checks that no lease expired too late.
 #[must_use]
-pub fn late(ops: &[Op], replay: &Replay, late: &Late) -> Vec<Violation> {
+pub fn late(ops: &[Op], replay: &Replay, late: &ExpiryBounds) -> Vec<Violation> {
     let (renewed, wanted) = (renewals(ops), wanted(ops));
     let too_long = |term: &LeaseTerm| {
         let (end, _) = term.end?;
@@ -161,8 +161,8 @@ fn wanted(ops: &[Op]) -> BTreeSet<i64> {
 fn terms(ops: &[Op], replay: &Replay) -> Vec<LeaseTerm> {
     let mut terms: Vec<LeaseTerm> = Vec::new();
     for (before, after) in replay.steps.iter().zip(replay.steps.iter().skip(1)) {
-        let (old, new) = (&before.rest.leases, &after.rest.leases);
-        let Some(Done { asked, command, .. }) = after.done.as_ref().filter(|_| old != new) else {
+        let (old, new) = (&before.unversioned.leases, &after.unversioned.leases);
+        let Some(AppliedCommand { asked, command, .. }) = after.done.as_ref().filter(|_| old != new) else {
             continue;
         };
         let expired = matches!(command, Command::LeaseExpire { .. });
@@ -186,9 +186,9 @@ fn terms(ops: &[Op], replay: &Replay) -> Vec<LeaseTerm> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::{line, op, replay, unknown};
+    use super::super::fixtures::{line, op, replay, unknown};
     use super::*;
-    use crate::applied_log::Line;
+    use crate::applied_log::AppliedEntry;
     use consensus::entry::EntryKind;
     use kv::command::LeaseGrant;
     use kv::command::LeaseStatus;
@@ -197,12 +197,12 @@ mod tests {
     const GRANT: Command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
 
     /// Asked for at 10, granted at 20, ended by its time at `end`.
-    fn lines(end: u64) -> Vec<Line> {
+    fn lines(end: u64) -> Vec<AppliedEntry> {
         let expire = Command::LeaseExpire { ids: vec![7] };
         vec![line(Some(0), None, 20, &GRANT), line(None, None, end, &expire)]
     }
 
-    fn opening(at: u64) -> Line {
+    fn opening(at: u64) -> AppliedEntry {
         let mut line = line(None, None, at, &GRANT);
         line.entry.kind = EntryKind::Open;
         line
@@ -265,7 +265,7 @@ mod tests {
             let ops = [&[unknown(What::Write(GRANT, number), 10)], renewals].concat();
             let strays = vec![Time(800_000_000), Time(3_000_000_000)];
             let quiet = Time(quiet * 1_000_000);
-            let it = Late { quiet, strays, slow: 1_000, slack, failover: None };
+            let it = ExpiryBounds { quiet, strays, slow: 1_000, slack, failover: None };
             late(&ops, &replay(&lines(end)), &it).len()
         };
         let late = |end, quiet, renewals: &[Op]| granted(None, end, quiet, renewals);

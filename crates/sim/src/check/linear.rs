@@ -9,9 +9,9 @@
 //! number may supply the response.
 
 use super::Violation;
-use super::model::takes_room;
-use super::order::Floor;
-use super::replay::{Done, Replay, Step};
+use super::model::needs_space;
+use super::order::RealTimeBound;
+use super::replay::{AppliedCommand, Replay, ReplayStep};
 use crate::history::{Op, Outcome, What};
 use kv::command::{Command, KvError, Reply};
 use node::event::{Answer, Level, Response};
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 /// What nodes may do by themselves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Rules {
+pub struct Housekeeping {
     /// There is a quota: nodes may reject writes and raise alarms.
     pub quota: bool,
     /// History is limited: they may compact it.
@@ -28,18 +28,18 @@ pub struct Rules {
 
 /// Checks the requests against the log.
 #[must_use]
-pub fn check(ops: &[Op], replay: &Replay, rules: Rules) -> Vec<Violation> {
+pub fn check(ops: &[Op], replay: &Replay, rules: Housekeeping) -> Vec<Violation> {
     let (places, numbered) = (BTreeMap::new(), BTreeMap::new());
-    let mut judge = Judge { ops, replay, rules, places, numbered, found: Vec::new() };
+    let mut judge = LinearChecker { ops, replay, rules, places, numbered, found: Vec::new() };
     judge.log();
     judge.answers();
     judge.found
 }
 
-struct Judge<'a> {
+struct LinearChecker<'a> {
     ops: &'a [Op],
     replay: &'a Replay,
-    rules: Rules,
+    rules: Housekeeping,
     /// The log position of each write.
     places: BTreeMap<usize, usize>,
     /// The highest position observed before the first attempt of each numbered write.
@@ -47,7 +47,7 @@ struct Judge<'a> {
     found: Vec<Violation>,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> LinearChecker<'a> {
     fn wrong(&mut self, what: String) {
         self.found.push(Violation::new("linear", what));
     }
@@ -57,7 +57,7 @@ impl<'a> Judge<'a> {
         for (place, step) in self.replay.steps.iter().enumerate() {
             let Some(done) = &step.done else { continue };
             let Some(asked) = done.asked else {
-                if !self.is_chore(&done.command) {
+                if !self.is_housekeeping(&done.command) {
                     self.wrong(format!("nobody asked for {:?} at {place}", done.command));
                 }
                 continue;
@@ -65,7 +65,7 @@ impl<'a> Judge<'a> {
             if let Some(other) = self.places.insert(asked, place) {
                 self.wrong(format!("{:?} is in the log twice, at {other} and {place}", done));
             }
-            let op = self.ops.get(asked).filter(|op| asks(op, done) && op.invoke < step.at);
+            let op = self.ops.get(asked).filter(|op| matches_request(op, done) && op.invoke < step.at);
             match op {
                 None => self.wrong(format!("nobody asked for {done:?} at {place}")),
                 Some(op) if matches!(op.outcome, Outcome::Failed(_)) => {
@@ -76,7 +76,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    const fn is_chore(&self, command: &Command) -> bool {
+    const fn is_housekeeping(&self, command: &Command) -> bool {
         match command {
             Command::LeaseExpire { .. } | Command::LeaseRenew { .. } | Command::Fence { .. } => {
                 true
@@ -91,8 +91,8 @@ impl<'a> Judge<'a> {
     /// may be stale, but must be monotonic per node, across restarts. If a node does not know what it served before a
     /// restart, only its current process counts.
     fn answers(&mut self) {
-        let mut all = Floor::default();
-        let mut members: BTreeMap<(usize, Option<u64>), Floor> = BTreeMap::new();
+        let mut all = RealTimeBound::default();
+        let mut members: BTreeMap<(usize, Option<u64>), RealTimeBound> = BTreeMap::new();
         let mut begun: Vec<(usize, &'a Op)> = self.ops.iter().enumerate().collect();
         begun.sort_by_key(|(_, op)| op.invoke);
         for (place, op) in begun {
@@ -126,7 +126,7 @@ impl<'a> Judge<'a> {
     ) -> Result<Option<usize>, String> {
         if let What::Write(command, number) = &asked.what {
             // A sequence number is consumed by a log entry, even if the command is rejected.
-            let off_log = number.is_none() && self.lacks_room(command, answer);
+            let off_log = number.is_none() && self.lacks_space(command, answer);
             return self.write(op, asked, answer, floor, off_log);
         }
         let right = |place: &usize| self.answers_at(*place, asked, answer);
@@ -142,12 +142,12 @@ impl<'a> Judge<'a> {
     }
 
     /// Whether the receiving node may have rejected the command for lack of space.
-    fn lacks_room(&self, command: &Command, answer: &Response) -> bool {
+    fn lacks_space(&self, command: &Command, answer: &Response) -> bool {
         let refused = matches!(
             answer,
             Response::Service(Answer::Kv(Reply { result: Err(KvError::NoSpace), .. }))
         );
-        self.rules.quota && refused && takes_room(command)
+        self.rules.quota && refused && needs_space(command)
     }
 
     fn write(
@@ -185,7 +185,7 @@ impl<'a> Judge<'a> {
         let right = |place: &usize| {
             let done = self.replay.steps.get(*place).and_then(|step| step.done.as_ref());
             done.is_some_and(|it| {
-                asks(asked, it) && Response::Service(Answer::Kv(it.reply.clone())) == *answer
+                matches_request(asked, it) && Response::Service(Answer::Kv(it.reply.clone())) == *answer
             })
         };
         (from..=asked.top.min(self.replay.steps.len())).find(right)
@@ -203,16 +203,16 @@ impl<'a> Judge<'a> {
         let Some(step) = self.replay.steps.get(place) else { return false };
         match (&op.what, answer) {
             (What::Read(query, _), Response::Service(Answer::Kv(reply))) => {
-                self.replay.model.read(step.revision, &step.rest, query) == *reply
+                self.replay.model.read(step.revision, &step.unversioned, query) == *reply
             }
             (What::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
-                let ttl = step.rest.leases.get(&ask.id).copied().unwrap_or(0);
+                let ttl = step.unversioned.leases.get(&ask.id).copied().unwrap_or(0);
                 let full = status.remaining_ms == ttl * 1_000;
                 let time = if ask.renew { full } else { status.remaining_ms <= ttl * 1_000 };
                 // The keys are read after the leader's response, perhaps much later.
-                let hung = |step: &Step| {
-                    let hung = step.rest.leases.contains_key(&ask.id);
-                    let keys = hung.then(|| self.replay.model.hanging(step.revision, ask.id));
+                let hung = |step: &ReplayStep| {
+                    let hung = step.unversioned.leases.contains_key(&ask.id);
+                    let keys = hung.then(|| self.replay.model.attached_keys(step.revision, ask.id));
                     keys.unwrap_or_default()
                 };
                 let later = self.replay.steps.get(place..=op.top).unwrap_or_default();
@@ -226,10 +226,10 @@ impl<'a> Judge<'a> {
                     }
             }
             (What::Leases, Response::Service(Answer::Leases(ids))) => {
-                step.rest.leases.keys().eq(ids)
+                step.unversioned.leases.keys().eq(ids)
             }
             (What::Alarms, Response::Service(Answer::Alarms(alarms))) => {
-                step.rest.alarms.iter().eq(alarms)
+                step.unversioned.alarms.iter().eq(alarms)
             }
             _ => false,
         }
@@ -238,7 +238,7 @@ impl<'a> Judge<'a> {
 
 /// Whether the logged command matches the request. The receiving node assigns missing lease ids and raises TTLs that
 /// are too short.
-fn asks(op: &Op, done: &Done) -> bool {
+fn matches_request(op: &Op, done: &AppliedCommand) -> bool {
     let What::Write(command, number) = &op.what else { return false };
     if *number != done.number {
         return false;
@@ -257,9 +257,9 @@ const fn weak(op: &Op) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::{at, line, op, put, replay, unknown};
+    use super::super::fixtures::{at, line, op, put, replay, unknown};
     use super::*;
-    use crate::applied_log::Line;
+    use crate::applied_log::AppliedEntry;
     use base::Revision;
     use kv::command::{Compact, KeyRange, LeaseGrant, OpReply, RangeQuery};
     use kv::command::{LeaseStatus, Query};
@@ -271,7 +271,7 @@ mod tests {
         op(What::Write(put(value), None), from, to, Response::Service(Answer::Kv(reply)))
     }
 
-    fn log(entries: &[(usize, u64, &'static str)]) -> Vec<Line> {
+    fn log(entries: &[(usize, u64, &'static str)]) -> Vec<AppliedEntry> {
         let line = |(asked, at, value): &(usize, u64, &'static str)| {
             line(Some(*asked), None, *at, &put(value))
         };
@@ -285,10 +285,10 @@ mod tests {
     }
 
     /// The model answers, so the read is right but for what the test changes.
-    fn read(lines: &[Line], place: usize, from: u64, to: u64, old: Option<u64>) -> Op {
+    fn read(lines: &[AppliedEntry], place: usize, from: u64, to: u64, old: Option<u64>) -> Op {
         let replay = replay(lines);
         let step = &replay.steps[place];
-        let reply = replay.model.read(step.revision, &step.rest, &query(old));
+        let reply = replay.model.read(step.revision, &step.unversioned, &query(old));
         op(
             What::Read(query(old), Level::Linearizable),
             from,
@@ -297,8 +297,8 @@ mod tests {
         )
     }
 
-    fn says(ops: &[Op], lines: &[Line]) -> String {
-        let found = check(ops, &replay(lines), Rules::default());
+    fn says(ops: &[Op], lines: &[AppliedEntry]) -> String {
+        let found = check(ops, &replay(lines), Housekeeping::default());
         found.iter().map(ToString::to_string).collect()
     }
 
@@ -451,7 +451,7 @@ mod tests {
     }
 
     /// A lease that was granted at 2 and ended by the leader at 6.
-    fn leased() -> (Op, Vec<Line>) {
+    fn leased() -> (Op, Vec<AppliedEntry>) {
         let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
         let expire = Command::LeaseExpire { ids: vec![7] };
         let lines = vec![line(Some(0), None, 2, &grant), line(None, None, 6, &expire)];
@@ -477,7 +477,7 @@ mod tests {
         let compact = Command::Compact(Compact { revision: Revision(1), physical: false });
         let lines = [line(None, None, 2, &compact)];
         assert!(says(&[], &lines).contains("nobody asked"));
-        let rules = Rules { keeps: true, quota: false };
+        let rules = Housekeeping { keeps: true, quota: false };
         assert_eq!(check(&[], &replay(&lines), rules), []);
         assert_eq!(at(1).order, 1);
     }

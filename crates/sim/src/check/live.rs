@@ -19,7 +19,7 @@ pub const ELECTIONS_MAX: u32 = 20;
 
 /// How soon a healed cluster worked again, in thousandths of its election timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Progress {
+pub struct RecoveryTimes {
     /// Until all nodes converged, without new requests.
     pub level: Option<u64>,
     /// From then on until the first write was acknowledged anywhere; none was,
@@ -29,7 +29,7 @@ pub struct Progress {
     pub all: Option<u64>,
 }
 
-impl Progress {
+impl RecoveryTimes {
     /// Converts a duration to thousandths of an election timeout.
     #[must_use]
     pub fn thousandths(after: Duration, election: Duration) -> u64 {
@@ -60,18 +60,18 @@ impl Progress {
     }
 }
 
-impl fmt::Display for Progress {
+impl fmt::Display for RecoveryTimes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let say = |it: Option<u64>| match it {
+        let describe = |it: Option<u64>| match it {
             Some(it) => format!("{}.{:03}", it / 1_000, it % 1_000),
             None => "never".into(),
         };
         write!(
             f,
             "  after the healing, in election timeouts: all the same {} (at most {CALM_ELECTIONS_MAX}); then first commit {} (at most {COMMIT_ELECTIONS_MAX}) · all nodes {} (at most {ELECTIONS_MAX})",
-            say(self.level),
-            say(self.commit),
-            say(self.all)
+            describe(self.level),
+            describe(self.commit),
+            describe(self.all)
         )
     }
 }
@@ -150,12 +150,12 @@ mod tests {
     fn a_first_commit_that_is_late_is_seen() {
         let after = |millis| {
             let (after, election) = (Duration::from_millis(millis), Duration::from_millis(100));
-            Progress { commit: Some(Progress::thousandths(after, election)), ..Progress::default() }
+            RecoveryTimes { commit: Some(RecoveryTimes::thousandths(after, election)), ..RecoveryTimes::default() }
         };
         assert_eq!(after(1_000).late(0), None);
         assert!(after(1_001).late(0).is_some());
         assert_eq!(after(1_500).late(5_000), None, "their links were busy for so long");
-        assert!(Progress::default().late(0).is_some(), "none at all");
+        assert!(RecoveryTimes::default().late(0).is_some(), "none at all");
         assert_eq!(after(250).max(after(170)).commit, Some(2_500));
         assert!(after(1_234).to_string().contains("first commit 12.340 (at most 10)"));
     }

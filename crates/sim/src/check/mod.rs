@@ -6,15 +6,15 @@ pub mod clock;
 pub mod copies;
 pub mod deleted;
 pub mod durable;
-pub mod economy;
+pub mod retransmission;
 pub mod ephemeral;
 pub mod evidence;
-pub mod flag;
+pub mod register;
 pub mod lease;
 pub mod linear;
 pub mod live;
 #[cfg(test)]
-pub(crate) mod made;
+pub(crate) mod fixtures;
 pub mod model;
 pub mod numbers;
 pub mod order;
@@ -37,7 +37,7 @@ pub struct Violation {
 
 impl Violation {
     pub(crate) fn new(checker: &'static str, what: String) -> Self {
-        Self { checker, what: crate::story::brief(&what) }
+        Self { checker, what: crate::trace::brief(&what) }
     }
 }
 

@@ -2,8 +2,8 @@
 //! store.
 
 mod draft;
-mod rest;
-mod room;
+mod unversioned;
+mod space;
 mod select;
 
 use crate::history::{Batch, Number};
@@ -14,12 +14,12 @@ use kv::command::{AlarmKind, Change, Command, KeyValue, KvError, OpReply, Query,
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-pub use rest::Rest;
-pub use room::takes_room;
+pub use unversioned::Unversioned;
+pub use space::needs_space;
 pub use select::inside;
 
-use draft::View;
-use room::size;
+use draft::ModelView;
+use space::size;
 use select::Pairs;
 
 /// All states that a keyspace went through.
@@ -29,7 +29,7 @@ pub struct Model {
     states: Vec<Pairs>,
     /// All watch events, from revision 2 on.
     history: Vec<Batch>,
-    rest: Rc<Rest>,
+    unversioned: Rc<Unversioned>,
     /// Each client's last sequence number and cached reply.
     last: BTreeMap<u64, (u64, Option<Reply>)>,
 }
@@ -39,7 +39,7 @@ impl Default for Model {
         Self {
             states: vec![Pairs::new()],
             history: Vec::new(),
-            rest: Rc::default(),
+            unversioned: Rc::default(),
             last: BTreeMap::new(),
         }
     }
@@ -54,8 +54,8 @@ impl Model {
 
     /// The current leases, alarms and compaction revision.
     #[must_use]
-    pub fn rest(&self) -> Rc<Rest> {
-        Rc::clone(&self.rest)
+    pub fn unversioned(&self) -> Rc<Unversioned> {
+        Rc::clone(&self.unversioned)
     }
 
     /// Every revision above the first, with its changes.
@@ -66,8 +66,8 @@ impl Model {
 
     /// The keys attached to a lease at a revision.
     #[must_use]
-    pub fn hanging(&self, at: Revision, lease: i64) -> Vec<Bytes> {
-        let pairs = self.view(at, &self.rest).state(at).into_iter().flat_map(BTreeMap::values);
+    pub fn attached_keys(&self, at: Revision, lease: i64) -> Vec<Bytes> {
+        let pairs = self.view(at, &self.unversioned).state(at).into_iter().flat_map(BTreeMap::values);
         pairs.filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect()
     }
 
@@ -85,7 +85,7 @@ impl Model {
             && let Some(reply) = kept
         {
             if let Ok(OpReply::LeaseGrant { id, .. }) = &reply.result {
-                Rc::make_mut(&mut self.rest).renew(*id, clock);
+                Rc::make_mut(&mut self.unversioned).renew(*id, clock);
             }
             return reply;
         }
@@ -101,45 +101,45 @@ impl Model {
     }
 
     fn refused(&self, command: &Command) -> Option<KvError> {
-        (self.stands(AlarmKind::NoSpace) && takes_room(command)).then_some(KvError::NoSpace)
+        (self.has_alarm(AlarmKind::NoSpace) && needs_space(command)).then_some(KvError::NoSpace)
     }
 
-    fn stands(&self, kind: AlarmKind) -> bool {
-        self.rest.alarms.iter().any(|alarm| alarm.kind == kind)
+    fn has_alarm(&self, kind: AlarmKind) -> bool {
+        self.unversioned.alarms.iter().any(|alarm| alarm.kind == kind)
     }
 
     fn act(&mut self, clock: u64, command: &Command) -> Result<OpReply, KvError> {
         let now = self.revision();
         match command {
             Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) => {
-                let (changes, reply) = self.view(now, &self.rest).run(command)?;
+                let (changes, reply) = self.view(now, &self.unversioned).run(command)?;
                 self.push(changes);
                 Ok(reply)
             }
             Command::Compact(it)
                 if it.revision == now
-                    && self.rest.compacted == Some(now)
-                    && self.stands(AlarmKind::NoSpace) =>
+                    && self.unversioned.compacted == Some(now)
+                    && self.has_alarm(AlarmKind::NoSpace) =>
             {
                 Ok(OpReply::Compact)
             }
             Command::Compact(it) => {
-                if self.rest.compacted.is_some_and(|last| it.revision <= last) {
-                    return Err(KvError::Compacted { oldest: self.rest.oldest() });
+                if self.unversioned.compacted.is_some_and(|last| it.revision <= last) {
+                    return Err(KvError::Compacted { oldest: self.unversioned.oldest() });
                 }
                 if it.revision > now {
                     return Err(KvError::FutureRevision);
                 }
-                Rc::make_mut(&mut self.rest).compacted = Some(it.revision);
+                Rc::make_mut(&mut self.unversioned).compacted = Some(it.revision);
                 Ok(OpReply::Compact)
             }
             Command::LeaseGrant(it) => {
-                if it.id == 0 || self.rest.leases.contains_key(&it.id) {
+                if it.id == 0 || self.unversioned.leases.contains_key(&it.id) {
                     return Err(KvError::LeaseExists);
                 }
-                let rest = Rc::make_mut(&mut self.rest);
-                rest.leases.insert(it.id, it.ttl_s);
-                rest.renew(it.id, clock);
+                let unversioned = Rc::make_mut(&mut self.unversioned);
+                unversioned.leases.insert(it.id, it.ttl_s);
+                unversioned.renew(it.id, clock);
                 Ok(OpReply::LeaseGrant { id: it.id, ttl_s: it.ttl_s })
             }
             Command::LeaseRevoke { id } => {
@@ -147,24 +147,24 @@ impl Model {
             }
             Command::LeaseExpire { ids } => {
                 let over =
-                    |model: &Self, id| model.rest.over.get(&id).is_some_and(|at| *at <= clock);
+                    |model: &Self, id| model.unversioned.over.get(&id).is_some_and(|at| *at <= clock);
                 let mut ended = ids.clone();
                 ended.retain(|id| over(self, *id) && self.end(*id));
                 Ok(OpReply::LeaseExpire { ended })
             }
             Command::LeaseRenew { new_leader, ids } => {
-                let rest = Rc::make_mut(&mut self.rest);
+                let unversioned = Rc::make_mut(&mut self.unversioned);
                 if *new_leader {
-                    let all: BTreeSet<i64> = rest.leases.keys().copied().collect();
-                    all.difference(&rest.fixed.clone()).for_each(|id| rest.renew(*id, clock));
-                    rest.fixed = all;
+                    let all: BTreeSet<i64> = unversioned.leases.keys().copied().collect();
+                    all.difference(&unversioned.fixed.clone()).for_each(|id| unversioned.renew(*id, clock));
+                    unversioned.fixed = all;
                 }
-                ids.iter().for_each(|id| rest.renew(*id, clock));
+                ids.iter().for_each(|id| unversioned.renew(*id, clock));
                 Ok(OpReply::LeaseRenew)
             }
             Command::Fence { .. } => Ok(OpReply::Fence),
             Command::Alarm(it) => {
-                let alarms = &mut Rc::make_mut(&mut self.rest).alarms;
+                let alarms = &mut Rc::make_mut(&mut self.unversioned).alarms;
                 let done = if it.raise {
                     alarms.insert(it.alarm);
                     true
@@ -179,11 +179,11 @@ impl Model {
     /// Ends a lease; says whether there was one.
     fn end(&mut self, id: i64) -> bool {
         let now = self.revision();
-        if Rc::make_mut(&mut self.rest).leases.remove(&id).is_none() {
+        if Rc::make_mut(&mut self.unversioned).leases.remove(&id).is_none() {
             return false;
         }
-        let mut draft = self.view(now, &self.rest).draft();
-        self.hanging(now, id).into_iter().for_each(|key| draft.remove(&key));
+        let mut draft = self.view(now, &self.unversioned).draft();
+        self.attached_keys(now, id).into_iter().for_each(|key| draft.remove(&key));
         self.push(draft.changes);
         true
     }
@@ -208,8 +208,8 @@ impl Model {
 
     /// Evaluates a query at revision `at`, with the given unversioned state.
     #[must_use]
-    pub fn read(&self, at: Revision, rest: &Rest, query: &Query) -> Reply {
-        let view = self.view(at, rest);
+    pub fn read(&self, at: Revision, unversioned: &Unversioned, query: &Query) -> Reply {
+        let view = self.view(at, unversioned);
         let result = match query {
             Query::Range(query) => view
                 .outside(query)
@@ -219,15 +219,15 @@ impl Model {
         Reply { revision: at, result }
     }
 
-    fn view<'a>(&'a self, at: Revision, rest: &'a Rest) -> View<'a> {
-        View { states: &self.states, at, rest }
+    fn view<'a>(&'a self, at: Revision, unversioned: &'a Unversioned) -> ModelView<'a> {
+        ModelView { states: &self.states, at, unversioned }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ask;
+    use crate::generate;
     use base::prng::Prng;
     use base::{Index, KeyspaceId};
     use kv::command::{Alarm, AlarmChange, Compact, Envelope, LeaseGrant};
@@ -246,7 +246,7 @@ mod tests {
             }
             5 => Command::LeaseRenew { new_leader: prng.chance(1, 2), ids: vec![id] },
             4 => Command::Alarm(AlarmChange { alarm, raise: prng.chance(1, 4) }),
-            _ => ask::command(prng, 3, value, &[1, 2, 3, 4]),
+            _ => generate::command(prng, 3, value, &[1, 2, 3, 4]),
         }
     }
 
@@ -266,10 +266,10 @@ mod tests {
             let clock = index * 100;
             let reply = machine.apply(Index(index), clock, &body).unwrap();
             assert_eq!(reply, model.apply(number, clock, &command), "{command:?}");
-            assert_eq!(machine.compacted(), model.rest.compacted);
-            let query = Query::Range(ask::range(&mut prng, 3, model.revision()));
+            assert_eq!(machine.compacted(), model.unversioned.compacted);
+            let query = Query::Range(generate::range(&mut prng, 3, model.revision()));
             let Query::Range(range) = &query else { continue };
-            let wanted = model.read(model.revision(), &model.rest, &query);
+            let wanted = model.read(model.revision(), &model.unversioned, &query);
             assert_eq!(machine.query(range), wanted, "{range:?}");
         }
         assert!(model.revision() > Revision(1_000));

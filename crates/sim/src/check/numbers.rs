@@ -1,7 +1,7 @@
 //! Checks that a retry with the same sequence number gets the original response.
 
 use super::Violation;
-use super::replay::{Done, Replay};
+use super::replay::{AppliedCommand, Replay};
 use crate::history::{Op, What};
 use kv::command::{KvError, Reply};
 use node::event::{Answer, Response};
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
     let mut first: BTreeMap<(u64, u64), &Op> = BTreeMap::new();
     let mut found = Vec::new();
-    let mut done: BTreeMap<(u64, u64), &Done> = BTreeMap::new();
+    let mut done: BTreeMap<(u64, u64), &AppliedCommand> = BTreeMap::new();
     let taken = replay.steps.iter().filter_map(|step| step.done.as_ref());
     for it in taken.filter(|it| it.reply.result != Err(KvError::RightsChanged)) {
         it.number.into_iter().for_each(|number| {
@@ -21,7 +21,7 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
     }
     for op in ops {
         let What::Write(_, Some(number)) = &op.what else { continue };
-        if op.answered().is_none_or(|(_, answer)| tells_nothing(answer)) {
+        if op.answered().is_none_or(|(_, answer)| is_attempt_specific(answer)) {
             continue;
         }
         let answered = op.answered().map(|(_, answer)| answer);
@@ -41,7 +41,7 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
 
 /// Whether the error applies only to this attempt: the original reply is no longer cached, or the client's
 /// permissions must be checked again.
-const fn tells_nothing(answer: &Response) -> bool {
+const fn is_attempt_specific(answer: &Response) -> bool {
     matches!(
         answer,
         Response::Service(Answer::Kv(Reply {
@@ -53,7 +53,7 @@ const fn tells_nothing(answer: &Response) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::{line, op, put, replay, unknown};
+    use super::super::fixtures::{line, op, put, replay, unknown};
     use super::*;
     use base::Revision;
     use kv::command::OpReply;

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 /// Responses by completion time, and the highest position among those already completed.
 #[derive(Clone, Debug, Default)]
-pub struct Floor {
+pub struct RealTimeBound {
     ends: BTreeSet<(At, usize)>,
     floor: usize,
 }
 
-impl Floor {
+impl RealTimeBound {
     /// Records a response at time `at` that reflects at least this log position.
     pub fn add(&mut self, at: At, place: usize) {
         self.ends.insert((at, place));
@@ -34,7 +34,7 @@ mod tests {
     #[test]
     fn only_what_is_over_counts() {
         let at = |order| At { time: Time(order), order };
-        let mut floor = Floor::default();
+        let mut floor = RealTimeBound::default();
         floor.add(at(5), 7);
         floor.add(at(3), 9);
         assert_eq!(floor.at(at(3)), 0);

@@ -2,7 +2,7 @@
 //! writes within a bound derived from disk and network latency.
 
 use super::Violation;
-use crate::draw::Limits;
+use crate::draw::ProgressDeadlines;
 use crate::draw::quorums::voter;
 use crate::history::name;
 use crate::net::Links;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// The observable state of a cluster at one moment.
 #[derive(Clone, Debug, Default)]
-pub struct Sight {
+pub struct ClusterSample {
     /// By node: it runs.
     pub runs: Vec<bool>,
     /// By node: it runs, may vote, and its disk works.
@@ -32,7 +32,7 @@ pub struct Sight {
 /// Checks periodic samples of the cluster for stalls.
 #[derive(Debug)]
 pub struct Monitor {
-    limits: Limits,
+    limits: ProgressDeadlines,
     voters: Voters,
     well: Vec<Option<Time>>,
     joined: BTreeMap<(usize, usize), Time>,
@@ -51,15 +51,15 @@ pub struct Monitor {
 impl Monitor {
     /// Nothing was seen yet.
     #[must_use]
-    pub fn new(limits: Limits, voters: Voters) -> Self {
+    pub fn new(limits: ProgressDeadlines, voters: Voters) -> Self {
         let (well, joined, committed) = (Vec::new(), BTreeMap::new(), Index::ZERO);
         let (led, wrote, transfer) = (Time::ZERO, Time::ZERO, Duration::ZERO);
         Self { limits, voters, well, joined, changed: Time::ZERO, led, wrote, committed, transfer }
     }
 
     /// Records a sample, and reports an overdue election or commit.
-    pub fn look(&mut self, now: Time, sight: &Sight) -> Option<Violation> {
-        self.note(now, sight);
+    pub fn on_sample(&mut self, now: Time, sample: &ClusterSample) -> Option<Violation> {
+        self.note(now, sample);
         if now.since(self.led) <= self.limits.lead && now.since(self.wrote) <= self.limits.commit {
             return None;
         }
@@ -72,27 +72,27 @@ impl Monitor {
                 most + self.transfer + self.changed.since(last.max(since)).min(self.limits.lead);
             let (took, well) = (now.since(last.max(since)), now.since(since));
             let who = who.join(", ");
-            let say = || {
+            let describe = || {
                 format!(
                     "{what} for {took:.1?}, more than {most:.1?}, though {who} were well and reached each other for {well:.1?}"
                 )
             };
-            (took > most).then(|| Violation::new("progress", say()))
+            (took > most).then(|| Violation::new("progress", describe()))
         };
         let unled = late(self.led, self.limits.lead, "nobody led");
         unled.or_else(|| late(self.wrote, self.limits.commit, "nothing was committed"))
     }
 
-    fn note(&mut self, now: Time, sight: &Sight) {
-        self.well.resize(sight.well.len(), None);
-        for (since, well) in self.well.iter_mut().zip(&sight.well) {
+    fn note(&mut self, now: Time, sample: &ClusterSample) {
+        self.well.resize(sample.well.len(), None);
+        for (since, well) in self.well.iter_mut().zip(&sample.well) {
             if since.is_some() != *well {
                 self.changed = now;
             }
             *since = well.then(|| since.unwrap_or(now));
         }
-        let joined = |one, other| sight.joined.has(one, other) && sight.joined.has(other, one);
-        for one in 0..sight.well.len() {
+        let joined = |one, other| sample.joined.has(one, other) && sample.joined.has(other, one);
+        for one in 0..sample.well.len() {
             for other in 0..one {
                 if joined(one, other) != self.joined.contains_key(&(other, one)) {
                     self.changed = now;
@@ -105,18 +105,18 @@ impl Monitor {
             }
         }
         let reaches = |leader: usize| {
-            let all = 0..sight.well.len();
+            let all = 0..sample.well.len();
             // A leader whose disk hangs can go on with the disks of the others.
-            let there = |node: &usize| sight.runs.get(*node) == Some(&true);
+            let there = |node: &usize| sample.runs.get(*node) == Some(&true);
             let near = all.filter(there).filter(|it| *it == leader || joined(leader, *it));
             there(&leader) && are_enough(&self.voters, Quorum::Commit, &near.collect::<Vec<_>>())
         };
-        if sight.leads.iter().any(|leader| reaches(*leader)) {
+        if sample.leads.iter().any(|leader| reaches(*leader)) {
             self.led = now;
         }
-        self.transfer = self.transfer.max(sight.transfer);
-        if sight.committed > self.committed {
-            (self.committed, self.wrote, self.transfer) = (sight.committed, now, sight.transfer);
+        self.transfer = self.transfer.max(sample.transfer);
+        if sample.committed > self.committed {
+            (self.committed, self.wrote, self.transfer) = (sample.committed, now, sample.transfer);
         }
     }
 
@@ -166,10 +166,10 @@ mod tests {
         transfer: Duration,
     ) -> Option<Violation> {
         let limit = Duration::from_secs(5);
-        let mut monitor = Monitor::new(Limits { lead: limit, commit: limit * 2 }, voters);
+        let mut monitor = Monitor::new(ProgressDeadlines { lead: limit, commit: limit * 2 }, voters);
         (0..seconds).find_map(|second| {
             let joined = ALL.iter().filter(|(one, other)| second < 3 || *one > 0 && *other > 0);
-            let sight = Sight {
+            let sample = ClusterSample {
                 runs: vec![true; 3],
                 well: if second < 3 { vec![true; 3] } else { well.to_vec() },
                 joined: joined
@@ -181,7 +181,7 @@ mod tests {
                 committed: Index(second.min(wrote)),
                 transfer: if second < 20 { transfer } else { Duration::ZERO },
             };
-            monitor.look(Time::ZERO + Duration::from_secs(second), &sight)
+            monitor.on_sample(Time::ZERO + Duration::from_secs(second), &sample)
         })
     }
 
@@ -201,13 +201,13 @@ mod tests {
     fn a_node_that_fails_all_the_time_excuses_one_election() {
         let lead = Duration::from_secs(5);
         let mut monitor =
-            Monitor::new(Limits { lead, commit: lead * 2 }, Voters::majority((0..3).map(voter)));
+            Monitor::new(ProgressDeadlines { lead, commit: lead * 2 }, Voters::majority((0..3).map(voter)));
         let joined =
             ALL.iter().fold(Links::default(), |links, (one, other)| links.and(*one, *other));
         let found = (0..60).find(|second| {
-            let sight =
-                Sight { well: vec![second % 2 == 0, true, true], joined, ..Sight::default() };
-            monitor.look(Time::ZERO + Duration::from_secs(*second), &sight).is_some()
+            let sample =
+                ClusterSample { well: vec![second % 2 == 0, true, true], joined, ..ClusterSample::default() };
+            monitor.on_sample(Time::ZERO + Duration::from_secs(*second), &sample).is_some()
         });
         assert_eq!(found, Some(11));
     }

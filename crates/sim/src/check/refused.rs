@@ -33,7 +33,7 @@ fn large(what: &What) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::{put, unknown};
+    use super::super::fixtures::{put, unknown};
     use super::*;
 
     fn good(why: RequestError, short: bool) -> bool {

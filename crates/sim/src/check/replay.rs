@@ -1,7 +1,7 @@
 //! Replays the log on the reference model, to compute each entry's expected state and reply.
 
-use super::model::{Model, Rest};
-use crate::applied_log::Line;
+use super::model::{Model, Unversioned};
+use crate::applied_log::AppliedEntry;
 use crate::history::{At, Number};
 use base::Revision;
 use consensus::entry::EntryKind;
@@ -10,24 +10,24 @@ use std::rc::Rc;
 
 /// The keyspace after an entry.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct ReplayStep {
     /// When the entry was first applied.
     pub at: At,
     /// The entry's log time, in milliseconds.
     pub clock: u64,
     /// The command and its expected reply; `None` if the entry is not a command.
-    pub done: Option<Done>,
+    pub done: Option<AppliedCommand>,
     /// Whether it is a leader's first entry.
     pub opens: bool,
     /// The revision after it.
     pub revision: Revision,
     /// What the keyspace holds beside its pairs.
-    pub rest: Rc<Rest>,
+    pub unversioned: Rc<Unversioned>,
 }
 
 /// A command of the log.
 #[derive(Clone, Debug)]
-pub struct Done {
+pub struct AppliedCommand {
     /// The history index of its request; `None` if a node proposed it on its own.
     pub asked: Option<usize>,
     /// Its number.
@@ -44,25 +44,25 @@ pub struct Replay {
     /// The keyspace in the end.
     pub model: Model,
     /// The state before the first entry, then the one after each.
-    pub steps: Vec<Step>,
+    pub steps: Vec<ReplayStep>,
 }
 
 impl Replay {
     /// Replays the log. Fails if an entry cannot be decoded.
-    pub fn new(lines: &[Line]) -> Result<Self, String> {
+    pub fn new(lines: &[AppliedEntry]) -> Result<Self, String> {
         let mut model = Model::default();
-        let first = Step {
+        let first = ReplayStep {
             at: At::default(),
             clock: 0,
             done: None,
             opens: false,
             revision: model.revision(),
-            rest: model.rest(),
+            unversioned: model.unversioned(),
         };
         let mut steps = vec![first];
         // The least revision of the users against which a caller must have been checked.
         let mut fence = 0;
-        for Line { entry, at } in lines {
+        for AppliedEntry { entry, at } in lines {
             let done = match entry.kind {
                 EntryKind::Open | EntryKind::Members | EntryKind::NoOp => None,
                 EntryKind::Command => {
@@ -79,12 +79,12 @@ impl Replay {
                     if let (Command::Fence { revision }, Ok(_)) = (&command, &reply.result) {
                         fence = fence.max(*revision);
                     }
-                    Some(Done { asked: asked(envelope.wall_ms), number, command, reply })
+                    Some(AppliedCommand { asked: asked(envelope.wall_ms), number, command, reply })
                 }
             };
-            let (revision, rest) = (model.revision(), model.rest());
+            let (revision, unversioned) = (model.revision(), model.unversioned());
             let opens = entry.kind == EntryKind::Open;
-            steps.push(Step { at: *at, clock: entry.clock, done, opens, revision, rest });
+            steps.push(ReplayStep { at: *at, clock: entry.clock, done, opens, revision, unversioned });
         }
         Ok(Self { model, steps })
     }
@@ -94,15 +94,15 @@ impl Replay {
     pub fn compactions(&self) -> impl Iterator<Item = (usize, Revision)> + '_ {
         let pairs = self.steps.iter().zip(self.steps.iter().skip(1)).enumerate();
         pairs.filter_map(|(place, (before, after))| {
-            let compacted = after.rest.compacted?;
-            (before.rest.compacted != after.rest.compacted).then_some((place + 1, compacted))
+            let compacted = after.unversioned.compacted?;
+            (before.unversioned.compacted != after.unversioned.compacted).then_some((place + 1, compacted))
         })
     }
 
     /// The final unversioned state.
     #[must_use]
-    pub fn end(&self) -> Rc<Rest> {
-        self.model.rest()
+    pub fn end(&self) -> Rc<Unversioned> {
+        self.model.unversioned()
     }
 }
 

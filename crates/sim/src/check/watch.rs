@@ -16,11 +16,11 @@ pub fn check(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation>
     let wanted = wanted(watch_history, replay, from, last);
     let compacted: BTreeSet<Revision> = replay.compactions().map(|(_, at)| at).collect();
     let fits =
-        |wanted: &Batch, batches: &Batch| is(wanted, batches, compacted.contains(&batches.0));
+        |wanted: &Batch, received: &Batch| batch_matches(wanted, received, compacted.contains(&received.0));
     let differs = wanted
         .iter()
         .zip(&watch_history.batches)
-        .position(|(wanted, batches)| !fits(wanted, batches));
+        .position(|(wanted, received)| !fits(wanted, received));
     let place = differs.or_else(|| {
         (wanted.len() != watch_history.batches.len())
             .then(|| wanted.len().min(watch_history.batches.len()))
@@ -35,7 +35,7 @@ pub fn check(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation>
             ),
         );
     }
-    progress(watch_history, replay, from).or_else(|| broken_off(watch_history, replay, from))
+    progress(watch_history, replay, from).or_else(|| check_compacted(watch_history, replay, from))
 }
 
 /// Checks that a watcher received every event up to the last revision.
@@ -72,14 +72,14 @@ fn wanted(
 }
 
 /// Whether a received batch matches the expected one. Previous values may be missing at a compacted revision.
-fn is(wanted: &Batch, batches: &Batch, compacted: bool) -> bool {
-    let same = |(wanted, batches): (&Change, &Change)| {
-        let known = batches.previous.is_none() && compacted || batches.previous == wanted.previous;
-        known && batches.kv == wanted.kv && batches.deleted == wanted.deleted
+fn batch_matches(wanted: &Batch, received: &Batch, compacted: bool) -> bool {
+    let same = |(wanted, received): (&Change, &Change)| {
+        let known = received.previous.is_none() && compacted || received.previous == wanted.previous;
+        known && received.kv == wanted.kv && received.deleted == wanted.deleted
     };
-    wanted.0 == batches.0
-        && wanted.1.len() == batches.1.len()
-        && wanted.1.iter().zip(&batches.1).all(same)
+    wanted.0 == received.0
+        && wanted.1.len() == received.1.len()
+        && wanted.1.iter().zip(&received.1).all(same)
 }
 
 /// Checks that each progress notification follows all events up to its revision.
@@ -93,7 +93,7 @@ fn progress(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Op
 }
 
 /// Checks that a watch was cancelled as compacted only if its next revision was compacted.
-fn broken_off(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Option<Violation> {
+fn check_compacted(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Option<Violation> {
     let (oldest, top) = watch_history.compacted?;
     let next = watch_history.resume().unwrap_or(from);
     let true_then = replay.compactions().any(|(place, at)| at == oldest && place <= top);
@@ -111,15 +111,15 @@ fn select(watch_history: &WatchHistory, (revision, changes): &Batch) -> Option<B
         change.previous = change.previous.filter(|_| watch_history.want_previous);
         change
     };
-    let chosen: Vec<Change> = changes.iter().filter(wants).map(trim).collect();
-    (!chosen.is_empty()).then_some((*revision, chosen))
+    let selected: Vec<Change> = changes.iter().filter(wants).map(trim).collect();
+    (!selected.is_empty()).then_some((*revision, selected))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::{line, replay};
+    use super::super::fixtures::{line, replay};
     use super::*;
-    use crate::applied_log::Line;
+    use crate::applied_log::AppliedEntry;
     use kv::command::{Command, Compact, KeyRange, Put, Txn, TxnOp};
 
     fn put(key: &'static str) -> TxnOp {
@@ -134,7 +134,7 @@ mod tests {
             let success = keys.iter().map(|key| put(key)).collect();
             Command::Txn(Txn { compare: vec![], success, failure: vec![] })
         };
-        let mut lines: Vec<Line> =
+        let mut lines: Vec<AppliedEntry> =
             revisions.iter().map(|keys| line(None, None, 1, &txn(keys))).collect();
         let compact = Command::Compact(Compact { revision: Revision(3), physical: false });
         lines.extend(compacted.then(|| line(None, None, 2, &compact)));
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_torn_revision_is_seen() {
-        let (range, from) = (crate::ask::everything(), Some(Revision(3)));
+        let (range, from) = (crate::generate::everything(), Some(Revision(3)));
         let mut watch_history =
             WatchHistory { want_previous: false, ..WatchHistory::new(0, range, from) };
         watch_history.batches = vec![batch(3, &["a"])];

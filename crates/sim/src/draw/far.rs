@@ -1,6 +1,6 @@
 //! Draws runs with permanently high network and disk latency, and derives their election deadlines.
 
-use super::{Draw, Limits, NetDraw, Network, ProtocolKind, Theme, WireDraw, ms, one_of, some, us};
+use super::{Draw, ProgressDeadlines, NetDraw, Network, ProtocolKind, Theme, WireDraw, ms, one_of, some, us};
 use base::limits::FRAME_BYTES_MAX;
 use base::prng::Prng;
 use core::time::Duration;
@@ -25,20 +25,20 @@ impl Draw {
 
     /// How long a majority that is well may be without a leader, and without a write.
     #[must_use]
-    pub fn limits(&self) -> Limits {
+    pub fn limits(&self) -> ProgressDeadlines {
         let lead = self.sync() * SYNCS_MAX
-            + self.trip() * Limits::TRIPS_MAX
+            + self.trip() * ProgressDeadlines::TRIPS_MAX
             + self.election * ELECTIONS_MAX;
-        Limits { lead, commit: lead + self.sync() * 2 + self.trip() * 4 + self.callers.patience }
+        ProgressDeadlines { lead, commit: lead + self.sync() * 2 + self.trip() * 4 + self.callers.patience }
     }
 
     /// The same for the protocol of this world. A leader of Zab serves after a third write, of its history.
     #[must_use]
-    pub fn protocol_limits(&self) -> Limits {
-        let Limits { lead, commit } = self.limits();
+    pub fn protocol_limits(&self) -> ProgressDeadlines {
+        let ProgressDeadlines { lead, commit } = self.limits();
         let history =
             if self.protocol == ProtocolKind::Zab { self.sync() * 2 } else { Duration::ZERO };
-        Limits { lead: lead + history, commit: commit + history }
+        ProgressDeadlines { lead: lead + history, commit: commit + history }
     }
 
     /// The unit of liveness deadlines: the election timeout, scaled up in high-latency runs.
@@ -67,25 +67,25 @@ impl Draw {
         let trip = one_of(&mut prng, &[usual, usual, self.heartbeat * 2]);
         let narrow = if self.callers.large > 0 { 12_500_000 } else { 1_000_000 };
         let rate = one_of(&mut prng, &[narrow, 12_500_000, 125_000_000]);
-        let (room, late, patience) = (32 << 20, self.net.loss, self.election * 5);
-        self.wire = Some(WireDraw { trip, rate, room, late, patience, unit: self.election });
+        let (queue_bytes, late, patience) = (32 << 20, self.net.loss, self.election * 5);
+        self.wire = Some(WireDraw { trip, rate, queue_bytes, late, patience, unit: self.election });
         self.net = NetDraw { loss: 0, twice: 0, reorder: 0, ..self.net.clone() };
         self.faults.hang_ups = one_of(&mut prng, &[0, 1_000]);
     }
 
     /// Draws link latency, bandwidth and disk speed. One disk may be slower than the others.
-    pub(super) fn stretch(&mut self, prng: &mut Prng) {
+    pub(super) fn draw_high_latency(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 3, 3, 5]);
         (self.heartbeat, self.election) = (ms(100), ms(1_000));
         let trip = one_of(prng, &[ms(1), ms(10), ms(30), ms(100), ms(300), ms(500)]);
         let rate = one_of(prng, &[100_000, 1_000_000, 3_000_000, 12_500_000, 125_000_000]);
         let late = one_of(prng, &[0, 0, 10, 100]);
-        let room = one_of(prng, &[FRAME_BYTES_MAX, 4 * FRAME_BYTES_MAX]);
+        let queue_bytes = one_of(prng, &[FRAME_BYTES_MAX, 4 * FRAME_BYTES_MAX]);
         self.wire =
-            Some(WireDraw { trip, rate, room, late, patience: ms(5_000), unit: self.election });
+            Some(WireDraw { trip, rate, queue_bytes, late, patience: ms(5_000), unit: self.election });
         self.net.quiet();
         self.slow_down(prng);
-        self.write_much(prng, rate);
+        self.size_workload(prng, rate);
         (self.quota, self.keep_history) = (None, None);
         (self.segment_bytes, self.checkpoint_bytes) = (4 << 20, 16 << 20);
         let lead = self.limits().lead;
@@ -93,7 +93,7 @@ impl Draw {
         (faults.every, faults.election) = (lead * one_of(prng, &[1, 2]), self.election);
         faults.down = lead * one_of(prng, &[1, 2]);
         (faults.cut, faults.pause) = (one_of(prng, &[ms(1_000), ms(4_000), ms(20_000)]), ms(4_000));
-        (faults.storms, faults.beyond, faults.coups, faults.jumps) = (500, 0, 0, 0);
+        (faults.storms, faults.majority_crashes, faults.coups, faults.jumps) = (500, 0, 0, 0);
         (faults.losses, faults.floods, faults.rot, faults.misreads) = (0, 0, 0, 0);
         (faults.sick, faults.hang_ups) = (one_of(prng, &[0, 2_000]), one_of(prng, &[0, 1_000]));
         faults.operator = lead * one_of(prng, &[0, 2]);
@@ -131,7 +131,7 @@ impl Draw {
 
     /// Sizes the workload to the bandwidth: all pending writes together occupy a link for a few hundred milliseconds
     /// at most.
-    fn write_much(&mut self, prng: &mut Prng, rate: u64) {
+    fn size_workload(&mut self, prng: &mut Prng, rate: u64) {
         let callers = &mut self.callers;
         callers.callers = if self.disk.max > ms(100) { 32 } else { one_of(prng, &[8, 16]) };
         let waits: u64 = one_of(prng, &[1, 20, 100, 300]);

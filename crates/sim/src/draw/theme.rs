@@ -10,31 +10,31 @@ impl Draw {
         match self.theme {
             Theme::Mixed => {
                 self.fill_disks(prng);
-                self.crowd(prng);
+                self.draw_small_quota(prng);
             }
-            Theme::Elections => self.unsettle(prng),
-            Theme::Leases => self.lease_out(prng),
+            Theme::Elections => self.stress_elections(prng),
+            Theme::Leases => self.stress_leases(prng),
             Theme::Shards | Theme::Users => {}
-            Theme::Far => return self.stretch(prng),
+            Theme::Far => return self.draw_high_latency(prng),
             Theme::Wan => {
-                self.stretch(prng);
+                self.draw_high_latency(prng);
                 return self.shorten(prng);
             }
             Theme::Checkpoints => {
-                self.fall_behind(prng);
+                self.stress_checkpoints(prng);
                 self.fill_disks(prng);
             }
         }
         if matches!(self.theme, Theme::Shards | Theme::Users) {
-            self.share(prng);
+            self.prepare_for_shards(prng);
         } else {
-            self.harm_disks(prng);
+            self.draw_corruption(prng);
         }
         self.keep_in_proportion();
     }
 
     /// Draws corruption rates from a separate random stream.
-    fn harm_disks(&mut self, prng: &Prng) {
+    fn draw_corruption(&mut self, prng: &Prng) {
         let mut prng = prng.clone().fork().fork().fork();
         self.faults.harm = one_of(&mut prng, &[0, 1_000, 3_000]);
         self.faults.rot_both = one_of(&mut prng, &[0, 0, 0, 300]);
@@ -60,10 +60,10 @@ impl Draw {
 
     /// Sometimes selects many small writes, few keys, a small quota and no client compaction. Uses a separate random
     /// stream.
-    fn crowd(&mut self, prng: &Prng) {
+    fn draw_small_quota(&mut self, prng: &Prng) {
         let mut prng = prng.clone().fork().fork();
-        self.crowds = prng.chance(1, 8);
-        if self.crowds {
+        self.history_fills_quota = prng.chance(1, 8);
+        if self.history_fills_quota {
             // Leave space for the writes that arrive while a compaction goes through the log.
             self.quota = Some(prng.between(160_000, 320_000));
             self.keep_history = Some(Duration::from_secs(3_600));
@@ -73,7 +73,7 @@ impl Draw {
     }
 
     /// Three nodes with true clocks, of which one after the other is cut off.
-    fn lease_out(&mut self, prng: &mut Prng) {
+    fn stress_leases(&mut self, prng: &mut Prng) {
         (self.nodes, self.clocks, self.quota) = (3, 0, None);
         (self.net.loss, self.callers.large) = (0, 0);
         (self.callers.callers, self.callers.holders) = (8, 12);
@@ -83,7 +83,7 @@ impl Draw {
     }
 
     /// Three to five nodes without data loss, because a shard may have a single replica.
-    fn share(&mut self, prng: &mut Prng) {
+    fn prepare_for_shards(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 4, 5]);
         (self.quota, self.keep_history) = (None, None);
         (self.callers.callers, self.callers.large, self.callers.holders) = (4, 0, 0);
@@ -110,7 +110,7 @@ impl Draw {
     }
 
     /// Three nodes that write much, of which one is away for long.
-    fn fall_behind(&mut self, prng: &mut Prng) {
+    fn stress_checkpoints(&mut self, prng: &mut Prng) {
         self.nodes = 3;
         self.checkpoint_bytes = 4 << 10;
         (self.disk.fails, self.net.loss, self.callers.large) = (0, 0, 0);
@@ -127,7 +127,7 @@ impl Draw {
     }
 
     /// Three nodes, few other troubles.
-    fn unsettle(&mut self, prng: &mut Prng) {
+    fn stress_elections(&mut self, prng: &mut Prng) {
         self.nodes = 3;
         (self.clocks, self.disk.fails) = (0, 0);
         (self.quota, self.keep_history) = (None, None);

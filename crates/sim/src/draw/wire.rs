@@ -4,14 +4,14 @@ use core::time::Duration;
 
 /// The deadlines of a high-latency run while a quorum is healthy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Limits {
+pub struct ProgressDeadlines {
     /// Until a leader is elected.
     pub lead: Duration,
     /// Until something is committed, while callers write.
     pub commit: Duration,
 }
 
-impl Limits {
+impl ProgressDeadlines {
     /// The round trips that an election may wait for, with those that open a connection.
     pub(crate) const TRIPS_MAX: u32 = 10;
 }
@@ -24,7 +24,7 @@ pub struct WireDraw {
     /// Bytes that a link carries in a second, in each direction.
     pub rate: u64,
     /// Bytes that may wait for a connection.
-    pub room: usize,
+    pub queue_bytes: usize,
     /// Frames of which a part is sent again by the kernel, and comes later.
     pub late: u64,
     /// How long a connection goes on though nothing that is sent is acknowledged.

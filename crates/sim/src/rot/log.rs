@@ -23,7 +23,7 @@ enum How {
 }
 
 /// Corrupts durable data and returns a description.
-pub(super) fn spoil(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
+pub(super) fn corrupt(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
     let memory = disk.memory();
     let floor = memory.content(FLOOR).map(<[u8]>::len);
     if let Some(bytes) = floor.filter(|_| prng.chance(1, 20)) {

@@ -1,10 +1,10 @@
 //! Runs the phase after healing: nodes must converge, serve requests and pass all checkers.
 
-use super::Game;
+use super::Simulation;
 use crate::check::evidence::Evidence;
-use crate::check::lease::{self, Late};
-use crate::check::linear::Rules;
-use crate::check::live::{self, Healed, Progress};
+use crate::check::lease::{self, ExpiryBounds};
+use crate::check::linear::Housekeeping;
+use crate::check::live::{self, Healed, RecoveryTimes};
 use crate::check::replay::Replay;
 use crate::churn::{self, Churn};
 use crate::client_model::TTL_S_MAX;
@@ -12,8 +12,8 @@ use crate::draw::Draw;
 use crate::history::Outcome;
 use crate::members;
 use crate::rights;
-use crate::shards::{self, Shards};
-use crate::world::Alarm;
+use crate::shards::{self, ShardWorkload};
+use crate::world::Timer;
 use base::{GroupId, Index, RequestId, Revision, Time};
 use core::time::Duration;
 use node::event::{Answer, Response};
@@ -22,25 +22,25 @@ use node::event::{Answer, Response};
 /// applies.
 const ANY_RATE: u64 = 1 << 40;
 /// How often a node that refuses is asked again within an election timeout.
-const ASKS_PER_ELECTION: u32 = 16;
+const PROBES_PER_ELECTION: u32 = 16;
 
 /// How many times leases may begin anew because of a new leader before that is a fault of its own.
 const NEW_LEADERS_MAX: u32 = 4;
 
 /// Whether a node acknowledged a write after the healing.
 #[derive(Clone, Debug, Default)]
-struct Proof {
+struct WriteProbe {
     asked: Option<RequestId>,
     wrote: bool,
     /// When it may be asked again.
     again: Time,
 }
 
-impl Game {
+impl Simulation {
     /// Completes a member replacement in progress, so that each machine has a member.
-    pub(super) fn fill_up(&mut self, election: Duration) {
+    pub(super) fn finish_member_change(&mut self, election: Duration) {
         let end = self.world.now() + election * members::ELECTIONS_MAX;
-        while self.world.found.is_empty() && !self.members.are_whole() {
+        while self.world.found.is_empty() && !self.members.is_idle() {
             if self.step(end).is_none() {
                 return self.world.found.extend(self.members.late(&self.world));
             }
@@ -49,14 +49,14 @@ impl Game {
 
     /// Requires the nodes to converge without new requests: they must detect lost messages without a later write. The
     /// deadline includes transfer time.
-    pub(super) fn calm_down(&mut self, election: Duration) {
+    pub(super) fn await_convergence(&mut self, election: Duration) {
         let healed = self.world.now();
         let limit = election * live::CALM_ELECTIONS_MAX + self.world.transfer_time();
-        let level = |game: &Self| {
-            if !game.even() {
+        let level = |simulation: &Self| {
+            if !simulation.all_caught_up() {
                 return false;
             }
-            let mut states = (0..game.world.size()).map(|node| game.world.states(node));
+            let mut states = (0..simulation.world.size()).map(|node| simulation.world.states(node));
             let first = states.next();
             let here = |it: &[(GroupId, Option<(Index, u64)>)]| it.iter().all(|it| it.1.is_some());
             first.as_deref().is_some_and(here) && states.all(|it| Some(it) == first)
@@ -68,26 +68,26 @@ impl Game {
                 return self.world.found.extend(live::uneven(&states, limit));
             }
         }
-        self.progress.level = Some(Progress::thousandths(self.world.now().since(healed), election));
+        self.progress.level = Some(RecoveryTimes::thousandths(self.world.now().since(healed), election));
     }
 
     /// The healed cluster must serve a write at every node and agree, in time.
     pub(super) fn recover(&mut self, election: Duration) {
         let transfer = self.world.transfer_time();
         let limit = election * live::ELECTIONS_MAX + transfer;
-        let transfer = Progress::thousandths(transfer, election);
+        let transfer = RecoveryTimes::thousandths(transfer, election);
         let healed = self.world.now();
         let end = healed + limit;
-        let mut proofs: Vec<Proof> = vec![Proof::default(); self.world.size()];
+        let mut probes: Vec<WriteProbe> = vec![WriteProbe::default(); self.world.size()];
         loop {
-            self.prove(&mut proofs);
+            self.send_probe(&mut probes);
             let now = self.world.now();
-            let wrote = proofs.iter().all(|proof| proof.wrote);
-            let waited = Progress::thousandths(now.since(healed), election);
-            if self.progress.commit.is_none() && proofs.iter().any(|proof| proof.wrote) {
+            let wrote = probes.iter().all(|probe| probe.wrote);
+            let waited = RecoveryTimes::thousandths(now.since(healed), election);
+            if self.progress.commit.is_none() && probes.iter().any(|probe| probe.wrote) {
                 self.progress.commit = Some(waited);
             }
-            if wrote && live::done(&self.healed(&proofs)) && self.callers.idle() {
+            if wrote && live::done(&self.healed(&probes)) && self.callers.idle() {
                 self.progress.all = Some(waited);
                 self.world.found.extend(self.progress.late(transfer));
                 self.quiet = now;
@@ -98,25 +98,25 @@ impl Game {
                 let ok = self.history.ops.get(place).is_some_and(
                     |op| matches!(&op.outcome, Outcome::Ok(Response::Service(Answer::Kv(reply))) if reply.result.is_ok()),
                 );
-                for proof in proofs.iter_mut().filter(|it| it.asked == Some(id)) {
+                for probe in probes.iter_mut().filter(|it| it.asked == Some(id)) {
                     // Back off, so that immediate errors do not cause a busy loop.
-                    let again = now + election / ASKS_PER_ELECTION;
-                    *proof = Proof { asked: None, wrote: ok, again };
-                    self.world.remind(election / ASKS_PER_ELECTION, Alarm::Again);
+                    let again = now + election / PROBES_PER_ELECTION;
+                    *probe = WriteProbe { asked: None, wrote: ok, again };
+                    self.world.set_timer(election / PROBES_PER_ELECTION, Timer::Again);
                 }
             }
         }
-        let found = live::check(&self.healed(&proofs), limit);
+        let found = live::check(&self.healed(&probes), limit);
         self.world.found.extend(found);
         self.world.found.extend(self.progress.late(transfer));
     }
 
     /// Requires every node to serve all sharded keys, and all shard moves to finish.
-    pub(super) fn show_shards(&mut self, election: Duration) {
+    pub(super) fn check_shards(&mut self, election: Duration) {
         let Self { world, shards: Some(shards), .. } = self else { return };
         shards.finish(world);
         let end = world.now() + election * shards::ELECTIONS_MAX;
-        while self.world.found.is_empty() && !self.shards.iter().all(Shards::is_done) {
+        while self.world.found.is_empty() && !self.shards.iter().all(ShardWorkload::is_done) {
             if self.step(end).is_none() {
                 break;
             }
@@ -127,7 +127,7 @@ impl Game {
 
     /// Keyspaces that came and went leave nothing behind: neither on the disks of nodes that were down
     /// meanwhile, nor in the logs, which drop their files as others are written.
-    pub(super) fn forget_deleted(&mut self, election: Duration) {
+    pub(super) fn check_deleted(&mut self, election: Duration) {
         let Self { world, churn: Some(churn), .. } = self else { return };
         if !world.found.is_empty() {
             return;
@@ -150,7 +150,7 @@ impl Game {
     }
 
     /// Requires every node to serve the user whose permissions changed.
-    pub(super) fn serve_user(&mut self, election: Duration) {
+    pub(super) fn check_user_access(&mut self, election: Duration) {
         let Self { world, rights: Some(rights), .. } = self else { return };
         if !world.found.is_empty() {
             return;
@@ -170,28 +170,28 @@ impl Game {
     }
 
     /// Every node that has acknowledged nothing yet is asked, again and again.
-    fn prove(&mut self, proofs: &mut [Proof]) {
+    fn send_probe(&mut self, probes: &mut [WriteProbe]) {
         let Self { world, callers, history, .. } = self;
-        for (node, proof) in proofs.iter_mut().enumerate() {
-            let due = !proof.wrote && proof.again <= world.now();
-            if due && !proof.asked.is_some_and(|id| callers.waits(id)) {
-                proof.asked = callers.prove(usize::MAX, node, world, history);
+        for (node, probe) in probes.iter_mut().enumerate() {
+            let due = !probe.wrote && probe.again <= world.now();
+            if due && !probe.asked.is_some_and(|id| callers.waits(id)) {
+                probe.asked = callers.send_probe(usize::MAX, node, world, history);
             }
         }
     }
 
-    fn healed(&self, proofs: &[Proof]) -> Vec<Healed> {
-        let healed = |(node, proof): (usize, &Proof)| Healed {
-            wrote: proof.wrote,
+    fn healed(&self, probes: &[WriteProbe]) -> Vec<Healed> {
+        let healed = |(node, probe): (usize, &WriteProbe)| Healed {
+            wrote: probe.wrote,
             whole: self.world.is_whole(node),
             states: self.world.states(node),
         };
-        proofs.iter().enumerate().map(healed).collect()
+        probes.iter().enumerate().map(healed).collect()
     }
 
     /// Waits for all leases to expire. A new leader resets their TTLs, and a stalled connection can cause an election
     /// even after healing.
-    pub(super) fn outlive(&mut self, draw: &Draw) {
+    pub(super) fn await_lease_expiry(&mut self, draw: &Draw) {
         if draw.callers.holders == 0 {
             return;
         }
@@ -208,7 +208,7 @@ impl Game {
     }
 
     /// Whether all nodes have applied as much.
-    fn even(&self) -> bool {
+    fn all_caught_up(&self) -> bool {
         let last = self.world.applied_log().last();
         (0..self.world.size()).all(|node| self.world.applied_by(node) == last)
     }
@@ -226,13 +226,13 @@ impl Game {
         let compacted = now.ok().and_then(|replay| replay.end().compacted);
         let from = compacted.unwrap_or_default().max(Revision(2));
         let mut whole: Vec<usize> =
-            (0..world.size()).map(|node| watchers.witness(node, from, world, history)).collect();
+            (0..world.size()).map(|node| watchers.watch_all(node, from, world, history)).collect();
         let settled = watchers.settle(world);
         let end = self.world.now() + draw.election * 2;
         while self.step(end).is_some() {}
         // What a node itself proposed just now is on its way to the others.
         let end = end + draw.election_budget() * live::ELECTIONS_MAX;
-        while !self.even() && self.step(end).is_some() {}
+        while !self.all_caught_up() && self.step(end).is_some() {}
         whole.extend(self.watchers.still_open(&settled));
         let world = &mut self.world;
         let evidence = Evidence {
@@ -240,9 +240,9 @@ impl Game {
             lines: world.take_applied_log(),
             history: core::mem::take(&mut self.history),
             whole,
-            rules: Rules { quota: draw.is_short(), keeps: draw.keep_history.is_some() },
+            rules: Housekeeping { quota: draw.is_short(), keeps: draw.keep_history.is_some() },
             fast: if world.counts.jumps > 0 { ANY_RATE } else { 1_000 + draw.clocks },
-            late: Late {
+            late: ExpiryBounds {
                 quiet: self.quiet.max(world.led()),
                 strays: world.strays(),
                 slow: 1_000 - draw.clocks,

@@ -1,15 +1,15 @@
 //! Applies faults to the world and heals them.
 
-use super::{Happening, Observed, World};
+use super::{WorldEvent, Observed, World};
 use crate::check::Violation;
-use crate::disk::{Crash, Moment, Sick};
+use crate::disk::{Crash, Moment, DiskFault};
 use crate::draw::quorums::voter;
 use crate::history::name;
-use crate::host::NoStart;
-use crate::net::{Cut, Way};
+use crate::host::StartError;
+use crate::net::{Cut, FrameRoute};
 use crate::recording::{Kind, Shot};
 use crate::rot::Rot;
-use crate::script::{Act, Deed};
+use crate::script::{ScriptAction, Intervention};
 use base::{NodeId, Time};
 use consensus::quorum::Quorum;
 use core::time::Duration;
@@ -37,35 +37,35 @@ impl World {
                 let found = host.checkpoints.on_start(&report);
                 self.found.extend(found);
                 self.nodes.insert(id, node);
-                self.show(Kind::Start, node, || report.clone());
+                self.record_event(Kind::Start, node, || report.clone());
                 self.story.add(now, &[2, node as u64, process], || {
                     format!("start {} life {process}: {report}", name(node))
                 });
                 self.sockets(node, true);
                 self.wake(node);
             }
-            Err(NoStart::Crashed) => {
+            Err(StartError::Crashed) => {
                 self.counts.in_recovery += 1;
                 let crash = if self.prng.chance(1, 2) { Crash::Kill } else { Crash::Power };
                 let mut prng = self.prng.fork();
                 self.host_mut(node).crash(crash, &mut prng);
-                self.show(Kind::Crash, node, || "crashes while it reads its log".into());
+                self.record_event(Kind::Crash, node, || "crashes while it reads its log".into());
                 self.story
                     .add(now, &[3, node as u64], || format!("crash {} in recovery", name(node)));
             }
             // A later restart can read the disk.
-            Err(NoStart::Misread(why)) => {
+            Err(StartError::Misread(why)) => {
                 self.counts.misreads += 1;
-                self.show(Kind::Disk, node, || format!("does not start: {why}"));
+                self.record_event(Kind::Disk, node, || format!("does not start: {why}"));
                 self.story.add(now, &[23, node as u64], || format!("start {node} not: {why}"));
             }
             // A later restart succeeds once there is free space.
-            Err(NoStart::NoRoom(why)) => {
+            Err(StartError::NoSpace(why)) => {
                 self.counts.no_start += 1;
-                self.show(Kind::Disk, node, || format!("does not start: {why}"));
+                self.record_event(Kind::Disk, node, || format!("does not start: {why}"));
                 self.story.add(now, &[24, node as u64], || format!("start {node} not: {why}"));
             }
-            Err(NoStart::Error(why)) => {
+            Err(StartError::Error(why)) => {
                 self.found
                     .push(Violation::new("start", format!("{} does not start: {why}", name(node))));
             }
@@ -74,17 +74,17 @@ impl World {
 
     /// A node crashes.
     pub fn crash(&mut self, node: usize, crash: Crash, moment: Moment) {
-        self.done(|| Act::Deed(Deed::Crash { node, crash, moment }));
+        self.done(|| ScriptAction::Intervention(Intervention::Crash { node, crash, moment }));
         if moment == Moment::Now {
             self.crash_now(node, crash);
         } else {
-            self.host_mut(node).doom = Some((crash, moment));
+            self.host_mut(node).pending_crash = Some((crash, moment));
         }
     }
 
     /// A process stops for a while, like one that swaps.
     pub fn pause(&mut self, node: usize, span: Duration) {
-        self.done(|| Act::Deed(Deed::Pause { node, span }));
+        self.done(|| ScriptAction::Intervention(Intervention::Pause { node, span }));
         self.counts.pauses += 1;
         let (now, until) = (self.now, self.now + span);
         self.recording.add(|| Shot {
@@ -99,34 +99,34 @@ impl World {
 
     /// A node's clock jumps ahead.
     pub fn jump(&mut self, node: usize, span: Duration) {
-        self.done(|| Act::Deed(Deed::Jump { node, span }));
+        self.done(|| ScriptAction::Intervention(Intervention::Jump { node, span }));
         self.counts.jumps += 1;
         self.host_mut(node).jump(span);
-        self.show(Kind::Note, node, || format!("its clock jumps ahead by {span:.1?}"));
+        self.record_event(Kind::Note, node, || format!("its clock jumps ahead by {span:.1?}"));
         self.story.add(self.now, &[21, node as u64], || format!("jump  {node} by {span:.1?}"));
         self.arm(node);
     }
 
     /// A node's disk is slow or hangs for a while.
-    pub fn sicken(&mut self, node: usize, sick: Sick, span: Duration) {
-        self.done(|| Act::Deed(Deed::Sicken { node, sick, span }));
+    pub fn degrade_disk(&mut self, node: usize, sick: DiskFault, span: Duration) {
+        self.done(|| ScriptAction::Intervention(Intervention::DegradeDisk { node, sick, span }));
         let (now, until) = (self.now, self.now + span);
         let (count, content) = match sick {
-            Sick::Slow => (&mut self.counts.slow_disks, "its disk is slow"),
-            Sick::Hung => (&mut self.counts.hung_disks, "its disk hangs"),
+            DiskFault::Slow => (&mut self.counts.slow_disks, "its disk is slow"),
+            DiskFault::Hung => (&mut self.counts.hung_disks, "its disk hangs"),
         };
         *count += 1;
         self.recording.add(|| Shot {
             end: Some(until),
             ..Shot::new(Kind::Disk, now, Some(node), format!("{content} for {span:.1?}"))
         });
-        self.host_mut(node).disk.sicken(sick, until);
+        self.host_mut(node).disk.degrade_disk(sick, until);
         self.story.add(now, &[22, node as u64, until.0], || format!("sick  {node} {content}"));
     }
 
     /// A read fails when this node starts the next time.
     pub fn misread(&mut self, node: usize, after: u64) {
-        self.done(|| Act::Deed(Deed::Misread { node, after }));
+        self.done(|| ScriptAction::Intervention(Intervention::Misread { node, after }));
         self.host_mut(node).disk.misread(after);
     }
 
@@ -140,13 +140,13 @@ impl World {
             self.host(*it).lane.as_ref().is_some_and(|lane| lane.incarnation(id).is_some())
         });
         let free = self.lost.is_none_or(|lost| lost == node);
-        if !known || !free || !self.may_hurt(node) || others.len() * 2 <= self.size() {
+        if !known || !free || !self.may_lose_data(node) || others.len() * 2 <= self.size() {
             return false;
         }
-        self.done(|| Act::Deed(Deed::Lose { node }));
+        self.done(|| ScriptAction::Intervention(Intervention::Lose { node }));
         self.lost = Some(node);
         self.counts.losses += 1;
-        self.show(Kind::Disk, node, || "its disk is lost, with all that it held".into());
+        self.record_event(Kind::Disk, node, || "its disk is lost, with all that it held".into());
         self.crash_now(node, Crash::Power);
         self.host_mut(node).lose_disk();
         self.story
@@ -163,7 +163,7 @@ impl World {
         host.lose_disk();
         host.vacant = true;
         self.counts.removals += 1;
-        self.show(Kind::Note, node, || "is no member any more: its machine is wiped".into());
+        self.record_event(Kind::Note, node, || "is no member any more: its machine is wiped".into());
         self.story.add(self.now, &[25, node as u64], || format!("wipe  {}", name(node)));
         self.observed.push(Observed::Removed { node });
     }
@@ -178,9 +178,9 @@ impl World {
 
     /// Corrupts the disk of a node that is down.
     pub fn rot(&mut self, node: usize, rot: Rot) {
-        self.done(|| Act::Deed(Deed::Rot { node, rot }));
+        self.done(|| ScriptAction::Intervention(Intervention::Rot { node, rot }));
         let mut prng = self.prng.fork();
-        let allowed = matches!(rot, Rot::Newest | Rot::Older) || self.may_hurt(node);
+        let allowed = matches!(rot, Rot::Newest | Rot::Older) || self.may_lose_data(node);
         let host = self.host_mut(node);
         if host.lane.is_some() || !allowed {
             return;
@@ -193,32 +193,32 @@ impl World {
         self.counts.rots += u64::from(rot != Rot::Log);
         self.counts.harms += u64::from(rot == Rot::Log);
         let content = || format!("rot   {} {rot:?} {what}", name(node));
-        self.show(Kind::Disk, node, content);
+        self.record_event(Kind::Disk, node, content);
         self.story.add(self.now, &[19, node as u64], content);
     }
 
     /// Whether a quorum remains without this node, the nodes that lost data, and those that were never voters.
-    fn may_hurt(&self, node: usize) -> bool {
-        let hurt = |it: &usize| self.host(*it).checkpoints.hurt || !self.host(*it).disk.votes();
+    fn may_lose_data(&self, node: usize) -> bool {
+        let lost_data = |it: &usize| self.host(*it).checkpoints.lost_data || !self.host(*it).disk.votes();
         let well: Vec<NodeId> =
-            (0..self.size()).filter(|it| *it != node && !hurt(it)).map(voter).collect();
+            (0..self.size()).filter(|it| *it != node && !lost_data(it)).map(voter).collect();
         self.rotten || self.voters.are_enough(Quorum::Lead, |id| well.contains(&id))
     }
 
     /// A node's disk is full, up to so many bytes, until it is freed.
     pub fn fill(&mut self, node: usize, rest: u64) {
-        self.done(|| Act::Deed(Deed::Fill { node, rest }));
+        self.done(|| ScriptAction::Intervention(Intervention::Fill { node, rest }));
         self.counts.fills += 1;
         self.host_mut(node).disk.fill(rest);
-        self.show(Kind::Disk, node, || "its disk is full".into());
+        self.record_event(Kind::Disk, node, || "its disk is full".into());
         self.story.add(self.now, &[16, node as u64, rest], || format!("full  {}", name(node)));
     }
 
     /// Removes the space limit of a node's disk.
     pub fn free(&mut self, node: usize) {
-        self.done(|| Act::Deed(Deed::Free { node }));
+        self.done(|| ScriptAction::Intervention(Intervention::Free { node }));
         self.host_mut(node).disk.free();
-        self.show(Kind::Disk, node, || "its disk has room again".into());
+        self.record_event(Kind::Disk, node, || "its disk has room again".into());
         self.story.add(self.now, &[17, node as u64], || format!("free  {}", name(node)));
     }
 
@@ -231,7 +231,7 @@ impl World {
 
     fn cut_as(&mut self, name: u64, cut: Cut) {
         assert!(!self.healed, "a cut in a world that was healed: {cut:?}");
-        self.done(|| Act::Deed(Deed::Cut { name, cut }));
+        self.done(|| ScriptAction::Intervention(Intervention::Cut { name, cut }));
         self.story.add(self.now, &[5, name], || format!("cut   {cut:?}"));
         let now = self.now;
         self.recording.add(|| {
@@ -251,39 +251,39 @@ impl World {
     }
 
     /// Performs a scripted action. The operator handles those that are requests to a node.
-    pub fn act(&mut self, deed: &Deed) {
-        match *deed {
-            Deed::Crash { node, crash, moment } => self.crash(node, crash, moment),
-            Deed::Start { node, limit } => {
+    pub fn act(&mut self, intervention: &Intervention) {
+        match *intervention {
+            Intervention::Crash { node, crash, moment } => self.crash(node, crash, moment),
+            Intervention::Start { node, limit } => {
                 self.counts.restarts += 1;
                 self.start(node, limit);
             }
-            Deed::Pause { node, span } => self.pause(node, span),
-            Deed::Jump { node, span } => self.jump(node, span),
-            Deed::Sicken { node, sick, span } => self.sicken(node, sick, span),
-            Deed::Misread { node, after } => self.misread(node, after),
-            Deed::Cut { name, cut } => {
+            Intervention::Pause { node, span } => self.pause(node, span),
+            Intervention::Jump { node, span } => self.jump(node, span),
+            Intervention::DegradeDisk { node, sick, span } => self.degrade_disk(node, sick, span),
+            Intervention::Misread { node, after } => self.misread(node, after),
+            Intervention::Cut { name, cut } => {
                 self.counts.isolations += 1;
                 self.cut_as(name, cut);
             }
-            Deed::Mend { name } => self.mend(name),
-            Deed::HangUp { one, other, class, hears } => {
-                self.hang_up_between((one, other), class, hears);
+            Intervention::Mend { name } => self.mend(name),
+            Intervention::HangUp { one, other, class, notified } => {
+                self.hang_up_between((one, other), class, notified);
             }
-            Deed::Fill { node, rest } => self.fill(node, rest),
-            Deed::Free { node } => self.free(node),
-            Deed::Lose { node } => {
+            Intervention::Fill { node, rest } => self.fill(node, rest),
+            Intervention::Free { node } => self.free(node),
+            Intervention::Lose { node } => {
                 self.lose(node);
             }
-            Deed::Rot { node, rot } => self.rot(node, rot),
-            Deed::Leave { node } => self.leave(node),
-            Deed::Move { .. } | Deed::Backup { .. } => {}
+            Intervention::Rot { node, rot } => self.rot(node, rot),
+            Intervention::Leave { node } => self.leave(node),
+            Intervention::Move { .. } | Intervention::Backup { .. } => {}
         }
     }
 
     /// Ends a cut.
     pub fn mend(&mut self, name: u64) {
-        self.done(|| Act::Deed(Deed::Mend { name }));
+        self.done(|| ScriptAction::Intervention(Intervention::Mend { name }));
         let now = self.now;
         self.recording
             .add(|| Shot { term: name, ..Shot::new(Kind::Cut, now, None, "mended".into()) });
@@ -298,7 +298,7 @@ impl World {
             .add(|| Shot::new(Kind::Note, now, None, "no more faults: all is healed".into()));
         self.net.heal();
         self.notice = 10_000;
-        (self.healed, self.calm) = (true, now);
+        (self.healed, self.healed_at) = (true, now);
         if self.tcp.is_some() {
             self.close_dead(|_| true);
             self.resume_all();
@@ -308,7 +308,7 @@ impl World {
             // The next turn of a paused node is queued for the end of a pause.
             host.awake &= host.paused == Time::ZERO;
             host.paused = Time::ZERO;
-            host.doom = None;
+            host.pending_crash = None;
             host.disk.heal();
             if host.halted {
                 self.crash_now(node, Crash::Kill);
@@ -348,21 +348,21 @@ impl World {
             Crash::Kill => (Kind::Crash, "is killed: the disk keeps what was written"),
             Crash::Power => (Kind::Power, "loses its power: what was not synced may be gone"),
         };
-        self.show(kind, node, || content.into());
+        self.record_event(kind, node, || content.into());
         self.story.add(self.now, &[13, node as u64], || format!("crash {} {crash:?}", name(node)));
         self.observed.push(Observed::Gone { node });
         self.sockets(node, false);
     }
 
     /// Breaks a connection. Each end may be notified of the break and of the reconnect.
-    pub(super) fn hang_up(&mut self, way: &Way) {
+    pub(super) fn hang_up(&mut self, way: &FrameRoute) {
         self.net.end(self.now, way);
         for (node, peer) in [(way.from, way.to), (way.to, way.from)] {
             if self.prng.chance(self.notice, 10_000) {
                 let wait = self.prng.span(Duration::ZERO, Duration::from_millis(5));
-                self.queue(wait, Happening::Link { node, peer, up: false });
+                self.queue(wait, WorldEvent::Link { node, peer, up: false });
                 let again = wait + self.prng.span(Duration::ZERO, Duration::from_millis(20));
-                self.queue(again, Happening::Link { node, peer, up: true });
+                self.queue(again, WorldEvent::Link { node, peer, up: true });
             }
         }
     }
@@ -371,17 +371,17 @@ impl World {
     /// starts may hear of them.
     fn sockets(&mut self, node: usize, up: bool) {
         match (self.tcp.is_some(), up) {
-            (true, true) => return self.plug_in(node),
-            (true, false) => return self.unplug(node),
+            (true, true) => return self.dial_peers(node),
+            (true, false) => return self.close_connections(node),
             _ => {}
         }
         for peer in (0..self.size()).filter(|peer| *peer != node) {
-            for (hears, of) in [(peer, node), (node, peer)] {
+            for (notified, of) in [(peer, node), (node, peer)] {
                 let there =
-                    self.host(hears).lane.is_some() && (!up || self.host(of).lane.is_some());
+                    self.host(notified).lane.is_some() && (!up || self.host(of).lane.is_some());
                 if there && self.prng.chance(self.notice, 10_000) {
                     let wait = self.prng.span(Duration::ZERO, Duration::from_millis(5));
-                    self.queue(wait, Happening::Link { node: hears, peer: of, up });
+                    self.queue(wait, WorldEvent::Link { node: notified, peer: of, up });
                 }
             }
         }

@@ -1,12 +1,12 @@
 //! Runs the turns of simulated nodes: delivers events to lanes and performs their actions.
 
-use super::{Fate, Happening, Observed, Slot, World};
+use super::{DiskOutcome, WorldEvent, Observed, DiskIssuer, World};
 use crate::check::Violation;
-use crate::disk::{Begun, Moment, SimDisk};
+use crate::disk::{PendingDiskOp, Moment, SimDisk};
 use crate::history::name;
-use crate::host::{local, worldly};
-use crate::net::Way;
-use crate::recording::{Kind, Reel, Shot};
+use crate::host::{local, to_world_time};
+use crate::net::FrameRoute;
+use crate::recording::{Kind, FrameEvents, Shot};
 use base::checksum::{crc32c, hash64};
 use base::{GroupId, Index, NodeId, Time};
 use bytes::Bytes;
@@ -22,7 +22,7 @@ const HUNG_POLL: Duration = Duration::from_millis(10);
 
 impl World {
     /// Queues an event for the node's next turn.
-    pub(super) fn give(&mut self, node: usize, event: Event) {
+    pub(super) fn deliver(&mut self, node: usize, event: Event) {
         if self.host(node).lane.is_some() {
             self.host_mut(node).inbox.push(event);
             self.wake(node);
@@ -36,7 +36,7 @@ impl World {
         if host.lane.is_some() && !host.awake {
             host.awake = true;
             let process = host.process;
-            self.queue(wait, Happening::Turn { node, process });
+            self.queue(wait, WorldEvent::Turn { node, process });
         }
     }
 
@@ -48,26 +48,26 @@ impl World {
         }
         if host.paused > now {
             let until = host.paused;
-            return self.queue_at(until, Happening::Turn { node, process });
+            return self.queue_at(until, WorldEvent::Turn { node, process });
         }
         let steps = host.inbox.len() as u64 + 1;
         let mut actions = core::mem::take(&mut self.actions);
         let host = self.host_mut(node);
         host.remembers = host.lane.as_ref().is_some_and(|it| it.remembers(GroupId::DEFAULT));
         host.turn(now, &mut actions);
-        let doom = host.doom.take_if(|(_, moment)| *moment == Moment::InTurn);
+        let pending_crash = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InTurn);
         self.counts.turns += 1;
         self.counts.steps += steps;
         self.story.add(now, &[7, node as u64, actions.len() as u64], String::new);
-        if doom.is_some() {
+        if pending_crash.is_some() {
             self.counts.mid_turn += 1;
             let kept = self.prng.below(actions.len() as u64 + 1);
             actions.truncate(kept as usize);
         }
         actions.drain(..).for_each(|action| self.perform(node, process, action));
         self.actions = actions;
-        self.watch_state(node);
-        match doom {
+        self.check_state(node);
+        match pending_crash {
             Some((crash, _)) => self.crash_now(node, crash),
             None => self.arm(node),
         }
@@ -75,8 +75,8 @@ impl World {
 
     fn perform(&mut self, node: usize, process: u64, action: Action) {
         match action {
-            Action::Disk(op) => self.begin(node, process, op, Slot::Log),
-            Action::Job(work) => self.hire(node, process, work),
+            Action::Disk(op) => self.begin(node, process, op, DiskIssuer::Log),
+            Action::Job(work) => self.schedule_job(node, process, work),
             Action::Send { to, class, frame } => self.send(node, to, class, &frame),
             Action::Reply { id, answer, .. } => {
                 let content = || format!("reply {} {id} {answer:?}", name(node));
@@ -103,23 +103,23 @@ impl World {
 
     /// Handles a halted lane. Halting after a disk failure is correct, and the process is restarted after a delay.
     fn on_halt(&mut self, node: usize, process: u64, why: &Halt) {
-        self.show(Kind::Disk, node, || format!("stops for good: {why:?}"));
+        self.record_event(Kind::Disk, node, || format!("stops for good: {why:?}"));
         self.story.add(self.now, &[14, node as u64], || format!("halt  {} {why:?}", name(node)));
         if *why == Halt::Removed {
             let wait = self.prng.span(Duration::ZERO, Duration::from_millis(50));
-            self.queue(wait, Happening::Vacate { node, process });
+            self.queue(wait, WorldEvent::Vacate { node, process });
         } else if self.fails && matches!(why, Halt::Disk(_)) {
             self.counts.halts += 1;
             self.host_mut(node).halted = true;
             let wait = self.prng.span(Duration::ZERO, Duration::from_millis(500));
-            self.queue(wait, Happening::Replace { node, process });
+            self.queue(wait, WorldEvent::Replace { node, process });
         } else {
             self.found.push(Violation::new("halt", format!("{} stopped: {why:?}", name(node))));
         }
     }
 
     /// Adds a background job to the round-robin queue.
-    fn hire(&mut self, node: usize, process: u64, work: Job) {
+    fn schedule_job(&mut self, node: usize, process: u64, work: Job) {
         let works = &mut self.host_mut(node).works;
         works.push_back(work);
         if works.len() == 1 {
@@ -132,14 +132,14 @@ impl World {
         while let Some(mut job) = self.host_mut(node).works.pop_front() {
             if let Some(op) = job.next_op() {
                 self.host_mut(node).works.push_front(job);
-                return self.begin(node, process, op, Slot::Work);
+                return self.begin(node, process, op, DiskIssuer::Work);
             }
             self.counts.works += 1;
-            self.give(node, Event::JobDone(job.finish()));
+            self.deliver(node, Event::JobDone(job.finish()));
         }
     }
 
-    fn begin(&mut self, node: usize, process: u64, op: DiskOp, slot: Slot) {
+    fn begin(&mut self, node: usize, process: u64, op: DiskOp, issuer: DiskIssuer) {
         self.counts.disk_ops += 1;
         let (now, mut prng) = (self.now, self.prng.fork());
         let host = self.host_mut(node);
@@ -152,28 +152,28 @@ impl World {
             *failed += 1;
         }
         let host = self.host_mut(node);
-        let fate = match begun {
-            Begun { fails: true, .. } => Fate::Failed,
-            Begun { lie: Some(_), .. } => Fate::Lie,
-            Begun { .. } => Fate::Well,
+        let disk_outcome = match begun {
+            PendingDiskOp { fails: true, .. } => DiskOutcome::Failed,
+            PendingDiskOp { lie: Some(_), .. } => DiskOutcome::Lie,
+            PendingDiskOp { .. } => DiskOutcome::Completed,
         };
-        let sync = host.doom.take_if(|(_, moment)| *moment == Moment::InSync);
-        let flip = host.doom.take_if(|(_, moment)| *moment == Moment::InFlip && begun.flips);
+        let sync = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InSync);
+        let flip = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InFlip && begun.flips);
         if let Some((crash, _)) = sync {
             self.counts.in_sync += 1;
             let soon = prng.span(Duration::ZERO, begun.answered);
-            self.queue(soon, Happening::Crash { node, process, crash });
+            self.queue(soon, WorldEvent::Crash { node, process, crash });
         }
         if let Some((crash, _)) = flip {
             self.counts.in_flip += 1;
             let soon = begun.answered + prng.span(Duration::ZERO, begun.answered);
-            self.queue(soon, Happening::Crash { node, process, crash });
+            self.queue(soon, WorldEvent::Crash { node, process, crash });
         }
         let begins = self.now;
-        let disk = Happening::Disk { node, process, op_id, fate, slot, begun: begins };
+        let disk = WorldEvent::Disk { node, process, op_id, disk_outcome, issuer, begun: begins };
         self.queue(begun.answered, disk);
-        if let Some(late) = begun.lie.filter(|_| fate == Fate::Lie) {
-            self.queue(late, Happening::Sync { node, op_id });
+        if let Some(late) = begun.lie.filter(|_| disk_outcome == DiskOutcome::Lie) {
+            self.queue(late, WorldEvent::Sync { node, op_id });
         }
     }
 
@@ -181,46 +181,46 @@ impl World {
         let Some(to) = self.nodes.get(&to).copied() else { return };
         let hash = hash64(frame);
         if self.tcp.is_some() {
-            let spoilt = self.net.spoil(frame);
-            let sum = spoilt.as_ref().map(|_| crc32c(frame));
-            let says = [28, from as u64, to as u64, class as u64, hash];
-            self.story.add(self.now, &says, || {
+            let corrupted_frame = self.net.corrupt(frame);
+            let sum = corrupted_frame.as_ref().map(|_| crc32c(frame));
+            let trace_numbers = [28, from as u64, to as u64, class as u64, hash];
+            self.story.add(self.now, &trace_numbers, || {
                 format!("send  {} to {} {class:?} {} bytes", name(from), name(to), frame.len())
             });
-            let way = Way { from, to, class, sent: self.now, line: 0, sum };
-            return self.send_over(way, spoilt.unwrap_or_else(|| frame.clone()));
+            let way = FrameRoute { from, to, class, sent: self.now, connection: 0, sum };
+            return self.send_over(way, corrupted_frame.unwrap_or_else(|| frame.clone()));
         }
         let arrivals = self.net.send(self.now, (from, to, class), &mut self.counts);
         if arrivals.is_empty() {
             self.recording.sent((from, to), (self.now, None), frame);
         }
         for at in arrivals {
-            let spoilt = self.net.spoil(frame);
-            let sum = spoilt.as_ref().map(|_| crc32c(frame));
-            let way = Way { from, to, class, sent: self.now, line: 0, sum };
+            let corrupted_frame = self.net.corrupt(frame);
+            let sum = corrupted_frame.as_ref().map(|_| crc32c(frame));
+            let way = FrameRoute { from, to, class, sent: self.now, connection: 0, sum };
             self.story.add(self.now, &[10, from as u64, to as u64, at.0, hash], || {
                 format!("send  {} to {} {class:?} {} bytes", name(from), name(to), frame.len())
             });
-            let reel = self.recording.sent((from, to), (self.now, Some(at)), frame);
-            let frame = spoilt.unwrap_or_else(|| frame.clone());
-            self.queue_at(at, Happening::Frame { way, frame, reel });
+            let frame_events = self.recording.sent((from, to), (self.now, Some(at)), frame);
+            let frame = corrupted_frame.unwrap_or_else(|| frame.clone());
+            self.queue_at(at, WorldEvent::Frame { way, frame, frame_events });
         }
     }
 
     fn on_note(&mut self, node: usize, note: &Note) {
         self.story.add(self.now, &[11, node as u64], || format!("note  {} {note:?}", name(node)));
         let id = self.host(node).id;
-        self.show_note(node, id, note);
+        self.record_note(node, id, note);
         match note {
             Note::Lead { group, term, leader: Some(leader) } => {
                 let spoken = self.host(node).lane.as_ref().and_then(|lane| lane.protocol(*group));
                 // Two nodes that know different members may have ballots of one round.
-                let moves = self.fluid || *group > GroupId::DEFAULT;
+                let moves = self.changes_members || *group > GroupId::DEFAULT;
                 let shared = moves && spoken == Some(ProtocolKind::Paxos);
                 if let Some(leader) = self.nodes.get(leader).filter(|_| !shared) {
                     self.found.extend(self.agree.leader(node, *group, *term, *leader));
                 }
-                if *leader == id && self.host(node).checkpoints.hurt {
+                if *leader == id && self.host(node).checkpoints.lost_data {
                     let what = format!("{} leads {group}, and is not whole", name(node));
                     self.found.push(Violation::new("whole", what));
                 }
@@ -240,7 +240,7 @@ impl World {
                 self.found.extend(found.flatten());
             }
             Note::GivenUp { node } => self.copies.on_given_up(*node),
-            Note::Members { group, members } if self.fluid => {
+            Note::Members { group, members } if self.changes_members => {
                 let lane = self.host(node).lane.as_ref();
                 if lane.is_some_and(|lane| lane.leads(*group)) {
                     self.found.extend(self.copies.on_members(*group, members));
@@ -248,7 +248,7 @@ impl World {
             }
             Note::Healed => {
                 self.counts.repairs += 1;
-                self.host_mut(node).checkpoints.hurt = false;
+                self.host_mut(node).checkpoints.lost_data = false;
             }
             Note::Behind { .. } => self.observed.push(Observed::Behind { node }),
             Note::Left => self.observed.push(Observed::Left { node }),
@@ -260,7 +260,7 @@ impl World {
         }
     }
 
-    fn show_note(&mut self, node: usize, id: NodeId, note: &Note) {
+    fn record_note(&mut self, node: usize, id: NodeId, note: &Note) {
         let (now, nodes, word) = (self.now, &self.nodes, self.recording.term());
         let known = |id: &NodeId| nodes.get(id).copied();
         self.recording.add(|| {
@@ -301,28 +301,28 @@ impl World {
     }
 
     /// Receives a frame. As in the real server, a checksum mismatch drops the frame and the connection.
-    pub(super) fn on_frame(&mut self, way: Way, frame: Bytes, reel: Reel) {
-        let Way { from, to, sum, .. } = way;
+    pub(super) fn on_frame(&mut self, way: FrameRoute, frame: Bytes, frame_events: FrameEvents) {
+        let FrameRoute { from, to, sum, .. } = way;
         if self.host(to).lane.is_none() {
-            self.recording.lost(reel);
+            self.recording.lost(frame_events);
         }
         let since = self.host(from).since.max(self.host(to).since);
         if !self.net.passes(self.now, from, to) || self.net.ended(&way) || way.sent < since {
-            self.recording.lost(reel);
+            self.recording.lost(frame_events);
             self.counts.lost += 1;
         } else if sum.is_some_and(|sum| crc32c(&frame) != sum) {
-            self.recording.lost(reel);
+            self.recording.lost(frame_events);
             self.counts.corrupted += 1;
             self.story.add(self.now, &[20, from as u64, to as u64], || {
                 format!("spoil {from} to {to}: the checksum does not fit")
             });
             self.hang_up(&way);
         } else {
-            if self.healed && way.sent < self.calm {
+            if self.healed && way.sent < self.healed_at {
                 self.strays.push(self.now);
             }
             let from = self.host(from).id;
-            self.give(to, Event::Frame { from, frame });
+            self.deliver(to, Event::Frame { from, frame });
         }
     }
 
@@ -330,27 +330,27 @@ impl World {
         &mut self,
         node: usize,
         process: u64,
-        (op_id, fate, slot): (OpId, Fate, Slot),
+        (op_id, disk_outcome, issuer): (OpId, DiskOutcome, DiskIssuer),
         begun: Time,
     ) {
         if self.host(node).process == process && self.host(node).disk.hangs(self.now) {
-            let disk = Happening::Disk { node, process, op_id, fate, slot, begun };
+            let disk = WorldEvent::Disk { node, process, op_id, disk_outcome, issuer, begun };
             return self.queue(HUNG_POLL, disk);
         }
         if self.host(node).process == process {
             // A slow operation that began before healing must not fail after it.
-            let fate = if self.healed && fate == Fate::Failed { Fate::Well } else { fate };
-            self.show_disk(node, fate, slot, begun);
+            let disk_outcome = if self.healed && disk_outcome == DiskOutcome::Failed { DiskOutcome::Completed } else { disk_outcome };
+            self.record_disk_op(node, disk_outcome, issuer, begun);
             let disk: &mut SimDisk = &mut self.host_mut(node).disk;
-            let done = match fate {
-                Fate::Well => disk.finish(op_id),
-                Fate::Lie => DiskDone::Synced,
-                Fate::Failed => disk.fail(op_id),
+            let done = match disk_outcome {
+                DiskOutcome::Completed => disk.finish(op_id),
+                DiskOutcome::Lie => DiskDone::Synced,
+                DiskOutcome::Failed => disk.fail(op_id),
             };
-            if slot == Slot::Log {
+            if issuer == DiskIssuer::Log {
                 self.story
                     .add(self.now, &[12, node as u64], || format!("disk  {} {done:?}", name(node)));
-                return self.give(node, Event::Disk(done));
+                return self.deliver(node, Event::Disk(done));
             }
             self.story.add(self.now, &[15, node as u64], || format!("work  {}", name(node)));
             let works = &mut self.host_mut(node).works;
@@ -362,17 +362,17 @@ impl World {
         }
     }
 
-    fn show_disk(&mut self, node: usize, fate: Fate, slot: Slot, begun: Time) {
+    fn record_disk_op(&mut self, node: usize, disk_outcome: DiskOutcome, issuer: DiskIssuer, begun: Time) {
         let now = self.now;
-        if slot == Slot::Log {
-            let content = match fate {
-                Fate::Well => "the log is on disk",
-                Fate::Lie => "the disk says that the log is on it, and lies",
-                Fate::Failed => "the disk fails",
+        if issuer == DiskIssuer::Log {
+            let content = match disk_outcome {
+                DiskOutcome::Completed => "the log is on disk",
+                DiskOutcome::Lie => "the disk says that the log is on it, and lies",
+                DiskOutcome::Failed => "the disk fails",
             };
             self.recording.add(|| Shot {
                 end: Some(now),
-                lost: fate != Fate::Well,
+                lost: disk_outcome != DiskOutcome::Completed,
                 ..Shot::new(Kind::Sync, begun, Some(node), content.into())
             });
         }
@@ -384,7 +384,7 @@ impl World {
         if host.process == process {
             host.armed = None;
             if host.deadline().is_some_and(|due| due <= local(now, host)) {
-                self.give(node, Event::Timeout);
+                self.deliver(node, Event::Timeout);
             }
             self.arm(node);
         }
@@ -397,23 +397,23 @@ impl World {
         if host.awake {
             return;
         }
-        let Some(due) = host.deadline().map(|due| worldly(due, host).max(now)) else {
+        let Some(due) = host.deadline().map(|due| to_world_time(due, host).max(now)) else {
             return;
         };
         if host.armed.is_none_or(|armed| due < armed) {
             host.armed = Some(due);
             let process = host.process;
-            self.queue_at(due, Happening::Deadline { node, process });
+            self.queue_at(due, WorldEvent::Deadline { node, process });
         }
     }
 
     /// Compares the entries and states that the turn produced with those of other nodes.
-    fn watch_state(&mut self, node: usize) {
+    fn check_state(&mut self, node: usize) {
         let at = self.at();
         let Self { hosts, applied_log, recording, found, agree, .. } = self;
         let Some(host) = hosts.get_mut(node) else { return };
         let before = host.applied;
-        host.applied_entries(|entry| found.extend(applied_log.tell(node, entry, at)));
+        host.applied_entries(|entry| found.extend(applied_log.record(node, entry, at)));
         let applied = host.applied;
         if applied > before {
             recording.add(|| Shot {

@@ -1,6 +1,6 @@
 //! Executes a command or query on a copy of one state of the model.
 
-use super::rest::Rest;
+use super::unversioned::Unversioned;
 use super::select::{Pairs, holds, inside, range};
 use base::Revision;
 use bytes::Bytes;
@@ -12,29 +12,29 @@ use std::sync::Arc;
 
 /// The keyspace as it was at a revision.
 #[derive(Clone, Copy)]
-pub(super) struct View<'a> {
+pub(super) struct ModelView<'a> {
     /// The states at revision 1, 2, 3 and so on.
     pub(super) states: &'a [Pairs],
     pub(super) at: Revision,
-    pub(super) rest: &'a Rest,
+    pub(super) unversioned: &'a Unversioned,
 }
 
 /// A working copy of the state, with the changes made so far.
-pub(super) struct Draft<'a> {
-    view: View<'a>,
+pub(super) struct WorkingCopy<'a> {
+    view: ModelView<'a>,
     pairs: Pairs,
     revision: Revision,
     pub(super) changes: Vec<Change>,
 }
 
-impl<'a> View<'a> {
+impl<'a> ModelView<'a> {
     pub(super) fn state(self, at: Revision) -> Option<&'a Pairs> {
         self.states.get(usize::try_from(at.0.checked_sub(1)?).ok()?)
     }
 
-    pub(super) fn draft(self) -> Draft<'a> {
+    pub(super) fn draft(self) -> WorkingCopy<'a> {
         let pairs = self.state(self.at).cloned().unwrap_or_default();
-        Draft { view: self, pairs, revision: self.at.next(), changes: Vec::new() }
+        WorkingCopy { view: self, pairs, revision: self.at.next(), changes: Vec::new() }
     }
 
     pub(super) fn run(self, command: &Command) -> Result<(Vec<Change>, OpReply), KvError> {
@@ -61,7 +61,7 @@ impl<'a> View<'a> {
                 let keeps = put.value.is_none() || put.lease.is_none();
                 let there = pairs.is_some_and(|pairs| pairs.contains_key(&put.key));
                 let lease = put.lease.unwrap_or(0);
-                let no_lease = lease != 0 && !self.rest.leases.contains_key(&lease);
+                let no_lease = lease != 0 && !self.unversioned.leases.contains_key(&lease);
                 (keeps && !there)
                     .then_some(KvError::KeyNotFound)
                     .or_else(|| no_lease.then_some(KvError::LeaseNotFound))
@@ -73,7 +73,7 @@ impl<'a> View<'a> {
 
     pub(super) fn outside(self, query: &RangeQuery) -> Option<KvError> {
         let wanted = query.revision?;
-        let oldest = self.rest.oldest();
+        let oldest = self.unversioned.oldest();
         if wanted > self.at {
             return Some(KvError::FutureRevision);
         }
@@ -88,7 +88,7 @@ impl<'a> View<'a> {
     }
 }
 
-impl Draft<'_> {
+impl WorkingCopy<'_> {
     fn op(&mut self, op: &TxnOp) -> OpReply {
         match op {
             TxnOp::Range(it) => OpReply::Range(self.range(it)),

@@ -1,9 +1,9 @@
 //! Simulates the client of an etcd watch stream.
 
-use super::line::Line;
+use super::connection::ClientConnection;
 use super::read::{self, Read, head};
-use super::{face, words};
-use crate::door::KEYSPACE;
+use super::{response_header, requests};
+use crate::etcd_api::KEYSPACE;
 use crate::history::{Batch, WatchHistory};
 use api::etcd::sheet::{Response, Sheets};
 use api::etcd::watch::{self, StreamOut, WatchStream, end_of_stream};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// A stream with one watch, and what its client knows of it.
 #[derive(Debug)]
-pub(crate) struct Stream {
+pub(crate) struct WatchClient {
     /// The server's end.
     served: WatchStream,
     node: NodeId,
@@ -33,11 +33,11 @@ pub(crate) struct Stream {
 
 /// A decoded watch response.
 #[derive(Debug)]
-pub(crate) enum Heard {
+pub(crate) enum WatchMessage {
     /// The watch is there, at this revision.
     Created(Revision),
     /// Whole revisions.
-    Observed(Vec<Batch>),
+    Events(Vec<Batch>),
     /// All events up to this revision were delivered.
     Bookmark(Revision),
     /// The requested revision is compacted; this is the oldest available one.
@@ -46,17 +46,17 @@ pub(crate) enum Heard {
     Ended,
 }
 
-impl Stream {
+impl WatchClient {
     /// Creates a watch that resumes `watch_history`. Also returns the request for the lane.
     pub(crate) fn open(
-        line: &mut Line,
+        connection: &mut ClientConnection,
         watch_history: &WatchHistory,
         node: NodeId,
         key: WatchKey,
         credit: u32,
     ) -> Read<(Self, WatchOpen)> {
         let mut stream = Self { served: WatchStream::new(), node, id: None };
-        let asked = stream.ask(line, RequestUnion::CreateRequest(create(watch_history)), key);
+        let asked = stream.send_request(connection, RequestUnion::CreateRequest(create(watch_history)), key);
         match <[StreamOut; 1]>::try_from(asked) {
             Ok([StreamOut::Open { range, no_put, no_delete, want_previous, from, .. }]) => {
                 let keyspace = KEYSPACE;
@@ -74,39 +74,39 @@ impl Stream {
     }
 
     /// Sends a progress request and returns the watches that the lane must report on.
-    pub(crate) fn ask_progress(&mut self, line: &mut Line, key: WatchKey) -> Vec<WatchKey> {
+    pub(crate) fn request_progress(&mut self, connection: &mut ClientConnection, key: WatchKey) -> Vec<WatchKey> {
         let asked = RequestUnion::ProgressRequest(wire::WatchProgressRequest {});
         let progress = |out| match out {
             StreamOut::Progress { keys } => keys,
             _ => Vec::new(),
         };
-        self.ask(line, asked, key).into_iter().flat_map(progress).collect()
+        self.send_request(connection, asked, key).into_iter().flat_map(progress).collect()
     }
 
     /// Cancels the watch and returns the watches that the lane must close. A client without a watch id closes the
     /// whole stream.
-    pub(crate) fn close(mut self, line: &mut Line, key: WatchKey) -> Vec<WatchKey> {
+    pub(crate) fn close(mut self, connection: &mut ClientConnection, key: WatchKey) -> Vec<WatchKey> {
         let Some(watch_id) = self.id else { return self.served.keys().collect() };
         let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id });
         let closed = |out| match out {
             StreamOut::Close { key } => Some(key),
             _ => None,
         };
-        self.ask(line, cancel, key).into_iter().filter_map(closed).collect()
+        self.send_request(connection, cancel, key).into_iter().filter_map(closed).collect()
     }
 
-    fn ask(&mut self, line: &mut Line, request: RequestUnion, key: WatchKey) -> Vec<StreamOut> {
-        let request = line.carry(wire::WatchRequest { request_union: Some(request) });
-        self.served.on_request(request, face(self.node), || key)
+    fn send_request(&mut self, connection: &mut ClientConnection, request: RequestUnion, key: WatchKey) -> Vec<StreamOut> {
+        let request = connection.transmit(wire::WatchRequest { request_union: Some(request) });
+        self.served.on_request(request, response_header(self.node), || key)
     }
 
     /// Translates a watch event of the lane into what the client receives.
-    pub(crate) fn hear(
+    pub(crate) fn translate_response(
         &mut self,
-        line: &mut Line,
+        connection: &mut ClientConnection,
         key: WatchKey,
         event: WatchEvent,
-    ) -> Read<Vec<Heard>> {
+    ) -> Read<Vec<WatchMessage>> {
         let mut whole: Arc<[Changes]> = Arc::default();
         let event = match event {
             WatchEvent::Opened { revision } => watch::WatchEvent::Opened { revision },
@@ -121,52 +121,52 @@ impl Stream {
             WatchEvent::Progress { revision, all } => watch::WatchEvent::Progress { revision, all },
             WatchEvent::Compacted { oldest } => watch::WatchEvent::Compacted { oldest },
             WatchEvent::Error(why) if end_of_stream(why).is_some() => {
-                return Ok(vec![Heard::Ended]);
+                return Ok(vec![WatchMessage::Ended]);
             }
             WatchEvent::Error(why) => watch::WatchEvent::Ended(why.into()),
         };
-        let responses = self.served.on_event(key, event, face(self.node));
+        let responses = self.served.on_event(key, event, response_header(self.node));
         let kept = whole.iter().flat_map(|it| it.changes.iter());
-        self.read(line, responses, kept)
+        self.read(connection, responses, kept)
     }
 
     /// Decodes responses and reassembles fragments.
     fn read<'a>(
         &mut self,
-        line: &mut Line,
+        connection: &mut ClientConnection,
         responses: Vec<Response>,
         mut kept: impl Iterator<Item = &'a Change>,
-    ) -> Read<Vec<Heard>> {
-        let (mut heard, mut parts) = (Vec::new(), Vec::new());
+    ) -> Read<Vec<WatchMessage>> {
+        let (mut messages, mut parts) = (Vec::new(), Vec::new());
         for response in responses {
-            let bytes = line.bytes(&response);
+            let bytes = connection.bytes(&response);
             let mut response = wire::WatchResponse::decode(bytes).map_err(|why| why.to_string())?;
             parts.append(&mut response.events);
             if response.fragment {
                 continue;
             }
             let events = core::mem::take(&mut parts);
-            heard.push(match events.is_empty() {
-                true => self.sign(&response)?,
+            messages.push(match events.is_empty() {
+                true => self.control_message(&response)?,
                 false => self.events(&response, events, &mut kept)?,
             });
         }
-        parts.is_empty().then_some(heard).ok_or_else(|| "a part without the rest".into())
+        parts.is_empty().then_some(messages).ok_or_else(|| "a part without the rest".into())
     }
 
     /// A message without events.
-    fn sign(&mut self, response: &wire::WatchResponse) -> Read<Heard> {
-        let revision = head(response.header, face(self.node))?;
+    fn control_message(&mut self, response: &wire::WatchResponse) -> Read<WatchMessage> {
+        let revision = head(response.header, response_header(self.node))?;
         Ok(match response {
             it if it.canceled && it.compact_revision > 0 => {
-                Heard::Compacted(read::revision(it.compact_revision))
+                WatchMessage::Compacted(read::revision(it.compact_revision))
             }
-            it if it.canceled => Heard::Ended,
+            it if it.canceled => WatchMessage::Ended,
             it if it.created => {
                 self.id = Some(it.watch_id);
-                Heard::Created(revision)
+                WatchMessage::Created(revision)
             }
-            _ => Heard::Bookmark(revision),
+            _ => WatchMessage::Bookmark(revision),
         })
     }
 
@@ -176,8 +176,8 @@ impl Stream {
         response: &wire::WatchResponse,
         events: Vec<mvccpb::Event>,
         kept: &mut impl Iterator<Item = &'a Change>,
-    ) -> Read<Heard> {
-        let newest = head(response.header, face(self.node))?;
+    ) -> Read<WatchMessage> {
+        let newest = head(response.header, response_header(self.node))?;
         let mut batches: Vec<Batch> = Vec::new();
         for event in events {
             let change = change(event, kept.next())?;
@@ -190,12 +190,12 @@ impl Stream {
         let ours = self.id == Some(response.watch_id);
         let behind = batches.last().is_none_or(|(last, _)| *last <= newest);
         let wrong = || format!("watch {:?} was told {response:?}", self.id);
-        (ours && behind).then_some(Heard::Observed(batches)).ok_or_else(wrong)
+        (ours && behind).then_some(WatchMessage::Events(batches)).ok_or_else(wrong)
     }
 }
 
 fn create(watch_history: &WatchHistory) -> wire::WatchCreateRequest {
-    let (key, range_end) = words::keys(&watch_history.range);
+    let (key, range_end) = requests::keys(&watch_history.range);
     let filters = [
         (watch_history.no_put, FilterType::Noput),
         (watch_history.no_delete, FilterType::Nodelete),
@@ -226,7 +226,7 @@ fn change(event: mvccpb::Event, kept: Option<&Change>) -> Read<Change> {
 
 fn pair(kv: mvccpb::KeyValue, kept: Option<&Pair>) -> Pair {
     let kv = read::pair(kv);
-    let says = Fields {
+    let fields = Fields {
         key: &kv.key,
         create: kv.create,
         modified: kv.modified,
@@ -235,7 +235,7 @@ fn pair(kv: mvccpb::KeyValue, kept: Option<&Pair>) -> Pair {
         value: &kv.value,
         extension: &[],
     };
-    match kept.filter(|kept| kept.fields() == says) {
+    match kept.filter(|kept| kept.fields() == fields) {
         Some(kept) => kept.clone(),
         None => kv.into(),
     }

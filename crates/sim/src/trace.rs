@@ -8,12 +8,12 @@ const NUMBERS_MAX: usize = 8;
 
 /// The trace of a run. Identical runs have the same hash.
 #[derive(Clone, Debug, Default)]
-pub struct Story {
+pub struct Trace {
     hash: u64,
     lines: Option<Vec<String>>,
 }
 
-impl Story {
+impl Trace {
     /// Creates a trace, which stores text only if `kept`.
     #[must_use]
     pub fn new(kept: bool) -> Self {
@@ -21,7 +21,7 @@ impl Story {
     }
 
     /// Hashes the numbers of an event, and stores its description if text is kept.
-    pub fn add(&mut self, now: Time, numbers: &[u64], say: impl FnOnce() -> String) {
+    pub fn add(&mut self, now: Time, numbers: &[u64], describe: impl FnOnce() -> String) {
         let mut bytes = [0; 8 * NUMBERS_MAX];
         debug_assert!(numbers.len() + 2 <= NUMBERS_MAX, "what does not fit is not in the hash");
         let all = [self.hash, now.0].into_iter().chain(numbers.iter().copied());
@@ -32,7 +32,7 @@ impl Story {
         }
         self.hash = hash64(bytes.get(..used).unwrap_or_default());
         if let Some(lines) = &mut self.lines {
-            lines.push(format!("{now} {}", brief(&say())));
+            lines.push(format!("{now} {}", brief(&describe())));
         }
     }
 
@@ -54,11 +54,11 @@ impl Story {
 pub fn brief(text: &str) -> String {
     let mut short = String::with_capacity(text.len().min(1 << 10));
     let (mut last, mut run) = ('\0', 0);
-    for message in text.chars() {
-        run = if message == last { run + 1 } else { 0 };
-        last = message;
+    for character in text.chars() {
+        run = if character == last { run + 1 } else { 0 };
+        last = character;
         if run < 4 {
-            short.push(message);
+            short.push(character);
         }
     }
     short
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn the_hash_is_of_the_numbers_and_their_order() {
         let tell = |numbers: &[u64]| {
-            let mut story = Story::new(false);
+            let mut story = Trace::new(false);
             numbers.iter().for_each(|it| story.add(Time(1), &[*it], String::new));
             story.hash()
         };

@@ -11,7 +11,7 @@ use kv::command::{
 };
 
 /// A range request.
-pub(super) fn range(query: &RangeQuery, old: bool) -> wire::RangeRequest {
+pub(super) fn range(query: &RangeQuery, serializable: bool) -> wire::RangeRequest {
     let (key, range_end) = keys(&query.range);
     let (order, target) = match query.sort {
         None => (SortOrder::None, Target::Key),
@@ -26,7 +26,7 @@ pub(super) fn range(query: &RangeQuery, old: bool) -> wire::RangeRequest {
         revision: query.revision.map_or(0, |it| it.0.cast_signed()),
         sort_order: order.into(),
         sort_target: target.into(),
-        serializable: old,
+        serializable,
         keys_only: query.keys_only,
         count_only: query.count_only,
         min_mod_revision: query.modified.0.cast_signed(),
@@ -52,9 +52,9 @@ pub(super) fn delete(delete: &DeleteRange) -> wire::DeleteRangeRequest {
     wire::DeleteRangeRequest { key, range_end, prev_kv: delete.want_previous }
 }
 
-/// A transaction; `old` applies to every range in it.
-pub(super) fn txn(txn: &Txn, old: bool) -> wire::TxnRequest {
-    let branch = |ops: &[TxnOp]| ops.iter().map(|it| op(it, old)).collect();
+/// A transaction; `serializable` applies to every range in it.
+pub(super) fn txn(txn: &Txn, serializable: bool) -> wire::TxnRequest {
+    let branch = |ops: &[TxnOp]| ops.iter().map(|it| op(it, serializable)).collect();
     wire::TxnRequest {
         compare: txn.compare.iter().map(compare).collect(),
         success: branch(&txn.success),
@@ -62,12 +62,12 @@ pub(super) fn txn(txn: &Txn, old: bool) -> wire::TxnRequest {
     }
 }
 
-fn op(op: &TxnOp, old: bool) -> wire::RequestOp {
+fn op(op: &TxnOp, serializable: bool) -> wire::RequestOp {
     let request = match op {
-        TxnOp::Range(it) => Request::RequestRange(range(it, old)),
+        TxnOp::Range(it) => Request::RequestRange(range(it, serializable)),
         TxnOp::Put(it) => Request::RequestPut(put(it)),
         TxnOp::DeleteRange(it) => Request::RequestDeleteRange(delete(it)),
-        TxnOp::Txn(it) => Request::RequestTxn(txn(it, old)),
+        TxnOp::Txn(it) => Request::RequestTxn(txn(it, serializable)),
     };
     wire::RequestOp { request: Some(request) }
 }

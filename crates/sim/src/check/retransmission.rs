@@ -33,13 +33,13 @@ struct Account {
 
 /// Counts the entry bytes sent between each pair of nodes.
 #[derive(Debug, Default)]
-pub struct Economy {
+pub struct RetransmissionChecker {
     accounts: BTreeMap<(usize, usize), Account>,
     /// The first violation. The run continues, so that other checkers can see its consequences.
     pub found: Option<Violation>,
 }
 
-impl Economy {
+impl RetransmissionChecker {
     /// Resets the count after a reconnect or queue overflow, which may have lost messages.
     pub fn on_lost(&mut self, way: (usize, usize)) {
         self.accounts.remove(&way);
@@ -116,7 +116,7 @@ mod tests {
     use base::Ballot;
     use consensus::entry::EntryKind;
 
-    fn sent(economy: &mut Economy, indexes: core::ops::Range<u64>) -> Option<Violation> {
+    fn sent(retransmission: &mut RetransmissionChecker, indexes: core::ops::Range<u64>) -> Option<Violation> {
         let entry = |index| Entry {
             index: Index(index),
             ballot: Ballot::default(),
@@ -127,19 +127,19 @@ mod tests {
         let entries: Vec<Entry> = indexes.map(entry).collect();
         entries
             .chunks(2)
-            .find_map(|some| economy.on_entries((0, 1), (GroupId::DEFAULT, false, 3), some))
+            .find_map(|some| retransmission.on_entries((0, 1), (GroupId::DEFAULT, false, 3), some))
     }
 
     #[test]
     fn entries_that_are_sent_again_over_the_same_connection_are_seen() {
-        let mut economy = Economy::default();
-        assert_eq!(sent(&mut economy, 0..100), None);
-        assert_eq!(sent(&mut economy, 90..110), None, "a tenth is no waste");
-        let found = sent(&mut economy, 50..110).expect("half of it is");
+        let mut retransmission = RetransmissionChecker::default();
+        assert_eq!(sent(&mut retransmission, 0..100), None);
+        assert_eq!(sent(&mut retransmission, 90..110), None, "a tenth is no waste");
+        let found = sent(&mut retransmission, 50..110).expect("half of it is");
         assert!(found.what.contains("n1 sent n2"), "{found}");
-        let mut economy = Economy::default();
-        assert_eq!(sent(&mut economy, 0..100), None);
-        economy.on_lost((0, 1));
-        assert_eq!(sent(&mut economy, 0..100), None, "the connection was replaced");
+        let mut retransmission = RetransmissionChecker::default();
+        assert_eq!(sent(&mut retransmission, 0..100), None);
+        retransmission.on_lost((0, 1));
+        assert_eq!(sent(&mut retransmission, 0..100), None, "the connection was replaced");
     }
 }

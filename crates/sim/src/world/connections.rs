@@ -1,10 +1,10 @@
 //! Drives the simulated TCP connections: dialling, failure, stalls and replacement.
 
-use super::{Happening, World};
-use crate::net::Way;
-use crate::recording::Reel;
-use crate::script::{Act, Deed};
-use crate::tcp::{Hears, Key, Parcel, Queue, Taken, Tcp, Wire};
+use super::{WorldEvent, World};
+use crate::net::FrameRoute;
+use crate::recording::FrameEvents;
+use crate::script::{ScriptAction, Intervention};
+use crate::tcp::{NotifiedEnds, ConnectionKey, TcpFrame, QueueEvent, SendResult, Tcp, TcpEvent};
 use base::Time;
 use base::checksum::crc32c;
 use bytes::Bytes;
@@ -16,45 +16,45 @@ impl World {
         self.tcp.as_mut().expect("connections are those of TCP")
     }
 
-    pub(super) fn on_wire(&mut self, wire: Wire) {
+    pub(super) fn on_tcp_event(&mut self, wire: TcpEvent) {
         match wire {
-            Wire::Free { way } => {
+            TcpEvent::Free { way } => {
                 self.tcp().on_free(way);
                 self.pump(way);
             }
-            Wire::Resend { key, number, since, pause } => self.on_resend(key, number, since, pause),
-            Wire::Closed { key, number } => {
+            TcpEvent::Resend { key, number, since, pause } => self.on_resend(key, number, since, pause),
+            TcpEvent::Closed { key, number } => {
                 if self.tcp().is_current(key, number) {
                     self.close(key);
                     let soon = self.tcp().dial_soon();
                     self.dial(key, soon);
                 }
             }
-            Wire::Left { key: (from, to, class) } => {
-                let news = self.tcp().evidence(to, from).incoming(class, false);
-                self.tell_link(to, from, news);
+            TcpEvent::Left { key: (from, to, class) } => {
+                let change = self.tcp().peer_status(to, from).incoming(class, false);
+                self.notify_link(to, from, change);
             }
-            Wire::Dial { key, call } => self.on_dial(key, call),
-            Wire::Opened { key, call } => self.on_opened(key, call),
-            Wire::Beside { way, attempt } => self.on_beside(way, attempt),
+            TcpEvent::Dial { key, call } => self.on_dial(key, call),
+            TcpEvent::Opened { key, call } => self.on_opened(key, call),
+            TcpEvent::Standby { way, attempt } => self.on_standby_handshake(way, attempt),
         }
     }
 
     /// Sends a frame, or drops it if its connection is closed or full.
-    pub(super) fn send_over(&mut self, way: Way, frame: Bytes) {
+    pub(super) fn send_over(&mut self, way: FrameRoute, frame: Bytes) {
         let (from, to, sent) = (way.from, way.to, way.sent);
         self.counts.frames += 1;
-        let parcel = Parcel { way, frame: frame.clone(), reel: Reel::default() };
-        match self.tcp().push(parcel) {
-            Taken::Yes => {
-                if let Some(economy) = &mut self.economy {
-                    economy.on_sent((from, to), way.class, &frame);
+        let tcp_frame = TcpFrame { way, frame: frame.clone(), frame_events: FrameEvents::default() };
+        match self.tcp().push(tcp_frame) {
+            SendResult::Queued => {
+                if let Some(retransmission) = &mut self.retransmission {
+                    retransmission.on_sent((from, to), way.class, &frame);
                 }
                 self.pump((from, to));
             }
             taken => {
                 let count = match taken {
-                    Taken::Full => &mut self.counts.no_capacity,
+                    SendResult::Full => &mut self.counts.no_capacity,
                     _ => &mut self.counts.lost,
                 };
                 *count += 1;
@@ -67,73 +67,73 @@ impl World {
     fn pump(&mut self, way: (usize, usize)) {
         let (now, slow) = (self.now, self.net.late(way.0, way.1));
         let (left, again) = self.tcp().pump(now, way, slow);
-        for (at, Parcel { way, frame, .. }) in left {
-            let reel = self.recording.sent((way.from, way.to), (way.sent, Some(at)), &frame);
-            self.queue_at(at, Happening::Frame { way, frame, reel });
+        for (at, TcpFrame { way, frame, .. }) in left {
+            let frame_events = self.recording.sent((way.from, way.to), (way.sent, Some(at)), &frame);
+            self.queue_at(at, WorldEvent::Frame { way, frame, frame_events });
         }
         if let Some(at) = again {
-            self.queue_at(at, Happening::Wire(Wire::Free { way }));
+            self.queue_at(at, WorldEvent::TcpEvent(TcpEvent::Free { way }));
         }
         for class in Class::ALL {
-            for news in self.tcp().queue((way.0, way.1, class)) {
-                self.tell_queue((way.0, way.1, class), news);
+            for change in self.tcp().queue((way.0, way.1, class)) {
+                self.notify_queue((way.0, way.1, class), change);
             }
         }
     }
 
     /// Delivers an arriving frame, or schedules its retransmission.
-    pub(super) fn on_parcel(&mut self, parcel: Parcel) {
-        let Way { from, to, class, line: number, .. } = parcel.way;
-        let (now, reel, pause) = (self.now, parcel.reel, self.tcp().trip(from, to));
+    pub(super) fn on_tcp_frame(&mut self, tcp_frame: TcpFrame) {
+        let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.way;
+        let (now, frame_events, pause) = (self.now, tcp_frame.frame_events, self.tcp().trip(from, to));
         let passes = (self.net.passes(now, from, to), self.net.passes(now, to, from));
-        let dead = !self.tcp().arrives(&parcel.way);
-        let (read, stalls) = self.tcp().on_arrival(parcel, passes);
+        let dead = !self.tcp().arrives(&tcp_frame.way);
+        let (read, stalls) = self.tcp().on_arrival(tcp_frame, passes);
         if dead {
-            self.recording.lost(reel);
+            self.recording.lost(frame_events);
             self.counts.lost += 1;
         }
         if stalls {
             self.counts.held += 1;
             let (key, pause) = ((from, to, class), pause + self.tcp().resend_after());
-            self.queue(pause, Happening::Wire(Wire::Resend { key, number, since: now, pause }));
+            self.queue(pause, WorldEvent::TcpEvent(TcpEvent::Resend { key, number, since: now, pause }));
         }
-        read.into_iter().for_each(|parcel| self.read(parcel));
+        read.into_iter().for_each(|tcp_frame| self.read(tcp_frame));
     }
 
     /// The receiver reads a frame.
-    fn read(&mut self, Parcel { way, frame, reel }: Parcel) {
+    fn read(&mut self, TcpFrame { way, frame, frame_events }: TcpFrame) {
         let since = self.host(way.from).since.max(self.host(way.to).since);
         if self.host(way.to).lane.is_none() || way.sent < since {
-            return self.recording.lost(reel);
+            return self.recording.lost(frame_events);
         }
         if way.sum.is_some_and(|sum| crc32c(&frame) != sum) {
-            self.recording.lost(reel);
+            self.recording.lost(frame_events);
             self.counts.corrupted += 1;
-            return self.end((way.from, way.to, way.class), Hears::Both);
+            return self.end((way.from, way.to, way.class), NotifiedEnds::Both);
         }
-        if self.healed && way.sent < self.calm {
+        if self.healed && way.sent < self.healed_at {
             self.strays.push(self.now);
         }
         let from = self.host(way.from).id;
-        self.give(way.to, Event::Frame { from, frame });
+        self.deliver(way.to, Event::Frame { from, frame });
     }
 
     /// The kernel sends again what was not acknowledged, and gives up after a while.
-    fn on_resend(&mut self, key: Key, number: u64, since: Time, pause: Duration) {
+    fn on_resend(&mut self, key: ConnectionKey, number: u64, since: Time, pause: Duration) {
         let (now, (from, to, _)) = (self.now, key);
         if !self.tcp().is_current(key, number) {
             return;
         }
         if self.net.passes(now, from, to) && self.net.passes(now, to, from) {
-            self.tcp().resume(key).into_iter().for_each(|parcel| self.read(parcel));
+            self.tcp().resume(key).into_iter().for_each(|tcp_frame| self.read(tcp_frame));
             self.pump((from, to));
         } else if now.since(since) > self.tcp().patience() {
             self.counts.ended += 1;
             self.tcp().kill(key);
-            self.queue(Duration::ZERO, Happening::Wire(Wire::Closed { key, number }));
+            self.queue(Duration::ZERO, WorldEvent::TcpEvent(TcpEvent::Closed { key, number }));
         } else {
             let pause = pause * 2;
-            self.queue(pause, Happening::Wire(Wire::Resend { key, number, since, pause }));
+            self.queue(pause, WorldEvent::TcpEvent(TcpEvent::Resend { key, number, since, pause }));
         }
     }
 
@@ -142,71 +142,71 @@ impl World {
         &mut self,
         (one, other): (usize, usize),
         class: Option<Class>,
-        hears: Hears,
+        notified: NotifiedEnds,
     ) {
-        self.done(|| Act::Deed(Deed::HangUp { one, other, class, hears }));
+        self.done(|| ScriptAction::Intervention(Intervention::HangUp { one, other, class, notified }));
         if self.tcp.is_none() {
             return;
         }
-        let says = [27, one as u64, other as u64, hears as u64];
-        self.story.add(self.now, &says, || format!("end   {one} {other} {class:?} {hears:?}"));
+        let trace_numbers = [27, one as u64, other as u64, notified as u64];
+        self.story.add(self.now, &trace_numbers, || format!("end   {one} {other} {class:?} {notified:?}"));
         for class in Class::ALL.into_iter().filter(|it| class.is_none_or(|class| class == *it)) {
-            self.end((one, other, class), hears);
-            self.end((other, one, class), hears);
+            self.end((one, other, class), notified);
+            self.end((other, one, class), notified);
         }
     }
 
     /// Breaks a connection and notifies the given ends.
-    pub(super) fn end(&mut self, key: Key, hears: Hears) {
+    pub(super) fn end(&mut self, key: ConnectionKey, notified: NotifiedEnds) {
         let (from, to, _) = key;
         let Some(number) = self.tcp().kill(key) else { return };
         self.counts.ended += 1;
         let soon = self.tcp().trip(from, to) / 2;
         // What is not acknowledged for long ends a connection too.
-        let wait = if hears.sender() { soon } else { self.tcp().patience() };
-        self.queue(wait, Happening::Wire(Wire::Closed { key, number }));
-        if hears.receiver() {
-            self.queue(soon, Happening::Wire(Wire::Left { key }));
+        let wait = if notified.sender() { soon } else { self.tcp().patience() };
+        self.queue(wait, WorldEvent::TcpEvent(TcpEvent::Closed { key, number }));
+        if notified.receiver() {
+            self.queue(soon, WorldEvent::TcpEvent(TcpEvent::Left { key }));
         }
     }
 
     /// The sender closes a connection, or learns that it is closed.
-    fn close(&mut self, key: Key) {
+    fn close(&mut self, key: ConnectionKey) {
         let (from, to, class) = key;
-        for Parcel { way, frame, .. } in self.tcp().shut(key) {
+        for TcpFrame { way, frame, .. } in self.tcp().shut(key) {
             self.counts.lost += 1;
             self.recording.sent((from, to), (way.sent, None), &frame);
         }
-        let news = self.tcp().evidence(from, to).outgoing(class, false);
-        self.tell_link(from, to, news);
+        let change = self.tcp().peer_status(from, to).outgoing(class, false);
+        self.notify_link(from, to, change);
     }
 
-    fn dial(&mut self, key: Key, most: Duration) {
+    fn dial(&mut self, key: ConnectionKey, most: Duration) {
         let wait = self.prng.span(most / 2, most);
         let call = self.tcp().call(key);
-        self.queue(wait, Happening::Wire(Wire::Dial { key, call }));
+        self.queue(wait, WorldEvent::TcpEvent(TcpEvent::Dial { key, call }));
     }
 
-    fn on_dial(&mut self, key: Key, call: u64) {
+    fn on_dial(&mut self, key: ConnectionKey, call: u64) {
         let (now, (from, to, class)) = (self.now, key);
-        if !self.tcp().calls(key, call) || self.host(from).lane.is_none() {
+        if !self.tcp().is_dialling(key, call) || self.host(from).lane.is_none() {
             return;
         }
         let passes = self.net.passes(now, from, to) && self.net.passes(now, to, from);
         if passes && self.host(to).lane.is_some() {
             // One round trip for the connection, one for the greeting.
             let wait = self.tcp().trip(from, to) * 2;
-            return self.queue(wait, Happening::Wire(Wire::Opened { key, call }));
+            return self.queue(wait, WorldEvent::TcpEvent(TcpEvent::Opened { key, call }));
         }
-        let news = self.tcp().evidence(from, to).outgoing(class, false);
-        self.tell_link(from, to, news);
+        let change = self.tcp().peer_status(from, to).outgoing(class, false);
+        self.notify_link(from, to, change);
         let later = self.tcp().dial_again();
         self.dial(key, later);
     }
 
-    fn on_opened(&mut self, key: Key, call: u64) {
+    fn on_opened(&mut self, key: ConnectionKey, call: u64) {
         let (now, (from, to, _)) = (self.now, key);
-        if !self.tcp().calls(key, call) || self.host(from).lane.is_none() {
+        if !self.tcp().is_dialling(key, call) || self.host(from).lane.is_none() {
             return;
         }
         let passes = self.net.passes(now, from, to) && self.net.passes(now, to, from);
@@ -224,15 +224,15 @@ impl World {
     }
 
     /// Opens a connection and notifies both ends. The sender first learns that earlier frames may be lost.
-    fn open(&mut self, key: Key) {
+    fn open(&mut self, key: ConnectionKey) {
         let (from, to, class) = key;
         self.tcp().open(key);
-        let called = self.tcp().evidence(to, from).incoming(class, true);
-        self.tell_link(to, from, called);
-        self.tell_queue(key, Queue::Lost);
-        self.tell_queue(key, Queue::Room(true));
-        let opened = self.tcp().evidence(from, to).outgoing(class, true);
-        self.tell_link(from, to, opened);
+        let called = self.tcp().peer_status(to, from).incoming(class, true);
+        self.notify_link(to, from, called);
+        self.notify_queue(key, QueueEvent::Lost);
+        self.notify_queue(key, QueueEvent::Capacity(true));
+        let opened = self.tcp().peer_status(from, to).outgoing(class, true);
+        self.notify_link(from, to, opened);
     }
 
     /// A node wants something done with its connections to another one.
@@ -240,38 +240,38 @@ impl World {
         let way = (from, to);
         match wanted {
             Connections::DialBeside => {
-                let attempt = self.tcp().dial_beside(way);
+                let attempt = self.tcp().dial_standby(way);
                 let wait = self.tcp().trip(from, to) * 2;
-                self.queue(wait, Happening::Wire(Wire::Beside { way, attempt }));
+                self.queue(wait, WorldEvent::TcpEvent(TcpEvent::Standby { way, attempt }));
             }
             Connections::Replace => {
-                if self.tcp().beside(way, false, true) {
-                    self.replace_lines(way);
+                if self.tcp().standby(way, false, true) {
+                    self.replace_connections(way);
                 }
             }
             Connections::Keep => self.tcp().keep(way),
         }
     }
 
-    fn on_beside(&mut self, way: (usize, usize), attempt: u64) {
+    fn on_standby_handshake(&mut self, way: (usize, usize), attempt: u64) {
         let (now, (from, to)) = (self.now, way);
-        if !self.tcp().is_beside(way, attempt) {
+        if !self.tcp().is_dialling_standby(way, attempt) {
             return;
         }
         let passes = self.net.passes(now, from, to) && self.net.passes(now, to, from);
         if !passes || self.host(to).lane.is_none() {
             let later = self.tcp().dial_again();
-            return self.queue(later, Happening::Wire(Wire::Beside { way, attempt }));
+            return self.queue(later, WorldEvent::TcpEvent(TcpEvent::Standby { way, attempt }));
         }
         let peer = self.host(to).id;
-        self.give(from, Event::Greeted { peer });
-        if self.tcp().beside(way, true, false) {
-            self.replace_lines(way);
+        self.deliver(from, Event::Greeted { peer });
+        if self.tcp().standby(way, true, false) {
+            self.replace_connections(way);
         }
     }
 
     /// Replaces the open connections without reporting them as closed.
-    fn replace_lines(&mut self, (from, to): (usize, usize)) {
+    fn replace_connections(&mut self, (from, to): (usize, usize)) {
         self.counts.replaced += 1;
         for key in Class::ALL.map(|class| (from, to, class)) {
             if self.tcp().is_open(key) {
@@ -282,28 +282,28 @@ impl World {
         }
     }
 
-    fn tell_link(&mut self, node: usize, of: usize, news: Option<bool>) {
+    fn notify_link(&mut self, node: usize, of: usize, change: Option<bool>) {
         let peer = self.host(of).id;
-        if let Some(up) = news {
-            self.give(node, Event::Link { peer, up });
+        if let Some(up) = change {
+            self.deliver(node, Event::Link { peer, up });
         }
     }
 
     /// Notifies the sender of possible frame loss or of a change in queue capacity.
-    fn tell_queue(&mut self, (from, to, class): Key, news: Queue) {
+    fn notify_queue(&mut self, (from, to, class): ConnectionKey, change: QueueEvent) {
         let peer = self.host(to).id;
-        let event = match news {
-            Queue::Lost => {
-                self.economy.iter_mut().for_each(|it| it.on_lost((from, to)));
+        let event = match change {
+            QueueEvent::Lost => {
+                self.retransmission.iter_mut().for_each(|it| it.on_lost((from, to)));
                 Event::Lost { peer, class }
             }
-            Queue::Room(free) => Event::Capacity { peer, class, free },
+            QueueEvent::Capacity(free) => Event::Capacity { peer, class, free },
         };
-        self.give(from, event);
+        self.deliver(from, event);
     }
 
     /// Dials all peers of a new process, and closes their connections to the previous process.
-    pub(super) fn plug_in(&mut self, node: usize) {
+    pub(super) fn dial_peers(&mut self, node: usize) {
         let soon = self.tcp().dial_soon();
         for peer in (0..self.size()).filter(|peer| *peer != node) {
             Class::ALL.into_iter().for_each(|class| self.dial((node, peer, class), soon));
@@ -312,10 +312,10 @@ impl World {
     }
 
     /// Connections over which nothing arrives are closed soon.
-    pub(super) fn close_dead(&mut self, which: impl Fn(Key) -> bool) {
+    pub(super) fn close_dead(&mut self, which: impl Fn(ConnectionKey) -> bool) {
         for key in self.tcp().dead().into_iter().filter(|key| which(*key)) {
             let (wait, number) = (self.tcp().trip(key.0, key.1), self.tcp().number(key));
-            self.queue(wait, Happening::Wire(Wire::Closed { key, number }));
+            self.queue(wait, WorldEvent::TcpEvent(TcpEvent::Closed { key, number }));
         }
     }
 
@@ -324,25 +324,25 @@ impl World {
         let (since, pause) = (self.now, self.tcp().resend_after());
         for key in self.tcp().stalled() {
             let number = self.tcp().number(key);
-            self.queue(pause, Happening::Wire(Wire::Resend { key, number, since, pause }));
+            self.queue(pause, WorldEvent::TcpEvent(TcpEvent::Resend { key, number, since, pause }));
         }
     }
 
     /// A process has ended: the kernel closes its connections, and the others may hear of it.
-    pub(super) fn unplug(&mut self, node: usize) {
+    pub(super) fn close_connections(&mut self, node: usize) {
         self.tcp().forget(node);
         for peer in (0..self.size()).filter(|peer| *peer != node) {
-            let hears = self.prng.chance(self.notice, 10_000);
-            let hears = hears && self.net.passes(self.now, node, peer);
+            let notified = self.prng.chance(self.notice, 10_000);
+            let notified = notified && self.net.passes(self.now, node, peer);
             for class in Class::ALL {
                 let soon = self.tcp().trip(node, peer) / 2;
                 drop(self.tcp().shut((node, peer, class)));
                 self.tcp().call((node, peer, class));
-                if hears {
+                if notified {
                     let key = (node, peer, class);
-                    self.queue(soon, Happening::Wire(Wire::Left { key }));
+                    self.queue(soon, WorldEvent::TcpEvent(TcpEvent::Left { key }));
                 }
-                self.end((peer, node, class), if hears { Hears::Sender } else { Hears::Nobody });
+                self.end((peer, node, class), if notified { NotifiedEnds::Sender } else { NotifiedEnds::Nobody });
             }
         }
     }

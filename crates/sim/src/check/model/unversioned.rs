@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of a keyspace other than its key-value pairs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Rest {
+pub struct Unversioned {
     /// The revision of the last compaction.
     pub compacted: Option<Revision>,
     /// The leases and their times in seconds.
@@ -20,7 +20,7 @@ pub struct Rest {
     pub alarms: BTreeSet<Alarm>,
 }
 
-impl Rest {
+impl Unversioned {
     /// Restarts the TTL of a lease, if it exists, at `clock`.
     pub(super) fn renew(&mut self, id: i64, clock: u64) {
         if let Some(ttl_s) = self.leases.get(&id) {

@@ -4,7 +4,7 @@ use kv::command::{Command, KeyValue, OpReply, Reply, Txn, TxnOp};
 
 /// Whether a command may add something.
 #[must_use]
-pub fn takes_room(command: &Command) -> bool {
+pub fn needs_space(command: &Command) -> bool {
     fn in_txn(txn: &Txn) -> bool {
         txn.success.iter().chain(&txn.failure).any(|op| match op {
             TxnOp::Put(_) => true,

@@ -13,16 +13,16 @@ const STATES_MAX: usize = 20_000;
 
 /// An operation on the register.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Act {
+pub enum RegisterOp {
     /// Read this value.
-    See(bool),
+    Read(bool),
     /// Inverted the value.
-    Turn {
+    Flip {
         /// The previous value.
         from: bool,
     },
     /// Wrote a value unconditionally. If its outcome is unknown, it may never take effect.
-    Perhaps {
+    MaybeWrite {
         /// The new value.
         to: bool,
     },
@@ -30,11 +30,11 @@ pub enum Act {
 
 /// An operation with its real-time interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Call {
+pub struct RegisterCall {
     /// Its index in the history.
     pub place: usize,
     /// The operation.
-    pub act: Act,
+    pub act: RegisterOp,
     /// When it began.
     pub begin: At,
     /// When it was answered, if it was.
@@ -42,31 +42,31 @@ pub struct Call {
 }
 
 /// The register's value, and the pending calls that are already linearized.
-type State = (bool, Taken);
+type State = (bool, SlotSet);
 
 /// A bit set of the slots of pending calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-struct Taken([u64; PLACES_MAX / 64]);
+struct SlotSet([u64; SLOTS_MAX / 64]);
 
 /// The search gives up above this many concurrent calls. Each can double the states, so the state limit is reached
 /// long before.
-const PLACES_MAX: usize = 256;
+const SLOTS_MAX: usize = 256;
 
-impl Taken {
-    fn has(&self, place: usize) -> bool {
-        self.0.get(place / 64).is_some_and(|word| word >> (place % 64) & 1 == 1)
+impl SlotSet {
+    fn has(&self, slot: usize) -> bool {
+        self.0.get(slot / 64).is_some_and(|word| word >> (slot % 64) & 1 == 1)
     }
 
-    fn with(mut self, place: usize) -> Self {
-        if let Some(word) = self.0.get_mut(place / 64) {
-            *word |= 1 << (place % 64);
+    fn with(mut self, slot: usize) -> Self {
+        if let Some(word) = self.0.get_mut(slot / 64) {
+            *word |= 1 << (slot % 64);
         }
         self
     }
 
-    fn without(mut self, place: usize) -> Self {
-        if let Some(word) = self.0.get_mut(place / 64) {
-            *word &= !(1 << (place % 64));
+    fn without(mut self, slot: usize) -> Self {
+        if let Some(word) = self.0.get_mut(slot / 64) {
+            *word &= !(1 << (slot % 64));
         }
         self
     }
@@ -75,42 +75,42 @@ impl Taken {
 /// Returns the first call that cannot be linearized. The register starts as `false`, and may change to `drift`
 /// spontaneously at any time.
 #[must_use]
-pub fn misfit(calls: &[Call], drift: bool) -> Option<Call> {
+pub fn first_non_linearizable(calls: &[RegisterCall], drift: bool) -> Option<RegisterCall> {
     let begins = calls.iter().enumerate().map(|(it, call)| (call.begin, false, it));
     let ends = calls.iter().enumerate().filter_map(|(it, call)| Some((call.end?, true, it)));
     let mut moments: Vec<(At, bool, usize)> = begins.chain(ends).collect();
     moments.sort_unstable();
     // Each pending call occupies a slot, which is reused when the call ends.
-    let mut under_way: [Option<usize>; PLACES_MAX] = [None; PLACES_MAX];
-    let mut states: BTreeSet<State> = BTreeSet::from([(false, Taken::default())]);
+    let mut pending: [Option<usize>; SLOTS_MAX] = [None; SLOTS_MAX];
+    let mut states: BTreeSet<State> = BTreeSet::from([(false, SlotSet::default())]);
     for (_, ends, it) in moments {
         let wanted = ends.then_some(it);
-        let place = under_way.iter().position(|call| *call == wanted)?;
+        let slot = pending.iter().position(|call| *call == wanted)?;
         if ends {
-            states = ending(calls, place, &under_way, states, drift)?;
+            states = ending(calls, slot, &pending, states, drift)?;
             if states.is_empty() {
                 return calls.get(it).copied();
             }
         }
         let call = (!ends).then_some(it);
-        under_way.iter_mut().skip(place).take(1).for_each(|here| *here = call);
+        pending.iter_mut().skip(slot).take(1).for_each(|here| *here = call);
     }
     None
 }
 
 /// The possible states after the call in slot `ending` returns; `None` if there are too many.
 fn ending(
-    calls: &[Call],
+    calls: &[RegisterCall],
     ending: usize,
-    under_way: &[Option<usize>],
+    pending: &[Option<usize>],
     states: BTreeSet<State>,
     drift: bool,
 ) -> Option<BTreeSet<State>> {
-    let acts = under_way.iter().enumerate().filter_map(|(place, it)| {
+    let acts = pending.iter().enumerate().filter_map(|(slot, it)| {
         let call = calls.get((*it)?)?;
-        Some((place, call.act))
+        Some((slot, call.act))
     });
-    let acts: Vec<(usize, Act)> = acts.collect();
+    let acts: Vec<(usize, RegisterOp)> = acts.collect();
     let mut todo: Vec<State> = states.iter().copied().collect();
     let (mut after, mut seen) = (BTreeSet::new(), states);
     while let Some((there, taken)) = todo.pop() {
@@ -118,9 +118,9 @@ fn ending(
             after.insert((there, taken.without(ending)));
             continue;
         }
-        for (place, act) in acts.iter().filter(|(place, _)| !taken.has(*place)) {
-            for now in [there, drift].into_iter().filter_map(|before| does(*act, before)) {
-                let next = (now, taken.with(*place));
+        for (slot, act) in acts.iter().filter(|(slot, _)| !taken.has(*slot)) {
+            for now in [there, drift].into_iter().filter_map(|before| apply_op(*act, before)) {
+                let next = (now, taken.with(*slot));
                 if seen.insert(next) {
                     todo.push(next);
                 }
@@ -133,70 +133,70 @@ fn ending(
     Some(after)
 }
 
-fn does(act: Act, there: bool) -> Option<bool> {
+fn apply_op(act: RegisterOp, there: bool) -> Option<bool> {
     match act {
-        Act::See(seen) => (seen == there).then_some(there),
-        Act::Turn { from } => (from == there).then_some(!there),
-        Act::Perhaps { to } => Some(to),
+        RegisterOp::Read(seen) => (seen == there).then_some(there),
+        RegisterOp::Flip { from } => (from == there).then_some(!there),
+        RegisterOp::MaybeWrite { to } => Some(to),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::at;
+    use super::super::fixtures::at;
     use super::*;
-    use Act::{Perhaps, See, Turn};
+    use RegisterOp::{MaybeWrite, Read, Flip};
 
-    fn call(act: Act, begin: u64, end: u64) -> Call {
+    fn call(act: RegisterOp, begin: u64, end: u64) -> RegisterCall {
         let end = (end > 0).then(|| at(end));
-        Call { place: 0, act, begin: at(begin), end }
+        RegisterCall { place: 0, act, begin: at(begin), end }
     }
 
-    fn good(calls: &[Call]) -> bool {
-        misfit(calls, false).is_none()
+    fn good(calls: &[RegisterCall]) -> bool {
+        first_non_linearizable(calls, false).is_none()
     }
 
     #[test]
     fn what_came_is_there_until_it_goes() {
-        let came = call(Turn { from: false }, 1, 2);
-        assert!(good(&[came, call(See(true), 3, 4), call(See(false), 5, 6)]));
-        assert!(!good(&[call(See(true), 1, 2)]), "nothing came");
-        assert!(!good(&[came, call(See(false), 3, 4), call(See(true), 5, 6)]), "it came back");
-        assert!(!good(&[call(See(true), 3, 4), call(Turn { from: false }, 5, 6)]), "too late");
+        let came = call(Flip { from: false }, 1, 2);
+        assert!(good(&[came, call(Read(true), 3, 4), call(Read(false), 5, 6)]));
+        assert!(!good(&[call(Read(true), 1, 2)]), "nothing came");
+        assert!(!good(&[came, call(Read(false), 3, 4), call(Read(true), 5, 6)]), "it came back");
+        assert!(!good(&[call(Read(true), 3, 4), call(Flip { from: false }, 5, 6)]), "too late");
     }
 
     #[test]
     fn what_overlaps_may_be_in_any_order() {
-        let came = call(Turn { from: false }, 1, 9);
-        assert!(good(&[came, call(See(false), 2, 3), call(See(true), 4, 5)]));
+        let came = call(Flip { from: false }, 1, 9);
+        assert!(good(&[came, call(Read(false), 2, 3), call(Read(true), 4, 5)]));
         assert!(!good(&[
             came,
-            call(See(true), 2, 3),
-            call(See(false), 4, 5),
-            call(See(true), 6, 7)
+            call(Read(true), 2, 3),
+            call(Read(false), 4, 5),
+            call(Read(true), 6, 7)
         ]));
-        let gone = call(Turn { from: true }, 10, 20);
-        assert!(good(&[came, gone, call(See(true), 11, 30), call(See(false), 12, 13)]));
+        let gone = call(Flip { from: true }, 10, 20);
+        assert!(good(&[came, gone, call(Read(true), 11, 30), call(Read(false), 12, 13)]));
     }
 
     #[test]
     fn what_nobody_knows_the_end_of_may_happen_late_or_never() {
-        let came = call(Perhaps { to: true }, 1, 0);
-        assert!(good(&[came, call(See(false), 5, 6), call(See(true), 7, 8)]));
-        assert!(good(&[came, call(See(false), 5, 6)]));
+        let came = call(MaybeWrite { to: true }, 1, 0);
+        assert!(good(&[came, call(Read(false), 5, 6), call(Read(true), 7, 8)]));
+        assert!(good(&[came, call(Read(false), 5, 6)]));
         assert!(!good(&[
             came,
-            call(See(true), 5, 6),
-            call(See(false), 7, 8),
-            call(See(true), 9, 10)
+            call(Read(true), 5, 6),
+            call(Read(false), 7, 8),
+            call(Read(true), 9, 10)
         ]));
     }
 
     #[test]
     fn what_comes_by_itself_goes_when_it_is_sent_away() {
-        let alarm = |calls: &[Call]| misfit(calls, true).is_none();
-        let gone = call(Turn { from: true }, 3, 4);
-        assert!(alarm(&[call(See(true), 1, 2), gone, call(See(false), 5, 6)]));
-        assert!(!alarm(&[call(See(true), 1, 2), call(See(false), 5, 6)]));
+        let alarm = |calls: &[RegisterCall]| first_non_linearizable(calls, true).is_none();
+        let gone = call(Flip { from: true }, 3, 4);
+        assert!(alarm(&[call(Read(true), 1, 2), gone, call(Read(false), 5, 6)]));
+        assert!(!alarm(&[call(Read(true), 1, 2), call(Read(false), 5, 6)]));
     }
 }

@@ -5,41 +5,41 @@ use node::event::Class;
 
 /// What one node knows of another one.
 #[derive(Debug, Default)]
-pub(crate) struct Evidence {
+pub(crate) struct PeerStatus {
     outgoing: bool,
     incoming: [bool; Class::COUNT],
     reported: Option<bool>,
 }
 
-impl Evidence {
+impl PeerStatus {
     /// Records the state of an outgoing connection. Returns the status to report to the lane, if any.
     pub(crate) fn outgoing(&mut self, class: Class, open: bool) -> Option<bool> {
         if class != Class::Urgent {
             return None;
         }
         self.outgoing = open;
-        self.say(if open { self.urgent().then_some(true) } else { Some(false) })
+        self.report_if_changed(if open { self.urgent().then_some(true) } else { Some(false) })
     }
 
     /// The same for an incoming connection.
     pub(crate) fn incoming(&mut self, class: Class, open: bool) -> Option<bool> {
         self.incoming.get_mut(class as usize).into_iter().for_each(|it| *it = open);
         if open {
-            return self.say((class == Class::Urgent && self.outgoing).then_some(true));
+            return self.report_if_changed((class == Class::Urgent && self.outgoing).then_some(true));
         }
         if self.incoming == [false; Class::COUNT] {
             self.reported = None;
         }
-        self.say((!self.urgent()).then_some(false))
+        self.report_if_changed((!self.urgent()).then_some(false))
     }
 
     fn urgent(&self) -> bool {
         self.incoming.first() == Some(&true)
     }
 
-    fn say(&mut self, up: Option<bool>) -> Option<bool> {
-        let news = up.filter(|up| self.reported != Some(*up));
-        self.reported = news.or(self.reported);
-        news
+    fn report_if_changed(&mut self, up: Option<bool>) -> Option<bool> {
+        let change = up.filter(|up| self.reported != Some(*up));
+        self.reported = change.or(self.reported);
+        change
     }
 }

@@ -183,7 +183,7 @@ fn txn(prng: &mut Prng, keys: u64, value: &str) -> Txn {
 /// Sometimes swaps a transaction's branches, so that only the failure branch needs space. Uses a separate random
 /// stream, and is called only under a tight quota.
 #[must_use]
-pub fn turn(prng: &Prng, command: Command) -> Command {
+pub fn maybe_swap_branches(prng: &Prng, command: Command) -> Command {
     match command {
         Command::Txn(txn) if prng.clone().fork().chance(1, 8) => {
             Command::Txn(Txn { success: txn.failure, failure: txn.success, ..txn })

@@ -2,13 +2,13 @@
 
 use super::World;
 use crate::applied_log::AppliedLog;
-use crate::check::deleted::Held;
-use crate::check::progress::Sight;
-use crate::draw::Limits;
+use crate::check::deleted::StoredGroups;
+use crate::check::progress::ClusterSample;
+use crate::draw::ProgressDeadlines;
 use crate::history::name;
 use crate::host::{Host, local};
 use crate::net::Links;
-use crate::tcp::Key;
+use crate::tcp::ConnectionKey;
 use base::{GroupId, Index, NodeId, Time};
 use core::time::Duration;
 use node::event::Class;
@@ -38,8 +38,8 @@ impl World {
 
     /// Whether members come and go.
     #[must_use]
-    pub const fn is_fluid(&self) -> bool {
-        self.fluid
+    pub const fn changes_members(&self) -> bool {
+        self.changes_members
     }
 
     /// The id of a node; zero before its first start.
@@ -100,7 +100,7 @@ impl World {
 
     /// The groups of which a node's disk holds something.
     #[must_use]
-    pub fn held(&self, node: usize) -> Held {
+    pub fn held(&self, node: usize) -> StoredGroups {
         self.host(node).disk.held()
     }
 
@@ -108,15 +108,15 @@ impl World {
     #[must_use]
     pub fn is_whole(&self, node: usize) -> bool {
         let host = self.host(node);
-        !host.checkpoints.hurt && host.lane.as_ref().is_some_and(|lane| !lane.is_healing())
+        !host.checkpoints.lost_data && host.lane.as_ref().is_some_and(|lane| !lane.is_healing())
     }
 
     /// Samples the cluster for the progress checker.
     #[must_use]
-    pub fn sight(&self) -> Sight {
+    pub fn sample(&self) -> ClusterSample {
         let runs = |host: &Host| host.lane.is_some() && !host.halted && host.paused <= self.now;
         let votes = |host: &Host| host.lane.as_ref().is_some_and(Lane::may_vote);
-        let well = |host: &Host| runs(host) && votes(host) && !host.disk.is_sick(self.now);
+        let well = |host: &Host| runs(host) && votes(host) && !host.disk.is_degraded(self.now);
         let all = || (0..self.size()).flat_map(|one| (0..self.size()).map(move |it| (one, it)));
         let passes = |one, other| {
             let carries = self.tcp.as_ref().is_none_or(|tcp| tcp.carries(one, other));
@@ -126,7 +126,7 @@ impl World {
         let leads = |host: &Host| host.lane.as_ref().is_some_and(|it| it.leads(GroupId::DEFAULT));
         let leads = self.hosts.iter().enumerate().filter(|(_, host)| leads(host));
         let late = all().filter_map(|(one, other)| self.net.late_max(one, other)).max();
-        Sight {
+        ClusterSample {
             runs: self.hosts.iter().map(runs).collect(),
             well: self.hosts.iter().map(well).collect(),
             joined: joined.fold(Links::default(), |links, (one, other)| links.and(one, other)),
@@ -134,7 +134,7 @@ impl World {
             committed: self.applied_log.last(),
             transfer: self.catch_up_time()
                 + self.silence()
-                + late.unwrap_or_default() * 2 * Limits::TRIPS_MAX,
+                + late.unwrap_or_default() * 2 * ProgressDeadlines::TRIPS_MAX,
         }
     }
 
@@ -165,7 +165,7 @@ impl World {
         let Some(tcp) = &self.tcp else { return Duration::ZERO };
         let dead = tcp.dead();
         let half =
-            |key: &&Key| key.2 == Class::Bulk && !dead.contains(&(key.0, key.1, Class::Urgent));
+            |key: &&ConnectionKey| key.2 == Class::Bulk && !dead.contains(&(key.0, key.1, Class::Urgent));
         dead.iter().find(half).map_or(Duration::ZERO, |_| tcp.patience())
     }
 

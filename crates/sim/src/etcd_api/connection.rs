@@ -4,28 +4,28 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 
 /// The size of the encoding buffer, which is reused once its messages are dropped.
-const ROOM_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// One in this many messages is really encoded.
-const EACH: u64 = 8;
+const ENCODE_EVERY: u64 = 8;
 
 /// A reliable client connection. The only simulated failure is that one end goes away.
 #[derive(Debug)]
-pub(crate) struct Line {
-    room: BytesMut,
+pub(crate) struct ClientConnection {
+    buffer: BytesMut,
     sent: u64,
 }
 
-impl Line {
+impl ClientConnection {
     pub(crate) fn new() -> Self {
-        Self { room: BytesMut::with_capacity(ROOM_BYTES), sent: 0 }
+        Self { buffer: BytesMut::with_capacity(BUFFER_BYTES), sent: 0 }
     }
 
     /// Returns the message as the other end receives it. The codec is generated and the same at both ends, so most
     /// messages skip it: encoding all would slow the simulator by a tenth.
-    pub(crate) fn carry<M: Message + Default + PartialEq>(&mut self, message: M) -> M {
+    pub(crate) fn transmit<M: Message + Default + PartialEq>(&mut self, message: M) -> M {
         self.sent += 1;
-        if !self.sent.is_multiple_of(EACH) {
+        if !self.sent.is_multiple_of(ENCODE_EVERY) {
             return message;
         }
         let read = M::decode(self.bytes(&message)).expect("a message that was just encoded");
@@ -35,8 +35,8 @@ impl Line {
 
     /// A message as bytes.
     pub(crate) fn bytes(&mut self, message: &impl Message) -> Bytes {
-        self.room.reserve(message.encoded_len());
-        message.encode(&mut self.room).expect("there is room for it");
-        self.room.split().freeze()
+        self.buffer.reserve(message.encoded_len());
+        message.encode(&mut self.buffer).expect("there is room for it");
+        self.buffer.split().freeze()
     }
 }

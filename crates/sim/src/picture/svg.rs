@@ -13,7 +13,7 @@ const LEFT: f64 = 44.0;
 const TOP: f64 = 56.0;
 const ROW: f64 = 110.0;
 /// The approximate width of one character of an arrow's label.
-const MESSAGE: f64 = 5.8;
+const CHAR_WIDTH: f64 = 5.8;
 /// Above this many messages, only election messages are labelled.
 const WORDS_MAX: usize = 40;
 /// Where the name of a protocol stands, if there are several.
@@ -239,7 +239,7 @@ fn arrow(out: &mut String, scale: &Scale, shot: &Shot, (from, to): (usize, usize
     }
     // What is longer than its arrow would lie across its neighbours.
     let word = words::first(&shot.content);
-    if named && MESSAGE * word.len() as f64 <= (end_x - x).hypot(end_y - y) {
+    if named && CHAR_WIDTH * word.len() as f64 <= (end_x - x).hypot(end_y - y) {
         let (at_x, at_y) = (x.midpoint(end_x), y.midpoint(end_y));
         let turn = (end_y - y).atan2(end_x - x).to_degrees();
         put(

@@ -1,7 +1,7 @@
 //! Builds small logs and histories for the checkers' tests.
 
 use super::replay::{Replay, tag};
-use crate::applied_log::Line;
+use crate::applied_log::AppliedEntry;
 use crate::history::{At, Number, Op, Outcome, What};
 use base::{Ballot, Index, KeyspaceId, NodeId, Time};
 use consensus::entry::{Entry, EntryKind};
@@ -14,7 +14,7 @@ pub(crate) fn at(millis: u64) -> At {
 }
 
 /// A log entry for the request at the given history index.
-pub(crate) fn line(asked: Option<usize>, number: Number, millis: u64, command: &Command) -> Line {
+pub(crate) fn line(asked: Option<usize>, number: Number, millis: u64, command: &Command) -> AppliedEntry {
     let envelope = Envelope {
         keyspace: KeyspaceId(1),
         wall_ms: asked.map_or(0, tag),
@@ -30,11 +30,11 @@ pub(crate) fn line(asked: Option<usize>, number: Number, millis: u64, command: &
         clock: millis * 1_000,
         body: kv::encode::encode(&envelope, command),
     };
-    Line { entry, at: at(millis) }
+    AppliedEntry { entry, at: at(millis) }
 }
 
 /// A log that can be read.
-pub(crate) fn replay(lines: &[Line]) -> Replay {
+pub(crate) fn replay(lines: &[AppliedEntry]) -> Replay {
     Replay::new(lines).expect("commands")
 }
 

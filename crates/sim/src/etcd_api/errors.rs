@@ -52,12 +52,12 @@ const TEXTS: &[(&str, Meaning)] = &[
 
 /// The lane's original error, if any, with the keyspace's revision.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Said {
+pub(super) struct LaneError {
     keyspace: Option<(Revision, KvError)>,
     node: Option<RequestError>,
 }
 
-impl Said {
+impl LaneError {
     pub(super) const fn of(answer: &Response) -> Self {
         match answer {
             Response::Error(why) => Self { keyspace: None, node: Some(*why) },
@@ -71,7 +71,7 @@ impl Said {
 
 /// Converts an error status into an outcome. The checkers need the revision and the error's numeric details, which
 /// the text lacks, so these come from the lane's error.
-pub(super) fn read(status: &Status, answered: Said) -> Read<Outcome> {
+pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
     let text = status.text.strip_prefix("etcdserver: ");
     let known = TEXTS.iter().find(|(known, _)| text == Some(known));
     let Some((_, meaning)) = known else {
@@ -80,17 +80,17 @@ pub(super) fn read(status: &Status, answered: Said) -> Read<Outcome> {
     let certain = nothing_done(status.code);
     Ok(match *meaning {
         // A client cannot distinguish a full disk from an exceeded quota.
-        Keyspace(KvError::NoSpace) if certain && answered.node == Some(RequestError::NoSpace) => {
+        Keyspace(KvError::NoSpace) if certain && lane_error.node == Some(RequestError::NoSpace) => {
             Outcome::Failed(RequestError::NoSpace)
         }
         // Reads and writes that follow a permission change also share one text.
-        Keyspace(KvError::RightsChanged) if answered.node == Some(RequestError::RightsChanged) => {
+        Keyspace(KvError::RightsChanged) if lane_error.node == Some(RequestError::RightsChanged) => {
             Outcome::Failed(RequestError::RightsChanged)
         }
         Keyspace(why) if certain => {
-            let (revision, answered) = answered.keyspace.unwrap_or((Revision::ZERO, why));
-            let same = discriminant(&answered) == discriminant(&why);
-            let result = Err(if same { answered } else { why });
+            let (revision, lane_error) = lane_error.keyspace.unwrap_or((Revision::ZERO, why));
+            let same = discriminant(&lane_error) == discriminant(&why);
+            let result = Err(if same { lane_error } else { why });
             Outcome::Ok(Response::Service(Answer::Kv(Reply { revision, result })))
         }
         Node(why) if certain || why == RequestError::NoLeader => Outcome::Failed(why),
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     fn heard(status: &Status, answer: &Response) -> Outcome {
-        read(status, Said::of(answer)).expect("a text that clients know")
+        read(status, LaneError::of(answer)).expect("a text that clients know")
     }
 
     #[test]
@@ -138,14 +138,14 @@ mod tests {
 
     #[test]
     fn a_reason_is_the_text_s_and_its_numbers_are_the_lane_s() {
-        let answered =
+        let lane_error =
             |why| Response::Service(Answer::Kv(Reply { revision: Revision(9), result: Err(why) }));
         let compacted = KvError::Compacted { oldest: Revision(7) };
         for why in [compacted, KvError::NoSpace, KvError::SequenceOld { last: 3 }] {
-            assert_eq!(heard(&why.into(), &answered(why)), Outcome::Ok(answered(why)));
+            assert_eq!(heard(&why.into(), &lane_error(why)), Outcome::Ok(lane_error(why)));
         }
-        let other = heard(&Status::FUTURE_REVISION, &answered(compacted));
-        assert_eq!(other, Outcome::Ok(answered(KvError::FutureRevision)));
-        assert!(read(&Status::WRONG_ANSWER, Said::default()).is_err());
+        let other = heard(&Status::FUTURE_REVISION, &lane_error(compacted));
+        assert_eq!(other, Outcome::Ok(lane_error(KvError::FutureRevision)));
+        assert!(read(&Status::WRONG_ANSWER, LaneError::default()).is_err());
     }
 }

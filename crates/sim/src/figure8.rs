@@ -1,44 +1,43 @@
-//! A fault with a plan: the leaders of Raft's figure 8, who fall one after the
-//! other, so that an entry of an old term is copied by a newer leader that
-//! falls before it has copied anything of its own.
+//! Injects the leader failures of figure 8 in the Raft paper: a leader replicates an entry of an old term, and fails
+//! before it replicates one of its own.
 
 use crate::net::Cut;
 use crate::world::World;
 
 /// Where the plan stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Scene {
+enum Figure8Phase {
     /// The first leader writes alone.
     Alone,
     /// The second one was cut off as well; the first is back.
     Back(usize),
 }
 
-/// The plan under way.
+/// A figure 8 sequence in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct Figure8 {
     first: usize,
     cut: u64,
-    scene: Scene,
+    phase: Figure8Phase,
 }
 
 impl Figure8 {
     /// A new leader is cut off, with everything that is written at it.
     pub fn begin(first: usize, world: &mut World) -> Self {
-        Self { first, cut: world.cut(Cut::Isolate(first)), scene: Scene::Alone }
+        Self { first, cut: world.cut(Cut::Isolate(first)), phase: Figure8Phase::Alone }
     }
 
-    /// Somebody leads; says whether it is the moment before the last scene.
+    /// Handles a new leader and returns whether the last step is due.
     pub fn on_leader(&mut self, node: usize, world: &mut World) -> bool {
-        match self.scene {
-            Scene::Alone if node != self.first => {
+        match self.phase {
+            Figure8Phase::Alone if node != self.first => {
                 world.mend(self.cut);
                 self.cut = world.cut(Cut::Isolate(node));
-                self.scene = Scene::Back(node);
+                self.phase = Figure8Phase::Back(node);
                 false
             }
-            Scene::Alone => false,
-            Scene::Back(second) => node == self.first && node != second,
+            Figure8Phase::Alone => false,
+            Figure8Phase::Back(second) => node == self.first && node != second,
         }
     }
 
@@ -48,7 +47,7 @@ impl Figure8 {
         self.cut = world.cut(Cut::Isolate(self.first));
     }
 
-    /// All is whole again.
+    /// Ends the partition.
     pub fn end(self, world: &mut World) {
         world.mend(self.cut);
     }

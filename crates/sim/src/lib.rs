@@ -1,12 +1,11 @@
-//! The simulator: a world made from a seed, that runs the code of the real one.
+//! A deterministic simulator that runs the production node code in a simulated world.
 //!
-//! One thread and one seed decide everything: when frames arrive and whether,
-//! how long disks take and what a crash leaves on them, what callers ask. Time
-//! jumps from one thing that happens to the next. The nodes are the lanes that
-//! ship; only the world around them is imagined.
+//! A run uses one thread, and its seed decides everything: whether and when frames arrive, disk latency, what a crash
+//! leaves on disk, and what clients request. Time jumps from one event to the next. Nodes run the production lanes;
+//! only their environment is simulated.
 
 pub mod applied_log;
-pub mod ask;
+pub mod generate;
 pub mod caller;
 pub mod canary;
 pub mod chaos;
@@ -15,7 +14,7 @@ pub mod churn;
 mod client_model;
 pub mod counts;
 pub mod disk;
-mod door;
+mod etcd_api;
 pub mod draw;
 mod event_queue;
 pub mod figure8;
@@ -40,7 +39,7 @@ pub mod shards;
 pub mod shrink;
 pub mod side_by_side;
 pub mod soak;
-pub mod story;
+pub mod trace;
 pub mod swarm;
 mod tcp;
 pub mod watcher;

@@ -1,4 +1,4 @@
-//! `cargo xtask swarm`: many worlds, for minutes or for a range of seeds.
+//! Implements `cargo xtask swarm`: runs many simulations, for a duration or a range of seeds.
 
 use sim::Options;
 use sim::draw::{Network, ProtocolKind, Theme};
@@ -18,15 +18,15 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Far from the seeds that every `cargo test` runs.
 const FROM: u64 = 1_000_000;
 
-/// How often it says how far it is.
+/// The interval between progress reports.
 const TICK: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-struct Asked {
+struct SoakArgs {
     seeds: Range<u64>,
-    most: Option<Duration>,
+    time_limit: Option<Duration>,
     jobs: usize,
-    segment_index: Option<String>,
+    results_file: Option<String>,
     commit: String,
     protocol: ProtocolKind,
     theme: Option<Theme>,
@@ -35,38 +35,38 @@ struct Asked {
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    let asked = match read(&words) {
-        Ok(asked) => asked,
+    let args = match parse_args(&words) {
+        Ok(args) => args,
         Err(why) => return fail(&why),
     };
-    // Whoever cannot have the line wants to know before the run.
-    let segment_index = asked.segment_index.as_ref().map(|file| {
+    // Open the results file first, so that an error shows before the long run.
+    let results_file = args.results_file.as_ref().map(|file| {
         OpenOptions::new()
             .create(true)
             .append(true)
             .open(file)
             .map_err(|why| format!("{file}: {why}"))
     });
-    let segment_index = match segment_index.transpose() {
-        Ok(segment_index) => segment_index,
+    let results_file = match results_file.transpose() {
+        Ok(results_file) => results_file,
         Err(why) => return fail(&why),
     };
-    let soak = soak(&asked);
-    say(&soak.to_string());
-    if let Some(mut file) = segment_index
-        && let Err(why) = writeln!(file, "{}", soak.line(&asked.commit))
+    let soak = soak(&args);
+    print_line(&soak.to_string());
+    if let Some(mut file) = results_file
+        && let Err(why) = writeln!(file, "{}", soak.line(&args.commit))
     {
         return fail(&format!("the ledger: {why}"));
     }
     if soak.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn read(words: &[String]) -> Result<Asked, String> {
-    let mut asked = Asked {
+fn parse_args(words: &[String]) -> Result<SoakArgs, String> {
+    let mut args = SoakArgs {
         seeds: FROM..u64::MAX,
-        most: None,
+        time_limit: None,
         jobs: 2,
-        segment_index: None,
+        results_file: None,
         commit: "unknown".into(),
         protocol: ProtocolKind::default(),
         theme: None,
@@ -78,34 +78,34 @@ fn read(words: &[String]) -> Result<Asked, String> {
         let value = words.next().ok_or_else(|| format!("{flag} needs a value"))?;
         let number = || value.parse::<u64>().map_err(|_| format!("{flag} {value}: no number"));
         match flag.as_str() {
-            "--minutes" => asked.most = Some(Duration::from_secs(60 * number()?)),
+            "--minutes" => args.time_limit = Some(Duration::from_secs(60 * number()?)),
             "--from" => from = Some(number()?),
             "--seeds" => range = Some(seeds(value).ok_or(format!("--seeds {value}: write A..B"))?),
-            "--jobs" => asked.jobs = usize::try_from(number()?.clamp(1, 64)).unwrap_or(1),
-            "--ledger" => asked.segment_index = Some(value.clone()),
+            "--jobs" => args.jobs = usize::try_from(number()?.clamp(1, 64)).unwrap_or(1),
+            "--ledger" => args.results_file = Some(value.clone()),
             "--protocol" => {
                 let kind = ProtocolKind::named(value);
-                asked.protocol = kind.ok_or_else(|| format!("{flag} {value}: no protocol"))?;
+                args.protocol = kind.ok_or_else(|| format!("{flag} {value}: no protocol"))?;
             }
             "--theme" => {
                 let theme = Theme::ALL.iter().find(|theme| theme.word() == value).copied();
-                asked.theme = Some(theme.ok_or_else(|| format!("{flag} {value}: no theme"))?);
+                args.theme = Some(theme.ok_or_else(|| format!("{flag} {value}: no theme"))?);
             }
             "--network" => {
                 let network = Network::named(value);
-                asked.network = Some(network.ok_or_else(|| format!("{flag} {value}: no network"))?);
+                args.network = Some(network.ok_or_else(|| format!("{flag} {value}: no network"))?);
             }
-            "--commit" => asked.commit.clone_from(value),
+            "--commit" => args.commit.clone_from(value),
             _ => return Err(format!("{flag} is not known")),
         }
     }
-    asked.seeds = match (range, from) {
+    args.seeds = match (range, from) {
         (Some(_), Some(_)) => return Err("--seeds says all: --from is one too many".into()),
         (Some(range), None) => range,
-        (None, _) if asked.most.is_none() => return Err("--minutes M or --seeds A..B".into()),
+        (None, _) if args.time_limit.is_none() => return Err("--minutes M or --seeds A..B".into()),
         (None, from) => from.unwrap_or(FROM)..u64::MAX,
     };
-    Ok(asked)
+    Ok(args)
 }
 
 fn seeds(text: &str) -> Option<Range<u64>> {
@@ -114,33 +114,32 @@ fn seeds(text: &str) -> Option<Range<u64>> {
     (!range.is_empty()).then_some(range)
 }
 
-fn soak(asked: &Asked) -> Soak {
+fn soak(args: &SoakArgs) -> Soak {
     let begun = Instant::now();
-    let text = Mutex::new(begun);
-    let (protocol, theme, network) = (asked.protocol, asked.theme, asked.network);
+    let last_report = Mutex::new(begun);
+    let (protocol, theme, network) = (args.protocol, args.theme, args.network);
     let flexible = protocol.takes_any_quorums();
     let options = Options { protocol, flexible, theme, network, ..Options::default() };
-    let swarm = swarm_while(asked.seeds.clone(), &options, asked.jobs, &|now| {
+    let swarm = swarm_while(args.seeds.clone(), &options, args.jobs, &|now| {
         let passed = begun.elapsed();
-        // Who waits for the end of a long run may look into this meanwhile.
+        // Report the seed now, so that it can be investigated while the run continues.
         if now.ending != Ending::Well {
             let again = options.again(now.seed);
             let _ = writeln!(io::stderr(), "{:?}: trimaran sim run {again}", now.ending);
         }
-        let mut text = text.lock().unwrap_or_else(PoisonError::into_inner);
-        if text.elapsed() >= TICK {
-            *text = Instant::now();
-            // Nobody reads it: there is nothing else to do about it.
-            let _ = writeln!(io::stderr(), "{}", progress(&now, passed, asked.most));
+        let mut last_report = last_report.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_report.elapsed() >= TICK {
+            *last_report = Instant::now();
+            // A failed write to stderr cannot be reported.
+            let _ = writeln!(io::stderr(), "{}", progress(&now, passed, args.time_limit));
         }
-        asked.most.is_none_or(|most| passed < most)
+        args.time_limit.is_none_or(|time_limit| passed < time_limit)
     });
-    Soak { swarm, cpu: cpu(), wall: begun.elapsed(), jobs: asked.jobs }
+    Soak { swarm, cpu: cpu(), wall: begun.elapsed(), jobs: args.jobs }
 }
 
-/// Of all threads of this process, user and system, as the kernel tells it: the
-/// 14th and 15th word, in hundredths of a second. The second word is the name of
-/// the program in parentheses, and may have spaces.
+/// User and system CPU time of all threads: fields 14 and 15 of `/proc/self/stat`, in hundredths of a second. Field 2
+/// is the program name in parentheses, and may contain spaces.
 fn cpu() -> Duration {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let words = text.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
@@ -153,8 +152,8 @@ fn fail(why: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn say(text: &str) {
-    // Nobody listens any more: there is nothing else to do about it.
+fn print_line(text: &str) {
+    // Ignore a closed stdout.
     let _ = writeln!(io::stdout(), "{text}");
 }
 
@@ -162,20 +161,20 @@ fn say(text: &str) {
 mod tests {
     use super::*;
 
-    fn asked(text: &str) -> Result<Asked, String> {
-        read(&text.split_whitespace().map(ToString::to_string).collect::<Vec<_>>())
+    fn args(text: &str) -> Result<SoakArgs, String> {
+        parse_args(&text.split_whitespace().map(ToString::to_string).collect::<Vec<_>>())
     }
 
     #[test]
     fn it_does_what_was_asked() {
-        let it = asked("--seeds 5..9 --jobs 3 --ledger here").expect("words");
-        assert_eq!((it.seeds, it.jobs, it.segment_index.as_deref()), (5..9, 3, Some("here")));
-        let it = asked("--minutes 2 --from 7").expect("words");
-        assert_eq!((it.seeds.start, it.most), (7, Some(Duration::from_secs(120))));
+        let it = args("--seeds 5..9 --jobs 3 --ledger here").expect("words");
+        assert_eq!((it.seeds, it.jobs, it.results_file.as_deref()), (5..9, 3, Some("here")));
+        let it = args("--minutes 2 --from 7").expect("words");
+        assert_eq!((it.seeds.start, it.time_limit), (7, Some(Duration::from_secs(120))));
         for wrong in
             ["", "--seeds 9..5", "--seeds 1..2 --from 3", "--minutes", "--dance 1", "--theme x"]
         {
-            assert!(asked(wrong).is_err(), "{wrong}");
+            assert!(args(wrong).is_err(), "{wrong}");
         }
     }
 }

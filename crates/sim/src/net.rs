@@ -1,4 +1,4 @@
-//! The network between imagined nodes: slow, lossy, cut for a while.
+//! Simulates the network between nodes: delay, loss and temporary partitions.
 //!
 //! A class of frames between two nodes is a connection of its own, in order
 //! unless a frame is drawn to overtake.
@@ -12,7 +12,7 @@ use core::time::Duration;
 use node::event::Class;
 use std::collections::BTreeMap;
 
-/// What does not come through.
+/// A network fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cut {
     /// Nothing to or from this node.
@@ -91,22 +91,22 @@ fn joins(pair: (usize, usize), link: (usize, usize)) -> bool {
     pair == link || (pair.1, pair.0) == link
 }
 
-/// What is said of a frame on its way.
+/// The metadata of a frame in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Way {
+pub(crate) struct FrameRoute {
     pub(crate) from: usize,
     pub(crate) to: usize,
     pub(crate) class: Class,
     pub(crate) sent: Time,
-    /// Of which connection, where they are those of TCP.
-    pub(crate) line: u64,
-    /// The checksum that it was sent with, if it is not the same any more.
+    /// The connection number, if the run simulates TCP.
+    pub(crate) connection: u64,
+    /// The original checksum, if the frame was corrupted.
     pub(crate) sum: Option<u32>,
 }
 
 /// The network.
 #[derive(Debug)]
-pub struct Net {
+pub struct SimNetwork {
     draw: NetDraw,
     prng: Prng,
     /// How long a frame may be held back by a cut.
@@ -117,8 +117,8 @@ pub struct Net {
     ended: BTreeMap<(usize, usize, Class), Time>,
 }
 
-impl Net {
-    /// A whole network.
+impl SimNetwork {
+    /// A network without partitions.
     #[must_use]
     pub fn new(draw: NetDraw, hold: Duration, prng: Prng) -> Self {
         let (cuts, last, ended) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -154,9 +154,8 @@ impl Net {
         !self.cuts.values().any(|cut| cut.stops(now, from, to))
     }
 
-    /// Some frames are changed on their way: this one, if it is returned, and one
-    /// or a few of its bits.
-    pub(crate) fn spoil(&mut self, frame: &Bytes) -> Option<Bytes> {
+    /// Sometimes returns a copy of the frame with a few bits flipped.
+    pub(crate) fn corrupt(&mut self, frame: &Bytes) -> Option<Bytes> {
         if self.draw.corrupt == 0 || !self.prng.chance(self.draw.corrupt, 10_000) {
             return None;
         }
@@ -169,17 +168,17 @@ impl Net {
     }
 
     /// A connection ends.
-    pub(crate) fn end(&mut self, now: Time, way: &Way) {
+    pub(crate) fn end(&mut self, now: Time, way: &FrameRoute) {
         self.ended.insert((way.from, way.to, way.class), now);
     }
 
     /// Whether the connection has ended since this was sent.
-    pub(crate) fn ended(&self, way: &Way) -> bool {
+    pub(crate) fn ended(&self, way: &FrameRoute) -> bool {
         let ended = self.ended.get(&(way.from, way.to, way.class));
         ended.is_some_and(|ended| *ended >= way.sent)
     }
 
-    /// Cuts until [`Net::mend`] is called with this name.
+    /// Cuts until [`SimNetwork::mend`] is called with this name.
     pub fn cut(&mut self, name: u64, cut: Cut) {
         self.cuts.insert(name, cut);
     }
@@ -235,16 +234,16 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn net(corrupt: u64) -> Net {
+    fn net(corrupt: u64) -> SimNetwork {
         let draw = NetDraw { delay_min: MS, delay_max: MS, loss: 0, twice: 0, reorder: 0, corrupt };
-        Net::new(draw, MS, Prng::new(1))
+        SimNetwork::new(draw, MS, Prng::new(1))
     }
 
     #[test]
     fn a_cut_stops_what_it_names_and_nothing_else() {
         let mut net = net(0);
         net.cut(1, Cut::Links(Links::default().and(0, 1).and(2, 0)));
-        let passes = |net: &Net, from, to| net.passes(Time(5), from, to);
+        let passes = |net: &SimNetwork, from, to| net.passes(Time(5), from, to);
         assert!(!passes(&net, 0, 1) && passes(&net, 1, 0));
         assert!(!passes(&net, 2, 0) && passes(&net, 0, 2) && passes(&net, 1, 2));
         net.mend(1);
@@ -255,7 +254,7 @@ mod tests {
     fn a_flapping_link_is_there_in_turns_and_a_slow_one_late() {
         let mut net = net(0);
         net.cut(1, Cut::Flap(0, 1, MS));
-        let at = |net: &Net, ms: u32| net.passes(Time::ZERO + MS * ms, 1, 0);
+        let at = |net: &SimNetwork, ms: u32| net.passes(Time::ZERO + MS * ms, 1, 0);
         assert_eq!([0, 1, 2, 3].map(|ms| at(&net, ms)), [true, false, true, false]);
         assert!(net.passes(Time::ZERO + MS, 0, 2));
         net.mend(1);
@@ -274,8 +273,8 @@ mod tests {
         let frame = Bytes::from_static(b"any frame at all");
         let mut net = net(10_000);
         for _ in 0..200 {
-            let spoilt = net.spoil(&frame).expect("every frame is spoilt");
-            assert!(spoilt == frame || crc32c(&spoilt) != crc32c(&frame));
+            let corrupted_frame = net.corrupt(&frame).expect("every frame is spoilt");
+            assert!(corrupted_frame == frame || crc32c(&corrupted_frame) != crc32c(&frame));
         }
     }
 }

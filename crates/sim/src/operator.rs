@@ -1,12 +1,11 @@
-//! One who runs the cluster: moves leadership about, stops nodes in good order
-//! and takes backups, all while everything else goes on.
+//! Simulates an operator that transfers leadership, stops nodes gracefully and takes backups during the run.
 
-use crate::ask;
+use crate::generate;
 use crate::check::backup;
 use crate::disk::{Crash, Moment};
-use crate::door::KEYSPACE;
-use crate::script::{Act, Deed};
-use crate::world::{Alarm, World};
+use crate::etcd_api::KEYSPACE;
+use crate::script::{ScriptAction, Intervention};
+use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{RequestId, Revision};
 use core::time::Duration;
@@ -17,46 +16,46 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub struct Operator {
     prng: Prng,
-    /// The time between two deeds, on average; zero is none at all.
+    /// The mean time between actions; zero disables them.
     every: Duration,
-    over: bool,
-    /// Who said last that it leads.
+    stopped: bool,
+    /// The node that most recently reported itself leader.
     leader: Option<usize>,
-    /// The newest revision that a client was told of.
+    /// The newest revision in any client response.
     newest: Revision,
     /// What was asked: which node, and the newest revision at that moment.
     waiting: BTreeMap<RequestId, (usize, Revision)>,
 }
 
 impl Operator {
-    /// An operator who has done nothing yet; the first alarm is set.
+    /// Creates the operator and schedules its first action.
     pub fn new(every: Duration, prng: Prng, world: &mut World) -> Self {
         let (leader, newest, waiting) = (None, Revision::ZERO, BTreeMap::new());
-        let mut operator = Self { prng, every, over: false, leader, newest, waiting };
-        operator.again(world);
+        let mut operator = Self { prng, every, stopped: false, leader, newest, waiting };
+        operator.schedule_next(world);
         operator
     }
 
     /// Nothing more is done.
     pub const fn stop(&mut self) {
-        self.over = true;
+        self.stopped = true;
     }
 
-    /// Somebody leads.
+    /// Records a new leader.
     pub const fn on_leader(&mut self, node: usize) {
         self.leader = Some(node);
     }
 
-    /// A client was told this.
+    /// Records the revision of a client response.
     pub fn on_response(&mut self, answer: &Response) {
         if let Response::Service(Answer::Kv(reply)) = answer {
             self.newest = self.newest.max(reply.revision);
         }
     }
 
-    /// The next deed is due.
-    pub fn on_alarm(&mut self, world: &mut World) {
-        if self.over {
+    /// Performs a random action.
+    pub fn on_timer(&mut self, world: &mut World) {
+        if self.stopped {
             return;
         }
         match self.prng.below(4) {
@@ -64,10 +63,10 @@ impl Operator {
             2 => self.back_up(world),
             _ => self.ask_to_leave(world),
         }
-        self.again(world);
+        self.schedule_next(world);
     }
 
-    /// An answer came; says whether it was the operator's.
+    /// Handles a response and returns whether it belongs to the operator.
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         let Some((node, acknowledged)) = self.waiting.remove(&id) else { return false };
         if let Response::Snapshot(snapshot) = answer {
@@ -85,36 +84,36 @@ impl Operator {
 
     /// A node has handed over what it led, or waited long enough for that.
     pub fn on_left(&mut self, node: usize, world: &mut World) {
-        if !self.over {
+        if !self.stopped {
             world.counts.stops += 1;
             world.crash(node, Crash::Kill, Moment::Now);
         }
     }
 
-    /// Most often the one who can do it is asked, sometimes any other.
+    /// Requests a leadership transfer, usually at the leader.
     fn move_leader(&mut self, world: &mut World) {
         let any = self.prng.pick(&world.up()).copied();
         let asked = self.leader.filter(|_| self.prng.chance(7, 8)).or(any);
         let to = self.prng.below(world.size() as u64) as usize;
         if let Some(node) = asked {
-            self.act(&Deed::Move { node, to }, world);
+            self.act(&Intervention::Move { node, to }, world);
         }
     }
 
-    /// Does what a script says, if it is the operator's to do.
-    pub fn act(&mut self, deed: &Deed, world: &mut World) {
-        match *deed {
-            Deed::Move { node, to } => {
+    /// Performs a scripted action, if it is an operator action.
+    pub fn act(&mut self, intervention: &Intervention, world: &mut World) {
+        match *intervention {
+            Intervention::Move { node, to } => {
                 world.counts.moves += 1;
                 let to = world.id(to);
-                world.done(|| Act::Deed(deed.clone()));
-                self.ask(node, ask::of_cluster(Body::MoveLeader(to)), world);
+                world.done(|| ScriptAction::Intervention(intervention.clone()));
+                self.ask(node, generate::of_cluster(Body::MoveLeader(to)), world);
             }
-            Deed::Backup { node } => {
-                world.done(|| Act::Deed(deed.clone()));
+            Intervention::Backup { node } => {
+                world.done(|| ScriptAction::Intervention(intervention.clone()));
                 self.ask(
                     node,
-                    ask::request(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: true })),
+                    generate::request(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: true })),
                     world,
                 );
             }
@@ -124,11 +123,11 @@ impl Operator {
 
     fn back_up(&mut self, world: &mut World) {
         if let Some(node) = self.prng.pick(&world.up()).copied() {
-            self.act(&Deed::Backup { node }, world);
+            self.act(&Intervention::Backup { node }, world);
         }
     }
 
-    /// A node is to stop in good order, if enough others are up.
+    /// Stops a node gracefully, if enough others are up.
     fn ask_to_leave(&mut self, world: &mut World) {
         let up = world.up();
         if let Some(node) = self.prng.pick(&up).filter(|_| up.len() * 2 > world.size() + 1) {
@@ -136,16 +135,16 @@ impl Operator {
         }
     }
 
-    fn ask(&mut self, node: usize, ask: Request, world: &mut World) {
-        if let Some(id) = world.ask(node, ask) {
+    fn ask(&mut self, node: usize, request: Request, world: &mut World) {
+        if let Some(id) = world.ask(node, request) {
             self.waiting.insert(id, (node, self.newest));
         }
     }
 
-    fn again(&mut self, world: &mut World) {
+    fn schedule_next(&mut self, world: &mut World) {
         if self.every > Duration::ZERO {
             let wait = self.prng.span(Duration::ZERO, self.every * 2);
-            world.remind(wait, Alarm::Operator);
+            world.set_timer(wait, Timer::Operator);
         }
     }
 }

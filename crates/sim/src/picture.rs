@@ -1,7 +1,7 @@
-//! Pictures of a run: a page that holds everything it needs, and a still.
+//! Renders a run as a self-contained HTML page or a static SVG.
 
-mod beside;
-mod still;
+mod comparison;
+mod svg;
 mod window;
 
 use crate::json::quoted;
@@ -13,11 +13,11 @@ use base::Time;
 use consensus::kind::ProtocolKind;
 use core::fmt::Write;
 use core::slice;
-pub use still::svg;
+pub use svg::svg;
 pub use window::Window;
 use window::escaped;
 
-/// Shots that a page holds at most: more would make it slow to open.
+/// The most events on a page: more would make it slow to open.
 const SHOTS_MAX: usize = 30_000;
 
 /// What is left out first if there are too many.
@@ -32,7 +32,7 @@ pub fn html(report: &Report, window: Window) -> String {
 /// One page for all: a band for each protocol, on one axis of time.
 #[must_use]
 pub fn html_side_by_side(side_by_side: &SideBySide, window: Window) -> String {
-    page(&side_by_side.reports, &side_by_side.draw(), &beside::tables(side_by_side), window)
+    page(&side_by_side.reports, &side_by_side.draw(), &comparison::tables(side_by_side), window)
 }
 
 fn page(reports: &[Report], draw: &str, beside: &str, window: Window) -> String {
@@ -83,7 +83,7 @@ fn result(reports: &[Report]) -> String {
     if lines.is_empty() { "Every promise was kept.".into() } else { lines.join("\n") }
 }
 
-/// As many shots as a page can hold, and what is said of the others.
+/// The events that fit on a page, and a note about the omitted ones.
 fn cut(recording: &[Shot], most: usize) -> (Vec<&Shot>, Option<String>) {
     let mut shots: Vec<&Shot> = recording.iter().collect();
     let mut left = Vec::new();
@@ -97,12 +97,12 @@ fn cut(recording: &[Shot], most: usize) -> (Vec<&Shot>, Option<String>) {
         left.push(format!("everything after {}", shot.at));
         shots.truncate(most);
     }
-    let say = || {
+    let note = || {
         let (all, left) = (recording.len(), left.join(", "));
         format!("This run has {all} events, too many for a page. Left out: {left}.")
     };
-    let say = (!left.is_empty()).then(say);
-    (shots, say)
+    let note = (!left.is_empty()).then(note);
+    (shots, note)
 }
 
 fn data(reports: &[Report], window: Window) -> String {

@@ -1,4 +1,4 @@
-//! What can be seen of a run: one shot for everything that a picture shows.
+//! Records the events of a run that diagrams show.
 
 mod paxos;
 mod raft;
@@ -15,7 +15,7 @@ use node::frame_summary::{MessageSummary, What, frame_summary};
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident $word:literal,)+) => {
-        /// What a shot shows.
+        /// The kind of a recorded event.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Kind {
             $($(#[$doc])* $name,)+
@@ -37,25 +37,25 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// Entries for a follower, and what it says to them.
+    /// Replicated entries and their responses.
     Append "AppendEntries",
     /// AppendEntries without entries, and the answer.
     Heartbeat "heartbeats",
-    /// Who stands for leader, and who is for it.
+    /// Election requests and votes.
     Vote "RequestVote",
     /// From which index on a read may be served.
     Read "reads",
     /// A client's command on its way to the leader.
     Forward "forwards",
-    /// A state on its way to one who is behind.
+    /// A checkpoint transfer to a lagging replica.
     Transfer "InstallSnapshot",
-    /// Everything else that nodes say.
+    /// Any other message.
     Other "other messages",
     /// A node leads.
     Lead "leaderships",
     /// A node follows, or knows no leader.
     Follow "followers",
-    /// A node knows entries to be chosen and has applied them.
+    /// A node has applied committed entries.
     Commit "commits",
     /// A disk operation of the log.
     Sync "disk syncs",
@@ -71,15 +71,15 @@ kinds! {
     Start "starts",
     /// A process stands still.
     Pause "pauses",
-    /// Something does not come through.
+    /// A network fault.
     Cut "partitions",
     /// Something is wrong with a disk.
     Disk "disk faults",
-    /// What people should know, and what was wrong.
+    /// An informational note or error.
     Note "notes",
 }
 
-/// One thing that can be seen.
+/// One recorded event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shot {
     /// What it is.
@@ -102,7 +102,7 @@ pub struct Shot {
     pub bytes: usize,
     /// A client's change that was acknowledged.
     pub wrote: bool,
-    /// What it says.
+    /// Its description.
     pub content: String,
 }
 
@@ -145,7 +145,7 @@ pub struct Leadership {
     pub to: Option<Time>,
 }
 
-/// Who led the keyspace, in the order of their beginnings.
+/// The keyspace's leaderships, ordered by start time.
 #[must_use]
 pub fn leaderships(recording: &[Shot]) -> Vec<Leadership> {
     let ours = recording.iter().enumerate().filter(|(_, it)| it.kind == Kind::Lead && it.is_ours());
@@ -160,9 +160,9 @@ pub fn leaderships(recording: &[Shot]) -> Vec<Leadership> {
     led.collect()
 }
 
-/// Names the shots of one frame, for when it is lost on its way.
+/// The range of events recorded for one frame, used to mark them as lost.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Reel {
+pub struct FrameEvents {
     from: usize,
     to: usize,
 }
@@ -175,10 +175,10 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// A recording that is made only if `rolls`, of nodes that speak this.
+    /// Creates a recording, which stores events only if `enabled`.
     #[must_use]
-    pub fn new(rolls: bool, protocol: ProtocolKind) -> Self {
-        Self { shots: rolls.then(Vec::new), protocol }
+    pub fn new(enabled: bool, protocol: ProtocolKind) -> Self {
+        Self { shots: enabled.then(Vec::new), protocol }
     }
 
     /// What a leadership's number is called.
@@ -187,7 +187,7 @@ impl Recording {
         words::term(self.protocol)
     }
 
-    /// Something can be seen.
+    /// Records an event.
     pub fn add(&mut self, shot: impl FnOnce() -> Shot) {
         if let Some(shots) = &mut self.shots {
             shots.push(shot());
@@ -200,8 +200,8 @@ impl Recording {
         (from, to): (usize, usize),
         (at, arrives): (Time, Option<Time>),
         frame: &Bytes,
-    ) -> Reel {
-        let Some(shots) = &mut self.shots else { return Reel::default() };
+    ) -> FrameEvents {
+        let Some(shots) = &mut self.shots else { return FrameEvents::default() };
         let begin = shots.len();
         shots.extend(frame_summary(frame).into_iter().map(|it| {
             let (kind, term, content) = described(&it);
@@ -215,18 +215,18 @@ impl Recording {
                 ..Shot::new(kind, at, Some(from), content)
             }
         }));
-        Reel { from: begin, to: shots.len() }
+        FrameEvents { from: begin, to: shots.len() }
     }
 
     /// A frame is lost on its way.
-    pub fn lost(&mut self, reel: Reel) {
-        let shots = self.shots.iter_mut().flat_map(|all| all.get_mut(reel.from..reel.to));
+    pub fn lost(&mut self, frame_events: FrameEvents) {
+        let shots = self.shots.iter_mut().flat_map(|all| all.get_mut(frame_events.from..frame_events.to));
         shots.flatten().for_each(|shot| shot.lost = true);
     }
 
-    /// All shots with the callers' requests, in the order of their times.
+    /// Returns all events, including client requests, in time order.
     #[must_use]
-    pub fn develop(self, history: &History) -> Vec<Shot> {
+    pub fn into_events(self, history: &History) -> Vec<Shot> {
         let Some(mut shots) = self.shots else { return Vec::new() };
         shots.extend(history.ops.iter().map(|op| {
             let (lost, came) = match &op.outcome {
@@ -303,7 +303,7 @@ mod tests {
     fn no_recording_no_shots() {
         let mut recording = Recording::default();
         recording.add(|| unreachable!("nobody looks"));
-        assert!(recording.develop(&History::default()).is_empty());
+        assert!(recording.into_events(&History::default()).is_empty());
     }
 
     #[test]
@@ -323,9 +323,9 @@ mod tests {
         let shot = |content: &str| Shot::new(Kind::Note, Time(1), Some(0), content.into());
         recording.add(|| shot("a"));
         recording.add(|| shot("b"));
-        recording.lost(Reel { from: 1, to: 2 });
+        recording.lost(FrameEvents { from: 1, to: 2 });
         let lost: Vec<bool> =
-            recording.develop(&History::default()).iter().map(|shot| shot.lost).collect();
+            recording.into_events(&History::default()).iter().map(|shot| shot.lost).collect();
         assert_eq!(lost, [false, true]);
     }
 }

@@ -1,6 +1,5 @@
-//! Disks that go bad in silence: which bytes of which checkpoint, and what a
-//! node must say of it when it starts. And logs: what of them goes bad, and that
-//! the node is whole again before it counts.
+//! Injects silent corruption into checkpoints and logs. Checks that a node reports it at startup, and tracks whether
+//! the node is repaired.
 
 mod log;
 
@@ -10,14 +9,14 @@ use base::prng::Prng;
 use base::{GroupId, Index};
 use std::collections::BTreeMap;
 
-/// Which checkpoint goes bad.
+/// What is corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rot {
-    /// The newest: the older one takes its place, and the node says so.
+    /// The newest checkpoint. The node must fall back to the older one and report that.
     Newest,
-    /// The older one, which nobody needs.
+    /// The older checkpoint, which is not needed.
     Older,
-    /// Both: if the log does not reach back behind them, the node has lost something.
+    /// Both checkpoints. The node loses data unless its log reaches back before them.
     Both,
     /// Something durable in the log.
     Log,
@@ -27,10 +26,9 @@ pub enum Rot {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoints {
     groups: BTreeMap<GroupId, Group>,
-    /// Something that was promised may be lost, and nobody has said that the node
-    /// is whole again.
-    pub(crate) hurt: bool,
-    /// The next start must say so.
+    /// Acknowledged data may be lost, and no repair has been reported yet.
+    pub(crate) lost_data: bool,
+    /// The next start must report log corruption.
     reported: bool,
 }
 
@@ -38,14 +36,13 @@ pub(crate) struct Checkpoints {
 struct Group {
     /// The manifest of the newest.
     newest: Option<Flip>,
-    /// Of which place it is, and whether the other one is of the same: then
-    /// either is as good.
+    /// The index of the newest checkpoint. `twins` is set if the other one has the same index, so that either will
+    /// do.
     index: Index,
     twins: bool,
     /// The log reaches back to the other one, and nothing of it is damaged.
     spare: bool,
-    /// Of each slot, by the beginning of its files' names: a checkpoint takes damage
-    /// away from its own slot and leaves what is in the other one.
+    /// Corruption by slot file prefix. A new checkpoint clears only that of its own slot.
     damaged: BTreeMap<String, Damaged>,
 }
 
@@ -55,20 +52,19 @@ impl Group {
     }
 }
 
-/// What a start must say of damage.
+/// Whether startup must report a slot as corrupt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Damaged {
     #[default]
     Nothing,
-    /// It must be told.
+    /// It must be reported.
     Observed,
-    /// It may have been written over, or nobody may have looked there.
+    /// It may have been overwritten, or not read.
     Perhaps,
 }
 
 impl Checkpoints {
-    /// A checkpoint is current now: one that this node made, or one that it
-    /// took over. Behind the latter there is no log.
+    /// Records a new current checkpoint, written locally or installed from a peer. No log precedes an installed one.
     pub(crate) fn on_current(&mut self, group: GroupId, index: Index, own: bool, disk: &SimDisk) {
         let newest = disk.flipped(group).cloned();
         let before = self.groups.remove(&group);
@@ -80,8 +76,7 @@ impl Checkpoints {
         self.groups.insert(group, Group { newest, index, twins, spare: own, damaged });
     }
 
-    /// One byte of a checkpoint changes; says which file it was in. Nothing
-    /// happens where the node could not know what it lacks.
+    /// Corrupts checkpoints and returns the affected files. Does nothing if the node could not know what it lost.
     pub(crate) fn rot(
         &mut self,
         disk: &mut SimDisk,
@@ -103,7 +98,7 @@ impl Checkpoints {
         };
         let mut files = Vec::new();
         for slot in slots {
-            let Some(file) = disk.spoil(slot, prng) else { continue };
+            let Some(file) = disk.corrupt(slot, prng) else { continue };
             files.push(file);
             let reported = **slot == newest && !group.twins;
             let damaged = if reported { Damaged::Observed } else { Damaged::Perhaps };
@@ -113,14 +108,14 @@ impl Checkpoints {
             return None;
         }
         group.spare = false;
-        self.hurt |= rot == Rot::Both;
+        self.lost_data |= rot == Rot::Both;
         Some(files)
     }
 
     /// Something durable in the log changes; says what.
     pub(crate) fn rot_log(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
-        let what = log::spoil(disk, prng)?;
-        (self.hurt, self.reported) = (true, true);
+        let what = log::corrupt(disk, prng)?;
+        (self.lost_data, self.reported) = (true, true);
         Some(what)
     }
 
@@ -131,10 +126,10 @@ impl Checkpoints {
         let heals = report.contains("is healed from the others");
         let noticed = report.contains("the log was damaged") || heals;
         let blind = core::mem::take(&mut self.reported) && !noticed;
-        let made_up = noticed && !self.hurt;
-        self.hurt &= heals;
+        let made_up = noticed && !self.lost_data;
+        self.lost_data &= heals;
         if heals {
-            // What is begun anew reaches back to the newest checkpoint of each group only.
+            // The rebuilt log reaches back only to each group's newest checkpoint.
             self.groups.values_mut().for_each(|group| group.spare = false);
         }
         if blind || made_up {
@@ -158,11 +153,11 @@ impl Checkpoints {
     }
 }
 
-/// What a start says of damage, or does not say, and should not or should.
+/// Checks a startup report for missed or falsely reported corruption.
 fn wrong(known: &Group, group: GroupId, report: &str) -> Option<Violation> {
-    let says = format!("a damaged checkpoint of {group} was passed over, ");
-    let named: Vec<&str> = report.split("; ").filter_map(|it| it.strip_prefix(&says)).collect();
-    let slots = ["a", "b"].map(|message| format!("state-{}-{message}", group.0));
+    let prefix = format!("a damaged checkpoint of {group} was passed over, ");
+    let named: Vec<&str> = report.split("; ").filter_map(|it| it.strip_prefix(&prefix)).collect();
+    let slots = ["a", "b"].map(|suffix| format!("state-{}-{suffix}", group.0));
     let is_of = |named: &&str, slot: &String| named.starts_with(slot.as_str());
     let nowhere = named.iter().find(|named| !slots.iter().any(|slot| is_of(named, slot)));
     let is_wrong = |slot: &&String| {
@@ -183,7 +178,7 @@ fn wrong(known: &Group, group: GroupId, report: &str) -> Option<Violation> {
     Some(Violation::new("rot", what))
 }
 
-/// Of which place the checkpoint is that a node started from.
+/// The index of the checkpoint that a node started from.
 fn place(report: &str, group: GroupId) -> Option<Index> {
     let from = format!("{group} from a checkpoint at i");
     report.split("; ").find_map(|it| it.strip_prefix(&from)?.parse().ok().map(Index))
@@ -227,8 +222,8 @@ mod tests {
     }
 
     fn passed_over(names: &[&str]) -> String {
-        let says = |it: &&str| format!("; a damaged checkpoint of g0 was passed over, {it}: x");
-        let names: String = names.iter().map(says).collect();
+        let prefix = |it: &&str| format!("; a damaged checkpoint of g0 was passed over, {it}: x");
+        let names: String = names.iter().map(prefix).collect();
         format!("3 records; g0 from a checkpoint at i7{names}")
     }
 

@@ -1,8 +1,8 @@
-//! Many seeds, one sum.
+//! Runs many seeds and aggregates their reports.
 
 use crate::canary::Canary;
 use crate::check::Violation;
-use crate::check::live::Progress as Healing;
+use crate::check::live::RecoveryTimes;
 use crate::counts::Counts;
 use crate::report::{Marks, Report, VERSION, write_result};
 use crate::run::{Options, run};
@@ -12,21 +12,21 @@ use core::ops::Range;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// What many seeds gave together.
+/// The aggregated result of many seeds.
 #[derive(Clone, Debug)]
 pub struct SwarmReport {
     /// The seeds.
     pub seeds: Range<u64>,
-    /// What each of them was asked.
+    /// The options of every run.
     pub options: Options,
     /// How much happened in all of them.
     pub counts: Counts,
-    /// Rare places that were reached.
+    /// Hit counts of the coverage marks.
     pub marks: Marks,
-    /// A number that stands for everything that happened in any of them.
+    /// The combined trace hash of all runs.
     pub trace: u64,
     /// How late the slowest healed cluster worked again.
-    pub progress: Healing,
+    pub progress: RecoveryTimes,
     /// What became of the canary: without it a swarm proves nothing.
     pub canary: Canary,
     /// The seeds that failed, in order, and what was wrong.
@@ -36,16 +36,15 @@ pub struct SwarmReport {
 }
 
 impl SwarmReport {
-    /// Whether nothing was wrong with any seed and something could have been, and
-    /// what is known to be wrong was seen to be.
+    /// Whether all seeds passed, the runs tested enough, and the canary was caught.
     #[must_use]
     pub fn passed(&self) -> bool {
-        self.failed.is_empty() && self.blunt().is_none() && self.canary.caught()
+        self.failed.is_empty() && self.inconclusive().is_none() && self.canary.caught()
     }
 
-    /// Why this proves little, if it does: the harness itself has failed then.
+    /// Why the runs tested too little, if they did. That is a failure of the harness.
     #[must_use]
-    pub fn blunt(&self) -> Option<String> {
+    pub fn inconclusive(&self) -> Option<String> {
         let planned = self.options.scenario.is_some();
         match (self.counts.faults(), self.short.as_slice()) {
             (0, _) if !planned => Some("no fault was injected: this proves nothing".into()),
@@ -84,9 +83,9 @@ impl SwarmReport {
 pub enum Ending {
     /// Nothing was wrong.
     Well,
-    /// Nothing was wrong, and too little was done to say so.
+    /// No violation, but too few requests or faults.
     Short,
-    /// A judge objects.
+    /// A checker found a violation.
     Failed,
 }
 
@@ -113,31 +112,30 @@ pub fn swarm(seeds: Range<u64>) -> SwarmReport {
     swarm_with(seeds, &Options::default(), 1, &|_| ())
 }
 
-/// Runs every seed of the range, so many at a time, and tells after each how
-/// far it is. A world lives in one thread; what the sum says does not depend on
-/// how many there are.
+/// Runs the seeds on `jobs` threads and reports progress after each. Every run is single-threaded, so the result does
+/// not depend on `jobs`.
 #[must_use]
 pub fn swarm_with(
     seeds: Range<u64>,
     options: &Options,
     jobs: usize,
-    tell: &(dyn Fn(Progress) + Sync),
+    on_progress: &(dyn Fn(Progress) + Sync),
 ) -> SwarmReport {
     swarm_while(seeds, options, jobs, &|progress| {
-        tell(progress);
+        on_progress(progress);
         true
     })
 }
 
-/// The same, and begins no other seed when `tell` has said that it is enough.
+/// Like [`swarm_with`], but starts no further seed once `on_progress` returns `false`.
 #[must_use]
 pub fn swarm_while(
     seeds: Range<u64>,
     options: &Options,
     jobs: usize,
-    tell: &(dyn Fn(Progress) -> bool + Sync),
+    on_progress: &(dyn Fn(Progress) -> bool + Sync),
 ) -> SwarmReport {
-    let canary = Canary::fly();
+    let canary = Canary::run_both();
     let before = Marks::now();
     let all = seeds.end.saturating_sub(seeds.start);
     let (next, done) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
@@ -148,7 +146,7 @@ pub fn swarm_while(
         counts: Counts::default(),
         marks: before.clone(),
         trace: 0,
-        progress: Healing::default(),
+        progress: RecoveryTimes::default(),
         canary,
         failed: Vec::new(),
         short: Vec::new(),
@@ -166,7 +164,7 @@ pub fn swarm_while(
                 (ending, sum.counts, sum.failed.len())
             };
             let done = done.fetch_add(1, Ordering::Relaxed) + 1;
-            if !tell(Progress { seed, ending, done, all, failed, counts }) {
+            if !on_progress(Progress { seed, ending, done, all, failed, counts }) {
                 goes_on.store(false, Ordering::Relaxed);
             }
         }
@@ -176,7 +174,7 @@ pub fn swarm_while(
         work();
     });
     let sum = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
-    // Whoever began a seed ended it.
+    // Every started seed has finished.
     let seeds = seeds.start..next.into_inner().min(seeds.end);
     SwarmReport { seeds, marks: Marks::now().since(&before), ..sum }
 }
@@ -195,7 +193,7 @@ impl fmt::Display for SwarmReport {
             write_result(f, &self.options.again(*seed), violations)?;
         }
         writeln!(f, "canary\n{}", self.canary)?;
-        if let Some(why) = self.blunt() {
+        if let Some(why) = self.inconclusive() {
             writeln!(f, "FAILED: {why}")?;
         }
         write!(f, "{} failed", self.failed.len())

@@ -1,12 +1,13 @@
-//! Watchers: each follows some keys through crashes, always from where it was told last.
+//! Simulates watch clients. Each follows a key range across crashes, and resumes after the last revision that it
+//! received.
 
-use crate::ask;
+use crate::generate;
 use crate::check::Violation;
-use crate::door::line::Line;
-use crate::door::stream::{Heard, Stream};
+use crate::etcd_api::connection::ClientConnection;
+use crate::etcd_api::stream::{WatchMessage, WatchClient};
 use crate::draw::CallerDraw;
 use crate::history::{History, WatchHistory};
-use crate::world::{Alarm, World};
+use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{Revision, WatchKey};
 use core::time::Duration;
@@ -16,16 +17,16 @@ use node::event::WatchEvent;
 /// How often a watcher looks after its watch.
 const ROUND: Duration = Duration::from_millis(200);
 
-/// Batches that a patient watcher takes.
-const PLENTY: u32 = 1 << 20;
+/// An effectively unlimited flow-control credit, in batches.
+const UNLIMITED_CREDIT: u32 = 1 << 20;
 
 /// An open watch.
 #[derive(Debug)]
-struct Open {
+struct OpenWatch {
     node: usize,
     key: WatchKey,
-    stream: Stream,
-    /// Batches it was told and has not made room for again.
+    stream: WatchClient,
+    /// Received batches whose credit has not been returned.
     owed: u32,
 }
 
@@ -33,17 +34,16 @@ struct Open {
 #[derive(Debug)]
 pub struct Watchers {
     prng: Prng,
-    /// To whoever is asked.
-    line: Line,
-    open: Vec<Option<Open>>,
+    connection: ClientConnection,
+    open: Vec<Option<OpenWatch>>,
     /// Where each watcher's present watch history stands in the history.
     watch_histories: Vec<usize>,
-    /// Nobody closes a watch any more, and everybody has plenty of room.
-    still: bool,
+    /// Whether watches now stay open, with unlimited credit.
+    draining: bool,
 }
 
 impl Watchers {
-    /// Watchers that have opened nothing yet; the first alarms are set.
+    /// Creates the watchers and schedules their first actions.
     pub fn new(
         draw: &CallerDraw,
         mut prng: Prng,
@@ -52,34 +52,33 @@ impl Watchers {
     ) -> Self {
         for watcher in 0..draw.watchers {
             history.watch_histories.push(watch_history(watcher, draw.keys, &mut prng));
-            world.remind(prng.span(Duration::ZERO, ROUND), Alarm::Watcher(watcher));
+            world.set_timer(prng.span(Duration::ZERO, ROUND), Timer::Watcher(watcher));
         }
         let watch_histories = (0..draw.watchers).collect();
         let open = (0..draw.watchers).map(|_| None).collect();
-        Self { prng, line: Line::new(), open, watch_histories, still: false }
+        Self { prng, connection: ClientConnection::new(), open, watch_histories, draining: false }
     }
 
-    /// A watcher looks after its watch: opens it, gives it room, or moves it to
-    /// another node.
-    pub fn on_alarm(&mut self, watcher: usize, world: &mut World, history: &History) {
-        world.remind(ROUND, Alarm::Watcher(watcher));
-        let line = &mut self.line;
+    /// Runs a watcher's periodic action: it opens or closes its watch, returns credit or requests progress.
+    pub fn on_timer(&mut self, watcher: usize, world: &mut World, history: &History) {
+        world.set_timer(ROUND, Timer::Watcher(watcher));
+        let connection = &mut self.connection;
         let Some(slot) = self.open.get_mut(watcher) else { return };
         let watch_history =
             self.watch_histories.get(watcher).and_then(|place| history.watch_histories.get(*place));
         match slot {
-            Some(open) if self.still => {
-                world.credit(open.node, open.key, PLENTY);
+            Some(open) if self.draining => {
+                world.credit(open.node, open.key, UNLIMITED_CREDIT);
                 open.owed = 0;
             }
             Some(_) if self.prng.chance(1, 8) => {
                 let closed = slot.take().into_iter();
-                closed.for_each(|Open { node, key, stream, .. }| {
-                    stream.close(line, key).into_iter().for_each(|key| world.unwatch(node, key));
+                closed.for_each(|OpenWatch { node, key, stream, .. }| {
+                    stream.close(connection, key).into_iter().for_each(|key| world.unwatch(node, key));
                 });
             }
             Some(open) if self.prng.chance(1, 4) => {
-                let keys = open.stream.ask_progress(line, open.key);
+                let keys = open.stream.request_progress(connection, open.key);
                 keys.into_iter().for_each(|key| world.progress(open.node, key));
             }
             Some(open) => {
@@ -90,15 +89,14 @@ impl Watchers {
                 let node = self.prng.pick(&world.up()).copied();
                 let credit = u32::try_from(self.prng.between(1, 8)).unwrap_or(1);
                 *slot = node.zip(watch_history).and_then(|(node, watch_history)| {
-                    open(line, watch_history, node, credit, world)
+                    open(connection, watch_history, node, credit, world)
                 });
             }
         }
     }
 
-    /// Opens one more watch, of everything from a revision on, with plenty of
-    /// room; returns the place of its watch history.
-    pub fn witness(
+    /// Opens an extra watch of all keys from a revision on, with unlimited credit. Returns the index of its history.
+    pub fn watch_all(
         &mut self,
         node: usize,
         from: Revision,
@@ -106,36 +104,35 @@ impl Watchers {
         history: &mut History,
     ) -> usize {
         let watcher = self.open.len();
-        let watch_history = WatchHistory::new(watcher, ask::everything(), Some(from));
-        self.open.push(open(&mut self.line, &watch_history, node, PLENTY, world));
+        let watch_history = WatchHistory::new(watcher, generate::everything(), Some(from));
+        self.open.push(open(&mut self.connection, &watch_history, node, UNLIMITED_CREDIT, world));
         self.watch_histories.push(history.watch_histories.len());
         history.watch_histories.push(watch_history);
         history.watch_histories.len() - 1
     }
 
-    /// From now on nobody closes a watch, and everybody has room for all that
-    /// there is to tell: these are open.
+    /// Stops closing watches and grants unlimited credit. Returns the open watches.
     pub fn settle(&mut self, world: &mut World) -> Vec<WatchKey> {
-        self.still = true;
+        self.draining = true;
         let open = self.open.iter().flatten();
-        open.clone().for_each(|it| world.credit(it.node, it.key, PLENTY));
+        open.clone().for_each(|it| world.credit(it.node, it.key, UNLIMITED_CREDIT));
         open.map(|it| it.key).collect()
     }
 
-    /// The places of the tales of those that are open still.
+    /// The history indexes of those watches in `keys` that are still open.
     pub fn still_open<'a>(&'a self, keys: &'a [WatchKey]) -> impl Iterator<Item = usize> + 'a {
         let open = self.open.iter().zip(&self.watch_histories);
-        let ours = |open: &Option<Open>| open.as_ref().is_some_and(|it| keys.contains(&it.key));
+        let ours = |open: &Option<OpenWatch>| open.as_ref().is_some_and(|it| keys.contains(&it.key));
         open.filter(move |(open, _)| ours(open)).map(|(_, watch_history)| *watch_history)
     }
 
-    /// Whether anybody watches.
+    /// Whether any watch is open.
     #[must_use]
     pub fn any_open(&self) -> bool {
         self.open.iter().any(Option::is_some)
     }
 
-    /// News of a watch.
+    /// Handles a watch event from a lane.
     pub fn on_event(
         &mut self,
         key: WatchKey,
@@ -143,40 +140,40 @@ impl Watchers {
         world: &mut World,
         history: &mut History,
     ) {
-        let is = |open: &Option<Open>| open.as_ref().is_some_and(|open| open.key == key);
+        let is = |open: &Option<OpenWatch>| open.as_ref().is_some_and(|open| open.key == key);
         let Some(watcher) = self.open.iter().position(is) else { return };
         let Some(Some(open)) = self.open.get_mut(watcher) else { return };
         if matches!(event, WatchEvent::Changes { .. }) {
             world.counts.batches += 1;
             open.owed += 1;
         }
-        match open.stream.hear(&mut self.line, key, event) {
-            Ok(heard) => heard.into_iter().for_each(|it| self.hears(watcher, it, world, history)),
+        match open.stream.translate_response(&mut self.connection, key, event) {
+            Ok(received) => received.into_iter().for_each(|it| self.on_message(watcher, it, world, history)),
             Err(what) => world.found.push(Violation::new("door", what)),
         }
     }
 
     /// A watcher reads a message.
-    fn hears(&mut self, watcher: usize, heard: Heard, world: &World, history: &mut History) {
+    fn on_message(&mut self, watcher: usize, received: WatchMessage, world: &World, history: &mut History) {
         let Some(slot) = self.open.get_mut(watcher) else { return };
         let Some(place) = self.watch_histories.get_mut(watcher) else { return };
         let Some(watch_history) = history.watch_histories.get_mut(*place) else { return };
-        match heard {
-            Heard::Created(revision) => {
+        match received {
+            WatchMessage::Created(revision) => {
                 watch_history.from = watch_history.from.or(Some(revision.next()))
             }
-            Heard::Observed(batches) => watch_history.batches.extend(batches),
-            Heard::Bookmark(revision) => {
+            WatchMessage::Events(batches) => watch_history.batches.extend(batches),
+            WatchMessage::Bookmark(revision) => {
                 watch_history.progress.push((revision, watch_history.batches.len()))
             }
-            Heard::Compacted(oldest) => {
+            WatchMessage::Compacted(oldest) => {
                 watch_history.compacted = Some((oldest, world.applied()));
                 let next = watch_history.after(oldest);
                 *slot = None;
                 *place = history.watch_histories.len();
                 history.watch_histories.push(next);
             }
-            Heard::Ended => *slot = None,
+            WatchMessage::Ended => *slot = None,
         }
     }
 
@@ -189,7 +186,7 @@ impl Watchers {
 }
 
 fn watch_history(watcher: usize, keys: u64, prng: &mut Prng) -> WatchHistory {
-    let range = some_keys(ask::key_range(prng, keys));
+    let range = some_keys(generate::key_range(prng, keys));
     WatchHistory {
         no_put: prng.chance(1, 8),
         no_delete: prng.chance(1, 8),
@@ -208,17 +205,17 @@ fn some_keys(range: KeyRange) -> KeyRange {
 }
 
 fn open(
-    line: &mut Line,
+    connection: &mut ClientConnection,
     watch_history: &WatchHistory,
     node: usize,
     credit: u32,
     world: &mut World,
-) -> Option<Open> {
+) -> Option<OpenWatch> {
     let key = world.watch_key(node)?;
-    match Stream::open(line, watch_history, world.id(node), key, credit) {
+    match WatchClient::open(connection, watch_history, world.id(node), key, credit) {
         Ok((stream, open)) => {
             world.watch(node, key, open);
-            Some(Open { node, key, stream, owed: 0 })
+            Some(OpenWatch { node, key, stream, owed: 0 })
         }
         Err(what) => {
             world.found.push(Violation::new("door", what));

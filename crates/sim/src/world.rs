@@ -1,27 +1,26 @@
-//! Imagined machines with the lane's own code, one queue of what happens next,
-//! and a time that jumps to it.
+//! Holds the simulated hosts, network and event queue, and advances time from event to event.
 
 mod faults;
-mod look;
+mod query;
 mod turns;
-mod wires;
+mod connections;
 
-use crate::applied_log::{AppliedLog, Line};
+use crate::applied_log::{AppliedLog, AppliedEntry};
 use crate::check::Violation;
 use crate::check::agree::Agree;
 use crate::check::copies::Copies;
-use crate::check::economy::Economy;
+use crate::check::retransmission::RetransmissionChecker;
 use crate::counts::Counts;
 use crate::disk::Crash;
 use crate::draw::Draw;
 use crate::event_queue::EventQueue;
 use crate::history::{At, name};
 use crate::host::Host;
-use crate::net::{Net, Way};
-use crate::recording::{Kind, Recording, Reel, Shot};
-use crate::script::{Act, Deed, Step};
-use crate::story::Story;
-use crate::tcp::{Parcel, Tcp, Wire};
+use crate::net::{SimNetwork, FrameRoute};
+use crate::recording::{Kind, Recording, FrameEvents, Shot};
+use crate::script::{ScriptAction, Intervention, Step};
+use crate::trace::Trace;
+use crate::tcp::{TcpFrame, Tcp, TcpEvent};
 use base::prng::Prng;
 use base::{GroupId, Index, NodeId, RequestId, Time, WatchKey};
 use bytes::Bytes;
@@ -32,25 +31,25 @@ use node::event::{Action, Caller, Event, Request, Response, WatchEvent, WatchOpe
 use node::users::ROOT;
 use std::collections::BTreeMap;
 
-/// What will happen.
+/// A scheduled event.
 #[derive(Debug)]
-enum Happening {
+enum WorldEvent {
     Turn { node: usize, process: u64 },
     Deadline { node: usize, process: u64 },
-    Disk { node: usize, process: u64, op_id: OpId, fate: Fate, slot: Slot, begun: Time },
+    Disk { node: usize, process: u64, op_id: OpId, disk_outcome: DiskOutcome, issuer: DiskIssuer, begun: Time },
     Sync { node: usize, op_id: OpId },
-    Frame { way: Way, frame: Bytes, reel: Reel },
+    Frame { way: FrameRoute, frame: Bytes, frame_events: FrameEvents },
     Link { node: usize, peer: usize, up: bool },
-    Wire(Wire),
+    TcpEvent(TcpEvent),
     Crash { node: usize, process: u64, crash: Crash },
     Replace { node: usize, process: u64 },
     Vacate { node: usize, process: u64 },
-    Alarm(Alarm),
+    Timer(Timer),
 }
 
-/// For whom a disk operation is.
+/// The issuer of a disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Slot {
+enum DiskIssuer {
     /// The lane's log.
     Log,
     /// The first of its jobs.
@@ -59,23 +58,23 @@ enum Slot {
 
 /// How a disk operation ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
-    Well,
-    /// It is said to be done and is not.
+enum DiskOutcome {
+    Completed,
+    /// It is acknowledged before it is durable.
     Lie,
     Failed,
 }
 
-/// What those who play with the world asked to be reminded of.
+/// A timer set by a workload, fault injector or checker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Alarm {
+pub enum Timer {
     /// A caller's pause is over.
     Caller(usize),
     /// A caller has waited long enough for this answer.
-    Patience(RequestId),
+    ClientTimeout(RequestId),
     /// A watcher looks after its watch.
     Watcher(usize),
-    /// Somebody who was refused may ask again.
+    /// A rejected probe may be retried.
     Again,
     /// The next fault is due.
     Fault,
@@ -83,10 +82,10 @@ pub enum Alarm {
     Restart(usize),
     /// A cut ends.
     Mend(u64),
-    /// A disk that is full has room again.
+    /// A full disk has free space again.
     Free(usize),
     /// A node is to crash in the middle of its next disk operation.
-    Doom(usize),
+    CrashInSync(usize),
     /// A node is to be cut off.
     Isolate(usize),
     /// The first leader of figure 8 falls for the second time.
@@ -97,43 +96,43 @@ pub enum Alarm {
     Operator,
     /// A node is to lose its disk.
     Loss(usize),
-    /// Much is written at a node that nobody hears.
+    /// An isolated node receives a burst of writes.
     Flood(usize),
     /// The step of this number of a script is due.
     Step(usize),
-    /// A scene of a scenario begins.
-    Scene(usize),
-    /// Whoever wants to know whether the cluster has settled asks again.
+    /// A step of a scenario is due.
+    ScenarioStep(usize),
+    /// The stability check sends its next probes.
     Settle,
-    /// Whoever wants to know whether the cluster goes on looks again.
-    Look,
-    /// One of those who use the keyspace of several shards goes on.
+    /// The progress checker takes its next sample.
+    SampleProgress,
+    /// An actor of the shard workload is due.
     Shards(usize),
-    /// Whoever changes the members goes on.
+    /// The membership workload is due.
     Members,
-    /// One of those who make and delete keyspaces goes on.
+    /// A tenant of the churn workload is due.
     Churn(usize),
-    /// One of those whose rights come and go goes on, or who gives and takes them.
+    /// An actor of the permission workload is due.
     Rights(usize),
 }
 
-/// What the world tells callers.
+/// An event that the world reports to the workloads.
 #[derive(Debug)]
 pub enum Observed {
     /// An answer.
     Answer {
-        /// To which ask.
+        /// The request id.
         id: RequestId,
-        /// What it says.
+        /// The response.
         answer: Response,
-        /// Whether the node knew all that lives before this one have told.
+        /// Whether the node knew everything that its earlier processes had served.
         whole: bool,
     },
-    /// News of a watch.
+    /// A watch event.
     Watch {
         /// Which watch.
         key: WatchKey,
-        /// What it says.
+        /// The event.
         event: WatchEvent,
     },
     /// A node says that it leads the default group.
@@ -170,26 +169,26 @@ pub struct Keep {
     pub story: bool,
     /// What a picture needs.
     pub recording: bool,
-    /// What was done to the world, to do it again.
+    /// The faults and requests, for replay.
     pub steps: bool,
-    /// What the judges looked at.
+    /// The input of the checkers.
     pub evidence: bool,
 }
 
-/// The world.
+/// A simulated cluster and its environment.
 #[derive(Debug)]
 pub struct World {
     now: Time,
-    /// Names what was queued, asked and stamped: each gets another number.
+    /// The last unique number given to an event, request or timestamp.
     last: u64,
-    queue: EventQueue<Happening>,
+    queue: EventQueue<WorldEvent>,
     hosts: Vec<Host>,
     nodes: BTreeMap<NodeId, usize>,
-    net: Net,
-    /// The connections between nodes, if they are those of TCP.
+    net: SimNetwork,
+    /// The TCP connections, if the run simulates them.
     tcp: Option<Tcp>,
-    /// What was sent over them, where somebody looks whether it had to be.
-    pub(crate) economy: Option<Economy>,
+    /// The retransmission checker, if enabled.
+    pub(crate) retransmission: Option<RetransmissionChecker>,
     prng: Prng,
     turn: Duration,
     segment_bytes: u64,
@@ -197,39 +196,39 @@ pub struct World {
     /// Whether disks may fail.
     fails: bool,
     /// Whether all groups change their members, and not only shards that move.
-    fluid: bool,
-    /// Who asks if nobody else says who it is.
+    changes_members: bool,
+    /// The identity that replaces an anonymous caller.
     caller: Caller,
     /// No fault happens any more.
     healed: bool,
-    /// Since when, and when messages came after it that were sent before.
-    calm: Time,
+    /// When faults were healed. `strays` has the arrival times of messages that were in flight then.
+    healed_at: Time,
     strays: Vec<Time>,
-    /// Who has lost a disk.
+    /// The node that has lost a disk.
     lost: Option<usize>,
-    /// More may go bad than is promised to be survived.
+    /// Whether corruption may exceed the guarantees.
     rotten: bool,
     /// How the nodes vote.
     voters: Voters,
     agree: Agree,
-    /// Who holds the shards, if their keyspace keeps its number of replicas.
+    /// Checks the replica counts of shards whose replication factor is fixed.
     copies: Copies,
     /// When the keyspace last had a new leader.
     led: Time,
     /// What the nodes applied.
     applied_log: AppliedLog,
     observed: Vec<Observed>,
-    /// What a turn wants done, kept for its room.
+    /// A reusable buffer for the actions of a turn.
     actions: Vec<Action>,
     /// Everything that was done to it before it was healed, if that is kept.
     done: Option<Vec<Step>>,
-    /// What can be seen of it.
+    /// The events for diagrams.
     pub recording: Recording,
-    /// What happened, as a number and as lines.
-    pub story: Story,
+    /// The event trace.
+    pub story: Trace,
     /// How much happened.
     pub counts: Counts,
-    /// What must not be and was seen to be.
+    /// The violations found.
     pub found: Vec<Violation>,
 }
 
@@ -247,22 +246,22 @@ impl World {
             queue: EventQueue::default(),
             hosts,
             nodes: BTreeMap::new(),
-            net: Net::new(draw.net.clone(), draw.faults.cut, prng.fork()),
+            net: SimNetwork::new(draw.net.clone(), draw.faults.cut, prng.fork()),
             tcp,
-            economy: draw.is_far().then(Economy::default),
+            retransmission: draw.is_far().then(RetransmissionChecker::default),
             prng,
             turn: draw.turn,
             segment_bytes: draw.segment_bytes,
             notice: draw.faults.notice,
             fails: draw.disk.fails > 0,
-            fluid: draw.faults.members > Duration::ZERO,
+            changes_members: draw.faults.members > Duration::ZERO,
             caller: if draw.has_users() {
                 Caller::User { name: Bytes::from_static(ROOT), since: u64::MAX }
             } else {
                 Caller::Anonymous
             },
             healed: false,
-            calm: Time::ZERO,
+            healed_at: Time::ZERO,
             strays: Vec::new(),
             lost: None,
             rotten: draw.faults.rotten,
@@ -275,36 +274,36 @@ impl World {
             actions: Vec::new(),
             done: keep.steps.then(Vec::new),
             recording: Recording::new(keep.recording, draw.protocol),
-            story: Story::new(keep.story),
+            story: Trace::new(keep.story),
             counts: Counts::default(),
             found: Vec::new(),
         }
     }
 
-    /// This moment, later than every other that was asked for.
+    /// Returns a timestamp that is ordered after all earlier ones.
     pub fn at(&mut self) -> At {
         At { time: self.now, order: self.number() }
     }
 
-    /// A node is to stop in good order; it says when it may.
+    /// Begins a graceful shutdown. The node reports when it may be stopped.
     pub fn leave(&mut self, node: usize) {
-        self.done(|| Act::Deed(Deed::Leave { node }));
+        self.done(|| ScriptAction::Intervention(Intervention::Leave { node }));
         self.story.add(self.now, &[17, node as u64], || format!("leave {}", name(node)));
-        self.give(node, Event::Leave);
+        self.deliver(node, Event::Leave);
     }
 
-    /// What a node showed of its state at a place of the log is held against the others'.
+    /// Compares a node's state hash at a log index with those of the others.
     pub fn compare(&mut self, node: usize, state: (Index, u64)) {
         self.found.extend(self.agree.state(node, GroupId::DEFAULT, state));
     }
 
-    /// What the nodes applied, taken away: nothing is applied after it.
+    /// Takes the applied log. Nothing may be applied afterwards.
     #[must_use]
-    pub fn take_applied_log(&mut self) -> Vec<Line> {
+    pub fn take_applied_log(&mut self) -> Vec<AppliedEntry> {
         self.applied_log.take()
     }
 
-    /// Asks a node; `None` if it is down.
+    /// Sends a request to a node; `None` if it is down.
     pub fn ask(&mut self, node: usize, mut request: Request) -> Option<RequestId> {
         self.host(node).lane.as_ref()?;
         if request.caller == Caller::Anonymous {
@@ -314,13 +313,13 @@ impl World {
         self.story.add(self.now, &[1, node as u64, id.0], || {
             format!("ask   {} {id} {request:?}", name(node))
         });
-        self.give(node, Event::Request { id, request: request.into() });
+        self.deliver(node, Event::Request { id, request: request.into() });
         Some(id)
     }
 
     /// An answer is no longer wanted.
     pub fn forget(&mut self, node: usize, id: RequestId) {
-        self.give(node, Event::Forget { id });
+        self.deliver(node, Event::Forget { id });
     }
 
     /// A name for a watch; `None` if the node is down.
@@ -332,42 +331,42 @@ impl World {
     /// Opens a watch.
     pub fn watch(&mut self, node: usize, key: WatchKey, open: WatchOpen) {
         let open = WatchOpen { caller: self.caller.clone(), ..open };
-        self.give(node, Event::Watch { key, open });
+        self.deliver(node, Event::Watch { key, open });
     }
 
-    /// Gives a watch room for more.
+    /// Grants flow-control credit to a watch.
     pub fn credit(&mut self, node: usize, key: WatchKey, batches: u32) {
-        self.give(node, Event::Credit { keys: vec![key], batches });
+        self.deliver(node, Event::Credit { keys: vec![key], batches });
     }
 
     /// Asks how far a watch is.
     pub fn progress(&mut self, node: usize, key: WatchKey) {
-        self.give(node, Event::Progress { key, all: vec![key] });
+        self.deliver(node, Event::Progress { key, all: vec![key] });
     }
 
     /// Closes a watch.
     pub fn unwatch(&mut self, node: usize, key: WatchKey) {
-        self.give(node, Event::Unwatch { key });
+        self.deliver(node, Event::Unwatch { key });
     }
 
-    /// What callers were told since this was last asked.
+    /// Takes the events observed since the last call.
     pub fn take_observed(&mut self) -> Vec<Observed> {
         core::mem::take(&mut self.observed)
     }
 
-    /// Reminds of something later.
-    pub fn remind(&mut self, after: Duration, alarm: Alarm) {
-        self.queue(after, Happening::Alarm(alarm));
+    /// Sets a timer that fires after a delay.
+    pub fn set_timer(&mut self, after: Duration, timer: Timer) {
+        self.queue(after, WorldEvent::Timer(timer));
     }
 
-    /// Reminds of something then, behind all that happens at that time.
-    pub fn remind_at(&mut self, at: Time, alarm: Alarm) {
+    /// Sets a timer that fires at `at`, after all other events of that time.
+    pub fn set_timer_at(&mut self, at: Time, timer: Timer) {
         let last = (1 << 63) + self.number();
-        self.queue.add(at.max(self.now), last, Happening::Alarm(alarm));
+        self.queue.add(at.max(self.now), last, WorldEvent::Timer(timer));
     }
 
-    /// Something is done that a script can do again.
-    pub fn done(&mut self, act: impl FnOnce() -> Act) {
+    /// Records an action for replay in a script.
+    pub fn done(&mut self, act: impl FnOnce() -> ScriptAction) {
         if let Some(done) = self.done.as_mut().filter(|_| !self.healed) {
             done.push(Step { at: self.now, place: done.len(), act: act() });
         }
@@ -378,49 +377,49 @@ impl World {
         self.done.take().unwrap_or_default()
     }
 
-    /// Something can be seen at a node.
-    pub(crate) fn show(&mut self, kind: Kind, node: usize, content: impl FnOnce() -> String) {
+    /// Records an event at a node for diagrams.
+    pub(crate) fn record_event(&mut self, kind: Kind, node: usize, content: impl FnOnce() -> String) {
         let now = self.now;
         self.recording.add(|| Shot::new(kind, now, Some(node), content()));
     }
 
-    /// Lets the next thing happen, unless it is later than `end`; says whether
-    /// it did, and of what it reminds.
-    pub fn step(&mut self, end: Time) -> Option<Option<Alarm>> {
-        let (at, happening) = self.queue.next(end)?;
+    /// Processes the next event. Returns `None` if there is none up to `end`, and otherwise the timer that fired, if
+    /// any.
+    pub fn step(&mut self, end: Time) -> Option<Option<Timer>> {
+        let (at, world_event) = self.queue.next(end)?;
         self.now = at;
-        match happening {
-            Happening::Turn { node, process } => self.on_turn(node, process),
-            Happening::Deadline { node, process } => self.on_deadline(node, process),
-            Happening::Disk { node, process, op_id, fate, slot, begun } => {
-                self.on_disk(node, process, (op_id, fate, slot), begun);
+        match world_event {
+            WorldEvent::Turn { node, process } => self.on_turn(node, process),
+            WorldEvent::Deadline { node, process } => self.on_deadline(node, process),
+            WorldEvent::Disk { node, process, op_id, disk_outcome, issuer, begun } => {
+                self.on_disk(node, process, (op_id, disk_outcome, issuer), begun);
             }
-            Happening::Sync { node, op_id } => drop(self.host_mut(node).disk.finish(op_id)),
-            Happening::Frame { way, frame, reel } if self.tcp.is_some() => {
-                self.on_parcel(Parcel { way, frame, reel });
+            WorldEvent::Sync { node, op_id } => drop(self.host_mut(node).disk.finish(op_id)),
+            WorldEvent::Frame { way, frame, frame_events } if self.tcp.is_some() => {
+                self.on_tcp_frame(TcpFrame { way, frame, frame_events });
             }
-            Happening::Frame { way, frame, reel } => self.on_frame(way, frame, reel),
-            Happening::Wire(wire) => self.on_wire(wire),
-            Happening::Link { node, peer, up } => {
+            WorldEvent::Frame { way, frame, frame_events } => self.on_frame(way, frame, frame_events),
+            WorldEvent::TcpEvent(wire) => self.on_tcp_event(wire),
+            WorldEvent::Link { node, peer, up } => {
                 let peer = self.host(peer).id;
-                self.give(node, Event::Link { peer, up });
+                self.deliver(node, Event::Link { peer, up });
             }
-            Happening::Crash { node, process, crash } => {
+            WorldEvent::Crash { node, process, crash } => {
                 if self.host(node).process == process && !self.healed {
                     self.crash_now(node, crash);
                 }
             }
-            Happening::Replace { node, process } => {
+            WorldEvent::Replace { node, process } => {
                 if self.host(node).process == process {
                     self.replace(node);
                 }
             }
-            Happening::Vacate { node, process } => {
+            WorldEvent::Vacate { node, process } => {
                 if self.host(node).process == process {
                     self.vacate(node);
                 }
             }
-            Happening::Alarm(alarm) => return Some(Some(alarm)),
+            WorldEvent::Timer(timer) => return Some(Some(timer)),
         }
         Some(None)
     }
@@ -438,12 +437,12 @@ impl World {
         self.last
     }
 
-    fn queue(&mut self, after: Duration, happening: Happening) {
+    fn queue(&mut self, after: Duration, world_event: WorldEvent) {
         let number = self.number();
-        self.queue.add(self.now + after, number, happening);
+        self.queue.add(self.now + after, number, world_event);
     }
 
-    fn queue_at(&mut self, at: Time, happening: Happening) {
-        self.queue(at.since(self.now), happening);
+    fn queue_at(&mut self, at: Time, world_event: WorldEvent) {
+        self.queue(at.since(self.now), world_event);
     }
 }

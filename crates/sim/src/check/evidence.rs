@@ -1,36 +1,36 @@
-//! Everything that a run leaves behind, and all judges together.
+//! Collects the results of a run and passes them to all end-of-run checkers.
 
-use super::lease::Late;
-use super::linear::Rules;
+use super::lease::ExpiryBounds;
+use super::linear::Housekeeping;
 use super::replay::Replay;
 use super::{Violation, clock, durable, ephemeral, lease, linear, numbers, refused, watch};
-use crate::applied_log::Line;
+use crate::applied_log::AppliedEntry;
 use crate::history::History;
 use base::Index;
 
-/// What a run leaves behind.
+/// The input of the end-of-run checkers.
 #[derive(Clone, Debug)]
 pub struct Evidence {
-    /// What callers and watchers did and were told.
+    /// The client requests, responses and watch events.
     pub history: History,
     /// What the nodes applied.
-    pub lines: Vec<Line>,
+    pub lines: Vec<AppliedEntry>,
     /// How far each node applied it in the end.
     pub held: Vec<Index>,
-    /// The tales that were to be told everything up to the end.
+    /// Indexes of the watch histories that must be complete up to the last revision.
     pub whole: Vec<usize>,
     /// What nodes may do by themselves.
-    pub rules: Rules,
+    pub rules: Housekeeping,
     /// The fastest clock, in thousandths of the world's.
     pub fast: u64,
     /// When leases must be over.
-    pub late: Late,
+    pub late: ExpiryBounds,
     /// Whether a disk was full at some time.
     pub filled: bool,
 }
 
 impl Evidence {
-    /// Does the log again and holds everything against it.
+    /// Replays the log and runs all checkers against it.
     #[must_use]
     pub fn judge(&self) -> Vec<Violation> {
         let replay = match Replay::new(&self.lines) {

@@ -1,19 +1,17 @@
-//! Could one keyspace on one machine have given these answers, in real time?
+//! Checks that the client history is linearizable.
 //!
-//! A search is not needed: the log says in which order the changes were made,
-//! and every answer must be that of the naive keyspace at some place of the
-//! log. A change has its own place; a question may have any that shows what it
-//! was told, not before what was answered when it began, nor behind what was
-//! applied when it ended. The places are a witness of linearizability (Herlihy
-//! and Wing, "Linearizability", 1990).
+//! No search is needed, because the log orders the writes. Every response must match the reference model at some log
+//! position. A write has its own position. A read may have any matching position between the last one observed before
+//! it began and the last one applied when it ended. These positions are a witness of linearizability (Herlihy and
+//! Wing, "Linearizability", 1990).
 //!
-//! A write that is sent again under its number is one operation, which begins when it is asked
-//! for first: any entry with its number may answer it.
+//! Retries with the same sequence number are one operation, which begins with the first attempt. Any entry with that
+//! number may supply the response.
 
 use super::Violation;
-use super::model::takes_room;
-use super::order::Floor;
-use super::replay::{Done, Replay, Step};
+use super::model::needs_space;
+use super::order::RealTimeBound;
+use super::replay::{AppliedCommand, Replay, ReplayStep};
 use crate::history::{Op, Outcome, What};
 use kv::command::{Command, KvError, Reply};
 use node::event::{Answer, Level, Response};
@@ -21,46 +19,45 @@ use std::collections::BTreeMap;
 
 /// What nodes may do by themselves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Rules {
-    /// Room is limited: they may refuse writes and raise alarms.
+pub struct Housekeeping {
+    /// There is a quota: nodes may reject writes and raise alarms.
     pub quota: bool,
     /// History is limited: they may compact it.
     pub keeps: bool,
 }
 
-/// Judges the requests against the log.
+/// Checks the requests against the log.
 #[must_use]
-pub fn check(ops: &[Op], replay: &Replay, rules: Rules) -> Vec<Violation> {
+pub fn check(ops: &[Op], replay: &Replay, rules: Housekeeping) -> Vec<Violation> {
     let (places, numbered) = (BTreeMap::new(), BTreeMap::new());
-    let mut judge = Judge { ops, replay, rules, places, numbered, found: Vec::new() };
+    let mut judge = LinearChecker { ops, replay, rules, places, numbered, found: Vec::new() };
     judge.log();
     judge.answers();
     judge.found
 }
 
-struct Judge<'a> {
+struct LinearChecker<'a> {
     ops: &'a [Op],
     replay: &'a Replay,
-    rules: Rules,
-    /// Where each write stands in the log.
+    rules: Housekeeping,
+    /// The log position of each write.
     places: BTreeMap<usize, usize>,
-    /// What had been seen when a numbered write was asked for first.
+    /// The highest position observed before the first attempt of each numbered write.
     numbered: BTreeMap<(u64, u64), usize>,
     found: Vec<Violation>,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> LinearChecker<'a> {
     fn wrong(&mut self, what: String) {
         self.found.push(Violation::new("linear", what));
     }
 
-    /// Everything in the log was asked for, once, before it was there, and by
-    /// somebody who was not told that it would not be.
+    /// Checks that each entry appears once, and belongs to an earlier request that was not reported as failed.
     fn log(&mut self) {
         for (place, step) in self.replay.steps.iter().enumerate() {
             let Some(done) = &step.done else { continue };
             let Some(asked) = done.asked else {
-                if !self.is_chore(&done.command) {
+                if !self.is_housekeeping(&done.command) {
                     self.wrong(format!("nobody asked for {:?} at {place}", done.command));
                 }
                 continue;
@@ -68,7 +65,7 @@ impl<'a> Judge<'a> {
             if let Some(other) = self.places.insert(asked, place) {
                 self.wrong(format!("{:?} is in the log twice, at {other} and {place}", done));
             }
-            let op = self.ops.get(asked).filter(|op| asks(op, done) && op.invoke < step.at);
+            let op = self.ops.get(asked).filter(|op| matches_request(op, done) && op.invoke < step.at);
             match op {
                 None => self.wrong(format!("nobody asked for {done:?} at {place}")),
                 Some(op) if matches!(op.outcome, Outcome::Failed(_)) => {
@@ -79,7 +76,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    const fn is_chore(&self, command: &Command) -> bool {
+    const fn is_housekeeping(&self, command: &Command) -> bool {
         match command {
             Command::LeaseExpire { .. } | Command::LeaseRenew { .. } | Command::Fence { .. } => {
                 true
@@ -90,13 +87,12 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Every answer is the naive keyspace's at a place that real time allows.
-    /// A serializable read may be behind others, but not behind what its node
-    /// answered before, in this life or an earlier one. One that does not know what
-    /// it told in earlier lives is held to what it told in this one.
+    /// Checks that every response matches the model at a position that real-time order allows. A serializable read
+    /// may be stale, but must be monotonic per node, across restarts. If a node does not know what it served before a
+    /// restart, only its current process counts.
     fn answers(&mut self) {
-        let mut all = Floor::default();
-        let mut members: BTreeMap<(usize, Option<u64>), Floor> = BTreeMap::new();
+        let mut all = RealTimeBound::default();
+        let mut members: BTreeMap<(usize, Option<u64>), RealTimeBound> = BTreeMap::new();
         let mut begun: Vec<(usize, &'a Op)> = self.ops.iter().enumerate().collect();
         begun.sort_by_key(|(_, op)| op.invoke);
         for (place, op) in begun {
@@ -109,7 +105,7 @@ impl<'a> Judge<'a> {
             match self.place(place, op, answer, floor) {
                 Ok(Some(seen)) => {
                     all.add(complete, seen);
-                    // About a lease the leader answers, wherever it was asked.
+                    // The leader serves lease requests, whichever node received them.
                     if !matches!(op.what, What::Lease(_)) {
                         member.add(complete, seen);
                     }
@@ -120,7 +116,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// The first place at which the answer is right; `None` if it needs none.
+    /// The first log position that matches the response; `None` if it needs none.
     fn place(
         &self,
         op: usize,
@@ -129,8 +125,8 @@ impl<'a> Judge<'a> {
         floor: usize,
     ) -> Result<Option<usize>, String> {
         if let What::Write(command, number) = &asked.what {
-            // A number is used up by an entry of the log, even if that is refused.
-            let off_log = number.is_none() && self.lacks_room(command, answer);
+            // A sequence number is consumed by a log entry, even if the command is rejected.
+            let off_log = number.is_none() && self.lacks_space(command, answer);
             return self.write(op, asked, answer, floor, off_log);
         }
         let right = |place: &usize| self.answers_at(*place, asked, answer);
@@ -145,13 +141,13 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Whether the node that was asked may have refused this for want of room.
-    fn lacks_room(&self, command: &Command, answer: &Response) -> bool {
+    /// Whether the receiving node may have rejected the command for lack of space.
+    fn lacks_space(&self, command: &Command, answer: &Response) -> bool {
         let refused = matches!(
             answer,
             Response::Service(Answer::Kv(Reply { result: Err(KvError::NoSpace), .. }))
         );
-        self.rules.quota && refused && takes_room(command)
+        self.rules.quota && refused && needs_space(command)
     }
 
     fn write(
@@ -182,21 +178,20 @@ impl<'a> Judge<'a> {
         Ok(Some(place))
     }
 
-    /// Where another copy of a numbered write stands that gives this answer.
+    /// The position of another attempt of a numbered write that gives this response.
     fn copy(&self, asked: &Op, answer: &Response) -> Option<usize> {
         let What::Write(_, Some(number)) = &asked.what else { return None };
         let from = self.numbered.get(number)? + 1;
         let right = |place: &usize| {
             let done = self.replay.steps.get(*place).and_then(|step| step.done.as_ref());
             done.is_some_and(|it| {
-                asks(asked, it) && Response::Service(Answer::Kv(it.reply.clone())) == *answer
+                matches_request(asked, it) && Response::Service(Answer::Kv(it.reply.clone())) == *answer
             })
         };
         (from..=asked.top.min(self.replay.steps.len())).find(right)
     }
 
-    /// The places at which a question may have been answered: those of the
-    /// revision that came with the answer, as far as anybody was.
+    /// The candidate positions of a read: those with the response's revision, up to `top`.
     fn range(&self, answer: &Response, top: usize) -> core::ops::Range<usize> {
         let steps = self.replay.steps.get(..=top).unwrap_or(&self.replay.steps);
         let Response::Service(Answer::Kv(reply)) = answer else { return 0..steps.len() };
@@ -208,16 +203,16 @@ impl<'a> Judge<'a> {
         let Some(step) = self.replay.steps.get(place) else { return false };
         match (&op.what, answer) {
             (What::Read(query, _), Response::Service(Answer::Kv(reply))) => {
-                self.replay.model.read(step.revision, &step.rest, query) == *reply
+                self.replay.model.read(step.revision, &step.unversioned, query) == *reply
             }
             (What::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
-                let ttl = step.rest.leases.get(&ask.id).copied().unwrap_or(0);
+                let ttl = step.unversioned.leases.get(&ask.id).copied().unwrap_or(0);
                 let full = status.remaining_ms == ttl * 1_000;
                 let time = if ask.renew { full } else { status.remaining_ms <= ttl * 1_000 };
-                // The keys are read after the leader's word, perhaps much later.
-                let hung = |step: &Step| {
-                    let hung = step.rest.leases.contains_key(&ask.id);
-                    let keys = hung.then(|| self.replay.model.hanging(step.revision, ask.id));
+                // The keys are read after the leader's response, perhaps much later.
+                let hung = |step: &ReplayStep| {
+                    let hung = step.unversioned.leases.contains_key(&ask.id);
+                    let keys = hung.then(|| self.replay.model.attached_keys(step.revision, ask.id));
                     keys.unwrap_or_default()
                 };
                 let later = self.replay.steps.get(place..=op.top).unwrap_or_default();
@@ -231,19 +226,19 @@ impl<'a> Judge<'a> {
                     }
             }
             (What::Leases, Response::Service(Answer::Leases(ids))) => {
-                step.rest.leases.keys().eq(ids)
+                step.unversioned.leases.keys().eq(ids)
             }
             (What::Alarms, Response::Service(Answer::Alarms(alarms))) => {
-                step.rest.alarms.iter().eq(alarms)
+                step.unversioned.alarms.iter().eq(alarms)
             }
             _ => false,
         }
     }
 }
 
-/// Whether this is what the request asked for. The node that is asked picks a
-/// free id for a lease without one, and raises times that are too short.
-fn asks(op: &Op, done: &Done) -> bool {
+/// Whether the logged command matches the request. The receiving node assigns missing lease ids and raises TTLs that
+/// are too short.
+fn matches_request(op: &Op, done: &AppliedCommand) -> bool {
     let What::Write(command, number) = &op.what else { return false };
     if *number != done.number {
         return false;
@@ -262,9 +257,9 @@ const fn weak(op: &Op) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::made::{at, line, op, put, replay, unknown};
+    use super::super::fixtures::{at, line, op, put, replay, unknown};
     use super::*;
-    use crate::applied_log::Line;
+    use crate::applied_log::AppliedEntry;
     use base::Revision;
     use kv::command::{Compact, KeyRange, LeaseGrant, OpReply, RangeQuery};
     use kv::command::{LeaseStatus, Query};
@@ -276,7 +271,7 @@ mod tests {
         op(What::Write(put(value), None), from, to, Response::Service(Answer::Kv(reply)))
     }
 
-    fn log(entries: &[(usize, u64, &'static str)]) -> Vec<Line> {
+    fn log(entries: &[(usize, u64, &'static str)]) -> Vec<AppliedEntry> {
         let line = |(asked, at, value): &(usize, u64, &'static str)| {
             line(Some(*asked), None, *at, &put(value))
         };
@@ -290,10 +285,10 @@ mod tests {
     }
 
     /// The model answers, so the read is right but for what the test changes.
-    fn read(lines: &[Line], place: usize, from: u64, to: u64, old: Option<u64>) -> Op {
+    fn read(lines: &[AppliedEntry], place: usize, from: u64, to: u64, old: Option<u64>) -> Op {
         let replay = replay(lines);
         let step = &replay.steps[place];
-        let reply = replay.model.read(step.revision, &step.rest, &query(old));
+        let reply = replay.model.read(step.revision, &step.unversioned, &query(old));
         op(
             What::Read(query(old), Level::Linearizable),
             from,
@@ -302,8 +297,8 @@ mod tests {
         )
     }
 
-    fn says(ops: &[Op], lines: &[Line]) -> String {
-        let found = check(ops, &replay(lines), Rules::default());
+    fn says(ops: &[Op], lines: &[AppliedEntry]) -> String {
+        let found = check(ops, &replay(lines), Housekeeping::default());
         found.iter().map(ToString::to_string).collect()
     }
 
@@ -456,7 +451,7 @@ mod tests {
     }
 
     /// A lease that was granted at 2 and ended by the leader at 6.
-    fn leased() -> (Op, Vec<Line>) {
+    fn leased() -> (Op, Vec<AppliedEntry>) {
         let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
         let expire = Command::LeaseExpire { ids: vec![7] };
         let lines = vec![line(Some(0), None, 2, &grant), line(None, None, 6, &expire)];
@@ -482,7 +477,7 @@ mod tests {
         let compact = Command::Compact(Compact { revision: Revision(1), physical: false });
         let lines = [line(None, None, 2, &compact)];
         assert!(says(&[], &lines).contains("nobody asked"));
-        let rules = Rules { keeps: true, quota: false };
+        let rules = Housekeeping { keeps: true, quota: false };
         assert_eq!(check(&[], &replay(&lines), rules), []);
         assert_eq!(at(1).order, 1);
     }

@@ -1,4 +1,4 @@
-//! After the healing, does the cluster get back to work in time?
+//! Checks liveness: the cluster must recover in bounded time after all faults are healed.
 
 use super::Violation;
 use crate::history::name;
@@ -10,8 +10,7 @@ use core::time::Duration;
 /// the first write, wherever that is asked for.
 pub const COMMIT_ELECTIONS_MAX: u32 = 10;
 
-/// How many election timeouts the healed nodes may take until they hold the
-/// same, though nobody asks for anything new.
+/// How many election timeouts the healed nodes may take to converge without new requests.
 pub const CALM_ELECTIONS_MAX: u32 = 20;
 
 /// How many election timeouts it may take for all of it: a write
@@ -20,8 +19,8 @@ pub const ELECTIONS_MAX: u32 = 20;
 
 /// How soon a healed cluster worked again, in thousandths of its election timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Progress {
-    /// Until all nodes held the same, before anybody asked for anything new.
+pub struct RecoveryTimes {
+    /// Until all nodes converged, without new requests.
     pub level: Option<u64>,
     /// From then on until the first write was acknowledged anywhere; none was,
     /// if this is `None`.
@@ -30,8 +29,8 @@ pub struct Progress {
     pub all: Option<u64>,
 }
 
-impl Progress {
-    /// What was reached after so long.
+impl RecoveryTimes {
+    /// Converts a duration to thousandths of an election timeout.
     #[must_use]
     pub fn thousandths(after: Duration, election: Duration) -> u64 {
         u64::try_from(after.as_nanos() * 1_000 / election.as_nanos().max(1)).unwrap_or(u64::MAX)
@@ -61,18 +60,18 @@ impl Progress {
     }
 }
 
-impl fmt::Display for Progress {
+impl fmt::Display for RecoveryTimes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let say = |it: Option<u64>| match it {
+        let describe = |it: Option<u64>| match it {
             Some(it) => format!("{}.{:03}", it / 1_000, it % 1_000),
             None => "never".into(),
         };
         write!(
             f,
             "  after the healing, in election timeouts: all the same {} (at most {CALM_ELECTIONS_MAX}); then first commit {} (at most {COMMIT_ELECTIONS_MAX}) · all nodes {} (at most {ELECTIONS_MAX})",
-            say(self.level),
-            say(self.commit),
-            say(self.all)
+            describe(self.level),
+            describe(self.commit),
+            describe(self.all)
         )
     }
 }
@@ -85,19 +84,19 @@ pub type States = Vec<(GroupId, Option<(Index, u64)>)>;
 pub struct Healed {
     /// Whether it acknowledged a write.
     pub wrote: bool,
-    /// Whether nothing that it promised is lost.
+    /// Whether it has repaired any data loss.
     pub whole: bool,
     /// How far it applied each group, and the hash of what it holds.
     pub states: States,
 }
 
-/// Whether nothing is left to be waited for.
+/// Whether the cluster has fully recovered.
 #[must_use]
 pub fn done(nodes: &[Healed]) -> bool {
     check(nodes, Duration::ZERO).is_empty()
 }
 
-/// What is still lacking after `waited`.
+/// Reports the recovery conditions that are unmet after `waited`.
 #[must_use]
 pub fn check(nodes: &[Healed], waited: Duration) -> Vec<Violation> {
     let mut found = Vec::new();
@@ -116,7 +115,7 @@ pub fn check(nodes: &[Healed], waited: Duration) -> Vec<Violation> {
     found
 }
 
-/// Which nodes do not hold what the first one holds after `waited`.
+/// Reports the nodes whose state differs from the first node's after `waited`.
 #[must_use]
 pub fn uneven(states: &[States], waited: Duration) -> Vec<Violation> {
     let Some(first) = states.first() else { return Vec::new() };
@@ -151,12 +150,12 @@ mod tests {
     fn a_first_commit_that_is_late_is_seen() {
         let after = |millis| {
             let (after, election) = (Duration::from_millis(millis), Duration::from_millis(100));
-            Progress { commit: Some(Progress::thousandths(after, election)), ..Progress::default() }
+            RecoveryTimes { commit: Some(RecoveryTimes::thousandths(after, election)), ..RecoveryTimes::default() }
         };
         assert_eq!(after(1_000).late(0), None);
         assert!(after(1_001).late(0).is_some());
         assert_eq!(after(1_500).late(5_000), None, "their links were busy for so long");
-        assert!(Progress::default().late(0).is_some(), "none at all");
+        assert!(RecoveryTimes::default().late(0).is_some(), "none at all");
         assert_eq!(after(250).max(after(170)).commit, Some(2_500));
         assert!(after(1_234).to_string().contains("first commit 12.340 (at most 10)"));
     }

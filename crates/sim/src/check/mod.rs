@@ -1,4 +1,4 @@
-//! Is what happened allowed? One room per question, each shown bad histories first.
+//! The correctness checkers, one module per property. Each is first tested against bad histories.
 
 pub mod agree;
 pub mod backup;
@@ -6,15 +6,15 @@ pub mod clock;
 pub mod copies;
 pub mod deleted;
 pub mod durable;
-pub mod economy;
+pub mod retransmission;
 pub mod ephemeral;
 pub mod evidence;
-pub mod flag;
+pub mod register;
 pub mod lease;
 pub mod linear;
 pub mod live;
 #[cfg(test)]
-pub(crate) mod made;
+pub(crate) mod fixtures;
 pub mod model;
 pub mod numbers;
 pub mod order;
@@ -26,10 +26,10 @@ pub mod watch;
 
 use core::fmt;
 
-/// Something that must never be.
+/// A violation of a safety or liveness property.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// Who noticed.
+    /// The checker that found it.
     pub checker: &'static str,
     /// What is wrong.
     pub what: String,
@@ -37,7 +37,7 @@ pub struct Violation {
 
 impl Violation {
     pub(crate) fn new(checker: &'static str, what: String) -> Self {
-        Self { checker, what: crate::story::brief(&what) }
+        Self { checker, what: crate::trace::brief(&what) }
     }
 }
 

@@ -1,24 +1,22 @@
-//! What must have been seen by whoever asks now: how far the log was, at the
-//! least, when an earlier answer was given.
+//! Tracks the lowest log position that real-time order allows a new request to observe.
 
 use crate::history::At;
 use std::collections::BTreeSet;
 
-/// Answers by their time, and the furthest place of those that are over.
+/// Responses by completion time, and the highest position among those already completed.
 #[derive(Clone, Debug, Default)]
-pub struct Floor {
+pub struct RealTimeBound {
     ends: BTreeSet<(At, usize)>,
     floor: usize,
 }
 
-impl Floor {
-    /// An answer was given then, by a state at least this far.
+impl RealTimeBound {
+    /// Records a response at time `at` that reflects at least this log position.
     pub fn add(&mut self, at: At, place: usize) {
         self.ends.insert((at, place));
     }
 
-    /// The place that every request sees which begins then; the requests are
-    /// asked about in the order in which they begin.
+    /// The position that a request starting at `begin` must observe. Call it in order of start time.
     pub fn at(&mut self, begin: At) -> usize {
         while let Some((_, place)) = self.ends.first().copied().filter(|(at, _)| *at < begin) {
             self.floor = self.floor.max(place);
@@ -36,7 +34,7 @@ mod tests {
     #[test]
     fn only_what_is_over_counts() {
         let at = |order| At { time: Time(order), order };
-        let mut floor = Floor::default();
+        let mut floor = RealTimeBound::default();
         floor.add(at(5), 7);
         floor.add(at(3), 9);
         assert_eq!(floor.at(at(3)), 0);

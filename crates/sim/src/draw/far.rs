@@ -1,7 +1,6 @@
-//! Worlds whose nodes are far from each other and whose disks are slow, from beginning to
-//! end. What such a cluster may take for an election follows from both.
+//! Draws runs with permanently high network and disk latency, and derives their election deadlines.
 
-use super::{Draw, Limits, NetDraw, Network, ProtocolKind, Theme, WireDraw, ms, one_of, some, us};
+use super::{Draw, ProgressDeadlines, NetDraw, Network, ProtocolKind, Theme, WireDraw, ms, one_of, some, us};
 use base::limits::FRAME_BYTES_MAX;
 use base::prng::Prng;
 use core::time::Duration;
@@ -9,7 +8,7 @@ use core::time::Duration;
 /// Of all syncs that an election may wait for, one after the other: the one that was under
 /// way, the vote's, the voters', the opening entry's at both, and one for chance.
 const SYNCS_MAX: u32 = 6;
-/// Times at which nobody hears a leader, or two stand at once.
+/// Election timeouts allowed for failure detection and split votes.
 const ELECTIONS_MAX: u32 = 4;
 
 impl Draw {
@@ -26,27 +25,26 @@ impl Draw {
 
     /// How long a majority that is well may be without a leader, and without a write.
     #[must_use]
-    pub fn limits(&self) -> Limits {
+    pub fn limits(&self) -> ProgressDeadlines {
         let lead = self.sync() * SYNCS_MAX
-            + self.trip() * Limits::TRIPS_MAX
+            + self.trip() * ProgressDeadlines::TRIPS_MAX
             + self.election * ELECTIONS_MAX;
-        Limits { lead, commit: lead + self.sync() * 2 + self.trip() * 4 + self.callers.patience }
+        ProgressDeadlines { lead, commit: lead + self.sync() * 2 + self.trip() * 4 + self.callers.patience }
     }
 
     /// The same for the protocol of this world. A leader of Zab serves after a third write, of its history.
     #[must_use]
-    pub fn protocol_limits(&self) -> Limits {
-        let Limits { lead, commit } = self.limits();
+    pub fn protocol_limits(&self) -> ProgressDeadlines {
+        let ProgressDeadlines { lead, commit } = self.limits();
         let history =
             if self.protocol == ProtocolKind::Zab { self.sync() * 2 } else { Duration::ZERO };
-        Limits { lead: lead + history, commit: commit + history }
+        ProgressDeadlines { lead: lead + history, commit: commit + history }
     }
 
-    /// What stands for an election timeout where it is demanded that something happens
-    /// within some of them.
+    /// The unit of liveness deadlines: the election timeout, scaled up in high-latency runs.
     #[must_use]
     pub fn election_budget(&self) -> Duration {
-        // A node that was away is sent what it lacks, over the link that carries what is new.
+        // Catch-up traffic shares the link with new entries.
         let away = (self.faults.down + self.faults.cut) / 10;
         if self.is_far() { self.limits().lead / ELECTIONS_MAX + away } else { self.election }
     }
@@ -57,8 +55,8 @@ impl Draw {
         matches!(self.theme, Theme::Far | Theme::Wan)
     }
 
-    /// What carries messages in a world that is not about distance: TCP in most, unless one is
-    /// asked for. Drawn beside everything else, so that a world is the same without it.
+    /// Selects the network model of a low-latency run: usually TCP, unless `network` is given. A separate random
+    /// stream leaves the other parameters unchanged.
     pub(crate) fn connect(&mut self, network: Option<Network>, prng: &Prng) {
         let mut prng = prng.clone().fork().fork().fork().fork();
         let drawn = if prng.chance(1, 8) { Network::Lossy } else { Network::Tcp };
@@ -69,25 +67,25 @@ impl Draw {
         let trip = one_of(&mut prng, &[usual, usual, self.heartbeat * 2]);
         let narrow = if self.callers.large > 0 { 12_500_000 } else { 1_000_000 };
         let rate = one_of(&mut prng, &[narrow, 12_500_000, 125_000_000]);
-        let (room, late, patience) = (32 << 20, self.net.loss, self.election * 5);
-        self.wire = Some(WireDraw { trip, rate, room, late, patience, unit: self.election });
+        let (queue_bytes, late, patience) = (32 << 20, self.net.loss, self.election * 5);
+        self.wire = Some(WireDraw { trip, rate, queue_bytes, late, patience, unit: self.election });
         self.net = NetDraw { loss: 0, twice: 0, reorder: 0, ..self.net.clone() };
         self.faults.hang_ups = one_of(&mut prng, &[0, 1_000]);
     }
 
-    /// Nodes far apart, links of any width, disks of any speed: all alike or one worse.
-    pub(super) fn stretch(&mut self, prng: &mut Prng) {
+    /// Draws link latency, bandwidth and disk speed. One disk may be slower than the others.
+    pub(super) fn draw_high_latency(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 3, 3, 5]);
         (self.heartbeat, self.election) = (ms(100), ms(1_000));
         let trip = one_of(prng, &[ms(1), ms(10), ms(30), ms(100), ms(300), ms(500)]);
         let rate = one_of(prng, &[100_000, 1_000_000, 3_000_000, 12_500_000, 125_000_000]);
         let late = one_of(prng, &[0, 0, 10, 100]);
-        let room = one_of(prng, &[FRAME_BYTES_MAX, 4 * FRAME_BYTES_MAX]);
+        let queue_bytes = one_of(prng, &[FRAME_BYTES_MAX, 4 * FRAME_BYTES_MAX]);
         self.wire =
-            Some(WireDraw { trip, rate, room, late, patience: ms(5_000), unit: self.election });
+            Some(WireDraw { trip, rate, queue_bytes, late, patience: ms(5_000), unit: self.election });
         self.net.quiet();
         self.slow_down(prng);
-        self.write_much(prng, rate);
+        self.size_workload(prng, rate);
         (self.quota, self.keep_history) = (None, None);
         (self.segment_bytes, self.checkpoint_bytes) = (4 << 20, 16 << 20);
         let lead = self.limits().lead;
@@ -95,7 +93,7 @@ impl Draw {
         (faults.every, faults.election) = (lead * one_of(prng, &[1, 2]), self.election);
         faults.down = lead * one_of(prng, &[1, 2]);
         (faults.cut, faults.pause) = (one_of(prng, &[ms(1_000), ms(4_000), ms(20_000)]), ms(4_000));
-        (faults.storms, faults.beyond, faults.coups, faults.jumps) = (500, 0, 0, 0);
+        (faults.storms, faults.majority_crashes, faults.coups, faults.jumps) = (500, 0, 0, 0);
         (faults.losses, faults.floods, faults.rot, faults.misreads) = (0, 0, 0, 0);
         (faults.sick, faults.hang_ups) = (one_of(prng, &[0, 2_000]), one_of(prng, &[0, 1_000]));
         faults.operator = lead * one_of(prng, &[0, 2]);
@@ -131,9 +129,9 @@ impl Draw {
         (self.disk.slow, self.disk.fails) = (0, 0);
     }
 
-    /// Callers who write as much as the links carry easily: what they wait for at one time
-    /// takes a link some milliseconds or some hundred.
-    fn write_much(&mut self, prng: &mut Prng, rate: u64) {
+    /// Sizes the workload to the bandwidth: all pending writes together occupy a link for a few hundred milliseconds
+    /// at most.
+    fn size_workload(&mut self, prng: &mut Prng, rate: u64) {
         let callers = &mut self.callers;
         callers.callers = if self.disk.max > ms(100) { 32 } else { one_of(prng, &[8, 16]) };
         let waits: u64 = one_of(prng, &[1, 20, 100, 300]);

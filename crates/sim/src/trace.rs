@@ -1,27 +1,27 @@
-//! Everything that happened, as one number to compare and, if wanted, as lines to read.
+//! Traces all events of a run as a hash and, optionally, as text.
 
 use base::Time;
 use base::checksum::hash64;
 
-/// Numbers of one thing that happens, with its time and what was before.
+/// The most numbers hashed per event, including its time and the previous hash.
 const NUMBERS_MAX: usize = 8;
 
-/// The story of a run. Two runs that did the same have the same hash.
+/// The trace of a run. Identical runs have the same hash.
 #[derive(Clone, Debug, Default)]
-pub struct Story {
+pub struct Trace {
     hash: u64,
     lines: Option<Vec<String>>,
 }
 
-impl Story {
-    /// A story that keeps its lines if `kept`.
+impl Trace {
+    /// Creates a trace, which stores text only if `kept`.
     #[must_use]
     pub fn new(kept: bool) -> Self {
         Self { hash: 0, lines: kept.then(Vec::new) }
     }
 
-    /// Something happened: its numbers go into the hash, its words to the reader.
-    pub fn add(&mut self, now: Time, numbers: &[u64], say: impl FnOnce() -> String) {
+    /// Hashes the numbers of an event, and stores its description if text is kept.
+    pub fn add(&mut self, now: Time, numbers: &[u64], describe: impl FnOnce() -> String) {
         let mut bytes = [0; 8 * NUMBERS_MAX];
         debug_assert!(numbers.len() + 2 <= NUMBERS_MAX, "what does not fit is not in the hash");
         let all = [self.hash, now.0].into_iter().chain(numbers.iter().copied());
@@ -32,11 +32,11 @@ impl Story {
         }
         self.hash = hash64(bytes.get(..used).unwrap_or_default());
         if let Some(lines) = &mut self.lines {
-            lines.push(format!("{now} {}", brief(&say())));
+            lines.push(format!("{now} {}", brief(&describe())));
         }
     }
 
-    /// The number that stands for everything that happened so far.
+    /// The hash of all events so far.
     #[must_use]
     pub const fn hash(&self) -> u64 {
         self.hash
@@ -54,11 +54,11 @@ impl Story {
 pub fn brief(text: &str) -> String {
     let mut short = String::with_capacity(text.len().min(1 << 10));
     let (mut last, mut run) = ('\0', 0);
-    for message in text.chars() {
-        run = if message == last { run + 1 } else { 0 };
-        last = message;
+    for character in text.chars() {
+        run = if character == last { run + 1 } else { 0 };
+        last = character;
         if run < 4 {
-            short.push(message);
+            short.push(character);
         }
     }
     short
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn the_hash_is_of_the_numbers_and_their_order() {
         let tell = |numbers: &[u64]| {
-            let mut story = Story::new(false);
+            let mut story = Trace::new(false);
             numbers.iter().for_each(|it| story.add(Time(1), &[*it], String::new));
             story.hash()
         };

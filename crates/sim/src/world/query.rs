@@ -1,14 +1,14 @@
-//! What can be seen of a world. Nothing here changes it.
+//! Read-only queries of the world's state.
 
 use super::World;
 use crate::applied_log::AppliedLog;
-use crate::check::deleted::Held;
-use crate::check::progress::Sight;
-use crate::draw::Limits;
+use crate::check::deleted::StoredGroups;
+use crate::check::progress::ClusterSample;
+use crate::draw::ProgressDeadlines;
 use crate::history::name;
 use crate::host::{Host, local};
 use crate::net::Links;
-use crate::tcp::Key;
+use crate::tcp::ConnectionKey;
 use base::{GroupId, Index, NodeId, Time};
 use core::time::Duration;
 use node::event::Class;
@@ -38,8 +38,8 @@ impl World {
 
     /// Whether members come and go.
     #[must_use]
-    pub const fn is_fluid(&self) -> bool {
-        self.fluid
+    pub const fn changes_members(&self) -> bool {
+        self.changes_members
     }
 
     /// The id of a node; zero before its first start.
@@ -48,7 +48,7 @@ impl World {
         self.host(node).id
     }
 
-    /// Which life of a node this is.
+    /// The number of a node's current process.
     #[must_use]
     pub fn process(&self, node: usize) -> u64 {
         self.host(node).process
@@ -81,7 +81,7 @@ impl World {
         self.hosts.iter().all(knows)
     }
 
-    /// Every shard as each node has it, for people.
+    /// Describes every shard on every node, for diagnostics.
     #[must_use]
     pub fn shards(&self) -> String {
         let mut text = String::new();
@@ -100,23 +100,23 @@ impl World {
 
     /// The groups of which a node's disk holds something.
     #[must_use]
-    pub fn held(&self, node: usize) -> Held {
+    pub fn held(&self, node: usize) -> StoredGroups {
         self.host(node).disk.held()
     }
 
-    /// Whether nothing that a node promised is lost.
+    /// Whether a node is up and has no unrepaired data loss.
     #[must_use]
     pub fn is_whole(&self, node: usize) -> bool {
         let host = self.host(node);
-        !host.checkpoints.hurt && host.lane.as_ref().is_some_and(|lane| !lane.is_healing())
+        !host.checkpoints.lost_data && host.lane.as_ref().is_some_and(|lane| !lane.is_healing())
     }
 
-    /// What whoever judges the cluster at work can see of it.
+    /// Samples the cluster for the progress checker.
     #[must_use]
-    pub fn sight(&self) -> Sight {
+    pub fn sample(&self) -> ClusterSample {
         let runs = |host: &Host| host.lane.is_some() && !host.halted && host.paused <= self.now;
         let votes = |host: &Host| host.lane.as_ref().is_some_and(Lane::may_vote);
-        let well = |host: &Host| runs(host) && votes(host) && !host.disk.is_sick(self.now);
+        let well = |host: &Host| runs(host) && votes(host) && !host.disk.is_degraded(self.now);
         let all = || (0..self.size()).flat_map(|one| (0..self.size()).map(move |it| (one, it)));
         let passes = |one, other| {
             let carries = self.tcp.as_ref().is_none_or(|tcp| tcp.carries(one, other));
@@ -126,7 +126,7 @@ impl World {
         let leads = |host: &Host| host.lane.as_ref().is_some_and(|it| it.leads(GroupId::DEFAULT));
         let leads = self.hosts.iter().enumerate().filter(|(_, host)| leads(host));
         let late = all().filter_map(|(one, other)| self.net.late_max(one, other)).max();
-        Sight {
+        ClusterSample {
             runs: self.hosts.iter().map(runs).collect(),
             well: self.hosts.iter().map(well).collect(),
             joined: joined.fold(Links::default(), |links, (one, other)| links.and(one, other)),
@@ -134,11 +134,11 @@ impl World {
             committed: self.applied_log.last(),
             transfer: self.catch_up_time()
                 + self.silence()
-                + late.unwrap_or_default() * 2 * Limits::TRIPS_MAX,
+                + late.unwrap_or_default() * 2 * ProgressDeadlines::TRIPS_MAX,
         }
     }
 
-    /// How long links and disks need before everybody can take part again.
+    /// How long links and disks need until all nodes have caught up.
     fn catch_up_time(&self) -> Duration {
         if self.is_behind_a_log() {
             return self.transfer_time();
@@ -159,13 +159,13 @@ impl World {
             + sync * SEGMENT_SYNCS * segments
     }
 
-    /// How long nobody can know that what a node sends to another one does not arrive: heartbeats do, over
-    /// a connection of their own, and a firewall has forgotten the one for entries.
+    /// How long a bulk connection that a firewall dropped can go undetected, while heartbeats still arrive over their
+    /// own connection.
     fn silence(&self) -> Duration {
         let Some(tcp) = &self.tcp else { return Duration::ZERO };
         let dead = tcp.dead();
         let half =
-            |key: &&Key| key.2 == Class::Bulk && !dead.contains(&(key.0, key.1, Class::Urgent));
+            |key: &&ConnectionKey| key.2 == Class::Bulk && !dead.contains(&(key.0, key.1, Class::Urgent));
         dead.iter().find(half).map_or(Duration::ZERO, |_| tcp.patience())
     }
 
@@ -216,7 +216,7 @@ impl World {
         self.applied_log.lines().len()
     }
 
-    /// How far a node has applied the log of the keyspace in this life.
+    /// The keyspace's applied index in a node's current process.
     #[must_use]
     pub fn applied_by(&self, node: usize) -> Index {
         self.host(node).applied

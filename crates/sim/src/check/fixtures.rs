@@ -1,7 +1,7 @@
-//! Small histories for the tests of the checkers: a log made by hand, and who asked for it.
+//! Builds small logs and histories for the checkers' tests.
 
 use super::replay::{Replay, tag};
-use crate::applied_log::Line;
+use crate::applied_log::AppliedEntry;
 use crate::history::{At, Number, Op, Outcome, What};
 use base::{Ballot, Index, KeyspaceId, NodeId, Time};
 use consensus::entry::{Entry, EntryKind};
@@ -13,8 +13,8 @@ pub(crate) fn at(millis: u64) -> At {
     At { time: Time(millis * 1_000_000), order: millis }
 }
 
-/// An entry that the request at a place of the history asked for.
-pub(crate) fn line(asked: Option<usize>, number: Number, millis: u64, command: &Command) -> Line {
+/// A log entry for the request at the given history index.
+pub(crate) fn line(asked: Option<usize>, number: Number, millis: u64, command: &Command) -> AppliedEntry {
     let envelope = Envelope {
         keyspace: KeyspaceId(1),
         wall_ms: asked.map_or(0, tag),
@@ -30,11 +30,11 @@ pub(crate) fn line(asked: Option<usize>, number: Number, millis: u64, command: &
         clock: millis * 1_000,
         body: kv::encode::encode(&envelope, command),
     };
-    Line { entry, at: at(millis) }
+    AppliedEntry { entry, at: at(millis) }
 }
 
 /// A log that can be read.
-pub(crate) fn replay(lines: &[Line]) -> Replay {
+pub(crate) fn replay(lines: &[AppliedEntry]) -> Replay {
     Replay::new(lines).expect("commands")
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn op(what: What, from: u64, to: u64, answer: Response) -> Op {
     Op { client: 0, node: 0, process: None, what, invoke, complete, top, outcome }
 }
 
-/// A request whose outcome nobody knows.
+/// A request with an unknown outcome.
 pub(crate) fn unknown(what: What, from: u64) -> Op {
     let (invoke, outcome) = (at(from), Outcome::Unknown);
     Op { client: 0, node: 0, process: None, what, invoke, complete: None, top: 0, outcome }

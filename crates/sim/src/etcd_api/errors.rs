@@ -1,4 +1,5 @@
-//! What a client knows after an error: whether anything was done, by the code and the text of etcd.
+//! Classifies errors as a client does: etcd's status code and text determine whether the request may have taken
+//! effect.
 
 use super::read::Read;
 use crate::history::Outcome;
@@ -19,7 +20,7 @@ enum Meaning {
 
 use Meaning::{Keyspace, Node};
 
-/// The texts, as clients of etcd know them. Numbers are not among what they say.
+/// The error texts that etcd clients recognize. They carry no numeric details.
 const TEXTS: &[(&str, Meaning)] = &[
     ("key is not provided", Keyspace(KvError::EmptyKey)),
     ("key not found", Keyspace(KvError::KeyNotFound)),
@@ -49,14 +50,14 @@ const TEXTS: &[(&str, Meaning)] = &[
     ("server stopped", Node(RequestError::Stopped)),
 ];
 
-/// What the lane refused, if it did: where it stood, and why.
+/// The lane's original error, if any, with the keyspace's revision.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Said {
+pub(super) struct LaneError {
     keyspace: Option<(Revision, KvError)>,
     node: Option<RequestError>,
 }
 
-impl Said {
+impl LaneError {
     pub(super) const fn of(answer: &Response) -> Self {
         match answer {
             Response::Error(why) => Self { keyspace: None, node: Some(*why) },
@@ -68,9 +69,9 @@ impl Said {
     }
 }
 
-/// What a client makes of a refusal. The numbers that no text has are the lane's,
-/// so that the judges see them: where the keyspace stood, and those of its reason.
-pub(super) fn read(status: &Status, answered: Said) -> Read<Outcome> {
+/// Converts an error status into an outcome. The checkers need the revision and the error's numeric details, which
+/// the text lacks, so these come from the lane's error.
+pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
     let text = status.text.strip_prefix("etcdserver: ");
     let known = TEXTS.iter().find(|(known, _)| text == Some(known));
     let Some((_, meaning)) = known else {
@@ -78,18 +79,18 @@ pub(super) fn read(status: &Status, answered: Said) -> Read<Outcome> {
     };
     let certain = nothing_done(status.code);
     Ok(match *meaning {
-        // A full disk and a keyspace without room are one to a client.
-        Keyspace(KvError::NoSpace) if certain && answered.node == Some(RequestError::NoSpace) => {
+        // A client cannot distinguish a full disk from an exceeded quota.
+        Keyspace(KvError::NoSpace) if certain && lane_error.node == Some(RequestError::NoSpace) => {
             Outcome::Failed(RequestError::NoSpace)
         }
-        // So are a read and a write that came too late.
-        Keyspace(KvError::RightsChanged) if answered.node == Some(RequestError::RightsChanged) => {
+        // Reads and writes that follow a permission change also share one text.
+        Keyspace(KvError::RightsChanged) if lane_error.node == Some(RequestError::RightsChanged) => {
             Outcome::Failed(RequestError::RightsChanged)
         }
         Keyspace(why) if certain => {
-            let (revision, answered) = answered.keyspace.unwrap_or((Revision::ZERO, why));
-            let same = discriminant(&answered) == discriminant(&why);
-            let result = Err(if same { answered } else { why });
+            let (revision, lane_error) = lane_error.keyspace.unwrap_or((Revision::ZERO, why));
+            let same = discriminant(&lane_error) == discriminant(&why);
+            let result = Err(if same { lane_error } else { why });
             Outcome::Ok(Response::Service(Answer::Kv(Reply { revision, result })))
         }
         Node(why) if certain || why == RequestError::NoLeader => Outcome::Failed(why),
@@ -97,7 +98,7 @@ pub(super) fn read(status: &Status, answered: Said) -> Read<Outcome> {
     })
 }
 
-/// Whether the code alone says that the request was looked at and left.
+/// Whether the code alone guarantees that the request had no effect.
 const fn nothing_done(code: Code) -> bool {
     matches!(
         code,
@@ -118,7 +119,7 @@ mod tests {
     use super::*;
 
     fn heard(status: &Status, answer: &Response) -> Outcome {
-        read(status, Said::of(answer)).expect("a text that clients know")
+        read(status, LaneError::of(answer)).expect("a text that clients know")
     }
 
     #[test]
@@ -137,14 +138,14 @@ mod tests {
 
     #[test]
     fn a_reason_is_the_text_s_and_its_numbers_are_the_lane_s() {
-        let answered =
+        let lane_error =
             |why| Response::Service(Answer::Kv(Reply { revision: Revision(9), result: Err(why) }));
         let compacted = KvError::Compacted { oldest: Revision(7) };
         for why in [compacted, KvError::NoSpace, KvError::SequenceOld { last: 3 }] {
-            assert_eq!(heard(&why.into(), &answered(why)), Outcome::Ok(answered(why)));
+            assert_eq!(heard(&why.into(), &lane_error(why)), Outcome::Ok(lane_error(why)));
         }
-        let other = heard(&Status::FUTURE_REVISION, &answered(compacted));
-        assert_eq!(other, Outcome::Ok(answered(KvError::FutureRevision)));
-        assert!(read(&Status::WRONG_ANSWER, Said::default()).is_err());
+        let other = heard(&Status::FUTURE_REVISION, &lane_error(compacted));
+        assert_eq!(other, Outcome::Ok(lane_error(KvError::FutureRevision)));
+        assert!(read(&Status::WRONG_ANSWER, LaneError::default()).is_err());
     }
 }

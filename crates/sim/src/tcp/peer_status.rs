@@ -1,0 +1,45 @@
+//! Derives a peer's status from its connections: up when both directions are open, down as soon as one is not, and
+//! down again when the last incoming connection closes.
+
+use node::event::Class;
+
+/// What one node knows of another one.
+#[derive(Debug, Default)]
+pub(crate) struct PeerStatus {
+    outgoing: bool,
+    incoming: [bool; Class::COUNT],
+    reported: Option<bool>,
+}
+
+impl PeerStatus {
+    /// Records the state of an outgoing connection. Returns the status to report to the lane, if any.
+    pub(crate) fn outgoing(&mut self, class: Class, open: bool) -> Option<bool> {
+        if class != Class::Urgent {
+            return None;
+        }
+        self.outgoing = open;
+        self.report_if_changed(if open { self.urgent().then_some(true) } else { Some(false) })
+    }
+
+    /// The same for an incoming connection.
+    pub(crate) fn incoming(&mut self, class: Class, open: bool) -> Option<bool> {
+        self.incoming.get_mut(class as usize).into_iter().for_each(|it| *it = open);
+        if open {
+            return self.report_if_changed((class == Class::Urgent && self.outgoing).then_some(true));
+        }
+        if self.incoming == [false; Class::COUNT] {
+            self.reported = None;
+        }
+        self.report_if_changed((!self.urgent()).then_some(false))
+    }
+
+    fn urgent(&self) -> bool {
+        self.incoming.first() == Some(&true)
+    }
+
+    fn report_if_changed(&mut self, up: Option<bool>) -> Option<bool> {
+        let change = up.filter(|up| self.reported != Some(*up));
+        self.reported = change.or(self.reported);
+        change
+    }
+}

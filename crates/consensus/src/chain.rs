@@ -1,5 +1,4 @@
-//! Entries of a message that are to follow on a log: what of them is news, and
-//! whether they may.
+//! Validates received entries against the local log before they are appended.
 
 use crate::entry::{Entry, EntryKind, Place};
 use crate::log::Log;
@@ -7,8 +6,8 @@ use crate::members::Members;
 use alloc::vec::Vec;
 use base::Index;
 
-/// What of a message is behind the base of `log`: all of it, usually. What is
-/// below is chosen, hence known already; nothing if the message contradicts that.
+/// Drops the entries up to the base of `log` (usually none): they are committed, hence already known. Returns `None`
+/// if the message contradicts the base.
 pub(crate) fn behind_base(
     log: &Log,
     prev: Place,
@@ -26,9 +25,8 @@ pub(crate) fn behind_base(
     Some((base, entries))
 }
 
-/// What a message says is input, not our own computation: a chain that no
-/// honest leader sends is refused before anything of it is taken. Nothing in it may
-/// have a later round than `round`, nor differ from `log` up to `held`.
+/// Rejects a sequence of entries that no correct leader would send, before any of it is appended. No entry may have a
+/// round after `round`, or differ from `log` up to `held`.
 pub(crate) fn check_entries(
     log: &Log,
     held: Index,
@@ -59,9 +57,9 @@ pub(crate) fn check_entries(
     Ok(())
 }
 
-/// A part of another log.
+/// A run of entries from another replica's log.
 pub(crate) struct Piece {
-    /// The place right before the entries.
+    /// The position before the entries.
     pub(crate) prev: Place,
     /// Where that log ends.
     pub(crate) last: Place,

@@ -1,9 +1,8 @@
-//! The one face that every protocol has: one way in, one outbox, one deadline.
+//! The interface that all protocols share: one input type, one outbox, one deadline.
 //!
-//! Order is data. The k-th write of a lane gets the k-th [`Lsn`]; a message
-//! says after which serial it may leave and cannot be taken out earlier;
-//! durability comes back as one growing serial. A rewritten index has a new
-//! serial, so an old confirmation can never be mistaken for a new one.
+//! Ordering is explicit in the data. The k-th write of a lane gets the k-th [`Lsn`]. Each message carries the LSN it
+//! depends on and cannot be released earlier. Durability is reported as one increasing LSN. A rewritten index gets a
+//! new LSN, so an old confirmation is never mistaken for a new one.
 
 use crate::entry::{Entry, EntryKind, Place};
 use crate::members::{Change, ChangeError, Members};
@@ -13,172 +12,160 @@ use base::limits::{HELD_BYTES, PINNED_BYTES_MAX, TAIL_BYTES, TAIL_ENTRIES};
 use base::{Ballot, Index, Lsn, NodeId, RequestId, mutant};
 use bytes::Bytes;
 
-/// What happens to a replica. A bad message is dropped, counted and named; no
-/// input ever fails.
+/// An event that drives a replica. No input fails: an invalid message is dropped, counted and reported with a reason.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// The deadline may have passed.
     Timeout,
-    /// The node's heartbeat: a leader tells its followers that it is there.
+    /// The node's heartbeat timer fired. A leader sends heartbeats to its followers.
     Tick,
     /// A message of another replica of the group.
     ProtocolMessage {
-        /// Who sent it.
+        /// The sender.
         from: NodeId,
-        /// What it says.
+        /// The payload.
         message: ProtocolMessage,
     },
-    /// Put this into the log. Answered at once by `Accepted` or `RequestError`.
+    /// Appends an entry to the log. Answered immediately with [`Answer::Accepted`] or [`Answer::Error`].
     Propose {
-        /// Names the answer.
+        /// Matches the response to this request.
         id: RequestId,
-        /// What it is for.
+        /// The entry type.
         kind: EntryKind,
-        /// What it says.
+        /// The payload.
         body: Bytes,
     },
-    /// From which index on may a linearizable read that begins now be served?
-    /// Answered, now or later, by `ReadAt` or `RequestError`. An id is never used twice.
+    /// Requests the read index for a linearizable read that starts now. Answered, now or later, with
+    /// [`Answer::ReadAt`] or [`Answer::Error`]. Ids are never reused.
     Read {
-        /// Names the answer.
+        /// Matches the response to this request.
         id: RequestId,
     },
-    /// Every write with a serial up to this one is on stable storage.
+    /// All writes up to this LSN are on stable storage.
     Durable(Lsn),
-    /// What the node knows of the link to a peer: a hint, it may cost an
-    /// election and never safety.
+    /// The state of the link to a peer. Only a hint: a wrong value can cost an election, but never safety.
     Link {
         /// The peer.
         peer: NodeId,
         /// False: its sockets are closed or refused.
         up: bool,
     },
-    /// Messages to a peer that were not answered may be lost: their connection was
-    /// replaced, or had no room. What is sent from now on arrives, once and in order.
+    /// Unacknowledged messages to a peer may be lost, because their connection was replaced or full. Messages sent
+    /// from now on arrive once and in order.
     Lost {
         /// The peer.
         peer: NodeId,
-        /// Whether these are the messages of which [`ProtocolMessage::is_bulk`] holds, or all others.
+        /// Whether the loss affects bulk messages ([`ProtocolMessage::is_bulk`]) or all others.
         bulk: bool,
     },
-    /// Stand for leader now. A hint.
+    /// Starts an election now. Only a hint.
     Campaign,
-    /// The same, because nobody else is there to do it (see `coordinator`): whoever is
-    /// refused for what its log lacks may fetch that before it asks again. A candidate is told this
-    /// only when it cannot win any more.
+    /// Like `Campaign`, but sent by the `coordinator` when no other replica can campaign. A replica that is rejected
+    /// for missing entries may fetch them before it retries. A candidate receives this only when it can no longer
+    /// win.
     Claim,
-    /// Whether a majority hears this node and is heard by it. A hint: who is told
-    /// that none does does not stand by its own timer.
+    /// Whether this node has two-way contact with a majority. Only a hint: without such contact, the replica does not
+    /// campaign on its own timer.
     Reach {
-        /// True until something else is said.
+        /// Initially true.
         quorum: bool,
     },
     /// Whether another replica is being elected (see `coordinator`). A hint: meanwhile this replica begins no
     /// election, unless a leader hands over to it.
     Defer(bool),
-    /// Hand the leadership over, to `to` or to the best placed follower. No
-    /// proposals are taken (`NotLeader(None)`) until that is done or an
-    /// election timeout is over; then `lead` is told again.
+    /// Transfers leadership to `to`, or to the most up-to-date follower. Proposals are rejected with
+    /// `NotLeader(None)` until the transfer completes or an election timeout passes; then `lead` is reported again.
     Transfer {
-        /// To whom.
+        /// The transfer target.
         to: Option<NodeId>,
     },
-    /// The state up to here is in a checkpoint on this disk, the newest there
-    /// is: entries that nobody needs any more may go from memory. A tail below
-    /// it stays for slow followers.
+    /// The newest local checkpoint covers the state up to this index, so entries that are no longer needed may be
+    /// evicted from memory. A tail is kept for slow followers.
     Trim {
         /// The index of the checkpoint.
         upto: Index,
     },
-    /// The state machine was replaced by one that has applied everything up to
-    /// `place`, from a checkpoint that is on this disk; all that is chosen. What
-    /// follows the place is kept if the log has it, else the log is void. Ask
-    /// `Protocol::takes` before anything is replaced: what it would refuse is
-    /// dropped here. Not told again by `commit`.
+    /// The state machine was restored from a local checkpoint at `place`; everything up to there is committed. Later
+    /// entries are kept if the log contains `place`; otherwise the log is discarded. Check `Protocol::takes` before
+    /// replacing the state: this input is dropped if that check fails. `commit` does not report the restored entries
+    /// again.
     Restore {
-        /// Where the checkpoint stands in the log.
+        /// The log position of the checkpoint.
         place: Place,
-        /// The log time of the entry that stands there.
+        /// The log time of the entry at that position.
         clock: u64,
-        /// Who took part then.
+        /// The membership at that position.
         members: Members,
     },
-    /// Somebody comes or goes. Answered at once by `Accepted` or `RequestError`; what follows
-    /// from it, this leader or the next sees to.
+    /// Changes the membership. Answered immediately with [`Answer::Accepted`] or [`Answer::Error`]. This leader or
+    /// the next one completes the remaining steps.
     Change {
-        /// Names the answer.
+        /// Matches the response to this request.
         id: RequestId,
-        /// Who.
+        /// The requested change.
         change: Change,
     },
-    /// This non-voting replica is about to be an ordinary voter again, though promises were
-    /// lost: what it could still break by a vote in this term is written down.
+    /// This non-voting replica lost its promises and is about to become a voter again. It persists a vote for the
+    /// current term, so that it cannot contradict a lost one.
     PersistVote,
-    /// This replica has broken no promise by losing its disk after all (see
-    /// [`Setup::non_voting`]): it is an ordinary voter from now on.
+    /// The disk loss (see [`Setup::non_voting`]) is known to have broken no promise. The replica is an ordinary voter
+    /// from now on.
     RegainVote,
-    /// The turn is over: send what its inputs owe to the other replicas.
-    /// Many proposals of one turn become one message per follower.
+    /// Ends the turn and sends the messages that its inputs caused. All proposals of a turn are batched into one
+    /// message per follower.
     Flush,
 }
 
-/// What must survive a crash.
+/// A record that must survive a crash.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Write {
     /// One entry of the log.
     Entry {
         /// The entry.
         entry: Entry,
-        /// Entries written earlier at this index or above are void: the cut
-        /// and the entry that replaces them are one record, so no crash can
-        /// separate them.
+        /// Truncates earlier entries at this index and above. The truncation and the new entry are one record, so a
+        /// crash cannot separate them.
         cut: bool,
-        /// Everything up to here is known to be chosen, with the entries that were
-        /// written here or are in a checkpoint.
+        /// The commit index. It refers to the entries written to this log or covered by a checkpoint.
         chosen: Index,
     },
-    /// One entry of a log whose places are filled in any order. It takes the place
-    /// of what was written at its index before, and voids nothing else.
+    /// An entry of a log whose slots are filled in any order. It replaces only the entry at its own index.
     Slot {
         /// The entry, with the ballot under which it was proposed first.
         entry: Entry,
-        /// Under which ballot it was accepted.
+        /// The ballot under which it was accepted.
         accepted: Ballot,
         /// As in [`Write::Entry`].
         chosen: Index,
     },
-    /// What was written at these places is accepted once more, under another ballot. There
-    /// is an entry at each of them.
+    /// Accepts an already written range of slots again, under another ballot. The range has no holes.
     Again {
-        /// The first place.
+        /// The first slot.
         first: Index,
-        /// The last.
+        /// The last slot.
         last: Index,
-        /// Under which ballot they are accepted now.
+        /// The new accepted ballot.
         accepted: Ballot,
         /// As in [`Write::Entry`].
         chosen: Index,
     },
-    /// What the replica promised, in its protocol's own bytes. The newest counts.
+    /// The replica's promise, in a protocol-specific encoding. The newest record wins.
     Vote {
-        /// The ballot that the promise is about, for people who read the log.
+        /// The promised ballot, for log inspection.
         ballot: Ballot,
         /// The promise.
         body: Bytes,
     },
-    /// Entries written earlier at this index or above are void, and nothing takes
-    /// their place.
+    /// Truncates the log without appending an entry.
     Cut {
-        /// The first that is void.
+        /// The first index removed.
         from: Index,
     },
-    /// A checkpoint on this disk takes the place of the log up to `place`: the
-    /// log begins there from now on.
+    /// A local checkpoint replaces the log up to `place`, which becomes the log's base.
     Restore {
-        /// The place of the checkpoint.
+        /// The log position of the checkpoint.
         place: Place,
-        /// Whether the entries behind the place stay. If not, every entry that
-        /// was written earlier is void.
+        /// Whether entries after `place` are kept. If not, all previously written entries are discarded.
         keep: bool,
     },
 }
@@ -193,8 +180,8 @@ pub struct Parcel {
 }
 
 impl Parcel {
-    /// The message, once everything it vouches for is on stable storage; the
-    /// message itself until then. There is no other way to the message.
+    /// Returns the message if the write it depends on is durable, and the parcel otherwise. This is the only way to
+    /// get at the message.
     pub fn release(self, durable: Lsn) -> Result<(NodeId, ProtocolMessage), Self> {
         if self.after <= durable { Ok((self.to, self.message)) } else { Err(self) }
     }
@@ -206,96 +193,90 @@ impl Parcel {
     }
 }
 
-/// Why something was not done. Nothing was changed.
+/// The reason a request was rejected. Nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// This replica does not lead, or is about to hand over; perhaps that one leads.
+    /// This replica is not the leader, or is transferring leadership. Carries a leader hint.
     NotLeader(Option<NodeId>),
-    /// Too much is under way: try again later.
+    /// Too many requests are in flight; try again later.
     Busy,
-    /// The members stay as they are.
+    /// The membership change was rejected.
     Members(ChangeError),
 }
 
-/// An answer to an [`Input`] that has an id.
+/// The response to an [`Input`] that has an id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// The proposal stands at this place in the leader's log. It is committed
-    /// if and only if the entry that is committed at `index` has this ballot.
+    /// The leader appended the proposal. It is committed if and only if the entry committed at `index` has this
+    /// ballot.
     Accepted {
-        /// Whose proposal.
+        /// The request id.
         id: RequestId,
-        /// Where it stands.
+        /// The index of the entry.
         index: Index,
-        /// Under which ballot.
+        /// The ballot of the entry.
         ballot: Ballot,
     },
-    /// Not proposed, or not read.
+    /// The request was rejected.
     Error {
-        /// Whose request.
+        /// The request id.
         id: RequestId,
-        /// Why.
+        /// The reason.
         why: Refusal,
     },
     /// The read may be served by any state that has applied `index`.
     ReadAt {
-        /// Whose read.
+        /// The request id.
         id: RequestId,
-        /// How far the state must be.
+        /// The read index.
         index: Index,
     },
 }
 
-/// Who leads, as far as this replica knows.
+/// The current leader, as far as this replica knows.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Lead {
-    /// The ballot in force here.
+    /// The current ballot.
     pub ballot: Ballot,
     /// Its leader, if known.
     pub leader: Option<NodeId>,
 }
 
-/// What a replica wants done. Owned and reused by the caller; everything in it
-/// is taken out after each step, or after several: but before one that may forget what
-/// was committed (`Tick`, `Trim`, `Restore`).
+/// The effects that a replica requests. The caller owns and reuses the outbox, and drains it after one or more steps:
+/// at the latest before a step that may evict committed entries (`Tick`, `Trim`, `Restore`).
 #[derive(Debug, Default)]
 pub struct Outbox {
-    /// The serial of the newest write. Set by the caller to the lane's before
-    /// a step; a step only adds to it.
+    /// The LSN of the newest write. The caller sets it to the lane's LSN before a step; a step only increases it.
     pub lsn: Lsn,
     /// Peers whose connection can take no more entries now: they wait in the log. Set by
     /// the caller before [`Input::Flush`].
     pub full: Vec<NodeId>,
-    /// Writes in order: the last one has the serial `self.lsn`.
+    /// Writes in order; the last one has the LSN `self.lsn`.
     pub writes: Vec<Write>,
     /// Messages, in the order they were written.
     pub parcels: Vec<Parcel>,
-    /// Entries up to here are chosen: hand them to the state machine.
+    /// The new commit index. The caller applies the entries up to it.
     pub commit: Option<Index>,
     /// Answers to requests.
     pub answers: Vec<Answer>,
-    /// Who leads, if that changed; also when a leader takes proposals again
-    /// because a transfer came to nothing.
+    /// Set when the leader changes, and when a leader accepts proposals again after a failed transfer.
     pub lead: Option<Lead>,
-    /// Followers that need entries which this leader's log does not hold any
-    /// more, and up to where each is known to have the log: a checkpoint must
-    /// be offered. Named when it is found out and again at every tick, as long
-    /// as the follower is heard. So are those who want to stand for leader and
-    /// ask this replica for what they lack.
+    /// Followers that need a checkpoint because this log no longer holds the entries they lack, each with its match
+    /// index. Reported on detection and at every tick while the follower responds. Also lists candidates that
+    /// requested such entries from this replica.
     pub behind: Vec<(NodeId, Index)>,
-    /// Why the message or the request of this step was dropped, for people who
-    /// watch. Nothing was changed by it.
+    /// The reason this step's message or request was dropped, for diagnostics. It changed nothing.
     pub dropped: Option<&'static str>,
 }
 
 impl Outbox {
-    /// Whether entries for this peer may leave now.
+    /// Whether the connection to this peer can take entries now.
     #[must_use]
     pub fn has_room(&self, peer: NodeId) -> bool {
         mutant!(RoomNotHeeded, !self.full.contains(&peer), true)
     }
 
-    /// Adds a write and says its serial.
+    /// Adds a write and returns its LSN.
     #[inline]
     pub fn write(&mut self, write: Write) -> Lsn {
         self.lsn = self.lsn.next();
@@ -303,8 +284,7 @@ impl Outbox {
         self.lsn
     }
 
-    /// The entry that is written at `index` is accepted once more. Places that follow on one
-    /// another are one write.
+    /// Records that the entry at `index` is accepted again. Consecutive slots are merged into one write.
     pub fn write_again(&mut self, index: Index, accepted: Ballot, chosen: Index) -> Lsn {
         if let Some(Write::Again { last, accepted: under, .. }) = self.writes.last_mut()
             && (last.next(), *under) == (index, accepted)
@@ -320,62 +300,56 @@ impl Outbox {
         self.parcels.push(Parcel { to, message, after });
     }
 
-    /// Says that this step's message or request was dropped, and why.
+    /// Records why this step's message or request was dropped.
     pub const fn drop_message(&mut self, why: &'static str) {
         self.dropped = Some(why);
     }
 }
 
-/// What a replica finds on its disk when it starts.
+/// The persistent state that a replica recovers at startup.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Stable {
-    /// The newest promise, in its protocol's own bytes.
+    /// The newest promise, in a protocol-specific encoding.
     pub vote: Option<Bytes>,
-    /// The place of the checkpoint that the state machine starts from; everything
-    /// up to it is chosen and applied. The default is the place before every entry.
+    /// The position of the checkpoint that the state machine starts from; everything up to it is committed and
+    /// applied. Defaults to the position before the first entry.
     pub base: Place,
-    /// The log time of the entry that stands there.
+    /// The log time of the entry at that position.
     pub base_clock: u64,
-    /// The highest index of entries that are void because they do not follow on
-    /// `base`, though no record says so yet: a crash came between a checkpoint
-    /// and its [`Write::Restore`]. The first step writes that record.
+    /// The highest index of entries that do not continue `base` and that no record has discarded yet, because of a
+    /// crash between a checkpoint and its [`Write::Restore`]. The first step writes that record.
     pub stale: Option<Index>,
-    /// The log behind `base`, ascending; without a gap, unless the protocol has them
-    /// (see [`crate::kind::ProtocolKind::has_gaps`]).
+    /// The entries after `base`, in ascending order. Contiguous unless the protocol allows gaps (see
+    /// [`crate::kind::ProtocolKind::has_gaps`]).
     pub entries: Vec<Entry>,
-    /// Under which ballot each of these was accepted last, for a protocol that
-    /// accepts an entry more than once; else empty.
+    /// The last accepted ballot of each entry. Empty unless the protocol accepts entries more than once.
     pub accepted: Vec<Ballot>,
-    /// Everything up to here is known to be chosen, with these entries. What the
-    /// checkpoint does not hold of it is told by the first step.
+    /// The recovered commit index, valid for these entries. The first step reports it if it is above the checkpoint.
     pub chosen: Index,
-    /// The serial up to which all this was read back, hence is durable.
+    /// The last LSN that was read back, and is therefore durable.
     pub durable: Lsn,
 }
 
-/// Times of one group, the same on all its replicas.
+/// The timeouts of a group, identical on all its replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Timing {
-    /// How often the node's heartbeat ticks.
+    /// The heartbeat interval.
     pub heartbeat: core::time::Duration,
-    /// How long a follower hears nothing before it stands, at the least; at
-    /// the most twice that.
+    /// The minimum time without leader contact before a follower campaigns. The maximum is twice that.
     pub election: core::time::Duration,
 }
 
-/// What stays in memory below the newest checkpoint. Bodies count with what an
-/// entry costs beside its body.
+/// Limits on the entries kept in memory below the newest checkpoint. Byte limits include the per-entry overhead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Retention {
-    /// Entries, for followers that are slow.
+    /// The number of entries kept for slow followers.
     pub entries: usize,
-    /// Bytes of these at most.
+    /// The maximum size of those entries.
     pub bytes: usize,
-    /// Bytes beyond that, while a follower is given a checkpoint.
+    /// Additional bytes kept while a follower receives a checkpoint.
     pub pinned_bytes: usize,
-    /// Bytes of entries that no checkpoint holds yet: older ones go, as far as
-    /// they were applied here and no follower is known to lack them. Whoever
-    /// lacks them nevertheless needs a newer checkpoint.
+    /// The size limit for entries that no checkpoint covers yet. Older entries are evicted if they are applied and no
+    /// follower is known to lack them. A follower that does lack them needs a newer checkpoint.
     pub held_bytes: usize,
 }
 
@@ -390,32 +364,30 @@ impl Default for Retention {
     }
 }
 
-/// What a replica is, and what it is allowed to know of the others.
+/// The configuration of a replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setup {
     /// This replica's node.
     pub me: NodeId,
-    /// Who takes part where the log begins: at the checkpoint, or when the group did. The
-    /// log names those who came later.
+    /// The membership at the log's base: that of the checkpoint, or the initial one. Later changes are in the log.
     pub members: Members,
-    /// The times.
+    /// The timeouts.
     pub timing: Timing,
     /// How much of the log stays in memory.
     pub retention: Retention,
-    /// Decides every random choice.
+    /// Seeds all random choices.
     pub seed: u64,
-    /// Whether this replica's promises are lost, with its disk. It follows and
-    /// applies, and is part of every quorum's size; but it votes for nobody,
-    /// never stands, and its answers count for nothing but the flow of messages.
+    /// Whether this replica lost its promises with its disk. It follows, applies, and counts towards quorum sizes,
+    /// but it never votes or campaigns, and its responses are used only for flow control.
     pub non_voting: bool,
 }
 
-/// What people and tests may see of a replica.
+/// A replica's state as exposed to operators and tests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Status {
-    /// The ballot in force.
+    /// The current ballot.
     pub ballot: Ballot,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
     /// Whether this replica leads.
     pub leads: bool,
@@ -423,15 +395,14 @@ pub struct Status {
     pub serves: bool,
     /// Whether its promises are lost (see [`Setup::non_voting`]).
     pub non_voting: bool,
-    /// To whom it is handing its leadership over.
+    /// The target of the leadership transfer in progress.
     pub transfer: Option<NodeId>,
     /// The first index that its log holds in memory, or would hold.
     pub first: Index,
     /// The last index of its log.
     pub last: Index,
-    /// Everything up to here is chosen.
+    /// The commit index.
     pub commit: Index,
-    /// Up to here the log is on this disk and agrees with that of the leader who is
-    /// followed; a leader's own is that far.
+    /// The index up to which the log is durable and matches the current leader's. On a leader, its durable index.
     pub confirmed: Index,
 }

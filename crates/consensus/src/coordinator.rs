@@ -1,14 +1,12 @@
-//! Who should claim a ballot, and when: one clock and one order for all replicas
-//! of a group, in place of chance (ballot leader election, after Omni-Paxos, 5).
+//! Decides which replica campaigns and when, by a schedule that all replicas share instead of random timeouts (ballot
+//! leader election, after Omni-Paxos, 5).
 //!
-//! Each replica tells the others at every tick whom it follows, how long that
-//! leader has been silent, and whether it reaches a majority. From that follows
-//! who claims. Nothing here decides who leads: votes do. A wrong word costs an
-//! election, and never safety; so nobody is believed about ballots, and none is
-//! taken over from hearsay.
+//! At every tick each replica reports which leader it follows, how long that leader has been silent, and whether it
+//! reaches a majority. These reports determine the next candidate; only votes determine the leader. A wrong report
+//! can cost an election but never safety, because no replica adopts a ballot from a report.
 //!
 //! ```text
-//!   leader's last word          all know that nobody hears it
+//!   last leader contact         all know that it is silent
 //!        |--------- election timeout ---------|-- half a tick --|- two ticks -|
 //!                                                         first claims    the next
 //! ```
@@ -26,10 +24,10 @@ use core::time::Duration;
 /// is under way, on disks that may be twice as slow as this one.
 const ELECTION_SYNCS_MAX: u32 = 8;
 
-/// What one replica tells another at every tick.
+/// The status that replicas exchange at every tick.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heartbeat {
-    /// The ballot in force at the sender.
+    /// The sender's current ballot.
     pub ballot: Ballot,
     /// Whether the sender leads.
     pub leads: bool,
@@ -43,22 +41,22 @@ pub struct Heartbeat {
     pub last: Place,
 }
 
-/// What a replica knows of itself.
+/// The local replica's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Own {
-    /// The ballot in force.
+    /// The current ballot.
     pub ballot: Ballot,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
     /// Whether this replica is a candidate that can still win.
     pub candidate: bool,
-    /// When that leader was heard.
+    /// The time of the last contact with that leader.
     pub heard: Option<Time>,
     /// Where the log ends.
     pub last: Place,
 }
 
-/// What a replica was told by another, last.
+/// The latest heartbeat from a peer.
 #[derive(Clone, Copy, Debug)]
 struct Told {
     from: NodeId,
@@ -70,29 +68,29 @@ struct Told {
     heartbeat: Heartbeat,
 }
 
-/// The trigger of one replica.
+/// Schedules the campaigns of one replica.
 #[derive(Clone, Debug)]
 pub struct ElectionCoordinator {
     me: NodeId,
     members: Members,
     timing: Timing,
     told: Vec<Told>,
-    /// Until when it is not known yet who is there.
+    /// The end of the startup period, in which reachability is still unknown.
     young: Option<Time>,
-    /// Since when no leader is known.
+    /// The time since which no leader is known.
     without: Option<Time>,
-    /// Whether a majority is reached, as was said last.
+    /// The last reported value of whether a majority is reachable.
     reach: bool,
     /// Whether this replica defers to a candidate.
     defers: bool,
-    /// When to ask again whether to claim, if nothing is heard before that.
+    /// When to check again whether to campaign.
     due: Option<Time>,
-    /// No claim before this.
+    /// The earliest time of the next campaign.
     after: Time,
 }
 
 impl ElectionCoordinator {
-    /// The trigger of `me`, one of these members.
+    /// Creates the coordinator for the member `me`.
     #[must_use]
     pub const fn new(me: NodeId, members: Members, timing: Timing) -> Self {
         Self {
@@ -109,7 +107,7 @@ impl ElectionCoordinator {
         }
     }
 
-    /// These take part from now on. Says whether that is news.
+    /// Updates the membership and returns whether it changed.
     pub fn on_members(&mut self, members: &Members) -> bool {
         let news = self.members != *members;
         if news {
@@ -119,8 +117,8 @@ impl ElectionCoordinator {
         news
     }
 
-    /// A voter's heartbeat came over a link that works both ways, or does not. Says
-    /// whether the leader that was followed does not lead any more.
+    /// Records a voter's heartbeat and whether its link works both ways. Returns whether the current leader has
+    /// stepped down.
     pub fn on_heartbeat(
         &mut self,
         now: Time,
@@ -141,7 +139,7 @@ impl ElectionCoordinator {
         abdicated && heartbeat.ballot.round >= own.ballot.round
     }
 
-    /// What the others are to be told now.
+    /// Builds the heartbeat to send now.
     #[must_use]
     pub fn heartbeat(&self, now: Time, own: &Own) -> Heartbeat {
         let leads = own.leader == Some(self.me);
@@ -150,7 +148,7 @@ impl ElectionCoordinator {
         Heartbeat { ballot, leads, candidate, quorum: self.reaches(now), silence, last }
     }
 
-    /// A tick: says whether a majority is reached, if that is news.
+    /// Handles a tick. Returns whether a majority is reachable, if that has changed.
     pub fn tick(&mut self, now: Time, own: &Own) -> Option<bool> {
         let young = *self.young.get_or_insert(now + self.timing.election);
         if own.leader.is_some() {
@@ -159,7 +157,7 @@ impl ElectionCoordinator {
             self.without.get_or_insert(now);
         }
         self.plan(now, own);
-        // Who has never heard a heartbeat speaks to nodes that have none.
+        // If no heartbeat has ever arrived, assume that the peers do not send any.
         let reach = self.reaches(now) || now < young || self.told.is_empty();
         let news = reach != self.reach;
         self.reach = reach;
@@ -181,19 +179,19 @@ impl ElectionCoordinator {
         (core::mem::replace(&mut self.defers, defers) != defers).then_some(defers)
     }
 
-    /// When to ask whether to claim.
+    /// When to call [`Self::claims`] next.
     #[must_use]
     pub const fn deadline(&self) -> Option<Time> {
         self.due
     }
 
-    /// Whether it is time to claim: no leader was heard for an election timeout
-    /// here, nor by anybody who is there, a majority is, and it is this node's turn.
+    /// Whether to campaign now: neither this replica nor a reachable peer has heard from a leader for an election
+    /// timeout, a majority is reachable, and it is this node's turn.
     pub fn claims(&mut self, now: Time, own: &Own) -> bool {
         if self.due.is_none_or(|due| now < due) {
             return false;
         }
-        // What was planned may not be so any more: a leader was heard since.
+        // The schedule is stale if a leader has made contact since.
         self.plan(now, own);
         if self.due.take_if(|due| *due <= now).is_none() || self.content(now) {
             return false;
@@ -206,7 +204,7 @@ impl ElectionCoordinator {
         true
     }
 
-    /// Sets when it is this node's turn, as far as is known now.
+    /// Schedules this node's turn to campaign.
     fn plan(&mut self, now: Time, own: &Own) {
         let silent = match (own.leader, own.heard) {
             (Some(leader), _) if leader == self.me => None,
@@ -216,12 +214,11 @@ impl ElectionCoordinator {
         let open = silent.filter(|_| !self.members.is_alone(self.me) && self.reaches(now));
         let tick = self.timing.heartbeat;
         let due = open.map(|silent| (silent + tick / 2 + self.turn(now, own)).max(self.after));
-        // What is further away will be planned anew before.
+        // A later deadline is recomputed at the next tick.
         self.due = due.filter(|due| *due <= now + tick);
     }
 
-    /// How long this node lets others go first who are there and have more: whoever
-    /// has the longest log needs nothing.
+    /// The delay that lets reachable peers with longer logs campaign first: the longest log needs no catch-up.
     fn turn(&self, now: Time, own: &Own) -> Duration {
         let mine = (own.last, Reverse(self.me));
         let before = self.there(now).filter(|told| {
@@ -231,12 +228,12 @@ impl ElectionCoordinator {
         self.timing.heartbeat * 2 * u32::try_from(before.count()).unwrap_or(0)
     }
 
-    /// Whether somebody who is there hears a leader.
+    /// Whether any reachable peer is in contact with a leader.
     fn content(&self, now: Time) -> bool {
         self.there(now).any(|told| self.is_content(now, told))
     }
 
-    /// How long a leader was silent goes on to be counted here.
+    /// Adds the age of the heartbeat to the silence it reports.
     fn is_content(&self, now: Time, told: &Told) -> bool {
         let silence = told.heartbeat.silence.map(|silence| silence + now.since(told.at));
         told.heartbeat.leads || silence.is_some_and(|silence| silence < self.timing.election)
@@ -246,20 +243,20 @@ impl ElectionCoordinator {
         self.members.are_enough(Quorum::Lead, |id| id == self.me || self.is_there(now, id))
     }
 
-    /// Whether another replica was heard lately, and hears this node.
+    /// Whether there was recent two-way contact with `node`.
     #[must_use]
     pub fn is_there(&self, now: Time, node: NodeId) -> bool {
         self.there(now).any(|told| told.from == node)
     }
 
-    /// Who was heard lately, and hears this node.
+    /// The peers with recent two-way contact.
     fn there(&self, now: Time) -> impl Iterator<Item = &Told> {
         let lately = lately(self.timing);
         self.told.iter().filter(move |told| told.both_ways && now.since(told.at) < lately)
     }
 }
 
-/// How long a heartbeat is good for.
+/// How long a heartbeat stays valid.
 #[must_use]
 pub fn lately(timing: Timing) -> Duration {
     timing.election / 2

@@ -1,6 +1,6 @@
-//! The pieces of messages that protocols have in common, and their bytes.
+//! Encodes and decodes the message fields that all protocols share.
 //!
-//! Numbers are varints; a place is (round, node, index).
+//! Numbers are varints; a log position is (round, node, index).
 
 use crate::entry::{Entry, EntryKind, Place};
 use alloc::vec::Vec;
@@ -8,25 +8,23 @@ use base::codec::{CodecError, Reader, Writer};
 use base::limits::{ENTRY_BYTES_MAX, MESSAGE_ENTRIES_MAX};
 use base::{Ballot, Index, NodeId};
 
-/// No honest counter gets here; a larger one is refused before it is counted on.
+/// No valid counter reaches this value. Larger ones are rejected before any arithmetic.
 const NUMBER_MAX: u64 = 1 << 62;
 
-/// The least bytes of an entry: five fields of one byte.
+/// The minimum encoded size of an entry: five one-byte fields.
 const ENTRY_BYTES_MIN: usize = 5;
 
-/// A ballot: round and node.
 pub(crate) fn put_ballot(into: &mut Vec<u8>, ballot: Ballot) {
     into.put_varint(ballot.round);
     into.put_varint(ballot.node.0);
 }
 
-/// A place: ballot and index.
 pub(crate) fn put_place(into: &mut Vec<u8>, place: Place) {
     put_ballot(into, place.ballot);
     into.put_varint(place.index.0);
 }
 
-/// Entries without their indexes: they are dense.
+/// Omits the indexes, because the entries are contiguous.
 pub(crate) fn put_entries(into: &mut Vec<u8>, entries: &[Entry]) {
     into.put_varint(entries.len() as u64);
     entries.iter().for_each(|entry| put_entry(into, entry));
@@ -70,7 +68,7 @@ pub(crate) fn read_entry(reader: &mut Reader, index: Index) -> Result<Entry, Cod
     Ok(Entry { index, ballot, kind, clock, body })
 }
 
-/// A counter, named for whoever reads the error.
+/// Reads a bounded counter; `what` names it in the error.
 pub(crate) fn read_number(reader: &mut Reader, what: &'static str) -> Result<u64, CodecError> {
     match reader.varint()? {
         number if number <= NUMBER_MAX => Ok(number),
@@ -78,22 +76,18 @@ pub(crate) fn read_number(reader: &mut Reader, what: &'static str) -> Result<u64
     }
 }
 
-/// An index.
 pub(crate) fn read_index(reader: &mut Reader) -> Result<Index, CodecError> {
     read_number(reader, "index").map(Index)
 }
 
-/// A ballot.
 pub(crate) fn read_ballot(reader: &mut Reader) -> Result<Ballot, CodecError> {
     Ok(Ballot { round: read_number(reader, "round of a ballot")?, node: NodeId(reader.varint()?) })
 }
 
-/// A place.
 pub(crate) fn read_place(reader: &mut Reader) -> Result<Place, CodecError> {
     Ok(Place { ballot: read_ballot(reader)?, index: read_index(reader)? })
 }
 
-/// Yes or no.
 pub(crate) fn read_bool(reader: &mut Reader) -> Result<bool, CodecError> {
     match reader.u8()? {
         0 => Ok(false),
@@ -102,7 +96,7 @@ pub(crate) fn read_bool(reader: &mut Reader) -> Result<bool, CodecError> {
     }
 }
 
-/// What was read is nothing that an honest node writes.
+/// The error for a value that no correct node writes.
 pub(crate) const fn invalid(what: &'static str, got: u64) -> CodecError {
     CodecError::Invalid { what, got }
 }

@@ -1,9 +1,9 @@
-//! What the log of a group holds.
+//! Defines log entries and log positions.
 
 use base::{Ballot, Index};
 use bytes::Bytes;
 
-/// What an entry is for. The number is the byte on disk and wire.
+/// The type of an entry. The discriminant is its encoding on disk and on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[repr(u8)]
 pub enum EntryKind {
@@ -11,10 +11,9 @@ pub enum EntryKind {
     Command = 1,
     /// A new leader's first entry: it carries the leader's clock and no command.
     Open = 2,
-    /// Who takes part in the group from here on.
+    /// The group's membership from this entry on.
     Members = 3,
-    /// Nothing: it stands where a new leader found nothing below something, so that
-    /// what is above it can be chosen (Multi-Paxos).
+    /// Fills a hole that a new leader found, so that later entries can be chosen (Multi-Paxos).
     NoOp = 4,
 }
 
@@ -32,8 +31,8 @@ impl EntryKind {
     }
 }
 
-/// What an entry takes in memory beside its body: itself, with as much room behind it as a
-/// growing row of them has, and what the allocator and a shared body add.
+/// The memory overhead of an entry: the struct, as much again for spare vector capacity, and the overhead of the
+/// allocator and the shared body.
 pub const ENTRY_COST: usize = 2 * size_of::<Entry>() + 48;
 
 /// One entry of a group's log. Cloning shares the body.
@@ -41,10 +40,10 @@ pub const ENTRY_COST: usize = 2 * size_of::<Entry>() + 48;
 pub struct Entry {
     /// Its position.
     pub index: Index,
-    /// Under which ballot it was proposed first (Raft: term and leader). With the
-    /// index it names the entry: one owner proposes one entry per index and ballot.
+    /// The ballot under which it was first proposed (Raft: term and leader). Ballot and index identify the entry,
+    /// because a ballot's owner proposes one entry per index.
     pub ballot: Ballot,
-    /// What it is for.
+    /// The entry type.
     pub kind: EntryKind,
     /// The leader's clock when it was proposed, in milliseconds of log time:
     /// never goes back along the log.
@@ -54,14 +53,14 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// About what it takes in memory.
+    /// Its approximate size in memory.
     #[must_use]
     pub const fn cost(&self) -> usize {
         ENTRY_COST + self.body.len()
     }
 
-    /// Its place in a log, given the ballot of the place before it. A no-op begins nothing,
-    /// so the place that it fills is one of the leadership below it.
+    /// Its log position, given the ballot of the previous position. A no-op starts no leadership, so its position
+    /// keeps the previous ballot.
     #[must_use]
     pub fn place(&self, before: Ballot) -> Place {
         let ballot = if self.kind == EntryKind::NoOp { before } else { self.ballot };
@@ -69,12 +68,11 @@ impl Entry {
     }
 }
 
-/// The end of a log, or a point in it. The order is the one that decides
-/// elections (Raft, 5.4.1): the later ballot, and of equal ballots the longer log.
+/// A log position. Ordered as elections compare logs (Raft, 5.4.1): by ballot, then by index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Place {
-    /// The ballot of the entry that stands there, or of the nearest below it that is no
-    /// no-op: the newest leadership that got so far.
+    /// The ballot of the nearest entry at or below the index that is not a no-op: the newest leadership that got this
+    /// far.
     pub ballot: Ballot,
     /// Its index; 0 is the place before the first entry.
     pub index: Index,

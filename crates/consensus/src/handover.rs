@@ -1,27 +1,27 @@
-//! A leadership that is handed over while the leader lives, in every protocol.
+//! Tracks a leadership transfer, for all protocols.
 
 use crate::contract::Timing;
 use base::{Index, NodeId, Time, mutant, sometimes};
 use core::time::Duration;
 
-/// Whose disk takes longer than this for a few entries is no heir: nothing is proposed meanwhile.
+/// A follower with more replication lag is not a valid target, because proposals are blocked during a transfer.
 const LAG_MAX: Duration = Duration::from_secs(5);
 
-/// A leadership that is being handed over.
+/// A leadership transfer in progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Transfer {
     pub(crate) to: NodeId,
-    /// When it has come to nothing.
+    /// When the transfer is abandoned.
     pub(crate) deadline: Time,
-    /// Whether the follower was told to stand since the last tick.
+    /// Whether the target was asked to campaign since the last tick.
     pub(crate) told: bool,
 }
 
-/// How long a follower takes until its disk has what the leader has: its link and its disk, as they
-/// are, and what it lacks. One entry at a time is looked at.
+/// The time until a leader's entry is durable on a follower, including link, disk and backlog. Samples one entry at a
+/// time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Lag {
-    /// The entry, and when the leader had it.
+    /// The sampled index, and when the leader had it.
     since: Option<(Index, Time)>,
     took: Duration,
     /// The entry before took longer than `LAG_MAX`, and the follower has not caught up since.
@@ -48,7 +48,7 @@ impl Lag {
         self.trails || self.since.is_some_and(|(_, at)| now.since(at) > LAG_MAX)
     }
 
-    /// How long it took last, or takes already.
+    /// The longer of the last sample and the one in progress.
     fn known(self, now: Time) -> Duration {
         let already = self.since.map(|(_, at)| now.since(at));
         already.unwrap_or_default().max(self.took)
@@ -61,16 +61,15 @@ impl Lag {
 }
 
 impl Transfer {
-    /// Until `to` stands, its disk writes what is under way, then what it lacks, and then its
-    /// promise: whoever gave up before would be replaced all the same, and take writes that the
-    /// next leader does not have.
+    /// Before `to` campaigns, it must persist its pending writes, the missing entries and its promise. A leader that
+    /// gave up earlier would still be replaced, and would accept writes that its successor lacks.
     pub(crate) fn new(to: NodeId, now: Time, timing: Timing, lag: Lag) -> Self {
         let takes = mutant!(TransferUnmeasured, lag.known(now) * 4, Duration::ZERO);
         Self { to, deadline: now + timing.election + takes, told: false }
     }
 
-    /// Whether `to` is to be told now that it should stand: once it has the log up to `last`. It has
-    /// it up to `matched`; nothing if it is gone or keeps no promises.
+    /// Whether to ask `to` to campaign now, which requires its log to reach `last`. `matched` is `None` if it is
+    /// unreachable or non-voting.
     pub(crate) fn is_due(&mut self, matched: Option<Index>, last: Index) -> bool {
         if self.told {
             return false;
@@ -82,21 +81,20 @@ impl Transfer {
         self.told
     }
 
-    /// `to` will not stand: it is gone, or has lost its promises since. Proposals are taken again
-    /// in the next step.
+    /// Cancels the transfer because `to` is unreachable or has become non-voting. Proposals resume in the next step.
     const fn call_off(&mut self) {
         self.deadline = Time::ZERO;
     }
 }
 
-/// A tick: who was told to stand may not have heard it.
+/// Called at each tick, because the request to campaign may have been lost.
 pub(crate) const fn again(transfer: &mut Option<Transfer>) {
     if let Some(transfer) = transfer {
         transfer.told = false;
     }
 }
 
-/// Whether a transfer has just come to nothing.
+/// Ends a transfer that has timed out, and returns whether it did.
 pub(crate) fn give_up(transfer: &mut Option<Transfer>, now: Time) -> bool {
     let late = |transfer: &mut Transfer| mutant!(TransferForEver, transfer.deadline <= now, false);
     let over = transfer.take_if(late).is_some();

@@ -1,14 +1,11 @@
-//! When a replica that lost part of its log may vote again. See docs/decisions/0015.
+//! Decides when a replica that lost part of its log may vote again. See docs/decisions/0015.
 //!
-//! It is non-voting, and to the group like a node that stopped when its disk went bad.
-//! It may speak again when it is in a state that an ordinary follower with its
-//! promises could be in. Three things make it so. Every other replica has said in
-//! which term it is, after this one started: whoever stood with a vote of this one
-//! had that term on its own disk first, so no promise of it is of a later term than
-//! the highest that was heard. It follows the leader of such a term or a later one.
-//! And it has, on its disk, that leader's log up to where this ended when it was
-//! asked: all that was ever chosen before that term, and all that this replica can
-//! have acknowledged in it.
+//! While it is non-voting, the group sees it as a node that stopped when its disk failed. It may vote again once it
+//! is in a state that an ordinary follower with its promises could be in. That takes three conditions. First, every
+//! other replica has reported its term since this one started. Any candidate that this replica voted for persisted
+//! the term first, so no lost promise is above the highest reported term. Second, it follows the leader of that term
+//! or a later one. Third, it has that leader's log on disk, up to the end that the leader reported. That covers
+//! everything committed before the term and everything this replica can have acknowledged in it.
 
 use crate::contract::Status;
 use crate::members::Members;
@@ -16,14 +13,14 @@ use crate::quorum::Quorum;
 use alloc::collections::BTreeMap;
 use base::{Index, NodeId, mutant};
 
-/// How far another replica is.
+/// A peer's report of its term and log end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SoFar {
-    /// The question that this answers.
+    /// The id of the request.
     pub ctx: u64,
     /// Its term.
     pub term: u64,
-    /// It has lost its promises: its term says nothing.
+    /// The peer has lost its promises, so its term proves nothing.
     pub non_voting: bool,
     /// It leads that term.
     pub leads: bool,
@@ -32,7 +29,7 @@ pub struct SoFar {
 }
 
 impl SoFar {
-    /// What a replica with this status answers.
+    /// Builds the report for a replica with this status.
     #[must_use]
     pub const fn new(ctx: u64, status: &Status) -> Self {
         let Status { ballot, non_voting, leads, last, .. } = *status;
@@ -40,10 +37,10 @@ impl SoFar {
     }
 }
 
-/// A replica on its way to be whole.
+/// The repair state of a non-voting replica.
 #[derive(Clone, Debug)]
 pub struct Healing {
-    /// Names the questions of this life: an answer to an earlier one says nothing.
+    /// Identifies this incarnation's requests. Responses to earlier incarnations are ignored.
     ctx: u64,
     me: NodeId,
     members: Members,
@@ -52,26 +49,25 @@ pub struct Healing {
 }
 
 impl Healing {
-    /// Nothing is known yet of the others of these members.
+    /// Starts a repair with no reports yet.
     #[must_use]
     pub const fn new(ctx: u64, me: NodeId, members: Members) -> Self {
         Self { ctx, me, members, heard: BTreeMap::new(), whole: false }
     }
 
-    /// These take part from now on.
+    /// Updates the membership.
     pub fn on_members(&mut self, members: &Members) {
         self.members = members.clone();
     }
 
-    /// What its questions are named.
+    /// The id of its requests.
     #[must_use]
     pub const fn ctx(&self) -> u64 {
         self.ctx
     }
 
-    /// Another replica has answered. Of what a leader says in its term the first
-    /// answer counts: all that this replica can have acknowledged to it was there
-    /// then, and a log that grows all the time is not run after.
+    /// Records a peer's report. Only a leader's first report in a term counts: it covers everything this replica can
+    /// have acknowledged, and a growing log would be a moving target.
     pub fn on_answer(&mut self, from: NodeId, said: SoFar) {
         let before = self.heard.get(&from);
         let known = before.is_some_and(|it| said.leads && it.leads && it.term == said.term);
@@ -80,14 +76,14 @@ impl Healing {
         }
     }
 
-    /// Whether the replica with this status is whole. It stays so.
+    /// Whether the repair is complete. Once true, it stays true.
     pub fn is_whole(&mut self, status: &Status) -> bool {
         self.whole |= mutant!(WholeWithoutLog, self.is_level(status), status.leader.is_some());
         self.whole
     }
 
     fn is_level(&self, status: &Status) -> bool {
-        // Who could commit without this one meets everybody who was ever elected.
+        // A commit quorum without this replica intersects every past election quorum.
         let speaks = |id| self.heard.get(&id).is_some_and(|said| !said.non_voting);
         let enough = self.members.are_enough(Quorum::Commit, speaks);
         let all = {

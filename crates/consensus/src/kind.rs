@@ -1,4 +1,4 @@
-//! Which protocols there are.
+//! Lists the supported protocols and their properties.
 
 /// A protocol, as it is named in settings, on disk and on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -39,10 +39,9 @@ impl ProtocolKind {
         }
     }
 
-    /// Whether those who elect may be others than those who commit, as long as each
-    /// set of the ones meets each of the others: a ballot belongs to one node, so two who
-    /// are elected at once have two. A term of Raft and an epoch of Zab go to whoever
-    /// gets them first.
+    /// Whether election and commit quorums may differ, provided that they intersect. In Paxos a ballot belongs to one
+    /// node, so two concurrent winners have different ballots. A Raft term or Zab epoch goes to the first node that
+    /// wins it.
     #[must_use]
     pub const fn takes_any_quorums(self) -> bool {
         match self {
@@ -51,8 +50,7 @@ impl ProtocolKind {
         }
     }
 
-    /// Whether its log has gaps: each place is filled and accepted for itself, so
-    /// that a hole in what a disk gives back is no damage.
+    /// Whether slots are accepted independently, so that a hole in the recovered log is not corruption.
     #[must_use]
     pub const fn has_gaps(self) -> bool {
         match self {

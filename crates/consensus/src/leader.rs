@@ -1,4 +1,4 @@
-//! What a leader knows and owes, in every protocol, and what it needs of that for it.
+//! Holds the leader state and logic that all protocols share.
 
 use crate::contract::Timing;
 use crate::contract::{Answer, Outbox};
@@ -17,29 +17,29 @@ use base::limits::UNCOMMITTED_BYTES_MAX;
 use base::time::earliest;
 use base::{Index, NodeId, Time, invariant, mutant, sometimes};
 
-/// What every protocol can say, each in its own messages.
+/// Messages that every protocol has, each in its own encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Common {
-    /// A follower asks for an index that answers its reads.
+    /// A follower requests a read index.
     ReadAsk { ctx: u64 },
-    /// The answer to that.
+    /// The leader returns the read index.
     ReadAnswer { ctx: u64, index: Index },
-    /// A leader tells another one to take its place.
+    /// The leader asks the transfer target to campaign.
     HandOver,
 }
 
-/// What a replica knows in every role.
+/// The replica state that exists in every role.
 pub(crate) trait Knowledge {
     fn me(&self) -> NodeId;
     fn timing(&self) -> Timing;
     fn log(&self) -> &Log;
-    /// What may go from the log in memory, and the log.
+    /// The eviction state and the log it applies to.
     fn trimmed(&mut self) -> (&mut Trim, &mut Log);
-    /// The name of the next question to a leader.
+    /// The id for the next read index request.
     fn next_question(&mut self, now: Time) -> u64;
     fn send_common(&self, to: NodeId, content: Common, out: &mut Outbox);
 
-    /// Who takes part, by what the log names last, and where it is named.
+    /// The latest membership in the log, and its index.
     fn named(&self) -> Named<'_> {
         let roster = self.log().roster();
         Named { members: roster.newest(), since: roster.since() }
@@ -49,13 +49,12 @@ pub(crate) trait Knowledge {
         self.named().members
     }
 
-    /// Where the newest entry stands, committed or not.
+    /// The position of the newest entry, committed or not.
     fn newest_place(&self) -> Place {
         self.log().last()
     }
 
-    /// Whether this replica may come to lead: it has a vote, or had one until what is not
-    /// committed yet.
+    /// Whether this replica may become leader: it is a voter, or its removal is not committed yet.
     fn may_lead(&self) -> bool {
         self.log().roster().votes_since(self.log().commit(), self.me())
     }
@@ -66,55 +65,54 @@ pub(crate) trait Knowledge {
         self.members().are_enough(Quorum::Claim, may)
     }
 
-    /// Everybody else who takes part, or did until what is not committed yet, in ascending order.
+    /// The other members, including those whose removal is not committed yet, in ascending order.
     fn peers(&self) -> Vec<NodeId> {
         let mut all = self.log().roster().all_since(self.log().commit());
         all.retain(|id| *id != self.me());
         all
     }
 
-    /// Whether no entry of so many bytes may be proposed now.
+    /// Whether an entry of this size would exceed the limit on uncommitted data.
     fn is_full(&self, bytes: usize) -> bool {
         self.log().uncommitted_bytes() + bytes > UNCOMMITTED_BYTES_MAX
     }
 }
 
-/// A leader's knowledge of another member.
+/// A leader's state for another member.
 pub(crate) trait Peer: From<Progress> + AsRef<Progress> + AsMut<Progress> {
     /// Whether it could lead with the log that it has, once that is complete.
     fn is_in_sync(&self) -> bool {
         self.as_ref().pin().is_none()
     }
 
-    /// A heartbeat leaves.
+    /// Called when a heartbeat is sent.
     fn on_tick(&mut self, now: Time, timing: Timing) {
         self.as_mut().on_tick(now, timing);
     }
 
-    /// What was on its way over one of the connections may be lost.
+    /// Messages in flight on one of the connections may be lost.
     fn on_lost(&mut self, bulk: bool) {
         self.as_mut().on_lost(bulk);
     }
 }
 
-/// A leader's knowledge; `P` is what its protocol knows of each other member.
+/// The state of a leader. `P` is the protocol's per-peer state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader<P> {
-    /// Everybody else who gets the log.
+    /// All other voters and learners.
     pub(crate) peers: Others<P>,
-    /// Everything that was committed before this leader is at most here: its first entry (Raft, 8,
-    /// and Multi-Paxos), or the end of the history that it inherited (Zab). Once this is committed,
-    /// the leader knows what is.
+    /// An upper bound on what earlier leaders committed: this leader's first entry (Raft, 8, and Multi-Paxos), or the
+    /// end of its inherited history (Zab). Once it is committed, the leader's commit index is current.
     pub(crate) opening: Place,
     /// Whether it may propose; under Zab not before a quorum has accepted what it inherited.
     pub(crate) established: bool,
-    /// The log time at which this leader began, and the world's.
+    /// The log time at which this leadership began; `since` is the local time.
     clock: u64,
     since: Time,
     pub(crate) rounds: Rounds,
-    /// No proposals are taken while there is one.
+    /// Proposals are rejected during a transfer.
     pub(crate) transfer: Option<Transfer>,
-    /// Where the members were named who get the log, and whether that was committed then.
+    /// The index of the membership that `peers` reflects, and whether it was committed then.
     met: (Index, bool),
 }
 
@@ -148,20 +146,20 @@ impl<P: Peer> Leader<P> {
         self.established && self.opening.index <= log.commit()
     }
 
-    /// The log time of an entry behind one of the time `before`: it goes on, however the world's
-    /// clocks stand.
+    /// The log time for the entry after one with the time `before`. It never decreases, whatever the nodes' clocks
+    /// show.
     pub(crate) fn clock(&self, now: Time, before: u64) -> u64 {
         before.max(self.clock.saturating_add(now.millis_since(self.since)))
     }
 
-    /// When something of this leader's is over.
+    /// The earlier of the check-quorum and transfer deadlines.
     pub(crate) fn deadline(&self, core: &impl Knowledge) -> Option<Time> {
         let transfer = self.transfer.as_ref().map(|transfer| transfer.deadline);
         earliest(self.quorum_deadline(core), transfer)
     }
 
-    /// When this leader has not heard a majority for an election timeout. Its own voice is always
-    /// heard, so alone it has no such time.
+    /// The time at which a quorum will have been silent for an election timeout. The leader always counts itself, so
+    /// a single voter has no deadline.
     pub(crate) fn quorum_deadline(&self, core: &impl Knowledge) -> Option<Time> {
         let forever = Time(u64::MAX);
         let heard = |id| self.peers.get(&id).map_or(forever, |it| it.as_ref().voice().heard);
@@ -183,7 +181,7 @@ impl<P: Peer> Leader<P> {
         core.named().changed(change, (log.commit(), last, self.serves(log)), fitness)
     }
 
-    /// Everybody who takes part gets the log.
+    /// Updates `peers` after a membership change.
     pub(crate) fn meet(&mut self, now: Time, core: &impl Knowledge) {
         let since = core.named().since;
         let named = (since, since <= core.log().commit());
@@ -194,7 +192,7 @@ impl<P: Peer> Leader<P> {
         }
     }
 
-    /// A read: `follower` is the one that asks, if that counts.
+    /// Handles a read. `follower` is the requester, if it counts towards a quorum.
     pub(crate) fn read(
         &mut self,
         reader: Reader,
@@ -213,9 +211,8 @@ impl<P: Peer> Leader<P> {
         self.rounds.wait(reader, out);
     }
 
-    /// Begins a round for all that wait, if it is time. What was committed before this leader is
-    /// not above its opening, so that answers who comes before it is committed. Says whether the
-    /// others must be asked.
+    /// Starts a round for all waiting reads, if one is due. Earlier leaders committed nothing above `opening`, so it
+    /// is the read index until it is committed. Returns whether heartbeats must be sent.
     pub(crate) fn begin_round(
         &mut self,
         now: Time,
@@ -244,8 +241,7 @@ impl<P: Peer> Leader<P> {
         });
     }
 
-    /// Begins to hand over to `to`, or to whoever needs least of those who are there. Says whether
-    /// anybody can take over.
+    /// Starts a transfer to `to`, or to the most up-to-date live follower. Returns whether there is a valid target.
     pub(crate) fn hand_over_to(
         &mut self,
         now: Time,
@@ -263,14 +259,14 @@ impl<P: Peer> Leader<P> {
         self.transfer.is_some()
     }
 
-    /// The end of a turn: the next leader is told to stand, as soon as it has the whole log.
+    /// Ends a turn: asks the transfer target to campaign once it has the whole log.
     pub(crate) fn end_turn(&mut self, now: Time, core: &impl Knowledge, out: &mut Outbox) {
         let last = core.newest_place().index;
         self.peers.values_mut().for_each(|peer| peer.as_mut().look(now, last));
         let Some(transfer) = &mut self.transfer else { return };
         let to = transfer.to;
         let heir = self.peers.get(&to);
-        // One that stands is silent until its promise is written; one that lacks entries is gone, or
+        // A target that campaigns is silent until its promise is durable. A silent one that lacks entries is down, or
         // its disk hangs.
         let keeps_up = |it: &Progress| mutant!(HungHeirAwaited, it.lag().is_short(now), true);
         let there =
@@ -289,7 +285,7 @@ impl<P: Peer> Leader<P> {
         }
     }
 
-    /// What was on its way to a peer may be lost.
+    /// Messages in flight to the peer may be lost.
     pub(crate) fn on_lost(&mut self, peer: NodeId, bulk: bool) {
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.on_lost(bulk);

@@ -1,7 +1,7 @@
-//! The replicas of a group agree on one log.
+//! Implements Raft, Multi-Paxos and Zab, by which the replicas of a group agree on one log.
 //!
-//! Entries are bytes here: no protocol can peek into a command, and none can
-//! touch a disk. Everything enters by `step` and leaves by the outbox.
+//! Entries are opaque bytes, and no protocol performs I/O. All input goes through `step`, all output through the
+//! outbox.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

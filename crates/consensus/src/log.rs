@@ -1,14 +1,13 @@
-//! The log of a group in memory: a prefix of it is on this node's disk, a
-//! prefix of it is chosen, and the two are different prefixes.
+//! Holds a group's log in memory, and tracks its durable and committed prefixes, which advance independently.
 //!
 //! ```text
 //!   base             commit      durable        last
 //!     |-----------------|-----------|-------------|
-//!     chosen: never cut      or the other way round
+//!     never truncated        or the other way round
 //! ```
 //!
-//! What is at `base` or below it is in no memory: a checkpoint holds it, or it
-//! is on disk behind one, and everybody is known to have it.
+//! Entries up to `base` are not in memory. Either a checkpoint covers them, or they are on disk after one and all
+//! members are known to have them.
 
 mod front;
 
@@ -23,36 +22,34 @@ use base::{Ballot, Index, Lsn, invariant, mutant};
 /// The log of one replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Log {
-    /// The place before `entries`, and the log time of what stood there.
+    /// The position before `entries`, and its log time.
     base: Place,
     base_clock: u64,
     /// Dense: the k-th has the index `base.index + 1 + k`.
     entries: VecDeque<Entry>,
-    /// The place and the log time of the last entry, or of the base: asked for at every step.
+    /// The position and log time of the last entry, or of the base. Cached because every step reads them.
     last: Place,
     clock: u64,
-    /// Where each ballot begins, in order: (first index, ballot). Answers
-    /// every question about ballots without looking at an entry.
+    /// (first index, ballot) for each run of equal ballots, in order. Answers ballot lookups without reading entries.
     runs: Vec<(Index, Ballot)>,
-    /// Writes that are not known to be durable: once the serial is, the log is
-    /// on this disk up to the index. Both columns never go down.
+    /// Pending writes: once the LSN is durable, the log is durable up to the index. Neither column decreases.
     writes: VecDeque<(Lsn, Index)>,
     durable: Index,
     commit: Index,
     uncommitted_bytes: usize,
-    /// What all entries take.
+    /// The memory used by all entries.
     held_bytes: usize,
-    /// Entries up to here are void and no record says so: the next thing to write.
+    /// Entries up to here are discarded, but the record for that is still to be written.
     stale: Option<Index>,
-    /// What the disk knew to be chosen when this life began, until the first step tells it.
+    /// The commit index recovered from disk, until the first step reports it.
     untold: Option<Index>,
-    /// Who takes part, by what stands in the log.
+    /// The membership history in the log.
     roster: Roster,
 }
 
 impl Log {
-    /// The log that a disk gave back: dense behind `base`, ordered and durable
-    /// (see `recover`). What is up to `base` is chosen.
+    /// Builds the log from recovered entries, which are contiguous after `base`, ordered and durable (see `recover`).
+    /// Everything up to `base` is committed.
     #[must_use]
     pub fn recovered(
         (base, clock): (Place, u64),
@@ -72,8 +69,7 @@ impl Log {
         log
     }
 
-    /// The disk knew that everything up to `chosen` is chosen, with the entries that it
-    /// has: the state machine needs no leader to say so.
+    /// Restores the commit index found on disk, so that the state machine can apply entries without a leader.
     pub fn recall(&mut self, chosen: Index) {
         let chosen = chosen.min(self.last.index);
         if chosen > self.commit {
@@ -83,8 +79,7 @@ impl Log {
         self.untold = Some(self.commit).filter(|commit| *commit > self.base.index);
     }
 
-    /// Tells what was recalled, in the first step. A checkpoint that is put in force in
-    /// that step holds all of it.
+    /// Reports the recovered commit index in the first step, unless that step restores a checkpoint, which covers it.
     pub fn tell_recalled(&mut self, input: &Input, out: &mut Outbox) {
         if !matches!(input, Input::Restore { .. })
             && let Some(chosen) = self.untold.take()
@@ -99,12 +94,12 @@ impl Log {
         self.last
     }
 
-    /// Whose log it is.
+    /// Sets the replica from whose perspective memberships are read.
     pub fn view_as(&mut self, viewer: Viewer) {
         self.roster.view_as(viewer);
     }
 
-    /// Who takes part, by what stands in the log.
+    /// The membership history in the log.
     #[must_use]
     pub const fn roster(&self) -> &Roster {
         &self.roster
@@ -125,7 +120,7 @@ impl Log {
         self.entry(index).map(|entry| entry.clock)
     }
 
-    /// Everything up to here is chosen. commit <= last.
+    /// The commit index. commit <= last.
     #[must_use]
     pub const fn commit(&self) -> Index {
         self.commit
@@ -137,7 +132,7 @@ impl Log {
         self.durable
     }
 
-    /// Bytes that wait to be chosen.
+    /// The memory used by uncommitted entries.
     #[must_use]
     pub const fn uncommitted_bytes(&self) -> usize {
         self.uncommitted_bytes
@@ -149,7 +144,7 @@ impl Log {
         self.entries.get(self.offset(index)?)
     }
 
-    /// The place at `index`; none beyond the end or below what is in memory.
+    /// The position at `index`, or `None` if it is past the end or below the base.
     #[must_use]
     pub fn place(&self, index: Index) -> Option<Place> {
         if index == self.base.index {
@@ -168,10 +163,9 @@ impl Log {
         begun.map_or(self.base.ballot, |entry| entry.ballot)
     }
 
-    /// The last place at or before `near` whose ballot is not above that of
-    /// `near`. Two logs that go down this stair in turns meet after at most as
-    /// many steps as there are ballots (Raft, end of 5.3), never one by one.
-    /// None if it is below what is in memory.
+    /// The last position at or before `near` whose ballot is not above `near`'s, or `None` if that is below the base.
+    /// Two logs that apply this in turns find their common prefix in at most one step per ballot, rather than one per
+    /// entry (Raft, end of 5.3).
     #[must_use]
     pub fn at_or_below(&self, near: Place) -> Option<Place> {
         let mut end = near.index.min(self.last().index);
@@ -187,8 +181,8 @@ impl Log {
         (base.index <= near.index && base.ballot <= near.ballot).then_some(base)
     }
 
-    /// The entries from `from` on, as many as `count_max` and `bytes_max`
-    /// allow, but one in any case; and the bytes of their bodies.
+    /// Returns entries starting at `from`, within `count_max` and `bytes_max` but at least one, and the size of their
+    /// bodies.
     #[must_use]
     pub fn batch(&self, from: Index, count_max: usize, bytes_max: usize) -> (Vec<Entry>, usize) {
         let start = self.offset(from).unwrap_or(self.entries.len());
@@ -207,8 +201,8 @@ impl Log {
         some.last().is_some_and(|entry| entry.index < self.last.index)
     }
 
-    /// Puts `entry` into the log and writes it down; entries that stand at its
-    /// index or above are void by the same record. Says whether it cut.
+    /// Appends and writes `entry`. The same record truncates any entries at its index or above. Returns whether it
+    /// truncated.
     pub fn put(&mut self, entry: Entry, out: &mut Outbox) -> bool {
         let cut = entry.index <= self.last.index;
         if cut {
@@ -221,8 +215,7 @@ impl Log {
         cut
     }
 
-    /// What stands above `end` is void, and nothing takes its place. Says whether
-    /// anything did.
+    /// Truncates the entries above `end` and returns whether there were any.
     pub fn cut_above(&mut self, end: Index, out: &mut Outbox) -> bool {
         let longer = self.last().index > end;
         if longer {
@@ -234,10 +227,8 @@ impl Log {
         longer
     }
 
-    /// Adds an entry that is chosen and stands on its own, whatever ballot stands
-    /// before it; `commit_to` says so. Log time is made to never go back: it is that of
-    /// the entry before, if the entry's own is earlier. The write that holds it may not be
-    /// durable yet.
+    /// Appends a chosen entry, whatever the previous entry's ballot; `commit_to` reports it. Its log time is raised
+    /// to that of the previous entry if necessary. Its write may not be durable yet.
     pub fn learn(&mut self, mut entry: Entry, pending: Option<Lsn>) {
         let index = entry.index;
         entry.clock = entry.clock.max(self.clock);
@@ -249,7 +240,7 @@ impl Log {
         }
     }
 
-    /// An entry of a leader's log: no ballot is below the one before.
+    /// Appends an entry of a leader's log, in which ballots never decrease.
     fn push_next(&mut self, entry: Entry) {
         let last = self.last();
         invariant!(I17, entry.ballot >= last.ballot, "{} after {}", entry.ballot, last.ballot);
@@ -275,8 +266,7 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    /// The one place where a log gets shorter, and with it everything that is
-    /// derived from its indexes.
+    /// The only function that truncates the log. It also updates all state derived from indexes.
     fn cut(&mut self, from: Index) {
         invariant!(I15, from > self.commit, "cut at {from}, chosen up to {}", self.commit);
         let keep = from.prev();
@@ -296,7 +286,7 @@ impl Log {
         self.durable = mutant!(DurableNotTakenBack, self.durable.min(keep), self.durable);
     }
 
-    /// What is known of the end, after more has changed than one entry.
+    /// Recomputes `last` and `clock`.
     fn see_end(&mut self) {
         let end = self.entries.back().map(|entry| (entry.index, entry.clock));
         let (index, clock) = end.unwrap_or((self.base.index, self.base_clock));
@@ -312,7 +302,7 @@ impl Log {
         invariant!(I19, self.durable <= self.last().index);
     }
 
-    /// Counts the writes from `zero` on, which is durable.
+    /// Renumbers LSNs relative to `zero`, which is durable.
     pub fn count_from(&mut self, zero: Lsn) {
         for (lsn, _) in &mut self.writes {
             *lsn = Lsn(lsn.0.saturating_sub(zero.0));
@@ -329,7 +319,7 @@ impl Log {
         self.writes.get(pending).map_or(Lsn::ZERO, |(lsn, _)| *lsn)
     }
 
-    /// Everything up to `index` is chosen. Says whether that is news.
+    /// Advances the commit index and returns whether it moved.
     pub fn commit_to(&mut self, index: Index, out: &mut Outbox) -> bool {
         invariant!(I14, index <= self.last().index, "{index} beyond {}", self.last().index);
         if index <= self.commit {
@@ -342,7 +332,7 @@ impl Log {
         true
     }
 
-    /// What the entries behind `after` up to `upto` take in memory.
+    /// The memory used by the entries in `(after, upto]`.
     #[must_use]
     pub fn bytes(&self, after: Index, upto: Index) -> usize {
         let from = self.offset(after.next()).unwrap_or(0);
@@ -355,8 +345,7 @@ impl Log {
     }
 }
 
-/// How many of `entries` take no more than `bytes_max` together, but one in any case;
-/// and the bytes of their bodies.
+/// Returns how many of `entries` fit into `bytes_max` (at least one), and the size of their bodies.
 pub(crate) fn fitting<'a>(
     entries: impl Iterator<Item = &'a Entry>,
     bytes_max: usize,

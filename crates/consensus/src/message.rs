@@ -1,4 +1,4 @@
-//! What replicas say to each other, whatever their protocol.
+//! Wraps the messages of all protocols in one type and one encoding.
 //!
 //! The first byte names the protocol, the second the version of its messages.
 
@@ -64,9 +64,9 @@ impl ProtocolMessage {
         }
     }
 
-    /// What the message is worth of a node that takes part as somebody else than the one who is known here: it has left and
-    /// come back. Whoever counts votes and copies must not take it for the one that it was, which had promised
-    /// to keep what this one does not have. As a leader it is as good as any.
+    /// Adapts a message from another incarnation of a known node, one that left and rejoined. Its votes and
+    /// acknowledgements must not count for the known incarnation, whose promised data it lacks. Its messages as a
+    /// leader are unaffected.
     #[must_use]
     pub fn of_another(self) -> Option<Self> {
         match self {
@@ -107,7 +107,7 @@ fn check_version(version: u8, known: u8) -> Result<(), CodecError> {
     Err(CodecError::Invalid { what: "version of a letter", got: u64::from(version) })
 }
 
-/// Whose answer it is, when it came, and whether from a non-voting replica.
+/// The sender of a response, its arrival time, and whether the sender is non-voting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Heard {
     pub(crate) from: NodeId,

@@ -1,4 +1,4 @@
-//! What every protocol demands of what it starts with.
+//! Defines the startup checks and errors that all protocols share.
 
 use crate::contract::Setup;
 use crate::kind::ProtocolKind;
@@ -15,10 +15,10 @@ pub enum OpenError {
     Quorums,
     /// The vote record cannot be read.
     Vote(CodecError),
-    /// The entry with this index is not the one that may stand there.
+    /// The entry at this index is inconsistent with the rest of the log.
     Entry(Index),
-    /// There is a log or a checkpoint and no vote record, or one of an earlier
-    /// term: promises were lost. To go on could vote twice in a term.
+    /// A log or checkpoint exists, but the vote record is missing or from an earlier term. Promises were lost, so the
+    /// replica could vote twice in a term.
     Amnesia,
 }
 
@@ -36,8 +36,8 @@ impl fmt::Display for OpenError {
 
 impl core::error::Error for OpenError {}
 
-/// The voters are few and in order; where a term has one leader because
-/// any two majorities share a voter, majorities decide.
+/// Checks the number and order of voters. Requires majority quorums in protocols that rely on their intersection for
+/// one leader per term.
 pub(crate) fn check_voters(kind: ProtocolKind, setup: &Setup) -> Result<(), OpenError> {
     let members = &setup.members;
     let voters = members.voters();

@@ -1,5 +1,5 @@
-//! What a leader knows of each of the other voters. They are few, and it looks at all of
-//! them for every answer: a row is cheaper than a tree.
+//! Stores a leader's per-peer state. Peers are few and every response scans them all, so a vector is cheaper than a
+//! tree.
 
 use crate::contract::Timing;
 use crate::members::Fitness;
@@ -8,19 +8,19 @@ use alloc::vec::Vec;
 use base::{Index, NodeId, Time};
 use core::cmp::Reverse;
 
-/// Something for each of the other voters, in their order.
+/// One value per peer, sorted by node id.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Others<T>(Vec<(NodeId, T)>);
 
 impl<T> FromIterator<(NodeId, T)> for Others<T> {
-    /// The voters come in ascending order, as a setup has them.
+    /// The ids must be in ascending order.
     fn from_iter<I: IntoIterator<Item = (NodeId, T)>>(others: I) -> Self {
         Self(others.into_iter().collect())
     }
 }
 
 impl<T> Others<T> {
-    /// Forgets who is not among these, in ascending order, and knows the others from now on.
+    /// Removes the peers that are not in `ids` (ascending) and adds the missing ones.
     pub(crate) fn meet(&mut self, ids: &[NodeId], new: impl Fn() -> T) {
         self.0.retain(|(id, _)| ids.contains(id));
         for id in ids {
@@ -59,15 +59,15 @@ impl<T> Others<T> {
     }
 }
 
-/// How far the log of each is, whatever else a protocol knows of them.
+/// Queries on replication progress.
 impl<T: AsRef<Progress>> Others<T> {
-    /// Those who were heard within an election timeout.
+    /// The peers that responded within an election timeout.
     fn heard(&self, now: Time, timing: Timing) -> impl Iterator<Item = (NodeId, &T)> {
         let heard = move |known: &T| now.since(known.as_ref().heard) < timing.election;
         self.iter().filter(move |(_, known)| heard(known)).map(|(id, known)| (*id, known))
     }
 
-    /// Who needs a checkpoint and is there to get it, and up to where its log goes.
+    /// The live peers that need a checkpoint, with their match indexes.
     pub(crate) fn behind(
         &self,
         now: Time,
@@ -77,25 +77,24 @@ impl<T: AsRef<Progress>> Others<T> {
         behind.filter(|(_, it)| it.pin().is_some()).map(|(id, it)| (id, it.matched()))
     }
 
-    /// Where the log must not begin later, so that those who are given a checkpoint can go on from
-    /// it.
+    /// The highest log base that lets the peers receiving a checkpoint continue from it.
     pub(crate) fn pin(&self, now: Time, timing: Timing) -> Option<Index> {
         self.heard(now, timing).filter_map(|(_, known)| known.as_ref().pin()).min()
     }
 
-    /// Up to where every one has the log on its disk.
+    /// The lowest match index.
     pub(crate) fn had_by_all(&self) -> Index {
         let matched = self.values().map(|known| known.as_ref().matched());
         matched.min().unwrap_or(Index(u64::MAX))
     }
 
-    /// Who lacks what the leader had a while ago.
+    /// The peers whose replication lag exceeds the limit.
     pub(crate) fn late(&self, now: Time) -> Vec<NodeId> {
         let late = self.iter().filter(|(_, known)| known.as_ref().lag().is_behind(now));
         late.map(|(id, _)| *id).collect()
     }
 
-    /// Who needs least to lead, of those who are there and `able`.
+    /// The most up-to-date peer that is live and `able`.
     pub(crate) fn best_placed(
         &self,
         now: Time,
@@ -108,13 +107,13 @@ impl<T: AsRef<Progress>> Others<T> {
         fit.max_by_key(|(id, it)| (it.matched(), Reverse(*id))).map(|(id, _)| id)
     }
 
-    /// Up to where one has the log on its disk, if it is there and keeps promises.
+    /// The peer's match index, unless it is unknown or non-voting.
     pub(crate) fn matched(&self, id: NodeId) -> Option<Index> {
         let progress = self.get(&id)?.as_ref();
         (!progress.is_non_voting()).then(|| progress.matched())
     }
 
-    /// Whether one may become a voter.
+    /// The state that decides whether a peer may become a voter.
     pub(crate) fn fitness(&self, id: NodeId, now: Time, timing: Timing) -> Option<Fitness> {
         let progress = self.get(&id)?.as_ref();
         Some(Fitness { there: progress.is_there(now, timing), matched: progress.matched() })

@@ -1,18 +1,16 @@
-//! When a leader asks whether something was lost. A connection loses nothing while it lives, and
-//! the node says when one was replaced: so this is for what nobody tells, and costs next to nothing
-//! where answers are only late.
+//! Decides when a leader probes for lost messages. A live connection loses nothing and the node reports reconnects,
+//! so this covers only unreported losses. It costs almost nothing if responses are merely late.
 //!
-//! Time is counted in heartbeats of a leader, and only while the follower answers them: one
-//! that is cut off or stands still could not answer anything else either. Each time it is asked
-//! in vain the pause doubles.
+//! Time is counted in heartbeats, and only while the follower responds to them: a partitioned or stalled follower
+//! could not respond to anything else either. The interval doubles after each unanswered probe.
 
-/// So many heartbeats pass before it is asked the first time.
+/// Heartbeats before the first probe.
 const FIRST: u8 = 4;
 
-/// And so many at the most before it is asked once more.
+/// The maximum number of heartbeats between probes.
 const LONGEST: u8 = 64;
 
-/// How long an answer has been waited for.
+/// Counts the heartbeats spent waiting for a response.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Pause {
     ticks: u8,
@@ -26,12 +24,12 @@ impl Default for Pause {
 }
 
 impl Pause {
-    /// A heartbeat leaves, the one before was answered, and what is waited for did not come.
+    /// Counts a heartbeat. The previous one was answered, but the awaited response is still missing.
     pub(crate) const fn on_tick(&mut self) {
         self.ticks = self.ticks.saturating_add(1);
     }
 
-    /// Whether it is time to ask. The next pause begins then.
+    /// Returns whether a probe is due, and if so starts the next interval.
     pub(crate) fn take_over(&mut self) -> bool {
         let over = self.ticks >= self.length;
         if over {

@@ -1,4 +1,4 @@
-//! How far one follower is, and how much may be on its way to it.
+//! Tracks replication progress and flow control for one follower.
 
 use crate::contract::Timing;
 use crate::handover::Lag;
@@ -10,7 +10,7 @@ use base::limits::{
 };
 use base::{Index, Time, invariant, mutant, sometimes};
 
-/// A leader's knowledge of one follower.
+/// A leader's replication state for one follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Progress {
     /// The follower has the leader's log on its disk up to here. matched < next.
@@ -18,64 +18,62 @@ pub struct Progress {
     /// The first entry of the next message.
     next: Index,
     mode: Mode,
-    /// The commit index that the messages so far have told it.
+    /// The commit index sent to the follower so far.
     pub told: Index,
-    /// When it was heard last.
+    /// The time of its last response.
     pub heard: Time,
     voice: Voice,
-    /// Whether its promises are lost: then what it says is no part of its voice.
+    /// Whether it has lost its promises. If so, its responses do not update `voice`.
     non_voting: bool,
-    /// Whether it was not heard yet, or not since its connection went.
+    /// Whether it has not responded yet, or not since its connection closed.
     unheard: bool,
-    /// When it is asked whether it has what it was sent.
+    /// Schedules probes for lost messages.
     pause: Pause,
-    /// The end for which it was asked then, and how many of these questions it has not refused.
+    /// The index that those probes named, and how many of them were not rejected.
     asked: (Index, u8),
-    /// The same, of questions that left before the last probe: the answers may still be on their way.
+    /// The same for probes sent before `Mode::Probe` was last entered. Their responses may still be in flight.
     asked_before: (Index, u8),
     lag: Lag,
 }
 
-/// What of a follower counts in quorums: what it said while it could keep promises.
+/// The follower's acknowledgements that count towards quorums, excluding those sent while non-voting.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Voice {
     /// It has the leader's log on its disk up to here.
     pub matched: Index,
-    /// When it was heard last.
+    /// The time of its last response.
     pub heard: Time,
     /// The newest leadership round that it answered.
     pub round: u64,
 }
 
-/// How messages go out. Their connection keeps them in order and loses none while it lives, so
-/// nothing is sent again because it takes long. It is when the connection was replaced, or when
-/// the follower lacks what comes before a message.
+/// The replication mode. A live connection is ordered and lossless, so delay alone never causes a resend. Entries are
+/// resent when the connection was replaced or the follower lacks their predecessor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Mode {
-    /// Where the logs part is unknown: one message, then wait for its answer.
+    /// The point of divergence is unknown: send one message and wait for its response.
     Probe {
         /// The last index of the message that is on its way, if one is.
         sent: Option<Index>,
     },
-    /// The logs agree up to `next`: messages follow each other without waiting.
+    /// The logs match up to `next`: messages are pipelined.
     Replicate(Window),
-    /// The follower needs what is below the leader's log, which begins at
-    /// `next`: no message helps until a checkpoint was put in force there.
+    /// The follower needs entries below the leader's log, which starts at `next`. It must restore a checkpoint first.
     Behind {
-        /// The leader's newest checkpoint when this was found out: what the
-        /// follower is given is not older, and the log goes on from there.
+        /// The leader's newest checkpoint on entering this mode. The follower gets that or a newer one, so the log is
+        /// kept from there.
         pin: Index,
     },
 }
 
-/// What was sent and is not on the follower's disk, as far as is known.
+/// The entries that were sent but are not known to be durable on the follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Window {
-    /// Messages on their way: the last index of each and its bytes.
+    /// The last index and size of each message in flight.
     messages: VecDeque<(Index, usize)>,
     bytes: usize,
-    /// What the follower holds in memory, in pieces of some messages. A disk that hangs keeps
-    /// nothing from its clients that is in its memory, so that has a larger bound.
+    /// Entries in the follower's memory, in batches of several messages. They have a larger limit, because a follower
+    /// with a hung disk can still serve them to its clients.
     held: VecDeque<(Index, usize)>,
     held_bytes: usize,
 }
@@ -93,8 +91,7 @@ impl AsMut<Self> for Progress {
 }
 
 impl Progress {
-    /// A follower of which nothing is known but that the leader's log ends
-    /// before `next`: it is tried there first.
+    /// Creates the state for an unknown follower. Probing starts at `next`, just past the end of the leader's log.
     #[must_use]
     pub fn new(next: Index, now: Time) -> Self {
         let (mode, matched) = (Mode::Probe { sent: None }, Index::ZERO);
@@ -115,18 +112,16 @@ impl Progress {
         }
     }
 
-    /// How long it takes until it has what the leader has.
     pub(crate) const fn lag(&self) -> Lag {
         self.lag
     }
 
-    /// The end of a turn; the leader's log goes up to `last`.
+    /// Samples the lag at the end of a turn. The leader's log ends at `last`.
     pub(crate) fn look(&mut self, now: Time, last: Index) {
         self.lag.look(now, last, self.matched);
     }
 
-    /// An answer of the follower came, from a non-voting replica or not. One that
-    /// becomes non-voting has lost its disk: what was known of that holds no more.
+    /// Records a response. A follower that becomes non-voting has lost its disk, so its progress is reset.
     pub fn hear(&mut self, now: Time, non_voting: bool) {
         let non_voting = mutant!(NonVotingCounts, non_voting, false);
         if non_voting && !self.non_voting {
@@ -140,23 +135,23 @@ impl Progress {
         }
     }
 
-    /// What was heard of the follower may be old.
+    /// Marks the last contact as possibly outdated.
     pub const fn doubt(&mut self) {
         self.unheard = true;
     }
 
-    /// Whether the follower is there, as far as that can be known, and keeps promises.
+    /// Whether the follower responded recently and is not non-voting.
     #[must_use]
     pub fn is_there(&self, now: Time, timing: Timing) -> bool {
         !self.unheard && self.may_lead(now, timing)
     }
 
-    /// The same of one that need not have answered yet, since this leader began.
+    /// Like `is_there`, but the follower need not have responded to this leader yet.
     pub(crate) fn may_lead(&self, now: Time, timing: Timing) -> bool {
         !self.non_voting && now.since(self.heard) < timing.election
     }
 
-    /// What counts in quorums.
+    /// The acknowledgements that count towards quorums.
     #[must_use]
     pub const fn voice(&self) -> Voice {
         self.voice
@@ -204,8 +199,7 @@ impl Progress {
         }
     }
 
-    /// Whether it is unknown that the logs agree before `next`, and nothing on
-    /// its way will tell.
+    /// Whether a probe is needed: the logs are not known to match before `next`, and none is in flight.
     #[must_use]
     pub fn unsure(&self) -> bool {
         matches!(self.mode, Mode::Probe { sent: None }) && self.matched < self.next.prev()
@@ -221,8 +215,8 @@ impl Progress {
         }
     }
 
-    /// Up to where the commit index is news for the follower, if `commit` is what is chosen.
-    /// It leaves over another connection than entries: it waits for none of them.
+    /// The commit index to send, if it is new to the follower. It uses a different connection than entries, so it
+    /// does not wait for them.
     pub fn commit_to_tell(&mut self, commit: Index) -> Option<Index> {
         let commit = commit.min(self.next.prev());
         let news = self.agrees() && commit > self.told;
@@ -232,8 +226,8 @@ impl Progress {
         })
     }
 
-    /// The next entries leave, up to `last`, and say what is chosen. That counts as told if it
-    /// does not have to wait behind others.
+    /// Records that entries up to `last` carry the commit index. That counts as sent unless they queue behind other
+    /// entries.
     pub fn told_with_entries(&mut self, commit: Index, last: Index) {
         let late = matches!(&self.mode, Mode::Replicate(it) if it.bytes > PROMPT_BYTES_MAX);
         if !late {
@@ -255,8 +249,8 @@ impl Progress {
         self.check();
     }
 
-    /// The end of what was sent, if some of it was not answered for long. A message without
-    /// entries that names it goes behind all of that: it is refused if anything was lost.
+    /// The last index sent, if a response is long overdue. The caller sends an empty append at that index, which the
+    /// follower rejects if anything was lost.
     pub fn to_verify(&mut self) -> Option<Index> {
         let end = self.unanswered().filter(|_| self.pause.take_over())?;
         let again = mutant!(LateTakenForLost, false, true);
@@ -284,8 +278,8 @@ impl Progress {
         }
     }
 
-    /// The follower has the log on disk up to `matched`. Says whether that is
-    /// news for a quorum.
+    /// Records that the follower's log is durable up to `matched`. Returns whether the index that counts for quorums
+    /// advanced.
     pub fn on_matched(&mut self, matched: Index) -> bool {
         let news = !self.non_voting && matched > self.voice.matched;
         if news {
@@ -319,8 +313,8 @@ impl Progress {
         self.check();
     }
 
-    /// The logs agree up to `index`. If they do before `next`, a message that is on its way will be
-    /// taken, and all that follows goes behind it.
+    /// The logs match up to `index`. If that reaches the entry before `next`, the probe in flight will succeed, so
+    /// pipelining can start.
     fn on_agreed(&mut self, index: Index) {
         let sent = match self.mode {
             Mode::Probe { sent } => sent.unwrap_or_default(),
@@ -337,8 +331,8 @@ impl Progress {
         }
     }
 
-    /// The follower does not have the leader's entry at `tried`; the logs may
-    /// agree up to `agree`. Says whether this was news.
+    /// The follower lacks the leader's entry at `tried`; the logs may match up to `agree`. Returns false for a stale
+    /// rejection.
     pub fn on_reject(&mut self, tried: Index, agree: Index) -> bool {
         let news = self.is_news(tried);
         if news {
@@ -348,8 +342,8 @@ impl Progress {
         news
     }
 
-    /// The follower has taken a message behind `tried`, and lacks what is before that
-    /// from behind `matched` on: that was lost, for messages arrive in their order.
+    /// The follower accepted entries after `tried` but has a gap after `matched`. Messages arrive in order, so those
+    /// entries were lost.
     pub fn on_gap(&mut self, tried: Index, matched: Index) {
         if self.is_news(tried) {
             self.probe(matched.next());
@@ -357,9 +351,8 @@ impl Progress {
         self.check();
     }
 
-    /// The follower does not have the leader's entry at `tried`, and the logs
-    /// cannot agree anywhere in the leader's, which begins at `first`; its
-    /// newest checkpoint is at `newest`. Says whether this was news.
+    /// The follower lacks the entry at `tried` and cannot match anywhere in the leader's log, which starts at
+    /// `first`. `newest` is the leader's newest checkpoint. Returns false for a stale rejection.
     pub fn on_behind(&mut self, tried: Index, first: Index, newest: Index) -> bool {
         let news = self.is_news(tried) && self.matched < first.prev();
         if news {
@@ -370,14 +363,14 @@ impl Progress {
         news
     }
 
-    /// Whether a reject of `tried` answers something that was asked.
+    /// Whether a rejection of `tried` refers to an outstanding message.
     fn is_news(&mut self, tried: Index) -> bool {
         if take_answer(&mut self.asked_before, tried) {
             // What was sent since may end there as well, and is answered after this.
             return false;
         }
         take_answer(&mut self.asked, tried);
-        // Who denies what it confirmed is not asked again and again.
+        // Ignore a rejection of acknowledged entries, which would cause endless probing.
         tried > self.matched
             && match &self.mode {
                 // Answers to what left before the probe may still be on their way.
@@ -391,9 +384,8 @@ impl Progress {
             }
     }
 
-    /// The leader's log begins at `first` now, its newest checkpoint is at
-    /// `newest`. Whether a follower that would need earlier entries really lacks
-    /// them is for it to say: it is tried at the beginning of the log.
+    /// The leader's log now starts at `first`, and its newest checkpoint is at `newest`. A follower that seems to
+    /// need earlier entries may have them, so it is probed at the start of the log.
     pub fn on_trimmed(&mut self, first: Index, newest: Index) {
         if self.next < first {
             match &mut self.mode {
@@ -407,8 +399,7 @@ impl Progress {
         self.check();
     }
 
-    /// The index that the log must go on from while this follower is given a
-    /// checkpoint; nothing if it needs none.
+    /// The index from which the log must be kept while this follower receives a checkpoint, if it needs one.
     #[must_use]
     pub const fn pin(&self) -> Option<Index> {
         match self.mode {
@@ -417,15 +408,12 @@ impl Progress {
         }
     }
 
-    /// The connection to the follower opened or closed. What is lost with it is told by
-    /// [`Progress::on_lost`].
+    /// The connection to the follower opened or closed. [`Progress::on_lost`] handles lost messages.
     pub const fn on_link(&mut self, up: bool) {
         self.unheard |= !up;
     }
 
-    /// What was on its way over one of the connections to the follower may be lost: that of
-    /// entries, if it is `bulk`. How much of them has arrived is for the follower to say: it is
-    /// asked for the end of what was sent.
+    /// Messages in flight may be lost; entries if `bulk`. A probe at the last index sent finds out how many arrived.
     pub fn on_lost(&mut self, bulk: bool) {
         if !bulk {
             self.told = Index::ZERO;
@@ -435,8 +423,8 @@ impl Progress {
         }
     }
 
-    /// A heartbeat leaves. Says whether the follower is there, so that an answer to something
-    /// else might have come as well.
+    /// Called when a heartbeat is sent. Returns whether the follower is responsive, so that other responses could
+    /// have arrived too.
     pub fn on_tick(&mut self, now: Time, timing: Timing) -> bool {
         let there = now.since(self.heard) < timing.heartbeat * 2;
         if there && self.unanswered().is_some() {
@@ -445,15 +433,15 @@ impl Progress {
         there
     }
 
-    /// As if it had just been heard.
+    /// Resets all timestamps to `now`. See `Protocol::timeless`.
     pub const fn timeless(&mut self, now: Time) {
         self.heard = now;
         self.voice.heard = now;
         self.lag = Lag::NONE;
     }
 
-    /// Nothing is known any more of what the follower has: it is tried at `next`. What
-    /// it said while it could keep promises still counts.
+    /// Resets the match index and probes at `next`. Acknowledgements from before the follower became non-voting still
+    /// count.
     pub fn start_over(&mut self, next: Index) {
         self.matched = Index::ZERO;
         self.probe(next);
@@ -499,7 +487,7 @@ impl Window {
     }
 }
 
-/// Whether one of so many questions for an end was for `tried`; that one is answered now.
+/// Consumes one outstanding probe for `tried`, and returns whether there was one.
 fn take_answer(asked: &mut (Index, u8), tried: Index) -> bool {
     let (end, times) = asked;
     let is_one = *end == tried && *times > 0;

@@ -1,4 +1,4 @@
-//! One replica of a group, whichever protocol it speaks: chosen once, by match.
+//! Dispatches calls to the protocol that a replica was opened with.
 
 pub use crate::kind::ProtocolKind;
 
@@ -20,16 +20,16 @@ use bytes::Bytes;
 /// give the same outputs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Protocol {
-    /// It speaks Raft.
+    /// A Raft replica.
     Raft(Raft),
-    /// It speaks Multi-Paxos.
+    /// A Multi-Paxos replica.
     Paxos(Paxos),
-    /// It speaks Zab.
+    /// A Zab replica.
     Zab(Zab),
 }
 
 impl Protocol {
-    /// The replica that a disk gave back; an empty [`Stable`] is a first start.
+    /// Opens a replica from its persistent state. An empty [`Stable`] means a first start.
     pub fn open(kind: ProtocolKind, setup: Setup, stable: Stable) -> Result<Self, OpenError> {
         match kind {
             ProtocolKind::Raft => Raft::open(setup, stable).map(Self::Raft),
@@ -38,9 +38,8 @@ impl Protocol {
         }
     }
 
-    /// The ballot of a state that a new group begins with, though none of its
-    /// members has decided it, and the promise that each of them has given: without
-    /// it a replica that has the state would look like one that lost its promises.
+    /// The ballot and promise for bootstrapping a group from a state that its members did not commit. Without the
+    /// promise, a replica with that state would appear to have lost its promises.
     #[must_use]
     pub fn founding(kind: ProtocolKind) -> (Ballot, Bytes) {
         match kind {
@@ -50,8 +49,8 @@ impl Protocol {
         }
     }
 
-    /// What is left of a promise when the log goes that it stood beside: what it says of that log
-    /// goes too. A replica that begins anew where an older one was must not forget the rest.
+    /// Removes from a promise everything that refers to its log. A replica that replaces an older one must keep the
+    /// rest.
     pub fn without_log(kind: ProtocolKind, promise: &Bytes) -> Result<Bytes, CodecError> {
         match kind {
             ProtocolKind::Raft => Ok(promise.clone()),
@@ -60,7 +59,7 @@ impl Protocol {
         }
     }
 
-    /// The only way in. Never fails: a bad message is dropped and named.
+    /// Processes one input. Never fails: an invalid message is dropped and the reason recorded.
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
         match self {
             Self::Raft(raft) => raft.step(now, input, out),
@@ -69,10 +68,8 @@ impl Protocol {
         }
     }
 
-    /// Takes away what changes nothing but when things happen, for whoever tells
-    /// states apart: all that is remembered has just happened at `now`, every
-    /// deadline is there, chance begins anew from `seed`, and writes are counted
-    /// from the newest that is durable. Its serial is returned.
+    /// Normalizes state that affects only timing, so that a model checker can compare states. Sets timestamps and
+    /// deadlines to `now`, reseeds from `seed`, and renumbers LSNs relative to the durable one, which it returns.
     pub fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
         match self {
             Self::Raft(raft) => raft.timeless(now, seed),
@@ -101,7 +98,7 @@ impl Protocol {
         }
     }
 
-    /// What people and tests may see.
+    /// The state exposed to operators and tests.
     #[must_use]
     pub fn status(&self) -> Status {
         match self {
@@ -111,10 +108,8 @@ impl Protocol {
         }
     }
 
-    /// Whether a checkpoint at `place` would bring this replica forward and
-    /// contradicts nothing. If not, it must not be put in force here, and
-    /// [`Input::Restore`] drops it. A yes is taken back only when the log has
-    /// been committed up to there.
+    /// Whether a checkpoint at `place` would advance this replica without conflict. If not, it must not be restored,
+    /// and [`Input::Restore`] drops it. The result stays true until the log is committed up to `place`.
     #[must_use]
     pub fn takes(&self, place: Place) -> bool {
         match self {
@@ -124,9 +119,8 @@ impl Protocol {
         }
     }
 
-    /// Up to where what is chosen is in the log on this disk. No checkpoint of more may
-    /// be: the log could not take its place if it went bad, and might not even hold the
-    /// promise that goes with it.
+    /// The index up to which committed entries are in the durable log. A checkpoint must not go further: the log
+    /// could not replace it if it were corrupted, and might not even hold the matching promise.
     #[must_use]
     pub const fn durable(&self) -> Index {
         match self {
@@ -136,8 +130,8 @@ impl Protocol {
         }
     }
 
-    /// Since when this replica takes part, where its node may have taken part before under its id:
-    /// before the first step, or when it becomes known. What the log says of a former one is not about this.
+    /// Sets this replica's incarnation, before the first step or as soon as it is known. Log entries about earlier
+    /// incarnations of its node do not apply to it.
     pub fn set_incarnation(&mut self, life: u64) {
         match self {
             Self::Raft(raft) => raft.set_incarnation(life),
@@ -146,7 +140,7 @@ impl Protocol {
         }
     }
 
-    /// Who takes part, by what stands in the log.
+    /// The membership history in the log.
     #[must_use]
     pub const fn roster(&self) -> &Roster {
         match self {
@@ -185,7 +179,7 @@ impl Protocol {
         }
     }
 
-    /// When the leader that is followed was heard, if one is.
+    /// The time of the last contact with the current leader, if there is one.
     #[must_use]
     pub const fn heard(&self) -> Option<Time> {
         match self {
@@ -205,8 +199,7 @@ impl Protocol {
         }
     }
 
-    /// The entry at `index`, if the log in memory reaches there: what is handed to the
-    /// state machine once it is committed.
+    /// The entry at `index`, if it is in memory. The caller applies it once it is committed.
     #[must_use]
     pub fn entry(&self, index: Index) -> Option<&Entry> {
         match self {

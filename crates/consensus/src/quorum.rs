@@ -1,35 +1,34 @@
-//! Who can vote, how much each vote weighs, and how much is enough.
+//! Defines voters, vote weights and quorum thresholds, and counts votes.
 
 use alloc::vec::Vec;
 use base::NodeId;
 use base::limits::VOTERS_MAX;
 use core::fmt;
 
-/// What voters are asked to be enough for.
+/// The purpose of a quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Quorum {
-    /// That somebody may lead under a ballot: an election, phase 1 of Paxos.
+    /// Electing a leader for a ballot: phase 1 of Paxos.
     Claim,
-    /// That an entry is chosen, or a leader still one: phase 2 of Paxos.
+    /// Committing an entry or confirming leadership: phase 2 of Paxos.
     Commit,
-    /// Both: without them it is no use to stand.
+    /// Both. Campaigning is pointless without this quorum.
     Lead,
 }
 
-/// The voters of a group, and how much is enough.
+/// The voters of a group and its quorum thresholds.
 ///
 /// ```text
 ///   five voters    claim  commit     lost at once, and writes go on
-///   majorities     3      3          two, whoever they are
+///   majorities     3      3          any two
 ///   flexible       4      2          three, as long as the leader stays
 /// ```
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Voters {
     /// Each with the weight of its vote, in ascending order.
     all: Vec<(NodeId, u32)>,
-    /// claim + commit > all weights together: whoever claims a ballot asks somebody of
-    /// every set that can have chosen anything before (Howard, Malkhi and Spiegelman,
-    /// "Flexible Paxos", 2016).
+    /// claim + commit > total weight, so every election quorum intersects every commit quorum (Howard, Malkhi and
+    /// Spiegelman, "Flexible Paxos", 2016).
     claim: u32,
     commit: u32,
 }
@@ -44,32 +43,32 @@ impl fmt::Display for Voters {
     }
 }
 
-/// Why votes and thresholds make no quorums. Nothing was changed.
+/// The reason weights and thresholds are invalid. Nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum QuorumError {
-    /// A vote that weighs nothing, or more than can be counted.
+    /// A weight is zero or above [`WEIGHT_MAX`].
     Weight,
-    /// So much is needed, and there is less.
+    /// A threshold exceeds the total weight.
     Unreachable {
-        /// What is needed.
+        /// The threshold.
         needed: u32,
-        /// What all votes weigh.
+        /// The total weight.
         all: u32,
     },
     /// One of several voters would commit alone: what it acknowledges would be on one disk.
     Alone {
-        /// What commits.
+        /// The commit threshold.
         commit: u32,
-        /// What one vote weighs.
+        /// The weight of the heaviest voter.
         weight: u32,
     },
-    /// A leader could be elected by voters of whom none knows what others have chosen.
+    /// An election quorum and a commit quorum could be disjoint.
     Apart {
-        /// What elects.
+        /// The election threshold.
         claim: u32,
-        /// What commits.
+        /// The commit threshold.
         commit: u32,
-        /// What all votes weigh.
+        /// The total weight.
         all: u32,
     },
 }
@@ -99,7 +98,7 @@ impl fmt::Display for QuorumError {
 
 impl core::error::Error for QuorumError {}
 
-/// The most that a vote weighs.
+/// The maximum weight of a vote.
 pub const WEIGHT_MAX: u32 = 255;
 
 /// How many of `voters` are a majority: any two majorities share a voter.
@@ -117,8 +116,8 @@ impl Voters {
         Self { all, claim: enough, commit: enough }
     }
 
-    /// Votes that weigh what is said here, of which `claim` elect and `commit` commit;
-    /// each is a majority of the weight if it is not given.
+    /// Creates weighted voters with the election threshold `claim` and the commit threshold `commit`. Each defaults
+    /// to a majority of the total weight.
     pub fn weighted(
         all: Vec<(NodeId, u32)>,
         claim: Option<u32>,
@@ -148,7 +147,7 @@ impl Voters {
         *self == Self::majority(self.ids())
     }
 
-    /// Who they are, in ascending order.
+    /// The node ids, in ascending order.
     pub fn ids(&self) -> impl Iterator<Item = NodeId> {
         self.all.iter().map(|(id, _)| *id)
     }
@@ -159,7 +158,7 @@ impl Voters {
         &self.all
     }
 
-    /// How many they are.
+    /// The number of voters.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.all.len()
@@ -177,7 +176,7 @@ impl Voters {
         self.ids().any(|voter| voter == id)
     }
 
-    /// How much weight is enough for this.
+    /// The threshold for this quorum.
     #[must_use]
     pub fn least(&self, what: Quorum) -> u32 {
         match what {
@@ -187,40 +186,38 @@ impl Voters {
         }
     }
 
-    /// What all votes weigh.
+    /// The total weight.
     #[must_use]
     pub fn weight(&self) -> u32 {
         self.all.iter().map(|(_, weight)| weight).sum()
     }
 
-    /// What the votes of those weigh for whom this is true.
+    /// The total weight of the voters that satisfy `has`.
     fn weight_of(&self, mut has: impl FnMut(NodeId) -> bool) -> u32 {
         self.all.iter().filter(|(id, _)| has(*id)).map(|(_, weight)| weight).sum()
     }
 
-    /// Whether those for whom this is true are enough.
+    /// Whether the voters that satisfy `has` form a quorum.
     pub fn are_enough(&self, what: Quorum, has: impl FnMut(NodeId) -> bool) -> bool {
         self.weight_of(has) >= self.least(what)
     }
 
-    /// Whether nobody is enough without one of those for whom this is true.
+    /// Whether every quorum contains a voter that satisfies `has`.
     pub fn are_needed(&self, what: Quorum, has: impl FnMut(NodeId) -> bool) -> bool {
         self.weight_of(has) + self.least(what) > self.weight()
     }
 
-    /// The greatest value that enough voters have reached, where `value` says which
-    /// each has; the default if there are no voters.
+    /// The greatest `value` that a quorum has reached; the default if there are no voters.
     ///
-    /// One routine for every question of that shape: up to which index enough of them
-    /// have the log, when enough were last heard, which round they have answered.
+    /// Used for the commit index, the last contact with a quorum, and the last confirmed round.
     ///
     /// ```text
     /// values             2 5 3 9 5
     /// are there so far   5 3 4 1 3      three of five are enough: 2, 3 and 5
     /// ```
     pub fn reached<T: Ord + Copy + Default>(&self, what: Quorum, value: impl Fn(NodeId) -> T) -> T {
-        // Asked for every answer of a follower, hence without a heap, and of so few that to
-        // count them is less than to sort them.
+        // This runs for every response, so it does not allocate. With so few voters, counting is cheaper than
+        // sorting.
         let mut all = [(T::default(), 0); VOTERS_MAX];
         let said = self.all.iter().map(|(id, weight)| (value(*id), *weight));
         let count = all.iter_mut().zip(said).map(|(place, said)| *place = said).count();
@@ -234,12 +231,12 @@ impl Voters {
     }
 }
 
-/// How a vote stands.
+/// The current result of a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// Enough said yes.
+    /// A quorum granted the vote.
     Won,
-    /// So many said no that there cannot be enough any more.
+    /// Too many voters rejected for a quorum to remain.
     Lost,
     /// Neither yet.
     Open,
@@ -254,7 +251,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Notes the answer of `voter`, who is known to be one.
+    /// Records the response of `voter`, which must be a voter.
     pub fn note(&mut self, voter: NodeId, granted: bool) {
         if self.yes.contains(&voter) || self.no.contains(&voter) {
             return;
@@ -262,13 +259,13 @@ impl Tally {
         if granted { self.yes.push(voter) } else { self.no.push(voter) }
     }
 
-    /// Forgets who answered first.
+    /// Sorts the responses, so that their arrival order does not affect equality.
     pub fn order(&mut self) {
         self.yes.sort_unstable();
         self.no.sort_unstable();
     }
 
-    /// Whether anybody said no.
+    /// Whether any voter rejected.
     pub(crate) const fn is_refused(&self) -> bool {
         !self.no.is_empty()
     }

@@ -1,6 +1,5 @@
-//! What a replica does alike in every protocol: it takes proposals and changes of members, answers
-//! linearizable reads, hands leadership over, and forgets what nobody needs any more. `raft`, `paxos`
-//! and `zab` have what their papers do differently.
+//! Implements what all protocols share: proposals, membership changes, linearizable reads, leadership transfer and
+//! log eviction. `raft`, `paxos` and `zab` contain the parts in which their papers differ.
 
 use crate::contract::{Answer, Outbox, Refusal};
 use crate::entry::{EntryKind, Place};
@@ -20,24 +19,24 @@ pub(crate) trait Replica {
     type Peer: Peer;
 
     fn core(&self) -> &Self::Core;
-    /// What it knows as a leader, if it is one.
+    /// The leader state, if this replica leads.
     fn leading(&self) -> Option<&Leader<Self::Peer>>;
-    /// The same, to change it.
+    /// The leader state and the core, mutably.
     fn parts(&mut self) -> (Option<&mut Leader<Self::Peer>>, &mut Self::Core);
-    /// The questions of a follower.
+    /// The read index requests, if this replica is a follower.
     fn asked(&self) -> Option<&Asked>;
-    /// The leader that it follows, if it knows one, and the questions to that.
+    /// The leader that it follows, if known, and the read index requests to it.
     fn following(&mut self) -> Option<(NodeId, &mut Asked, &mut Self::Core)>;
-    /// Who serves, as far as it knows.
+    /// The leader that serves requests, if known.
     fn serving(&self) -> Option<NodeId>;
     /// A leader adds an entry to its log.
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox);
-    /// A leader tells the others that it leads, and with which round.
+    /// A leader sends heartbeats with its current round.
     fn send_ticks(&mut self, out: &mut Outbox);
     /// A leader sends the others what they lack.
     fn send_entries(&mut self, out: &mut Outbox);
 
-    /// A body that no message could carry, or for which there is no room now, is refused as busy.
+    /// Rejects a body as busy if it exceeds the entry size limit or the limit on uncommitted data.
     fn propose(
         &mut self,
         now: Time,
@@ -83,12 +82,12 @@ pub(crate) trait Replica {
         leader.changed(now, self.core(), change).map(drop)
     }
 
-    /// Whom this leader knows to lack what it had a while ago.
+    /// The followers whose replication lag exceeds the limit.
     fn behind(&self, now: Time) -> Vec<NodeId> {
         self.leading().map_or_else(Vec::new, |leader| leader.peers.late(now))
     }
 
-    /// A change of members that is committed goes on to its end.
+    /// Completes a committed membership change.
     fn follow_members(&mut self, now: Time, out: &mut Outbox) {
         let (Some(leader), core) = self.parts() else { return };
         leader.meet(now, core);
@@ -105,7 +104,7 @@ pub(crate) trait Replica {
         }
     }
 
-    /// The end of a turn: everything that its inputs owe to others leaves.
+    /// Ends a turn and sends the messages that its inputs caused.
     fn flush(&mut self, now: Time, out: &mut Outbox) {
         self.follow_members(now, out);
         if let (Some(leader), core) = self.parts() {
@@ -122,7 +121,7 @@ pub(crate) trait Replica {
         }
     }
 
-    /// A heartbeat. On a network that loses single messages a question or its answer may be lost.
+    /// Handles a heartbeat tick. Also retries read index requests, in case the network loses single messages.
     fn tick(&mut self, now: Time, out: &mut Outbox) {
         if let (Some(leader), core) = self.parts() {
             let timing = core.timing();
@@ -139,7 +138,7 @@ pub(crate) trait Replica {
         self.forget(now);
     }
 
-    /// When reads that wait may be asked for, if there are any.
+    /// When the next batch of waiting reads may start, if there is one.
     fn read_due(&self) -> Option<Time> {
         match self.leading() {
             Some(leader) => leader.rounds.due().filter(|_| leader.established),
@@ -158,7 +157,7 @@ pub(crate) trait Replica {
         }
     }
 
-    /// A follower asks for its reads.
+    /// Handles a follower's read index request.
     fn on_read_ask(&mut self, heard: Heard, ctx: u64, out: &mut Outbox) {
         let Heard { from, non_voting, .. } = heard;
         let follower = Some(from).filter(|_| mutant!(NonVotingCounts, !non_voting, true));
@@ -173,7 +172,7 @@ pub(crate) trait Replica {
         }
     }
 
-    /// The connection to the leader may have lost the questions that are open.
+    /// Retries read index requests that the connection to the leader may have lost.
     fn ask_again(&mut self, peer: NodeId, out: &mut Outbox) {
         if let Some((leader, asked, core)) = self.following()
             && leader == peer
@@ -182,9 +181,8 @@ pub(crate) trait Replica {
         }
     }
 
-    /// Leadership is handed over while the leader lives: no more proposals, the next one gets all
-    /// there is, and then stands at once (Ongaro's dissertation, 3.10). Reads stay safe: none is
-    /// answered by the belief that a leader that lives cannot be replaced.
+    /// Transfers leadership: proposals stop, the target catches up, and then it campaigns immediately (Ongaro's
+    /// dissertation, 3.10). Reads stay safe because they never assume that a live leader cannot be replaced.
     fn transfer(&mut self, now: Time, to: Option<NodeId>, out: &mut Outbox) {
         let (Some(leader), core) = self.parts() else {
             return out.drop_message("only a leader hands over");
@@ -205,7 +203,7 @@ pub(crate) trait Replica {
         trim.on_checkpoint(now, upto, followers, log);
     }
 
-    /// Forgets what nobody needs any more.
+    /// Evicts entries that are no longer needed.
     fn forget(&mut self, now: Time) {
         let (leader, core) = self.parts();
         let (now, followers) = ((now, core.timing()), leader.map(|leader| &leader.peers));
@@ -214,7 +212,6 @@ pub(crate) trait Replica {
     }
 }
 
-/// Asks the leader what the reads of this node wait for.
 fn ask(leader: NodeId, ctx: Option<u64>, core: &impl Knowledge, out: &mut Outbox) {
     if let Some(ctx) = ctx {
         core.send_common(leader, Common::ReadAsk { ctx }, out);

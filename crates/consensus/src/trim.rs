@@ -1,4 +1,4 @@
-//! How much of the log stays in memory once a checkpoint holds it, in every protocol.
+//! Decides which log entries to evict from memory after a checkpoint, for all protocols.
 
 use crate::contract::{Retention, Timing};
 use crate::log::Log;
@@ -6,18 +6,18 @@ use crate::others::Others;
 use crate::progress::Progress;
 use base::{Index, Time, mutant, sometimes};
 
-/// What may go from the log in memory.
+/// The eviction state of the in-memory log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Trim {
     limits: Retention,
     /// The index of the newest checkpoint on this disk.
     checkpoint: Index,
-    /// Up to where the log is superfluous, unless somebody needs it.
+    /// Entries up to here may be evicted unless a follower needs them.
     spare: Index,
 }
 
 impl Trim {
-    /// The log begins behind `base`, where a checkpoint stands.
+    /// `base` is the index of the checkpoint at which the log starts.
     pub(crate) const fn new(limits: Retention, base: Index) -> Self {
         Self { limits, checkpoint: base, spare: base }
     }
@@ -27,13 +27,13 @@ impl Trim {
         self.checkpoint
     }
 
-    /// Another node's checkpoint was taken over.
+    /// A checkpoint from another node was restored.
     pub(crate) fn on_restored(&mut self, index: Index) {
         self.checkpoint = self.checkpoint.max(index);
     }
 
-    /// A checkpoint at `upto` is on this disk. While a follower is given one, the log goes on from
-    /// there, unless that takes too much. Only a leader knows `followers`.
+    /// Records a local checkpoint at `upto`. While a follower receives a checkpoint, the entries after it are kept,
+    /// up to a size limit. Only a leader has `followers`.
     pub(crate) fn on_checkpoint<T: AsRef<Progress>>(
         &mut self,
         (now, timing): (Time, Timing),
@@ -53,8 +53,8 @@ impl Trim {
         self.forget((now, timing), followers, log);
     }
 
-    /// Forgets what nobody needs any more, and what is likely not to be needed if it takes too much.
-    /// In a step that commits nothing: what was committed before is applied.
+    /// Evicts unneeded entries and, above the size limit, those that are probably unneeded. Call it only in a step
+    /// that commits nothing, so that all committed entries are applied.
     pub(crate) fn forget<T: AsRef<Progress>>(
         &self,
         (now, timing): (Time, Timing),

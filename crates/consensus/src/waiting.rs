@@ -1,10 +1,9 @@
-//! Linearizable reads without writing, as every protocol does them: which reads wait for
-//! an index, on the side of a leader and of a follower (dissertation of Raft, 6.4).
+//! Batches linearizable reads that wait for a read index, on leaders and followers of all protocols (Raft
+//! dissertation, 6.4).
 //!
-//! A read is answered by a round of leadership that began after it arrived; a follower asks
-//! its leader for one. Several rounds, and several questions, are on their way at once, and
-//! an answer to a later one answers all before it. On a slow network no read waits for the
-//! end of what others began; on a fast one, reads that arrive meanwhile share the next.
+//! A read needs a leadership confirmation round that started after it arrived; a follower requests one from its
+//! leader. Rounds and requests are pipelined, and a response completes all earlier ones too. On a slow network no
+//! read waits for an earlier round to end; on a fast one, reads that arrive during a round share the next.
 
 use crate::contract::{Answer, Outbox, Refusal};
 use crate::members::Members;
@@ -18,29 +17,28 @@ use base::prng::Prng;
 use base::{Index, NodeId, RequestId, Time, invariant, mutant};
 use core::time::Duration;
 
-/// While one round or question is on its way, the next begins no sooner than this after it.
-/// Longer than a round trip on a fast network, where reads share rounds for that.
+/// The minimum interval between overlapping rounds or requests. It exceeds the round trip of a fast network, so that
+/// reads share rounds there.
 const APART: Duration = Duration::from_millis(1);
 
-/// On a slow network the next begins after this part of the time that the oldest has taken so
-/// far, so that few are on their way and a read waits little for company.
+/// On a slow network the interval is the age of the oldest batch divided by this. That keeps both the number of
+/// batches in flight and the batching delay small.
 const SHARE: u32 = 16;
 
-/// A question is sent again after so many ticks without any answer, then after twice as many,
-/// and so on. Only for networks that lose single messages: what a connection may have lost is
-/// told (`Input::Lost`), and slow links answer sooner.
+/// A request is resent after this many ticks without a response, with exponential backoff. Only networks that lose
+/// single messages need this: `Input::Lost` reports connection losses, and slow links respond sooner.
 const TICKS_SILENT: u32 = 16;
 
-/// Who waits for an index.
+/// The origin of a read that waits for a read index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Reader {
     /// A read of this node.
     Own(RequestId),
-    /// A follower, by the name of its question.
+    /// A follower, and the id of its request.
     Peer(NodeId, u64),
 }
 
-/// Readers who wait for the same answer.
+/// Reads that wait for the same response.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Batch<N, R> {
     name: N,
@@ -48,7 +46,7 @@ struct Batch<N, R> {
     readers: Vec<R>,
 }
 
-/// Batches that are on their way, and the readers of the next.
+/// The batches in flight, and the reads waiting for the next one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Batches<N, R> {
     /// In the order in which they began.
@@ -68,7 +66,7 @@ impl<N, R: Ord> Batches<N, R> {
         running + self.waiting.len() >= READS_WAITING_MAX
     }
 
-    /// When the next one may begin, if anybody waits for it.
+    /// When the next batch of waiting reads may start, if there is one.
     fn due(&self) -> Option<Time> {
         let (oldest, newest) = match (self.running.front(), self.running.back()) {
             _ if self.waiting.is_empty() => return None,
@@ -78,7 +76,7 @@ impl<N, R: Ord> Batches<N, R> {
         Some(newest + APART.max(newest.since(oldest) / SHARE))
     }
 
-    /// Begins the next one if it is time. Its name is made only then.
+    /// Starts the next batch if it is due. Calls `name` only then.
     fn begin(&mut self, now: Time, name: impl FnOnce() -> N) -> Option<&N> {
         self.due().filter(|due| *due <= now)?;
         let (name, readers) = (name(), core::mem::take(&mut self.waiting));
@@ -86,13 +84,12 @@ impl<N, R: Ord> Batches<N, R> {
         self.running.back().map(|batch| &batch.name)
     }
 
-    /// Takes everybody out.
     fn drain(&mut self) -> impl Iterator<Item = R> {
         let running = core::mem::take(&mut self.running).into_iter();
         running.flat_map(|batch| batch.readers).chain(core::mem::take(&mut self.waiting))
     }
 
-    /// Forgets when they began, who came first, and who came more than once.
+    /// Erases start times, arrival order and duplicates.
     fn timeless(&mut self) {
         for batch in &mut self.running {
             batch.began = Time::ZERO;
@@ -105,11 +102,11 @@ impl<N, R: Ord> Batches<N, R> {
     }
 }
 
-/// A leader's rounds. Their numbers are never used twice.
+/// A leader's confirmation rounds. Round numbers are never reused.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Rounds {
     number: u64,
-    /// By their number, with the index that answers their readers.
+    /// Keyed by round number and read index.
     batches: Batches<(u64, Index), Reader>,
 }
 
@@ -119,12 +116,12 @@ impl Rounds {
         self.number
     }
 
-    /// Whether one is on its way.
+    /// Whether a round is in flight.
     pub(crate) fn any(&self) -> bool {
         !self.batches.running.is_empty()
     }
 
-    /// When the next round may begin, if anybody waits for it.
+    /// When the next round may start, if reads are waiting.
     pub(crate) fn due(&self) -> Option<Time> {
         self.batches.due()
     }
@@ -134,7 +131,7 @@ impl Rounds {
         self.batches.timeless();
     }
 
-    /// This reader waits for the next round, unless too many do.
+    /// Queues a read for the next round, or rejects it if too many are waiting.
     pub(crate) fn wait(&mut self, reader: Reader, out: &mut Outbox) {
         if self.batches.is_full() {
             return refuse(reader, Refusal::Busy, out);
@@ -142,8 +139,7 @@ impl Rounds {
         self.batches.waiting.push(reader);
     }
 
-    /// Begins a round for all that wait, if it is time: `index` answers them. Says whether it
-    /// did.
+    /// Starts a round with the read index `index`, if one is due. Returns whether it did.
     pub(crate) fn begin(&mut self, now: Time, index: Index) -> bool {
         let next = self.number + mutant!(RoundUsedTwice, 1, u64::from(self.number == 0));
         let begun = self.batches.begin(now, || (next, index)).is_some();
@@ -153,7 +149,7 @@ impl Rounds {
         begun
     }
 
-    /// Ends all rounds that enough voters have answered; tells each of their readers the index.
+    /// Completes the rounds that a quorum has confirmed, and calls `answer` for each of their reads.
     pub(crate) fn end_answered<T: AsRef<Progress>>(
         &mut self,
         members: &Members,
@@ -171,8 +167,8 @@ impl Rounds {
         }
     }
 
-    /// Ends the oldest round on its way, if a majority has answered it or a later one:
-    /// `reached` is the newest that one has. Says who waited for which index.
+    /// Completes the oldest round if it is at most `reached`, the newest one that a quorum confirmed. Returns its
+    /// read index and reads.
     fn end(&mut self, reached: u64) -> Option<(Index, Vec<Reader>)> {
         let own = self.number;
         invariant!(I27, reached <= own, "round {reached} of {own}");
@@ -182,22 +178,22 @@ impl Rounds {
         batch.map(|batch| (index, batch.readers))
     }
 
-    /// This leader's time is over.
+    /// Rejects all reads because the leadership has ended.
     pub(crate) fn refuse(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         self.batches.drain().for_each(|reader| refuse(reader, Refusal::NotLeader(leader), out));
     }
 }
 
-/// A follower's questions to its leader.
+/// A follower's read index requests to its leader.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Asked {
     batches: Batches<u64, RequestId>,
-    /// Ticks since the last answer, or since there was no question.
+    /// Ticks spent waiting since the last response.
     silent: u32,
 }
 
 impl Asked {
-    /// When the next question may be asked, if anybody waits for it.
+    /// When the next request may be sent, if reads are waiting.
     pub(crate) fn due(&self) -> Option<Time> {
         self.batches.due()
     }
@@ -207,7 +203,7 @@ impl Asked {
         self.batches.timeless();
     }
 
-    /// A read of this node waits for the next question, unless too many do.
+    /// Queues a local read for the next request, or rejects it if too many are waiting.
     pub(crate) fn wait(&mut self, id: RequestId, out: &mut Outbox) {
         if self.batches.is_full() {
             return refuse(Reader::Own(id), Refusal::Busy, out);
@@ -215,25 +211,25 @@ impl Asked {
         self.batches.waiting.push(id);
     }
 
-    /// The next question, if it is time; its name is made only then.
+    /// Starts the next request if it is due. Calls `name` only then.
     pub(crate) fn next(&mut self, now: Time, name: impl FnOnce() -> u64) -> Option<u64> {
         self.batches.begin(now, name).copied()
     }
 
-    /// The newest question on its way. Its answer answers all others, so if any may be lost
-    /// this one is asked again, under the same name.
+    /// The newest request in flight. Its response completes all others, so only this one is resent after a loss, with
+    /// the same id.
     pub(crate) fn newest(&self) -> Option<u64> {
         self.batches.running.back().map(|batch| batch.name)
     }
 
-    /// A tick. Says which question to ask again, if it is time.
+    /// Handles a tick and returns the request to resend, if any.
     pub(crate) fn on_tick(&mut self) -> Option<u64> {
         let newest = self.newest();
         self.silent = if newest.is_some() { self.silent.saturating_add(1) } else { 0 };
         newest.filter(|_| self.silent >= TICKS_SILENT && self.silent.is_power_of_two())
     }
 
-    /// The answer to the question with this name, if that is open, and to all before it.
+    /// Completes the request `ctx`, if it is pending, and all earlier ones.
     pub(crate) fn answer(&mut self, ctx: u64, index: Index, out: &mut Outbox) {
         let running = &mut self.batches.running;
         let Some(at) = running.iter().position(|batch| batch.name == ctx) else {
@@ -244,29 +240,28 @@ impl Asked {
         out.answers.extend(ids.map(|id| Answer::ReadAt { id, index }));
     }
 
-    /// The leader that was asked, or would have been, is not there any more.
+    /// Rejects all reads because the leader is gone.
     pub(crate) fn refuse(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         let why = Refusal::NotLeader(leader);
         self.batches.drain().for_each(|id| refuse(Reader::Own(id), why, out));
     }
 }
 
-/// Whether a read at the leader `me` needs no round. A `follower` that asks has let nobody else lead
-/// until then: that counts as if it had answered a round that began when it asked.
+/// Whether a read at the leader `me` needs no round. A requesting `follower` had supported no other leader when it
+/// sent the request, which counts as confirming a round that started then.
 pub(crate) fn needs_no_round(members: &Members, me: NodeId, follower: Option<NodeId>) -> bool {
     members.are_enough(Quorum::Commit, |id| id == me || Some(id) == follower)
 }
 
-/// A follower is not told: it asks again, or learns of the next leader.
+/// A follower gets no error: it retries, or learns of the next leader.
 pub(crate) fn refuse(reader: Reader, why: Refusal, out: &mut Outbox) {
     if let Reader::Own(id) = reader {
         out.answers.push(Answer::Error { id, why });
     }
 }
 
-/// A late answer to a question of an earlier life must not fit one of this
-/// life, and a node may wake up in the same `round` with the same seed; but never
-/// at the same time. So the first name comes from the time, the rest count on.
+/// A late response from before a restart must not match a new request. A node can restart with the same `round` and
+/// seed, but not at the same time, so the first id derives from the time and later ids count up.
 pub(crate) fn next_ctx(now: Time, round: u64, prng: &mut Prng, last: &mut Option<u64>) -> u64 {
     let ctx = match *last {
         Some(ctx) => ctx.wrapping_add(1),

@@ -184,7 +184,7 @@ pub enum Connections {
     /// They are dead: each new one takes the place of its old one, now or when it is greeted.
     Replace,
     /// They live: the new ones are closed.
-    StoredCheckpoints,
+    Keep,
 }
 
 /// Which connection to a peer a frame takes, so that bulk never delays an election, and a

@@ -66,7 +66,7 @@ impl Peer {
             let before = core::mem::replace(&mut self.stage, Stage::Open);
             let kept = mutant!(
                 LivingConnectionReplaced,
-                Connections::StoredCheckpoints,
+                Connections::Keep,
                 Connections::Replace
             );
             return (before != Stage::Open).then_some(kept);
@@ -102,7 +102,7 @@ impl Redial {
         let peer = self.peers.entry(peer).or_insert(Peer::new(now));
         peer.since = now;
         let before = core::mem::replace(&mut peer.stage, Stage::Open);
-        (before != Stage::Open).then_some(Connections::StoredCheckpoints)
+        (before != Stage::Open).then_some(Connections::Keep)
     }
 
     /// A new connection beside the open ones was greeted.
@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
         ticks.redial.on_greeted(ticks.now, PEER);
         assert_eq!(ticks.tick(false), None);
-        assert_eq!(ticks.tick(true), Some(Connections::StoredCheckpoints));
+        assert_eq!(ticks.tick(true), Some(Connections::Keep));
         assert_eq!(ticks.tick(true), None);
     }
 
@@ -196,7 +196,7 @@ mod tests {
         ticks.redial.on_heartbeat(ticks.now, PEER, false);
         assert_eq!(ticks.tick(true), Some(Connections::DialBeside));
         ticks.redial.on_heartbeat(ticks.now, PEER, true);
-        assert_eq!(ticks.tick(true), Some(Connections::StoredCheckpoints));
+        assert_eq!(ticks.tick(true), Some(Connections::Keep));
     }
 
     #[test]
@@ -221,7 +221,7 @@ mod tests {
     fn what_is_dialled_beside_connections_that_are_gone_is_not_needed() {
         let mut ticks = Ticks::new();
         assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
-        assert_eq!(ticks.redial.on_opened(ticks.now, PEER), Some(Connections::StoredCheckpoints));
+        assert_eq!(ticks.redial.on_opened(ticks.now, PEER), Some(Connections::Keep));
         assert_eq!(ticks.redial.on_opened(ticks.now, PEER), None);
     }
 }

@@ -1,5 +1,4 @@
-//! Where a log in memory begins: what may be forgotten because a checkpoint
-//! holds it, and a checkpoint that takes the place of the log.
+//! Advances the base of the in-memory log, by evicting entries or restoring a checkpoint.
 
 use super::Log;
 use crate::contract::{Outbox, Retention, Write};
@@ -20,13 +19,13 @@ impl Log {
         self.base.index.next()
     }
 
-    /// Up to where a checkpoint at `upto` makes entries superfluous, if a tail
-    /// of them stays for slow followers. Never beyond what is chosen and on disk.
+    /// The last index that a checkpoint at `upto` makes evictable, keeping a tail for slow followers. Never above the
+    /// commit or durable index.
     #[must_use]
     pub fn spare(&self, upto: Index, keep: Retention) -> Index {
         let mut end = upto.min(self.commit).min(self.durable);
         if self.held_bytes <= keep.bytes {
-            // Only their number matters, whatever each of them takes.
+            // The byte limit is met, so only the count matters.
             let least = end.0.saturating_sub(keep.entries as u64);
             return end.min(self.base.index.max(Index(least)));
         }
@@ -42,8 +41,7 @@ impl Log {
         end
     }
 
-    /// Up to where entries go if not more than `most` bytes of them are to stay.
-    /// Never beyond what is chosen and on disk.
+    /// The index up to which to evict so that at most `most` bytes remain. Never above the commit or durable index.
     #[must_use]
     pub fn beyond(&self, most: usize) -> Index {
         let end = self.commit.min(self.durable);
@@ -58,7 +56,7 @@ impl Log {
         upto
     }
 
-    /// Entries up to `upto` go from memory. Says whether there were any.
+    /// Evicts the entries up to `upto` and returns whether there were any.
     pub fn forget(&mut self, upto: Index) -> bool {
         let Some(place) = self.place(upto).filter(|place| place.index > self.base.index) else {
             return false;
@@ -69,15 +67,15 @@ impl Log {
         true
     }
 
-    /// Whether a checkpoint at `place` leads further than what is known to be
-    /// chosen here and fits this log: it is in the log, or the log is the older one.
+    /// Whether a checkpoint at `place` is above the commit index and compatible with this log: the log contains it or
+    /// is older.
     #[must_use]
     pub fn takes(&self, place: Place) -> bool {
         place.index > self.commit && (self.holds(place) || place > self.last())
     }
 
-    /// A checkpoint on this disk takes the place of the log up to `place`,
-    /// which the protocol takes. Says which write does it.
+    /// Replaces the log up to `place` with a local checkpoint that the protocol accepts. Returns the LSN of the
+    /// write.
     pub fn restore(&mut self, place: Place, clock: u64, members: Members, out: &mut Outbox) -> Lsn {
         let keep = mutant!(RestoreKeepsLog, self.holds(place), true);
         if keep {
@@ -90,8 +88,7 @@ impl Log {
         self.write_restore(keep, out)
     }
 
-    /// A checkpoint that leads further than everything that is chosen here takes the
-    /// place of it all. What stands behind its place is no business of this log.
+    /// Replaces the whole log with a checkpoint above the commit index. The caller manages entries after `place`.
     pub fn skip_to(&mut self, place: Place, clock: u64, members: Members, out: &mut Outbox) -> Lsn {
         invariant!(I136, place.index > self.commit, "{place:?}, chosen up to {}", self.commit);
         self.begin_anew(place, clock, members);
@@ -99,8 +96,7 @@ impl Log {
         self.write_restore(true, out)
     }
 
-    /// Entries that a crash left between a checkpoint and its record stay void:
-    /// the record that is missing is written now.
+    /// Writes the restore record that a crash prevented, so that stale entries stay discarded.
     pub fn void_stale(&mut self, out: &mut Outbox) {
         if self.stale.take().is_some() && mutant!(RestoreForgetsStale, true, false) {
             self.write_restore(false, out);
@@ -117,11 +113,11 @@ impl Log {
         self.place(place.index) == Some(place)
     }
 
-    /// What is behind `place` stays.
+    /// Moves the base to `place` and keeps the entries after it.
     fn begin_behind(&mut self, place: Place, clock: u64) {
         let gone = self.offset(place.index.next()).unwrap_or(0).min(self.entries.len());
         self.held_bytes -= self.entries.drain(..gone).map(|entry| entry.cost()).sum::<usize>();
-        // After a restart, or a follower's long absence, most of the room is for nothing.
+        // After a restart or a follower's long absence, most of the capacity is unused.
         if self.entries.capacity() / 4 > self.entries.len() {
             self.entries.shrink_to(self.entries.len() * 2);
         }
@@ -136,8 +132,7 @@ impl Log {
         self.see_end();
     }
 
-    /// Nothing stays. What was durable up to the place is so still: the
-    /// checkpoint has it.
+    /// Discards all entries. What was durable up to `place` remains so, in the checkpoint.
     fn begin_anew(&mut self, place: Place, clock: u64, members: Members) {
         self.roster.begin_anew(members);
         self.entries.clear();

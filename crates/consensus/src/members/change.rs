@@ -1,4 +1,4 @@
-//! One change of members: what it leads to, and what a leader looks at before and after it.
+//! Validates a membership change, computes its result and determines its follow-up step.
 
 use super::set::Members;
 use crate::quorum::{Quorum, Voters};
@@ -7,40 +7,39 @@ use base::limits::{LEARNERS_MAX, VOTE_LAG_MAX, VOTERS_MAX};
 use base::{Index, NodeId};
 use core::fmt;
 
-/// One change.
+/// A membership change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// This node gets the log, and no vote yet. Since when it takes part is said where it may have
-    /// taken part before, and is 0 elsewhere.
+    /// Adds a learner with its incarnation, which is 0 in groups that nodes cannot rejoin.
     Add(NodeId, u64),
-    /// This learner gets a vote.
+    /// Promotes a learner to voter.
     Promote(NodeId),
-    /// This node is no member any more.
+    /// Removes a member.
     Remove(NodeId),
-    /// Nobody comes or goes: from now on they follow this word of the directory.
+    /// Keeps the members and records the metadata version that they follow.
     Follow(u64),
 }
 
-/// Why the members stay as they are.
+/// The reason a membership change was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ChangeError {
-    /// Another change is not through yet, or this leader has only begun.
+    /// Another change is in progress, or this leader was only just elected.
     UnderWay,
-    /// They follow a newer word of the directory already, or that one.
+    /// The membership already follows this metadata version or a newer one.
     Old,
     /// It is a member already.
     Known(NodeId),
-    /// It is no member, or no learner.
+    /// The node is not a member, or not a learner.
     Unknown(NodeId),
-    /// There would be more than may take part.
+    /// The group would exceed its member limit.
     TooMany,
     /// It is the last voter.
     Last,
     /// This learner does not have enough of the log yet.
     Behind(NodeId),
-    /// So few voters are heard that the group would stand still.
+    /// Too few voters are reachable for the group to stay available.
     Quorum,
-    /// Votes weigh differently here, or others elect than commit: these cannot change.
+    /// Groups with weighted votes or flexible quorums cannot change their membership.
     Fixed,
 }
 
@@ -63,8 +62,7 @@ impl fmt::Display for ChangeError {
 impl core::error::Error for ChangeError {}
 
 impl Members {
-    /// The members that this change leads to: at once, or through a time in which the old
-    /// and the new voters decide together.
+    /// The membership after this change. It is joint if the voters change.
     pub fn changed(&self, change: Change) -> Result<Self, ChangeError> {
         if self.is_joint() {
             return Err(ChangeError::UnderWay);
@@ -118,7 +116,7 @@ impl Members {
         Self { voters, next: None, learners, lives, by }.tidy()
     }
 
-    /// Nothing is said of those who take no part.
+    /// Drops the incarnations of former members.
     fn tidy(mut self) -> Self {
         let mut lives = core::mem::take(&mut self.lives);
         lives.retain(|(id, _)| self.votes(*id) || self.learns(*id));
@@ -126,25 +124,25 @@ impl Members {
     }
 }
 
-/// What a leader knows of a member when it is asked for a change.
+/// The state of a member that a leader checks before a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Fitness {
-    /// Whether it was heard lately, and could keep promises then.
+    /// Whether it responded recently and was not non-voting.
     pub(crate) there: bool,
-    /// Up to where it has the log.
+    /// Its match index.
     pub(crate) matched: Index,
 }
 
-/// What a leader owes to a change that is chosen.
+/// The leader's next step after a change is committed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Due {
-    /// The new voters alone are to decide.
+    /// Leave the joint configuration.
     Settle(Members),
-    /// The leader is no voter any more.
+    /// Transfer leadership, because the leader is no longer a voter.
     Leave,
 }
 
-/// The members that are named last, and where: what a leader looks at.
+/// The latest membership in the log, and its index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Named<'a> {
     pub(crate) members: &'a Members,
@@ -152,9 +150,9 @@ pub(crate) struct Named<'a> {
 }
 
 impl Named<'_> {
-    /// The members that a change leads to, unless the group would stand still with them,
-    /// or a change before it is not through. A leader that has committed nothing of its own
-    /// does not know whether one is (Ongaro, "bug in single-server membership changes", 2015).
+    /// The membership after a change. Fails if the group would lose its quorum or an earlier change is pending. A
+    /// leader cannot know the latter until it has committed an entry of its own (Ongaro, "bug in single-server
+    /// membership changes", 2015).
     pub(crate) fn changed(
         self,
         change: Change,
@@ -177,7 +175,7 @@ impl Named<'_> {
         if next.is_joint() && moves { Err(ChangeError::Quorum) } else { Ok(next) }
     }
 
-    /// What is to be done now that everything up to `commit` is chosen.
+    /// The step that is due at this commit index.
     pub(crate) fn due(self, commit: Index, me: NodeId) -> Option<Due> {
         if self.since > commit {
             None

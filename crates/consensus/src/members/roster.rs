@@ -1,26 +1,26 @@
-//! The members that a log names, and as whom its replica reads them.
+//! Tracks the memberships in a log, from the perspective of one replica.
 
 use super::set::Members;
 use crate::quorum::Voters;
 use alloc::vec::Vec;
 use base::{Index, NodeId};
 
-/// Stands for what a node was before it left and came back: somebody who is gone, and had a vote.
+/// A placeholder for this node's former incarnation: a voter that no longer exists.
 const FORMER: NodeId = NodeId(u64::MAX);
 
-/// A replica that looks at who takes part.
+/// The replica from whose perspective a membership is read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Viewer {
     /// Its node.
     pub node: NodeId,
-    /// Since when it takes part.
+    /// Its incarnation.
     pub life: u64,
 }
 
 impl Viewer {
-    /// Members as they are for this replica. A log tells all that ever was, also of times in which its node took part
-    /// as somebody else: whoever is on the way through them must not take that vote for its own, for it has nothing of
-    /// what that one had promised to keep.
+    /// The membership as this replica must see it. The log may list an earlier incarnation of its node as a voter.
+    /// While replaying those entries the replica must not use that vote, because it lacks the data that incarnation
+    /// promised to keep.
     #[must_use]
     pub fn sees(self, said: &Members) -> Members {
         let Self { node, life } = self;
@@ -40,17 +40,17 @@ impl Viewer {
     }
 }
 
-/// The members that a log names, from its beginning on.
+/// The memberships in a log, from its base on.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Roster {
     viewer: Viewer,
-    /// Those of the place where the log begins.
+    /// The membership at the base.
     first: Line,
-    /// Those that entries behind it name, by their indexes.
+    /// The memberships in later entries, by index.
     later: Vec<(Index, Line)>,
 }
 
-/// Members as a log names them, and as this replica sees them.
+/// A membership as logged, and as this replica sees it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Line {
     said: Members,
@@ -64,26 +64,25 @@ impl Default for Roster {
 }
 
 impl Roster {
-    /// These, until the log names others.
+    /// Creates a roster with this initial membership.
     #[must_use]
     pub fn new(first: Members) -> Self {
         let first = Line { seen: first.clone(), said: first };
         Self { viewer: Viewer::default(), first, later: Vec::new() }
     }
 
-    /// Whose log it is.
+    /// Sets the replica from whose perspective memberships are read.
     pub(crate) fn view_as(&mut self, viewer: Viewer) {
         self.viewer = viewer;
         let lines = self.later.iter_mut().map(|(_, line)| line).chain([&mut self.first]);
         lines.for_each(|line| line.seen = viewer.sees(&line.said));
     }
 
-    /// Whose log it is.
     pub(crate) const fn viewer(&self) -> Viewer {
         self.viewer
     }
 
-    /// These, until the log names others: it begins anew.
+    /// Discards the history and starts from `members`.
     pub(crate) fn begin_anew(&mut self, members: Members) {
         self.first = self.line(members);
         self.later.clear();
@@ -93,19 +92,19 @@ impl Roster {
         Line { seen: self.viewer.sees(&said), said }
     }
 
-    /// Those who count: the last that the log names.
+    /// The effective membership: the last one in the log.
     #[must_use]
     pub fn newest(&self) -> &Members {
         &self.later.last().map_or(&self.first, |(_, line)| line).seen
     }
 
-    /// Where they are named; 0 if that is at the beginning of the log or before it.
+    /// The index of the effective membership; 0 if it is at or before the base.
     #[must_use]
     pub fn since(&self) -> Index {
         self.later.last().map_or(Index::ZERO, |(index, _)| *index)
     }
 
-    /// Those who counted at `index`, which the log holds or begins behind, as the log names them.
+    /// The membership at `index`, as logged. `index` must not be below the base.
     #[must_use]
     pub fn at(&self, index: Index) -> &Members {
         &self.line_at(index).said
@@ -116,7 +115,7 @@ impl Roster {
         named.map_or(&self.first, |(_, line)| line)
     }
 
-    /// Everybody who took part at `index` or does since.
+    /// All nodes that were members at `index` or later.
     #[must_use]
     pub fn all_since(&self, index: Index) -> Vec<NodeId> {
         let later = self.later.iter().filter(|(at, _)| *at > index).map(|(_, line)| line);
@@ -127,9 +126,8 @@ impl Roster {
         all
     }
 
-    /// Whether this node had a vote at `index` or does since. Who has lost it by an entry
-    /// that is not chosen may be needed to bring that entry to the others (dissertation,
-    /// 4.2.2, figure 4.6).
+    /// Whether this node was a voter at `index` or later. A node removed by an uncommitted entry may be needed to
+    /// replicate that entry (dissertation, 4.2.2, figure 4.6).
     #[must_use]
     pub fn votes_since(&self, index: Index, id: NodeId) -> bool {
         let later = self.later.iter().filter(|(at, _)| *at > index);
@@ -141,12 +139,12 @@ impl Roster {
         self.later.push((index, line));
     }
 
-    /// The log is cut there.
+    /// Drops the memberships at `from` and above.
     pub(crate) fn cut(&mut self, from: Index) {
         self.later.retain(|(index, _)| *index < from);
     }
 
-    /// The log begins behind `index` now.
+    /// Moves the base to `index`.
     pub(crate) fn begin_behind(&mut self, index: Index) {
         self.first = self.line_at(index).clone();
         self.later.retain(|(at, _)| *at > index);

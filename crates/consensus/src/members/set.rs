@@ -1,4 +1,4 @@
-//! The members themselves: who has a vote, who is enough.
+//! Defines a membership and its quorum checks.
 
 use crate::quorum::{Quorum, Tally, Verdict, Voters};
 use alloc::vec::Vec;
@@ -6,19 +6,18 @@ use base::NodeId;
 use base::limits::VOTERS_MAX;
 use core::fmt;
 
-/// Who gets the log of a group, and who of them decides.
+/// The voters and learners of a group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Members {
     pub(super) voters: Voters,
-    /// While voters change: these must agree as well.
+    /// The incoming voters of a joint configuration, which must also agree.
     pub(super) next: Option<Voters>,
-    /// Who gets the log and has no vote. Ascending; none of them votes.
+    /// In ascending order, and disjoint from the voters.
     pub(super) learners: Vec<NodeId>,
-    /// Since when some of them take part, ascending by node: where one may leave and come back under its
-    /// id, that tells it from the one that it was.
+    /// Sorted by node. Distinguishes a node that rejoined under the same id from its earlier incarnation.
     pub(super) lives: Vec<(NodeId, u64)>,
-    /// The word of the directory that they follow, where one says who is to take part. Whoever leads and has
-    /// read an older one leaves them as they are.
+    /// The metadata version that this membership follows, if the metadata group assigns members. A leader that has
+    /// read an older version changes nothing.
     pub(super) by: u64,
 }
 
@@ -51,20 +50,20 @@ impl Members {
         Self { voters, next: None, learners: Vec::new(), lives: Vec::new(), by: 0 }
     }
 
-    /// The same, who all take part since that word of the directory.
+    /// Sets the metadata version, and every member's incarnation, to this value.
     #[must_use]
     pub fn since(self, life: u64) -> Self {
         let lives = self.all().into_iter().map(|id| (id, life)).collect();
         Self { lives, by: life, ..self }
     }
 
-    /// Since when a node takes part, if that is said; else 0.
+    /// The node's incarnation, or 0 if none is recorded.
     #[must_use]
     pub fn life(&self, id: NodeId) -> u64 {
         self.lives.iter().find(|(it, _)| *it == id).map_or(0, |(_, life)| *life)
     }
 
-    /// The word of the directory that they follow; 0 if there is none.
+    /// The metadata version that this membership follows, or 0.
     #[must_use]
     pub const fn by(&self) -> u64 {
         self.by
@@ -76,7 +75,7 @@ impl Members {
         self.next.is_some()
     }
 
-    /// Everybody who has a vote, in ascending order.
+    /// All voters, in ascending order.
     #[must_use]
     pub fn voters(&self) -> Vec<NodeId> {
         let mut all: Vec<NodeId> =
@@ -86,7 +85,7 @@ impl Members {
         all
     }
 
-    /// Everybody who gets the log, in ascending order.
+    /// All voters and learners, in ascending order.
     #[must_use]
     pub fn all(&self) -> Vec<NodeId> {
         let mut all: Vec<NodeId> = self.ids().collect();
@@ -95,7 +94,7 @@ impl Members {
         all
     }
 
-    /// The same in any order; while voters change, some of them twice.
+    /// Like `all`, but unordered, and with duplicates in a joint configuration.
     pub(super) fn ids(&self) -> impl Iterator<Item = NodeId> {
         let voters = self.voters.ids().chain(self.next.iter().flat_map(Voters::ids));
         voters.chain(self.learners.iter().copied())
@@ -107,13 +106,13 @@ impl Members {
         self.voters.contains(id) || self.next.as_ref().is_some_and(|next| next.contains(id))
     }
 
-    /// Whether this node gets the log and has no vote.
+    /// Whether this node is a learner.
     #[must_use]
     pub fn learns(&self, id: NodeId) -> bool {
         self.learners.contains(&id)
     }
 
-    /// Whether each set of voters is ascending, without a double, and few.
+    /// Whether each voter set is strictly ascending and within the size limit.
     #[must_use]
     pub fn is_ordered(&self) -> bool {
         let ordered = |voters: &Voters| {
@@ -129,19 +128,19 @@ impl Members {
         self.voters.is_majority() && self.next.as_ref().is_none_or(Voters::is_majority)
     }
 
-    /// Whether this node decides alone.
+    /// Whether this node is the only voter.
     #[must_use]
     pub fn is_alone(&self, id: NodeId) -> bool {
         self.next.is_none() && self.voters.len() == 1 && self.voters.contains(id)
     }
 
-    /// Whether those for whom this is true are enough.
+    /// Whether the voters that satisfy `has` form a quorum.
     pub fn are_enough(&self, what: Quorum, mut has: impl FnMut(NodeId) -> bool) -> bool {
         self.voters.are_enough(what, &mut has)
             && self.next.as_ref().is_none_or(|next| next.are_enough(what, &mut has))
     }
 
-    /// How a vote stands.
+    /// The current result of a vote.
     #[must_use]
     pub fn verdict(&self, tally: &Tally, what: Quorum) -> Verdict {
         if self.are_enough(what, |id| tally.said(id) == Some(true)) {
@@ -153,7 +152,7 @@ impl Members {
         }
     }
 
-    /// Whether nobody is enough without one of those for whom this is true.
+    /// Whether every quorum contains a voter that satisfies `has`.
     pub fn are_needed(&self, what: Quorum, mut has: impl FnMut(NodeId) -> bool) -> bool {
         self.voters.are_needed(what, &mut has)
             || self.next.as_ref().is_some_and(|next| next.are_needed(what, &mut has))

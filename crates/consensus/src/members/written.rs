@@ -1,4 +1,4 @@
-//! Members as the entry that names them says it.
+//! Encodes and decodes the body of a membership entry.
 
 use super::set::Members;
 use crate::encode::{invalid, read_number};
@@ -10,11 +10,11 @@ use base::limits::{LEARNERS_MAX, VOTERS_MAX};
 use bytes::Bytes;
 
 const VERSION: u8 = 1;
-/// The same, which word of the directory they follow, and since when some of them take part.
+/// Adds the metadata version and the members' incarnations.
 const VERSION_BY_DIRECTORY: u8 = 2;
 
 impl Members {
-    /// The body of the entry that names them.
+    /// Encodes the body of a membership entry.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut body = Vec::new();
@@ -70,7 +70,7 @@ fn put_ids(body: &mut Vec<u8>, ids: impl Iterator<Item = NodeId>) {
     ids.iter().for_each(|id| body.put_u64(id.0));
 }
 
-/// Named, ascending and few.
+/// Reads at most `most` ids, which must be non-zero and ascending.
 fn read_ids(reader: &mut Reader, most: usize) -> Result<Vec<NodeId>, CodecError> {
     let count = read_number(reader, "count of members")?;
     if count > most as u64 {

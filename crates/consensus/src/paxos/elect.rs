@@ -1,6 +1,5 @@
-//! Who proposes: a canvass, which disturbs nobody, and the changes of role. Like
-//! Raft's pre-vote and check-quorum, both are always on (protocols: M5; Ongaro's
-//! dissertation, 9.6). Which ballots are promised is in `prepare`.
+//! Handles the canvass (pre-vote) and role changes. As in Raft, pre-vote and check-quorum are always on (protocols:
+//! M5; Ongaro's dissertation, 9.6). Promises are handled in `prepare`.
 
 use super::Paxos;
 use super::message::Content;
@@ -15,9 +14,8 @@ use base::{Ballot, Index, Lsn, NodeId, Time, sometimes};
 use core::time::Duration;
 
 impl Paxos {
-    /// The first step of a life learns the time. If a leader is alive it is heard within
-    /// a tick or two; to canvass after that disturbs nobody. A single voter waits for
-    /// nobody.
+    /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
+    /// two ticks, so a canvass after that is not disruptive. A single voter does not wait.
     pub(super) fn arm(&mut self, now: Time, out: &mut Outbox) {
         self.core.write_owed(out);
         let Role::Follower(follower) = &mut self.role else { return };
@@ -33,8 +31,8 @@ impl Paxos {
         matches!(self.role, Role::Proposer(_)) && self.core.may_win(&Tally::default(), reaches)
     }
 
-    /// A leader of a lower ballot is alive, so its followers have ignored this candidate. The answer to it ends
-    /// its leadership: they are asked again soon.
+    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
+    /// step down, so the candidate retries soon.
     pub(super) fn on_old_leader(&mut self, now: Time) {
         if let Role::Proposer(Proposer { deadline, .. }) = &mut self.role {
             *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
@@ -55,9 +53,8 @@ impl Paxos {
         }
     }
 
-    /// Who does not lead has waited long enough. Whoever cannot win does not ask, and nobody
-    /// does whose last promise is not on disk yet: another one would stand behind it. Who has
-    /// asked for promises only asks again.
+    /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
+    /// durable, since a new one would queue behind it. A proposer only resends its prepare.
     fn on_patience_over(&mut self, now: Time, out: &mut Outbox) {
         let hopeless = self.core.non_voting || self.core.stranded || !self.core.may_lead();
         let promising = self.core.is_promising();
@@ -75,7 +72,7 @@ impl Paxos {
         }
     }
 
-    /// The trigger lets this replica stand.
+    /// The election coordinator lets this replica campaign.
     pub(super) fn on_claim(&mut self, now: Time, out: &mut Outbox) {
         if matches!(self.role, Role::Follower(_)) && self.core.patience.gives_way(now) {
             return out.drop_message("somebody else stands");
@@ -83,8 +80,8 @@ impl Paxos {
         self.on_campaign(now, out);
     }
 
-    /// This replica is to stand. A non-voting one never does: who
-    /// wins counts its own promise. One that stands already goes on with that.
+    /// Starts a campaign, unless a prepare is in progress. A non-voting replica never campaigns, because a winner
+    /// counts its own promise.
     pub(super) fn on_campaign(&mut self, now: Time, out: &mut Outbox) {
         match &self.role {
             _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
@@ -95,7 +92,7 @@ impl Paxos {
         }
     }
 
-    /// An ordinary voter from now on. The node knows that no promise was lost.
+    /// Becomes an ordinary voter. The node has established that no promise was lost.
     pub(super) const fn regain_vote(&mut self, out: &mut Outbox) {
         if !self.core.non_voting {
             return out.drop_message("this replica votes already");
@@ -103,9 +100,8 @@ impl Paxos {
         self.core.non_voting = false;
     }
 
-    /// The link to the leader is closed: it is forgotten, and after a short random
-    /// wait, so that not all stand at once, this node canvasses. Only a hint: a
-    /// leader that is heard again is followed again.
+    /// If the link to the leader closed, forgets the leader and canvasses after a short random delay that avoids
+    /// simultaneous candidates. Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
         let gone = !up && self.core.patience.end_way(peer);
         match &mut self.role {
@@ -122,7 +118,7 @@ impl Paxos {
         }
     }
 
-    /// What was on its way to the peer may be lost.
+    /// Messages in flight to the peer may be lost.
     pub(super) fn on_lost(&mut self, peer: NodeId, bulk: bool, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.on_lost(peer, bulk),
@@ -134,8 +130,8 @@ impl Paxos {
         }
     }
 
-    /// The leader hands over: no canvass, and promises that stickiness does not
-    /// refuse. Everything else is a prepare like any other.
+    /// Handles a leadership transfer: an ordinary prepare, except that it skips the canvass and overrides leader
+    /// stickiness.
     pub(super) fn on_take_over(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
         if self.core.non_voting {
             return out.drop_message("this replica is non-voting");
@@ -149,8 +145,8 @@ impl Paxos {
         self.prepare(now, true, out);
     }
 
-    /// Whether a leader is known to be alive, so that nobody else is helped to
-    /// replace it. A leader without its quorum steps down by its own deadline.
+    /// Leader stickiness: while a leader is known to be alive, no candidate is supported. A leader that loses its
+    /// quorum steps down by itself.
     pub(super) fn sticks(&self, now: Time) -> bool {
         match &self.role {
             Role::Follower(follower) => {
@@ -162,8 +158,8 @@ impl Paxos {
         }
     }
 
-    /// Follower -> Canvasser: asks whether a ballot would be promised. Nothing
-    /// changes by it, so a node that cannot win disturbs nobody.
+    /// Follower -> Canvasser: asks whether a ballot would be promised. This changes no state, so a node that cannot
+    /// win is not disruptive.
     fn canvass(&mut self, now: Time, out: &mut Outbox) {
         if matches!(self.role, Role::Leader(_)) {
             return;
@@ -184,8 +180,8 @@ impl Paxos {
         self.conclude_canvass(now, out);
     }
 
-    /// A candidate that lacks what is only in a checkpoint here could not be told
-    /// what was accepted: it is refused, and named as behind.
+    /// A promise cannot carry entries that exist only in a checkpoint. A candidate that lacks such entries is
+    /// rejected and reported as behind.
     pub(super) fn on_canvass(
         &mut self,
         now: Time,
@@ -202,9 +198,9 @@ impl Paxos {
         if lacks && !alive {
             out.behind.push((from, commit));
         }
-        // Whom it has promised something may win by that, and another promise would wait for it.
+        // The candidate that has this replica's promise may still win, and a new promise would queue behind that one.
         let busy = self.core.is_promising() || self.core.patience.is_bound(now, from);
-        // It would have to get all of that with the promise, and nobody would serve meanwhile.
+        // A lagging candidate would have to fetch its backlog with the promise, while the group is unavailable.
         let better =
             !self.core.stranded && self.core.may_lead() && self.core.log.has_much_after(commit);
         let granted = !alive && !busy && !lacks && ballot > self.core.promised;
@@ -216,8 +212,8 @@ impl Paxos {
         }
     }
 
-    /// Two who ask at the same moment would overtake each other: the one with the
-    /// greater number waits for the other a while, like everybody who does not stand yet.
+    /// Two simultaneous candidates would preempt each other, so the one with the higher id yields for a while, as
+    /// followers do.
     fn give_way(&mut self, now: Time, to: NodeId, out: &mut Outbox) {
         let until = now + self.core.retry();
         let stood = to < self.core.me && matches!(self.role, Role::Canvasser(_));
@@ -231,7 +227,7 @@ impl Paxos {
         }
     }
 
-    /// Somebody else has a higher ballot, and may lead with it.
+    /// Steps down because another replica has a higher ballot.
     pub(super) fn step_back(&mut self, now: Time, out: &mut Outbox) {
         self.follow(now, None, out);
         let soon = now + self.core.retry();
@@ -258,7 +254,7 @@ impl Paxos {
         self.conclude_canvass(now, out);
     }
 
-    /// One that is lost waits for its deadline, or for the winner.
+    /// After a lost canvass, the replica waits for its deadline or for the winner.
     fn conclude_canvass(&mut self, now: Time, out: &mut Outbox) {
         if let Role::Canvasser(canvasser) = &self.role
             && !self.core.patience.defers
@@ -276,7 +272,7 @@ impl Paxos {
         self.role = Role::Follower(Follower { leader, heard, deadline, asked });
     }
 
-    /// Nobody waits for an answer that the next role cannot give.
+    /// Rejects the pending reads, which the next role cannot answer.
     pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         match &mut self.role {
             Role::Follower(follower) => follower.asked.refuse(leader, out),

@@ -1,5 +1,5 @@
-//! What a proposer finds accepted above what it knows to be chosen, its own places among
-//! it, and what is to be proposed there (Lamport, "Paxos made simple", 2.2 and 3).
+//! Collects the entries accepted above a proposer's commit index, including its own, and selects what to propose in
+//! each slot (Lamport, "Paxos made simple", 2.2 and 3).
 //!
 //! ```text
 //!   accepted by    1    2    3    4    5    6
@@ -8,7 +8,7 @@
 //!   proposed       b3's b3's nop  b2's b4's nop     all of it under the new ballot
 //! ```
 //!
-//! The last of them comes too late: whoever led b4 had asked a quorum and knew nothing of it.
+//! The entry in slot 6 is stale: the leader of b4 had asked a quorum and did not learn of it.
 
 use super::window::Slot;
 use crate::entry::{Entry, EntryKind, Place};
@@ -16,21 +16,21 @@ use crate::members::Members;
 use alloc::collections::BTreeMap;
 use base::{Ballot, Index, NodeId, mutant};
 
-/// Above every ballot: nothing takes the place of what is chosen.
+/// Higher than any ballot, so that a chosen entry is never replaced.
 const CHOSEN: Ballot = Ballot::new(u64::MAX, NodeId(u64::MAX));
 
-/// By place, what was accepted there last, and under which ballot.
+/// For each slot, the highest accepted ballot and its entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Found(BTreeMap<Index, (Ballot, Entry)>);
 
 impl Found {
-    /// What the proposer itself has accepted counts like another's.
+    /// Starts with the proposer's own slots, which count like any acceptor's.
     pub(super) fn own<'a>(slots: impl Iterator<Item = &'a Slot>) -> Self {
         let own = |slot: &Slot| (slot.entry.index, (slot.accepted, slot.entry.clone()));
         Self(slots.map(own).collect())
     }
 
-    /// Of what was accepted at a place, the highest ballot counts.
+    /// Records an accepted entry. The highest ballot wins.
     pub(super) fn accepted(&mut self, accepted: Ballot, entry: Entry) {
         let lower = |known: &(Ballot, Entry)| known.0 < accepted;
         let lower = |known| mutant!(LowestBallotWins, lower(known), !lower(known));
@@ -39,25 +39,23 @@ impl Found {
         }
     }
 
-    /// Somebody knows that this is chosen.
+    /// Records an entry that an acceptor knows to be chosen.
     pub(super) fn chosen(&mut self, entry: Entry) {
         self.accepted(CHOSEN, entry);
     }
 
-    /// Takes out what stands up to `index`.
+    /// Removes the entries up to `index`.
     pub(super) fn take_upto(&mut self, index: Index) -> impl Iterator<Item = Entry> + use<> {
         let behind = self.0.split_off(&index.next());
         core::mem::replace(&mut self.0, behind).into_values().map(|(_, entry)| entry)
     }
 
-    /// What is to be proposed behind the last place that is chosen, in order; nothing where
-    /// an entry comes too late.
+    /// The entries to propose after the last chosen position, in order; `None` for a stale entry.
     ///
-    /// It does if it was accepted last under a lower ballot than something before it was
-    /// proposed first. Whoever proposed that had heard of a quorum, began above everything
-    /// that it had heard of, and did not hear of this entry: so it was never chosen. It must
-    /// not be now, for a leader that stood still proposed it by what was true before the other
-    /// one led: that a lease is over, or who takes part (decisions/0032).
+    /// An entry is stale if its accepted ballot is below the ballot that first proposed an earlier slot. That
+    /// proposer heard from a quorum and started above every slot it learned of, so it did not learn of this entry,
+    /// which therefore was never chosen. It must not be chosen now: a stalled leader proposed it based on facts from
+    /// before the other leadership, such as a lease expiry or the membership (decisions/0032).
     pub(super) fn proposals(&self, last: Place) -> impl Iterator<Item = (Index, Option<&Entry>)> {
         let mut led = last.ballot;
         self.0.range(last.index.next()..).map(move |(index, (accepted, entry))| {
@@ -69,7 +67,7 @@ impl Found {
         })
     }
 
-    /// Who takes part, if anything says so that is to be proposed.
+    /// The last membership among the entries to propose, if any.
     pub(super) fn members(&self, last: Place) -> Option<Members> {
         let entries = self.proposals(last).filter_map(|(_, entry)| entry);
         let named = entries.filter(|entry| entry.kind == EntryKind::Members).last()?;

@@ -1,7 +1,7 @@
-//! The messages of Multi-Paxos (Lamport, "Paxos made simple") and their bytes.
+//! Defines the messages of Multi-Paxos (Lamport, "Paxos made simple") and their encoding.
 //!
-//! `Canvass` is not in the paper: it asks whether a prepare could be answered and
-//! changes nothing. `Learn` tells learners what is chosen, and is the leader's tick.
+//! `Canvass` is not in the paper: it is a pre-vote and changes no state. `Learn` carries the commit index and is the
+//! leader's heartbeat.
 
 use crate::encode::{
     invalid, put_ballot, put_entries, put_entry, read_ballot, read_bool, read_entries, read_entry,
@@ -13,11 +13,11 @@ use base::codec::{CodecError, Reader, Writer};
 use base::limits::{FRAME_BYTES_MAX, MESSAGE_ENTRIES_MAX, STRETCHES_MAX};
 use base::{Ballot, Index};
 
-/// The least bytes of an accepted entry: eight fields of one byte.
+/// The minimum encoded size of an accepted entry: eight one-byte fields.
 const SLOT_BYTES_MIN: usize = 8;
 
-/// What a non-voting replica answers has numbers of its own: who does not know them
-/// drops the message, and does not count it by mistake.
+/// Responses of non-voting replicas have their own tags, so a receiver that does not know them drops the message
+/// instead of counting it.
 const NON_VOTING_ACCEPTED: u8 = 13;
 const NON_VOTING_LEARN_ANSWER: u8 = 14;
 const NON_VOTING_READ_ASK: u8 = 15;
@@ -25,116 +25,112 @@ const NON_VOTING_READ_ASK: u8 = 15;
 /// A message between two replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Message {
-    /// The ballot that it is about. In `Nack` and a refusing `CanvassAnswer` the one
-    /// that the sender has promised.
+    /// The ballot that the message refers to. In `Nack` and a negative `CanvassAnswer`, the sender's promised ballot.
     pub ballot: Ballot,
-    /// Whether the sender's promises are lost, so that its answer counts for
-    /// nothing but the progress of messages. Only answers to a leader say so.
+    /// Whether the sender has lost its promises, so that the message is used only for flow control. Set only on
+    /// messages to a leader.
     pub non_voting: bool,
-    /// What it says.
+    /// The payload.
     pub content: Content,
 }
 
 /// An entry and the ballot under which it was accepted last.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Accepted {
-    /// Under which ballot.
+    /// The accepted ballot.
     pub accepted: Ballot,
-    /// What.
+    /// The entry.
     pub entry: Entry,
 }
 
-/// What a message says.
+/// The payload of a message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Content {
-    /// Would you promise this ballot? Changes nothing anywhere.
+    /// Asks whether the receiver would promise this ballot. Changes no state.
     Canvass {
-        /// Up to where the candidate knows what is chosen.
+        /// The candidate's commit index.
         commit: Index,
     },
-    /// Whether the sender would.
+    /// The response to `Canvass`.
     CanvassAnswer {
-        /// Yes or no.
+        /// Whether the request is granted.
         granted: bool,
     },
-    /// Promise this ballot, and say what you have accepted (phase 1a).
+    /// Requests a promise for this ballot, and the accepted entries (phase 1a).
     Prepare {
-        /// From here on.
+        /// The first slot to report.
         from: Index,
-        /// The last leader said that the sender should, so its being alive is no
-        /// reason to refuse.
+        /// Set during a leadership transfer, to override leader stickiness.
         forced: bool,
     },
-    /// It is promised, on the sender's disk (phase 1b). One part of what was accepted.
+    /// A durable promise, with one part of the accepted entries (phase 1b).
     Promise {
-        /// What was asked for.
+        /// The first slot requested.
         from: Index,
-        /// Up to here nothing else was accepted: the next part begins behind it.
+        /// The last slot that this part covers.
         upto: Index,
-        /// The last place that was accepted.
+        /// The sender's last accepted slot.
         last: Index,
-        /// What stands up to here is known to be chosen, whatever its ballots.
+        /// Entries up to here are chosen, whatever their ballots.
         commit: Index,
         /// In ascending order.
         slots: Vec<Accepted>,
     },
     /// The sender has promised a higher ballot.
     Nack,
-    /// Accept these, unless a higher ballot was promised (phase 2a).
+    /// Requests that the entries be accepted, unless a higher ballot was promised (phase 2a).
     Accept {
         /// The index right before them.
         prev: Index,
-        /// Up to here the sender knows what is chosen.
+        /// The sender's commit index.
         commit: Index,
-        /// Dense from there on; none to ask whether all before them is accepted.
+        /// Contiguous after `prev`. Empty in a probe.
         entries: Vec<Entry>,
     },
-    /// Everything up to here is chosen. It does not wait for entries that are on their way:
-    /// whoever has not accepted them yet will find them chosen when they come.
+    /// Announces the commit index. It may overtake entries in flight, which are then chosen on arrival.
     Commit {
-        /// Up to where.
+        /// The commit index.
         commit: Index,
     },
-    /// They are accepted, on the sender's disk (phase 2b).
+    /// The entries are accepted and durable (phase 2b).
     Accepted {
         /// The `prev` of the message that is answered.
         prev: Index,
-        /// Under this ballot, or chosen, without a gap up to here.
+        /// All slots up to here are chosen, or accepted under this ballot.
         matched: Index,
-        /// And beyond a gap: the first and the last index of each stretch.
+        /// The first and last index of each accepted range after a gap.
         beyond: Vec<(Index, Index)>,
     },
-    /// The leader is there.
+    /// The leader's heartbeat.
     Learn {
-        /// Up to here everything is chosen: of a place that the receiver has not
-        /// accepted under this ballot, that says nothing.
+        /// The commit index. It applies only to slots that the receiver accepted under this ballot.
         commit: Index,
         /// The newest leadership round.
         round: u64,
     },
-    /// The sender follows.
+    /// The response to a heartbeat.
     LearnAnswer {
         /// Accepted under this ballot or chosen up to here, perhaps in memory only.
         held: Index,
-        /// And up to here on disk.
+        /// The durable part of `held`.
         matched: Index,
         /// The round that the message began or repeated.
         round: u64,
     },
-    /// From which index on may a read that begins now be served?
+    /// Requests the read index for reads that start now.
     ReadAsk {
-        /// Names the answer; never used twice.
+        /// The request id; never reused.
         ctx: u64,
     },
-    /// From this one.
+    /// The response to `ReadAsk`.
     ReadAnswer {
-        /// Which question.
+        /// The request id.
         ctx: u64,
-        /// The index.
+        /// The read index.
         index: Index,
     },
-    /// Prepare a ballot at once: the sender leads, and the receiver has accepted
-    /// all that it has.
+    /// Transfers leadership: the receiver has accepted all of the leader's entries and should prepare a ballot
+    /// immediately.
     TakeOver,
 }
 
@@ -224,7 +220,7 @@ impl Message {
 }
 
 impl Content {
-    /// Whether it matters who says it: a leader counts these.
+    /// Whether a leader counts this message, so that it must carry the non-voting flag.
     pub(super) const fn counts(&self) -> bool {
         matches!(self, Self::Accepted { .. } | Self::LearnAnswer { .. } | Self::ReadAsk { .. })
     }

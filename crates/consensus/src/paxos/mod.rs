@@ -1,19 +1,17 @@
-//! Multi-Paxos (Lamport, "The part-time parliament" and "Paxos made simple"): the
-//! state and the one match. What each input means is in the file that is named
-//! after the job.
+//! Implements Multi-Paxos (Lamport, "The part-time parliament" and "Paxos made simple"). This file dispatches inputs
+//! to the handlers in the submodules.
 //!
-//! Every replica is an acceptor and a learner; one at a time is the proposer, who
-//! leads. It prepares its ballot once, for all places that follow.
+//! Every replica is an acceptor and a learner. One at a time is the proposer, or leader. It prepares its ballot once
+//! for all following slots.
 //!
 //! ```text
 //!   Follower --deadline--> Canvasser --majority--> Proposer --promises--> Leader
 //!      ^------ a leader is heard, or a higher ballot is, or no quorum is heard ----|
 //! ```
 //!
-//! An acceptor takes each place for itself: it need not have the one before, and a
-//! place may be accepted anew under a higher ballot, with another entry even. So
-//! what is chosen at a place is known there only by who has accepted it under the
-//! ballot of whoever says that it is chosen.
+//! An acceptor accepts each slot independently: the previous one may be empty, and a higher ballot may overwrite a
+//! slot, even with another entry. A commit index therefore applies only to slots accepted under the ballot of the
+//! leader that announces it.
 
 mod elect;
 mod found;
@@ -35,12 +33,12 @@ use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
 use message::{Content, Message};
 use state::{Core, Part, Role};
 
-/// One replica that speaks Multi-Paxos.
+/// A Multi-Paxos replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Paxos {
     core: Core,
     role: Role,
-    /// What the outside was told last.
+    /// The value last reported in the outbox.
     lead: Lead,
 }
 
@@ -50,7 +48,7 @@ impl Paxos {
         Self { core, role, lead }
     }
 
-    /// The only way in.
+    /// Processes one input.
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
         out.dropped = None;
         self.arm(now, out);
@@ -78,7 +76,7 @@ impl Paxos {
             Input::Change { id, change } => self.change(now, id, change, out),
             Input::Transfer { to } => self.transfer(now, to, out),
             Input::RegainVote => self.regain_vote(out),
-            // A promise names its ballot, and that of the leader is written down.
+            // A promise includes its ballot, and the promise to the leader is already written.
             Input::PersistVote => {}
             Input::Flush => self.flush(now, out),
         }
@@ -89,9 +87,8 @@ impl Paxos {
         }
     }
 
-    /// When to step with a timeout: a leader gives up without its quorum, or a
-    /// transfer that came to nothing; any other stands. Before the first step at
-    /// once, to learn the time.
+    /// When to step with a timeout: a leader's check-quorum or transfer deadline, otherwise the election deadline.
+    /// Due immediately before the first step, which supplies the time.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         match &self.role {
@@ -102,7 +99,7 @@ impl Paxos {
         }
     }
 
-    /// What people and tests may see.
+    /// The state exposed to operators and tests.
     #[must_use]
     pub fn status(&self) -> Status {
         let core = &self.core;
@@ -121,39 +118,39 @@ impl Paxos {
         }
     }
 
-    /// Whether a checkpoint at `place` would bring this replica forward: all of it is
-    /// chosen, so it contradicts nothing.
+    /// Whether a checkpoint at `place` would advance this replica. It holds only chosen entries, so it cannot
+    /// conflict.
     #[must_use]
     pub fn takes(&self, place: Place) -> bool {
         self.has_promised() && place.index > self.core.log.commit()
     }
 
-    /// Since when it takes part: what its node was before is somebody else.
+    /// Sets the incarnation, which distinguishes this replica from earlier ones on its node.
     pub fn set_incarnation(&mut self, life: u64) {
         let viewer = Viewer { node: self.core.me, life };
         self.core.window.view_as(viewer);
         self.core.log.view_as(viewer);
     }
 
-    /// Who takes part, by what stands in the log.
+    /// The membership history in the log.
     #[must_use]
     pub const fn roster(&self) -> &Roster {
         self.core.log.roster()
     }
 
-    /// Up to where what is chosen is in the log on this disk.
+    /// The index up to which committed entries are in the durable log.
     #[must_use]
     pub const fn durable(&self) -> Index {
         self.core.log.durable()
     }
 
-    /// Whether some promise is on disk: what was chosen under a later ballot says
-    /// nothing about those that this replica made.
+    /// Whether any promise is durable. Entries chosen under a later ballot imply nothing about this replica's
+    /// promises.
     const fn has_promised(&self) -> bool {
         self.core.kept
     }
 
-    /// When the leader that is followed was heard, if one is.
+    /// The time of the last contact with the current leader, if there is one.
     #[must_use]
     pub const fn heard(&self) -> Option<Time> {
         match &self.role {
@@ -162,8 +159,8 @@ impl Paxos {
         }
     }
 
-    /// How far this replica has come. Whoever has come farthest needs least to lead,
-    /// whatever the ballots: any of them may.
+    /// The end of the log, for ranking candidates. Any replica may lead, so the ballot is omitted: the longest log
+    /// needs the least catch-up.
     #[must_use]
     pub const fn last(&self) -> Place {
         Place { ballot: Ballot::ZERO, index: self.core.held }
@@ -183,14 +180,13 @@ impl Paxos {
         }
     }
 
-    /// The one match over messages. The rules about ballots come first, so that every
-    /// handler below sees its own ballot only.
+    /// Dispatches a message. The ballot rules come first, so that handlers see only the current ballot.
     fn on_message(&mut self, now: Time, from: NodeId, message: Message, out: &mut Outbox) {
         let Message { ballot, non_voting, content } = message;
         if from == self.core.me {
             return out.drop_message("from this very node");
         }
-        // A canvass is a question, and its yes an echo.
+        // The ballot of a canvass is hypothetical, and a grant only echoes it.
         if !matches!(content, Content::Canvass { .. } | Content::CanvassAnswer { granted: true }) {
             self.core.seen = self.core.seen.max(ballot.round);
         }
@@ -247,7 +243,7 @@ impl Paxos {
         }
     }
 
-    /// About the promised ballot.
+    /// Dispatches a message of the promised ballot.
     fn on_own_message(&mut self, now: Time, heard: Heard, content: Content, out: &mut Outbox) {
         let from = heard.from;
         match content {
@@ -274,8 +270,8 @@ impl Paxos {
         }
     }
 
-    /// Somebody has promised a higher ballot, and will not serve this one again. Who
-    /// proposes waits a while for the owner of that one, and then takes a higher.
+    /// An acceptor has promised a higher ballot and will not accept this one again. The proposer gives that ballot's
+    /// owner time to win before it tries a higher one.
     fn on_nack(&mut self, now: Time, promised: Ballot, out: &mut Outbox) {
         let proposes = matches!(self.role, Role::Proposer(_) | Role::Leader(_));
         if !proposes || promised <= self.core.promised {

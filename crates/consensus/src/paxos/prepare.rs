@@ -1,6 +1,5 @@
-//! One prepare for all that follows: promises, and what a new leader makes of what
-//! was accepted before (Lamport, "Paxos made simple", 2.2 and 3; protocols: M1-M3).
-//! What is made of that at each place is in `found`.
+//! Runs phase 1 once for all following slots: collects promises and adopts previously accepted entries (Lamport,
+//! "Paxos made simple", 2.2 and 3; protocols: M1-M3). `found` selects the entry for each slot.
 
 use super::Paxos;
 use super::found::Found;
@@ -22,9 +21,8 @@ use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
 impl Paxos {
-    /// Canvasser -> Proposer: a new ballot, promised by its owner first. It is asked
-    /// for once that is on disk, or a crash could use it twice. `forced` by a leader
-    /// that hands over.
+    /// Canvasser -> Proposer. The owner promises the new ballot first and sends prepares once that is durable;
+    /// otherwise it could reuse the ballot after a crash. `forced` is set by a leadership transfer.
     pub(super) fn prepare(&mut self, now: Time, forced: bool, out: &mut Outbox) {
         let ballot = self.core.next_ballot();
         self.core.promise(ballot, out);
@@ -39,8 +37,8 @@ impl Paxos {
         self.role = Role::Proposer(proposer);
     }
 
-    /// A promise, and what was accepted under lower ballots (phase 1b). The same
-    /// owner is answered again: a part may have been lost, or another one is wanted.
+    /// Responds with a promise and the entries accepted under lower ballots (phase 1b). Repeated prepares are
+    /// answered too: they request a lost part or the next one.
     pub(super) fn on_prepare(
         &mut self,
         now: Time,
@@ -65,7 +63,7 @@ impl Paxos {
             }
         }
         if first < core.log.first() {
-            // What was accepted there cannot be told any more.
+            // Those entries are no longer in memory.
             out.behind.push((from, first.prev()));
             return out.drop_message("what is asked for is only in a checkpoint");
         }
@@ -107,8 +105,7 @@ impl Paxos {
         self.conclude_prepare(now, out);
     }
 
-    /// The last promise is on disk. If it is that of its own ballot, from now on the others write
-    /// theirs.
+    /// The last promise is durable. If it is for this replica's ballot, the peers start writing theirs now.
     pub(super) fn on_promised(&mut self, now: Time, out: &mut Outbox) {
         let core = &mut self.core;
         let until = match &mut self.role {
@@ -117,7 +114,7 @@ impl Paxos {
                 proposer.deadline = now + core.retry() + core.patience.slack(now);
                 proposer.deadline
             }
-            // Who has given up its own election waits for nobody.
+            // A replica that abandoned its own election has no candidate to wait for.
             Role::Follower(follower)
                 if follower.leader.is_none() && core.promised.node != core.me =>
             {
@@ -136,7 +133,7 @@ impl Paxos {
         let Role::Proposer(proposer) = &mut self.role else { return };
         let (own, me) = (proposer.own, self.core.me);
         let members = proposer.members(&self.core);
-        // Whoever was not asked yet has promised nothing.
+        // A node that was not asked yet has promised nothing.
         let asked = |id| {
             proposer
                 .promises
@@ -145,7 +142,7 @@ impl Paxos {
         };
         let promised = |id| if id == me { own } else { asked(id) };
         let enough = members.are_enough(Quorum::Claim, promised);
-        // Others than those who were asked may take part by what they have accepted.
+        // The accepted entries may add voters that were not asked yet.
         let from = self.core.log.commit().next();
         let strangers = members
             .voters()
@@ -165,8 +162,8 @@ impl Paxos {
         }
     }
 
-    /// Proposer -> Leader. A quorum has told all that it has accepted, so nothing
-    /// can be chosen under a lower ballot that is not in it.
+    /// Proposer -> Leader. A quorum has reported all its accepted entries, so no other entry can be chosen under a
+    /// lower ballot.
     fn take_over(
         &mut self,
         now: Time,
@@ -192,21 +189,20 @@ impl Paxos {
 }
 
 impl Proposer {
-    /// Who takes part, by what is named last in anything that is to be proposed.
+    /// The latest membership, including the entries to be proposed.
     fn members(&self, core: &Core) -> Members {
         let found = self.found.members(core.log.last());
         let found = found.map(|found| core.log.roster().viewer().sees(&found));
         found.unwrap_or_else(|| core.log.roster().newest().clone())
     }
 
-    /// What stands before `next` needs not be told any more.
+    /// Stops requesting slots before `next`.
     pub(super) fn go_on_from(&mut self, next: Index) {
         let open = self.promises.values_mut().filter(|said| !said.done);
         open.for_each(|said| said.next = said.next.max(next));
     }
 
-    /// Asks those for the next part of their promise of whom this holds and who have not said
-    /// all, once the own one is on disk.
+    /// Requests the next part of each incomplete promise from the selected peers, once the local promise is durable.
     pub(super) fn ask(&self, core: &Core, whom: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let after = mutant!(PrepareBeforeSync, core.promise, Lsn::ZERO);
         for (peer, said) in self.promises.iter().filter(|(id, said)| whom(**id) && !said.done) {
@@ -217,7 +213,7 @@ impl Proposer {
 }
 
 impl Peer {
-    /// Who has promised is known to have what it knows to be chosen.
+    /// A peer with a complete promise matches up to its commit index.
     fn new(said: PromiseProgress, opening: Index, now: Time) -> Self {
         let next = if said.done { said.commit.next() } else { opening };
         let mut progress = Progress::new(next, now);
@@ -229,7 +225,7 @@ impl Peer {
 }
 
 impl Core {
-    /// What this acceptor has accepted from `first` on, as far as one message goes.
+    /// The entries accepted from `first` on, as many as fit into one message.
     fn promised_part(&self, first: Index) -> Content {
         let (commit, last) = (self.log.commit(), self.end());
         let (mut slots, mut bytes, mut upto): (Vec<Accepted>, _, _) = (Vec::new(), 0, first.prev());
@@ -266,8 +262,7 @@ impl Core {
         Found::own(self.window.from(from))
     }
 
-    /// What somebody knows to be chosen is chosen here too: it need not be proposed
-    /// again, and may be applied.
+    /// Adopts the entries that an acceptor knows to be chosen. They can be applied without being proposed again.
     fn adopt_chosen(&mut self, found: &mut Found, chosen: Index, out: &mut Outbox) {
         for entry in found.take_upto(chosen) {
             let same = |it: &Slot| mutant!(ChosenAsItStands, it.entry.ballot == entry.ballot, true);
@@ -282,9 +277,8 @@ impl Core {
         }
     }
 
-    /// All other places up to the last are proposed again, under the own ballot, and those of
-    /// which nothing was found, or nothing that counts, with a no-op. Says the log time of the
-    /// last.
+    /// Proposes all remaining slots again under this ballot, with no-ops for holes and stale entries. Returns the log
+    /// time of the last one.
     fn adopt_open(&mut self, found: &Found, out: &mut Outbox) -> u64 {
         let (mut clock, mut index) = (self.log.clock(), self.log.commit());
         for (place, entry) in found.proposals(self.log.last()) {
@@ -309,14 +303,12 @@ impl Core {
     }
 }
 
-/// What is proposed where nobody of a quorum has accepted anything that counts: its time is
-/// that of the place below.
+/// The filler for a slot in which the quorum has no valid entry. It has the log time of the previous slot.
 fn no_op(index: Index, ballot: Ballot, clock: u64) -> Entry {
     Entry { index, ballot, kind: EntryKind::NoOp, clock, body: Bytes::new() }
 }
 
-/// What a message says is input: what no honest acceptor says is refused before
-/// anything of it is taken.
+/// Rejects a part that no correct acceptor would send, before any of it is used.
 fn check_part(part: &Part, ballot: Ballot) -> Result<(), &'static str> {
     let mut before = part.from.prev();
     for Accepted { accepted, entry } in &part.slots {

@@ -1,4 +1,4 @@
-//! From what the disk gave back to a replica that may take part again.
+//! Rebuilds a replica from its persistent state.
 
 use super::Paxos;
 use super::state::{Core, Follower, PROMISE_VERSION, Role, promise_body};
@@ -17,13 +17,13 @@ use base::{Ballot, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 impl Paxos {
-    /// A follower that knows no leader. What its disk knows to be chosen is told in
-    /// its first step; all else that it has is what it has accepted.
+    /// Opens the replica as a follower without a leader. The first step reports the recovered commit index; later
+    /// entries are only accepted.
     pub fn open(setup: Setup, stable: Stable) -> Result<Self, OpenError> {
         check_voters(ProtocolKind::Paxos, &setup)?;
         let promise = stable.vote.clone().map(read_promise).transpose();
         let (promised, known) = promise.map_err(OpenError::Vote)?.unzip();
-        // Who has lost its promises knows of those that its checkpoint was made under.
+        // A replica that lost its promises adopts the ballot of its checkpoint.
         let owed = setup.non_voting
             && promised < Some(stable.base.ballot)
             && stable.base.index > Index::ZERO;
@@ -35,7 +35,7 @@ impl Paxos {
         for (entry, accepted) in entries.into_iter().zip(accepted) {
             window.put(Slot { entry, accepted, lsn: Lsn::ZERO });
         }
-        // Nodes that were given one seed must not wait for the same times.
+        // Nodes with the same seed must not draw the same timeouts.
         let prng = Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let chosen = chosen.max(known.unwrap_or_default()).min(dense(&window, base.index));
         let mut core = Core {
@@ -69,24 +69,23 @@ impl Paxos {
         Ok(Self::new(core, Role::Follower(Follower { leader, heard, deadline, asked })))
     }
 
-    /// The ballot of a state with which a new group begins, and the promise of a
-    /// replica that has it: the first round, which nobody owns.
+    /// The ballot and promise for bootstrapping a group: the first round, which has no owner.
     pub(crate) fn founding() -> (Ballot, Bytes) {
         let ballot = Ballot::new(FOUNDING_ROUND, NodeId::ZERO);
         (ballot, promise_body(ballot, Index::ZERO).into())
     }
 
-    /// The ballot alone: nothing is known to be chosen.
+    /// Keeps the ballot and resets the commit index.
     pub(crate) fn without_log(promise: &Bytes) -> Result<Bytes, CodecError> {
         let (ballot, _) = read_promise(promise.clone())?;
         Ok(promise_body(ballot, Index::ZERO).into())
     }
 }
 
-/// Every round in which somebody proposes is a later one.
+/// Every proposer uses a later round.
 const FOUNDING_ROUND: u64 = 1;
 
-/// The ballot, and up to where all was known to be chosen then.
+/// Decodes the promised ballot and the commit index at that time.
 fn read_promise(body: Bytes) -> Result<(Ballot, Index), CodecError> {
     let mut reader = Reader::new(body);
     let version = reader.u8()?;
@@ -100,8 +99,8 @@ fn read_promise(body: Bytes) -> Result<(Ballot, Index), CodecError> {
     Ok((ballot, chosen))
 }
 
-/// Ascending from the base, nothing accepted under a ballot that was not promised
-/// then, nor before it was proposed first.
+/// Checks that indexes ascend from the base, and that each accepted ballot lies between the entry's original ballot
+/// and the promise.
 fn check_entries(stable: &Stable, promised: Option<Ballot>) -> Result<(), OpenError> {
     let mut before = stable.base.index;
     if stable.entries.len() != stable.accepted.len() {
@@ -119,7 +118,7 @@ fn check_entries(stable: &Stable, promised: Option<Ballot>) -> Result<(), OpenEr
     if before > Index::ZERO && promised.is_none() { Err(OpenError::Amnesia) } else { Ok(()) }
 }
 
-/// How far there is no gap.
+/// The last index before the first gap.
 fn dense(window: &Window, base: Index) -> Index {
     let mut index = base;
     while window.get(index.next()).is_some() {

@@ -1,5 +1,5 @@
-//! Accept and learn: from the leader to the acceptors, and what is chosen by it
-//! (Lamport, "Paxos made simple", 2.2 and 2.3; protocols: M3-M5).
+//! Replicates entries to the acceptors and determines which are chosen (Lamport, "Paxos made simple", 2.2 and 2.3;
+//! protocols: M3-M5).
 
 use super::Paxos;
 use super::message::Content;
@@ -89,8 +89,7 @@ impl Paxos {
         }
     }
 
-    /// The owner of a ballot that is not below the promise has prepared it: it is
-    /// followed, and nobody stands for a while.
+    /// Follows the owner of a prepared ballot that is not below the promise, and resets the election timer.
     pub(super) fn on_leader(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
         self.core.led = true;
         self.core.patience.on_leader();
@@ -103,9 +102,8 @@ impl Paxos {
         }
     }
 
-    /// Each place is accepted for itself, whatever stands before it or is missing
-    /// there. The answer vouches for what is on disk, so it waits for the newest
-    /// write of all that it names.
+    /// Accepts each slot independently of earlier ones. The response asserts durability, so it waits for the newest
+    /// write that it covers.
     pub(super) fn on_accept(
         &mut self,
         now: Time,
@@ -142,7 +140,7 @@ impl Paxos {
         core.send(from, Content::Accepted { prev, matched, beyond }, after, out);
     }
 
-    /// This may overtake the entries that it is about.
+    /// A commit index may overtake the entries it covers.
     pub(super) fn on_commit(&mut self, now: Time, from: NodeId, commit: Index, out: &mut Outbox) {
         self.on_leader(now, from, out);
         self.core.learn_told(commit, out);
@@ -222,10 +220,9 @@ impl Paxos {
 }
 
 impl Core {
-    /// The leader says that everything up to `commit` is chosen: what it proposed,
-    /// that is. A place that was accepted under a lower ballot only may hold
-    /// something else (protocols: M4). What is accepted later, under this ballot or a higher
-    /// one, is what was chosen there (M2).
+    /// Applies the leader's commit index, which refers to the entries it proposed. A slot accepted only under a lower
+    /// ballot may hold another entry (protocols: M4). An entry accepted there later, under this ballot or a higher
+    /// one, is the chosen one (M2).
     fn learn_told(&mut self, commit: Index, out: &mut Outbox) {
         let commit = commit.max(self.told);
         let told = mutant!(CommitOfAnyBallot, commit.min(self.held), commit.min(self.dense()));
@@ -242,8 +239,7 @@ impl Core {
         index
     }
 
-    /// What a message says is input: what no honest leader proposes is refused before
-    /// anything of it is taken.
+    /// Rejects entries that no correct leader would propose, before any of them is accepted.
     fn check_entries(&self, entries: &[Entry]) -> Result<(), &'static str> {
         for entry in entries {
             let chosen = self.log.entry(entry.index).map(|known| known.ballot);
@@ -260,8 +256,7 @@ impl Core {
         Ok(())
     }
 
-    /// The entries from `from` on, as many as a message of so many bytes carries, and
-    /// their bytes.
+    /// The entries starting at `from` that fit into one message of `bytes_max`, and their size.
     fn batch(&self, from: Index, bytes_max: usize) -> (Vec<Entry>, usize) {
         if from <= self.log.commit() {
             return self.log.batch(from, MESSAGE_ENTRIES_MAX, bytes_max);
@@ -275,9 +270,8 @@ impl Core {
 }
 
 impl Leader {
-    /// A place is chosen when a majority has accepted it under this ballot, the
-    /// leader's own disk being one acceptor like the others; what is told is how far
-    /// there is no gap.
+    /// A slot is chosen once a quorum has accepted it under this ballot; the leader's disk counts like any acceptor.
+    /// The commit index stops at the first gap.
     pub(super) fn maybe_commit(&self, core: &mut Core, out: &mut Outbox) {
         let sound = core.sound();
         let own = mutant!(OwnDiskCountsEarly, sound, core.held);
@@ -297,7 +291,7 @@ impl Leader {
         }
     }
 
-    /// Whether enough have accepted what stands at `index`.
+    /// Whether a quorum has accepted the entry at `index`.
     fn is_accepted(&self, index: Index, own: Index, core: &Core) -> bool {
         let has = |peer: &Peer| {
             let within = |(first, last): &(Index, Index)| {
@@ -335,8 +329,7 @@ impl Leader {
     }
 }
 
-/// One message to one acceptor: the next entries, or none if the question is whether it has
-/// what is before them.
+/// Sends one message to an acceptor: the next entries, or an empty probe.
 fn send_accept(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Outbox) {
     let prev = progress.next().prev();
     let tried = prev.next() >= core.log.first() && prev <= core.end();
@@ -349,7 +342,7 @@ fn send_accept(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Out
 }
 
 fn send(peer: NodeId, prev: Index, entries: Vec<Entry>, core: &Core, out: &mut Outbox) {
-    // Without entries it is a question, and says nothing of what is chosen.
+    // An empty message is a probe and carries no commit index.
     let commit = if entries.is_empty() { Index::ZERO } else { core.log.commit() };
     core.send(peer, Content::Accept { prev, commit, entries }, core.promise, out);
 }

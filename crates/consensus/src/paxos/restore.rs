@@ -1,5 +1,4 @@
-//! Where the log begins: what a checkpoint makes superfluous and who needs it still,
-//! and a checkpoint that takes the place of what is chosen here.
+//! Replaces the chosen prefix of the log with a checkpoint.
 
 use super::Paxos;
 use super::message::Content;
@@ -10,9 +9,8 @@ use crate::members::Members;
 use base::{Time, sometimes};
 
 impl Paxos {
-    /// The state machine stands at `place` now. What was accepted above it stays:
-    /// each place is a promise of its own. A leader that has not come so far was
-    /// replaced and did not know it yet.
+    /// The state machine is now at `place`. Accepted slots above it are kept, because each is a separate promise. A
+    /// leader whose log ends earlier has been deposed without knowing it.
     pub(super) fn restore(
         &mut self,
         now: Time,
@@ -34,7 +32,7 @@ impl Paxos {
         }
         core.restore((place, clock), members, out);
         if let Role::Proposer(proposer) = &mut self.role {
-            // Who could not tell what it lacked can now.
+            // Acceptors that had evicted the missing entries can respond now.
             proposer.go_on_from(place.index.next());
             return proposer.ask(&self.core, |_| true, out);
         }

@@ -1,5 +1,4 @@
-//! What a replica knows: as acceptor and learner in every role, and as proposer
-//! only in some.
+//! Defines a replica's state: acceptor and learner state in every role, proposer state only in some.
 
 use super::found::Found;
 use super::message::{Accepted, Content, Message};
@@ -29,23 +28,22 @@ use core::time::Duration;
 /// The version of the promise record that this code writes, and the only one it reads.
 pub(super) const PROMISE_VERSION: u8 = 1;
 
-/// What a replica knows in every role.
+/// The replica state that exists in every role.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Core {
     pub(super) me: NodeId,
-    /// Whether its promises are lost: it promises nobody and nobody counts it.
+    /// Whether its promises are lost. If so, it makes none and counts towards no quorum.
     pub(super) non_voting: bool,
-    /// Whether it was told that it reaches no majority.
+    /// Whether the node reported that no majority is reachable.
     pub(super) stranded: bool,
     pub(super) timing: Timing,
     pub(super) prng: Prng,
-    /// The acceptor's promise: nothing lower is served. Never goes back.
+    /// The acceptor's promise: lower ballots are rejected. Never decreases.
     pub(super) promised: Ballot,
     /// The write that holds it, and whether any such write is durable.
     pub(super) promise: Lsn,
     pub(super) kept: bool,
-    /// The highest round that anybody named: the next ballot is above it. Hearsay,
-    /// hence no promise.
+    /// The highest round seen in a message; the next ballot is above it. It is not a promise.
     pub(super) seen: u64,
     /// Whether the owner of the promised ballot was seen to be past its prepare.
     pub(super) led: bool,
@@ -61,20 +59,20 @@ pub(crate) struct Core {
     /// Everything up to here is chosen or was accepted under the promised ballot.
     /// commit <= held <= end of the window.
     pub(super) held: Index,
-    /// The same on this disk, as far as was looked. Never above `held`.
+    /// The durable part of `held`, as last computed. Never above `held`.
     pub(super) sound: Index,
-    /// A leader has said that all up to here is chosen. Zero once that is known here.
+    /// A commit index announced by a leader. Zero once the local one has reached it.
     pub(super) told: Index,
-    /// The log does not say that it begins at the checkpoint: a record is owed.
+    /// The record that starts the log at the checkpoint is still to be written.
     pub(super) stale: bool,
-    /// A non-voting replica's promise is that of its checkpoint, and no record says so yet.
+    /// A non-voting replica adopted its checkpoint's ballot, and has not written that promise yet.
     pub(super) owed: bool,
     pub(super) trim: Trim,
-    /// The newest context of a read that went to a leader.
+    /// The id of the last read index request.
     pub(super) ctx: Option<u64>,
 }
 
-/// What a replica is beside acceptor and learner.
+/// A replica's role in addition to acceptor and learner.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Role {
     Follower(Follower),
@@ -85,16 +83,16 @@ pub(super) enum Role {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Follower {
-    /// Whom it follows.
+    /// The leader, if known.
     pub(super) leader: Option<NodeId>,
-    /// When that leader was heard; nothing once it is forgotten.
+    /// The time of the last contact with the leader; `None` once the leader is forgotten.
     pub(super) heard: Option<Time>,
-    /// When it stands for leader; nothing before the first step.
+    /// The election deadline; `None` before the first step.
     pub(super) deadline: Option<Time>,
     pub(super) asked: Asked,
 }
 
-/// One who asks whether a prepare would be answered.
+/// A replica in the pre-vote phase.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Canvasser {
     /// The ballot that it would prepare.
@@ -103,12 +101,11 @@ pub(super) struct Canvasser {
     pub(super) deadline: Time,
 }
 
-/// One who has asked for promises of its ballot, and gathers what was accepted. It stays one
-/// until somebody names a higher ballot: a promise that did not come yet is being written, or
-/// on its way.
+/// A replica that collects promises and accepted entries. It keeps this role until it sees a higher ballot, since a
+/// missing promise is still being written or in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Proposer {
-    /// What the others have said so far.
+    /// The progress of each peer's promise.
     pub(super) promises: BTreeMap<NodeId, PromiseProgress>,
     /// Whether its own promise is on its disk.
     pub(super) own: bool,
@@ -123,9 +120,9 @@ pub(super) struct Proposer {
 pub(super) struct PromiseProgress {
     /// The next part begins here.
     pub(super) next: Index,
-    /// What it knows to be chosen.
+    /// The acceptor's commit index.
     pub(super) commit: Index,
-    /// Whether it has said all.
+    /// Whether all parts have arrived.
     pub(super) done: bool,
 }
 
@@ -138,15 +135,14 @@ pub(super) struct Part {
     pub(super) slots: Vec<Accepted>,
 }
 
-/// A leader, whose first entry is above everything that it inherited: once that is chosen, so is
-/// all of this.
+/// A leader. Its first entry follows all inherited ones, so they are chosen once it is.
 pub(super) type Leader = crate::leader::Leader<Peer>;
 
-/// A leader's knowledge of one acceptor.
+/// A leader's state for one acceptor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Peer {
     pub(super) progress: Progress,
-    /// What it has accepted beyond a gap, if that counts.
+    /// The ranges that it accepted after a gap, if they count towards quorums.
     pub(super) beyond: Vec<(Index, Index)>,
 }
 
@@ -200,7 +196,7 @@ impl Knowledge for Core {
         self.send(to, content, after, out);
     }
 
-    /// In the log, or above it.
+    /// Includes memberships that are accepted but not yet chosen.
     fn named(&self) -> Named<'_> {
         let roster = self.log.roster();
         let open = self.window.named().map(|(since, members)| Named { members, since });
@@ -232,12 +228,12 @@ impl Knowledge for Core {
 }
 
 impl Core {
-    /// Sends what must not overtake the write `after`, about the promised ballot.
+    /// Sends a message of the promised ballot once the write `after` is durable.
     pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
         self.send_in(self.promised, to, content, after, out);
     }
 
-    /// The same about another ballot.
+    /// Like `send`, for another ballot.
     pub(super) fn send_in(
         &self,
         ballot: Ballot,
@@ -251,10 +247,8 @@ impl Core {
         out.send(to, ProtocolMessage::Paxos(Message { ballot, non_voting, content }), after);
     }
 
-    /// Promises a ballot: nothing lower is served from now on. What was accepted
-    /// under lower ones stays; nothing of it is held under this one, but for what is
-    /// chosen. How far that is, is written down too: the owner of the ballot will
-    /// count on it, and it will not come again under this ballot.
+    /// Promises to reject lower ballots. Slots accepted under them are kept, but only chosen ones count as `held`.
+    /// The commit index is persisted too, because the ballot's owner relies on it and will not resend those entries.
     pub(super) fn promise(&mut self, ballot: Ballot, out: &mut Outbox) {
         invariant!(I130, ballot > self.promised, "{ballot} after {}", self.promised);
         let before = core::mem::replace(&mut self.promised, ballot);
@@ -268,12 +262,12 @@ impl Core {
         self.promise = out.write(Write::Vote { ballot, body });
     }
 
-    /// Whether the last promise is not on disk yet: nobody is helped to another one before.
+    /// Whether the last promise is not durable yet. Until it is, no other candidate is supported.
     pub(super) fn is_promising(&self) -> bool {
         mutant!(PromisesPileUp, self.promise > self.durable, false)
     }
 
-    /// Writes what a replica owes its disk since it was opened.
+    /// Writes the records that have been pending since recovery.
     pub(super) fn write_owed(&mut self, out: &mut Outbox) {
         if core::mem::take(&mut self.owed) {
             let (ballot, chosen) = (self.promised, self.log.commit());
@@ -285,8 +279,8 @@ impl Core {
         }
     }
 
-    /// The lowest ballot of this node above all that it knows of. Rounds are dealt
-    /// out in turn, so a round alone names its owner, unless members change meanwhile.
+    /// This node's lowest ballot above all that it has seen. Rounds are assigned round-robin, so a round identifies
+    /// its owner unless the membership changes.
     pub(super) fn next_ballot(&self) -> Ballot {
         let all = self.members().voters();
         let voters = all.len().max(1) as u64;
@@ -306,10 +300,9 @@ impl Core {
         self.log.entry(index).or_else(|| self.window.get(index).map(|slot| &slot.entry))
     }
 
-    /// Accepts `entry` under the promised ballot (phase 2b): on disk before anybody
-    /// is told. What is accepted under it already is the same. An entry that stands here
-    /// from an earlier ballot is not written a second time: that it is accepted once more
-    /// is a few bytes for a whole row, or a slow disk would be busy with what it has.
+    /// Accepts `entry` under the promised ballot (phase 2b); it must be durable before it is acknowledged. A ballot
+    /// has only one entry per slot. An entry already present from an earlier ballot is not rewritten: a few bytes
+    /// re-accept a whole range, which spares a slow disk.
     pub(super) fn accept(&mut self, entry: Entry, out: &mut Outbox) {
         let (index, accepted) = (entry.index, self.promised);
         invariant!(I131, entry.ballot <= accepted, "{} under {accepted}", entry.ballot);
@@ -333,7 +326,7 @@ impl Core {
         }
     }
 
-    /// What is held goes on as far as there is no gap.
+    /// Advances `held` to the next gap.
     pub(super) fn hold(&mut self) {
         let here = |slot: &Slot| slot.accepted == self.promised;
         while self.window.get(self.held.next()).is_some_and(here) {
@@ -341,7 +334,7 @@ impl Core {
         }
     }
 
-    /// Everything up to `index` is chosen, with the entries that stand here.
+    /// Marks the local entries up to `index` as chosen.
     pub(super) fn learn(&mut self, index: Index, out: &mut Outbox) {
         while self.log.last().index < index {
             let Some(Slot { entry, lsn, .. }) = self.window.pop() else {
@@ -369,7 +362,7 @@ impl Core {
         sound
     }
 
-    /// The same, and it is not remembered how far that was looked at.
+    /// Like `sound`, without caching the result.
     pub(super) fn sound_now(&self) -> Index {
         if self.log.durable() < self.log.commit() {
             return self.log.durable();
@@ -382,12 +375,12 @@ impl Core {
         sound
     }
 
-    /// How long a prepare may take before it is asked for again.
+    /// Draws the timeout after which a prepare is resent.
     pub(super) fn retry(&mut self) -> Duration {
         self.patience.draw(self.timing, &mut self.prng)
     }
 
-    /// A time to wait, longer than `least` and up to twice that.
+    /// A random duration between `least` and twice that.
     pub(super) fn random(&mut self, least: Duration) -> Duration {
         self.prng.span(least, least * 2)
     }

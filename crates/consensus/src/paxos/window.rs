@@ -1,5 +1,5 @@
-//! What an acceptor holds above what is known to be chosen: places that are filled
-//! in any order, each with the ballot under which it was accepted last.
+//! Holds an acceptor's slots above the commit index. They are filled in any order, each with its last accepted
+//! ballot.
 //!
 //! ```text
 //!   chosen  |  b7   b7   --   b5   b7
@@ -13,36 +13,36 @@ use alloc::vec::Vec;
 use base::limits::STRETCHES_MAX;
 use base::{Ballot, Index, Lsn};
 
-/// One place that was accepted.
+/// An accepted entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Slot {
     pub(super) entry: Entry,
-    /// Under which ballot; never below the one under which the entry was proposed first.
+    /// The accepted ballot; never below the ballot that first proposed the entry.
     pub(super) accepted: Ballot,
     /// The write that holds it.
     pub(super) lsn: Lsn,
 }
 
-/// The places of one acceptor.
+/// An acceptor's slots above the commit index.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Window {
-    /// The index right before the first place.
+    /// The index before the first slot.
     before: Index,
     /// The k-th has the index `before + 1 + k`. The last one is never a hole.
     slots: VecDeque<Option<Slot>>,
     bytes: usize,
-    /// Who takes part, as these places name it, in ascending order.
+    /// The memberships in these slots, in index order.
     named: Vec<(Index, Members)>,
     viewer: Viewer,
 }
 
 impl Window {
-    /// An empty window behind this index.
+    /// An empty window that starts after this index.
     pub(super) fn behind(before: Index) -> Self {
         Self { before, ..Self::default() }
     }
 
-    /// Whose window it is.
+    /// Sets the replica from whose perspective memberships are read.
     pub(super) fn view_as(&mut self, viewer: Viewer) {
         self.viewer = viewer;
         let named = |slot: &Slot| Members::decode(&slot.entry.body).ok().map(|it| viewer.sees(&it));
@@ -61,12 +61,11 @@ impl Window {
         self.bytes
     }
 
-    /// What stands at `index`.
     pub(super) fn get(&self, index: Index) -> Option<&Slot> {
         self.slots.get(self.offset(index)?)?.as_ref()
     }
 
-    /// This takes the place of what stands at its index.
+    /// Stores the slot, replacing any at its index.
     pub(super) fn put(&mut self, slot: Slot) {
         let Some(offset) = self.offset(slot.entry.index) else { return };
         self.bytes += slot.entry.cost();
@@ -82,7 +81,7 @@ impl Window {
         }
     }
 
-    /// What stands at `index` is accepted under another ballot, by this write.
+    /// Updates the accepted ballot and the LSN of the slot at `index`.
     pub(super) fn accept_again(&mut self, index: Index, accepted: Ballot, lsn: Lsn) {
         let slot = self.offset(index).and_then(|offset| self.slots.get_mut(offset)?.as_mut());
         if let Some(slot) = slot {
@@ -90,7 +89,7 @@ impl Window {
         }
     }
 
-    /// The first place goes; what stood there.
+    /// Removes the first slot and returns its content.
     pub(super) fn pop(&mut self) -> Option<Slot> {
         let slot = self.slots.pop_front()?;
         self.before = self.before.next();
@@ -99,12 +98,12 @@ impl Window {
         slot
     }
 
-    /// Who takes part by the last place that says so.
+    /// The last membership in the window.
     pub(super) fn named(&self) -> Option<(Index, &Members)> {
         self.named.last().map(|(index, members)| (*index, members))
     }
 
-    /// Who takes part by any of the places.
+    /// All memberships in the window.
     pub(super) fn all_named(&self) -> impl Iterator<Item = &Members> {
         self.named.iter().map(|(_, members)| members)
     }
@@ -119,7 +118,7 @@ impl Window {
         }
     }
 
-    /// Places up to `index` go.
+    /// Removes the slots up to `index`.
     pub(super) fn skip_to(&mut self, index: Index) {
         while self.before < index && !self.slots.is_empty() {
             self.pop();
@@ -133,8 +132,7 @@ impl Window {
         self.slots.range(start..).filter_map(Option::as_ref)
     }
 
-    /// Stretches of places beyond `held` that were accepted under `ballot`: the
-    /// first and the last index of each. Not all of them, if there are too many.
+    /// The inclusive ranges above `held` that were accepted under `ballot`, at most `STRETCHES_MAX`.
     pub(super) fn stretches(&self, held: Index, ballot: Ballot) -> Vec<(Index, Index)> {
         let mut stretches: Vec<(Index, Index)> = Vec::new();
         for slot in self.from(held.next()).filter(|slot| slot.accepted == ballot) {
@@ -149,7 +147,7 @@ impl Window {
         stretches
     }
 
-    /// Counts the writes from `zero` on, which is durable.
+    /// Renumbers LSNs relative to `zero`, which is durable.
     pub(super) fn count_from(&mut self, zero: Lsn) {
         for slot in self.slots.iter_mut().flatten() {
             slot.lsn = Lsn(slot.lsn.0.saturating_sub(zero.0));

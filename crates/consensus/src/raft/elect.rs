@@ -1,5 +1,5 @@
-//! Who leads: pre-votes, votes, and the four changes of role (Raft, 5.2 and
-//! 5.4.1; dissertation, 9.6; pre-vote and check-quorum are always on).
+//! Handles pre-votes, votes and the four role changes (Raft, 5.2 and 5.4.1; dissertation, 9.6). Pre-vote and
+//! check-quorum are always on.
 
 use super::Raft;
 use super::message::Content;
@@ -18,11 +18,10 @@ use bytes::Bytes;
 use core::time::Duration;
 
 impl Raft {
-    /// The first step of a life learns the time. If a leader is alive it is
-    /// heard within a tick or two; to ask for pre-votes after that disturbs
-    /// nobody, and a cluster that starts together serves soon. A single voter
-    /// waits for nobody. Whoever starts without a record of its term when it is non-voting
-    /// no more has lost promises.
+    /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
+    /// two ticks, so a pre-vote after that is not disruptive, and a cluster that starts together is available soon. A
+    /// single voter does not wait. Also writes a pending term: a voter that restarts without that record counts as
+    /// having lost promises.
     pub(super) fn arm(&mut self, now: Time, out: &mut Outbox) {
         let Role::Follower(follower) = &mut self.role else { return };
         if follower.deadline.is_none() {
@@ -42,8 +41,8 @@ impl Raft {
         }
     }
 
-    /// A leader of a lower ballot is alive, so its followers have ignored this candidate. The answer to it ends
-    /// its leadership: they are asked again soon.
+    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
+    /// step down, so the candidate retries soon.
     pub(super) fn on_old_leader(&mut self, now: Time) {
         if let Role::Candidate(Candidate { deadline, .. }) = &mut self.role {
             *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
@@ -64,9 +63,8 @@ impl Raft {
         }
     }
 
-    /// Who does not lead has waited long enough. Whoever cannot win does not ask, and nobody
-    /// does whose last promise is not on disk yet: another one would stand behind it. A candidate
-    /// whom nobody has refused stays one, and only asks again.
+    /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
+    /// durable, since a new one would queue behind it. A candidate without rejections only resends its requests.
     fn on_patience_over(&mut self, now: Time, out: &mut Outbox) {
         let hopeless = self.core.non_voting || self.core.stranded || !self.core.may_lead();
         let promising = self.core.is_promising();
@@ -103,8 +101,7 @@ impl Raft {
         self.follow(now, None, out);
     }
 
-    /// The trigger lets this replica claim. One that stands already, or fetches
-    /// what it lacks, goes on with that.
+    /// The election coordinator lets this replica campaign. An election or catch-up in progress continues.
     pub(super) fn on_claim(&mut self, now: Time, out: &mut Outbox) {
         match &self.role {
             _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
@@ -124,7 +121,7 @@ impl Raft {
         }
     }
 
-    /// A non-voting replica never stands: who wins counts its own vote.
+    /// A non-voting replica never campaigns, because a winner counts its own vote.
     pub(super) fn on_campaign(&mut self, now: Time, out: &mut Outbox) {
         if self.core.non_voting {
             return out.drop_message("this replica is non-voting");
@@ -138,10 +135,9 @@ impl Raft {
         self.campaign(now, false, out);
     }
 
-    /// Of all lost promises one is left that could be broken: a vote in this very
-    /// term. It is given to the leader of the term, who has won it, and to nobody else.
-    /// That is a second lock: whoever else stands in this term lacks the leader's
-    /// opening entry, which a whole replica has, and would be refused for that.
+    /// The only lost promise that could still be broken is a vote in the current term, so this votes for the term's
+    /// leader, which has already won. It is a second safeguard: a repaired replica has the leader's first entry and
+    /// would reject any other candidate of the term for lacking it.
     pub(super) fn persist_vote(&mut self, out: &mut Outbox) {
         let led = self.core.led.filter(|_| self.core.non_voting && self.core.vote.is_none());
         if led.is_some() {
@@ -149,8 +145,7 @@ impl Raft {
         }
     }
 
-    /// An ordinary voter from now on. The node knows that no promise was lost, or
-    /// that all are kept again.
+    /// Becomes an ordinary voter. The node has established that no promise was lost, or that all are restored.
     pub(super) const fn regain_vote(&mut self, out: &mut Outbox) {
         if !self.core.non_voting {
             return out.drop_message("this replica votes already");
@@ -158,9 +153,8 @@ impl Raft {
         self.core.non_voting = false;
     }
 
-    /// The link to the leader is closed: it is forgotten, and after a short
-    /// random wait, so that not all stand at once, this node asks for votes.
-    /// Only a hint: a leader that is heard again is followed again.
+    /// If the link to the leader closed, forgets the leader and campaigns after a short random delay that avoids
+    /// simultaneous candidates. Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
         let gone = !up && self.core.patience.end_way(peer);
         match &mut self.role {
@@ -177,7 +171,7 @@ impl Raft {
         }
     }
 
-    /// What was on its way to the peer may be lost.
+    /// Messages in flight to the peer may be lost.
     pub(super) fn on_lost(&mut self, peer: NodeId, bulk: bool, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.on_lost(peer, bulk),
@@ -189,8 +183,8 @@ impl Raft {
         }
     }
 
-    /// The leader hands over: no pre-vote, and votes that stickiness does not
-    /// refuse. Everything else is an election like any other.
+    /// Handles a leadership transfer: an ordinary election, except that it skips the pre-vote and overrides leader
+    /// stickiness.
     pub(super) fn on_timeout_now(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
         if self.on_leader(now, from, out).is_none() {
             return;
@@ -206,9 +200,8 @@ impl Raft {
         self.stand(now, true, out);
     }
 
-    /// Whether a leader is known to be alive, so that nobody else is helped to
-    /// replace it (dissertation, 4.2.3). A leader without its quorum steps down
-    /// by its own deadline.
+    /// Leader stickiness: while a leader is known to be alive, no candidate is supported (dissertation, 4.2.3). A
+    /// leader that loses its quorum steps down by itself.
     pub(super) fn sticks(&self, now: Time) -> bool {
         match &self.role {
             Role::Follower(follower) => {
@@ -220,9 +213,8 @@ impl Raft {
         }
     }
 
-    /// Follower -> `PreCandidate`: asks whether an election could be won. The
-    /// term stays, so a node that cannot win disturbs nobody. One that `claims`
-    /// may fetch what its log lacks.
+    /// Follower -> `PreCandidate`: asks whether an election could be won. The term is unchanged, so a node that
+    /// cannot win is not disruptive. With `claims`, it may fetch missing entries.
     pub(super) fn campaign(&mut self, now: Time, claims: bool, out: &mut Outbox) {
         if matches!(self.role, Role::Leader(_)) {
             return;
@@ -258,14 +250,14 @@ impl Raft {
             sometimes!(PreVoteRefused);
         }
         let mine = self.core.log.last();
-        // Whom it has promised something may win by that, and another vote would wait for it.
+        // The candidate that has this replica's vote may still win, and a new vote would queue behind that one.
         let busy = self.core.is_promising() || self.core.patience.is_bound(now, from);
         let granted = !alive && !busy && term > self.core.term && last >= mine;
         let term = if granted { term } else { self.core.term };
         if mutant!(PreVoteRaisesTerm, false, term > self.core.term) {
             self.core.promise(term, None, out);
         }
-        // Where a leader is alive, or is being elected, nobody is to fetch anything.
+        // While a leader is alive or being elected, the candidate must not pull entries.
         let longer = last > mine;
         let last = if alive || busy { Place::default() } else { mine };
         let content = Content::PreVoteAnswer { granted, last };
@@ -275,9 +267,8 @@ impl Raft {
         }
     }
 
-    /// Two who ask at the same moment would both win the question and split the
-    /// vote: the one with the shorter log, or else the greater id, waits for the other a while,
-    /// like everybody who does not stand yet.
+    /// Two simultaneous candidates would both win the pre-vote and split the vote. The one with the shorter log, or
+    /// else the higher id, yields for a while, as followers do.
     fn give_way(&mut self, now: Time, to: NodeId, longer: bool, out: &mut Outbox) {
         let until = now + self.core.retry();
         let stood = (longer || to < self.core.me) && matches!(self.role, Role::PreCandidate(_));
@@ -313,8 +304,8 @@ impl Raft {
         self.conclude(now, out);
     }
 
-    /// An election may have been decided. One that is lost waits for its
-    /// deadline, or for the winner, unless what it lacks can be fetched.
+    /// Acts on the election result, if there is one. A loser waits for its deadline or for the winner, unless it can
+    /// fetch the entries it lacks.
     pub(super) fn conclude(&mut self, now: Time, out: &mut Outbox) {
         let verdict = |tally: &Tally| self.core.members().verdict(tally, Quorum::Claim);
         match &self.role {
@@ -335,9 +326,8 @@ impl Raft {
         }
     }
 
-    /// `PreCandidate` -> Candidate: a new term and the own vote in it. The vote
-    /// is counted, and asked for, once it is on disk. `forced` by a leader that
-    /// hands over.
+    /// `PreCandidate` -> Candidate: starts a new term and votes for itself. It counts that vote and requests others
+    /// once the vote is durable. `forced` is set by a leadership transfer.
     pub(super) fn stand(&mut self, now: Time, forced: bool, out: &mut Outbox) {
         let me = self.core.me;
         self.core.promise(self.core.term + 1, Some(me), out);
@@ -348,8 +338,7 @@ impl Raft {
         self.role = Role::Candidate(candidate);
     }
 
-    /// The last promise is on disk. If it is the own vote, that counts, and from now on the others
-    /// write theirs.
+    /// The last promise is durable. A vote for itself counts from now on, and the peers start writing theirs.
     pub(super) fn on_promised(&mut self, now: Time, out: &mut Outbox) {
         let core = &mut self.core;
         let until = match &mut self.role {
@@ -362,7 +351,7 @@ impl Raft {
                 catching_up.deadline = now + core.retry();
                 return;
             }
-            // Who has given up its own election waits for nobody.
+            // A replica that abandoned its own election has no candidate to wait for.
             Role::Follower(follower) if follower.leader.is_none() && core.vote != Some(core.me) => {
                 // The candidate waits for others' votes, which may take as long as this one.
                 let until = now + core.random(core.timing.election) + core.patience.slack(now) / 2;
@@ -377,8 +366,8 @@ impl Raft {
         self.conclude(now, out);
     }
 
-    /// One vote per term, first come first served, and only for a log that
-    /// misses nothing of one's own (Raft, 5.2 and 5.4.1). On disk before it is said.
+    /// Grants one vote per term, first come first served, and only to a log at least as up to date as this one (Raft,
+    /// 5.2 and 5.4.1). The vote is durable before it is sent.
     pub(super) fn on_vote(
         &mut self,
         now: Time,
@@ -422,7 +411,7 @@ impl Raft {
         self.conclude(now, out);
     }
 
-    /// The answers to whoever has asked for votes in this term.
+    /// The tally, if this replica has requested votes in this term.
     const fn votes(&mut self) -> Option<&mut Tally> {
         match &mut self.role {
             Role::Candidate(candidate) => Some(&mut candidate.tally),
@@ -431,8 +420,8 @@ impl Raft {
         }
     }
 
-    /// Candidate -> Leader. Its first entry has its own term: only with that
-    /// can what it inherited be committed (Raft, 5.4.2 and 8).
+    /// Candidate -> Leader. Appends an entry of its own term, which it needs to commit inherited entries (Raft, 5.4.2
+    /// and 8).
     fn lead(&mut self, now: Time, out: &mut Outbox) {
         sometimes!(ElectionWon);
         invariant!(I10, self.core.led.is_none(), "two leaders in term {}", self.core.term);
@@ -460,7 +449,7 @@ impl Raft {
         });
     }
 
-    /// Nobody waits for an answer that the next role cannot give.
+    /// Rejects the pending reads, which the next role cannot answer.
     pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         match &mut self.role {
             Role::Follower(follower) => follower.asked.refuse(leader, out),
@@ -469,9 +458,9 @@ impl Raft {
         }
     }
 
-    /// A message of a term that is over is answered with the term that is not
-    /// (Raft, 5.1), so that a node left behind, or ahead, is never stuck. Not before a promise
-    /// in it is on disk: until then the leader that hands over is needed.
+    /// Responds to a message of an old term with the current term (Raft, 5.1), so that no node stays stuck behind or
+    /// ahead. Drops it while a promise is pending, because a leader that is transferring leadership is needed until
+    /// then.
     pub(super) fn on_old_term(&self, from: NodeId, content: &Content, out: &mut Outbox) {
         if self.core.is_promising() {
             return out.drop_message("from a term that will be over");
@@ -491,8 +480,7 @@ impl Raft {
 }
 
 impl Candidate {
-    /// Asks those for their vote of whom this holds and who have not answered, once the own one
-    /// is on disk.
+    /// Requests votes from the selected peers that have not responded, once the local vote is durable.
     fn ask(&self, core: &Core, whom: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let last = core.log.last();
         for peer in

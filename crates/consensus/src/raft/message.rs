@@ -1,8 +1,7 @@
-//! Raft's messages (Raft, figure 2) and their bytes.
+//! Defines Raft's messages (Raft, figure 2) and their encoding.
 //!
-//! Names differ from the paper's where another word shows the state better:
-//! `Vote` is RequestVote, `Append` is AppendEntries, `matched` is what its
-//! success means. Numbers are varints; a place is (round, node, index).
+//! Some names differ from the paper's: `Vote` is RequestVote, `Append` is AppendEntries, and `matched` replaces its
+//! success flag. Numbers are varints; a log position is (round, node, index).
 
 use crate::encode::{
     invalid, put_entries, put_place, read_bool, read_entries, read_index, read_number, read_place,
@@ -13,8 +12,8 @@ use base::Index;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::FRAME_BYTES_MAX;
 
-/// What a non-voting replica answers has numbers of its own: who does not know them
-/// drops the message, and does not count it by mistake.
+/// Responses of non-voting replicas have their own tags, so a receiver that does not know them drops the message
+/// instead of counting it.
 const NON_VOTING_APPEND_ANSWER: u8 = 15;
 const NON_VOTING_REJECT: u8 = 16;
 const NON_VOTING_HEARTBEAT_ANSWER: u8 = 17;
@@ -23,121 +22,120 @@ const NON_VOTING_READ_ASK: u8 = 20;
 /// A message between two replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Message {
-    /// The sender's term; in `PreVote` and a granted `PreVoteAnswer` the term
-    /// that the candidate would stand in.
+    /// The sender's term. In `PreVote` and a granted `PreVoteAnswer`, the term that the candidate would campaign in.
     pub term: u64,
-    /// Whether the sender's promises are lost, so that its answer counts for
-    /// nothing but the flow of messages. Only what a leader counts says so.
+    /// Whether the sender has lost its promises, so that the message is used only for flow control. Set only on
+    /// messages that a leader counts.
     pub non_voting: bool,
-    /// What it says.
+    /// The payload.
     pub content: Content,
 }
 
-/// What a message says.
+/// The payload of a message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Content {
-    /// Would you vote for me? Changes nothing anywhere (dissertation, 9.6).
+    /// Asks whether the receiver would grant a vote. Changes no state (dissertation, 9.6).
     PreVote {
         /// Where the candidate's log ends.
         last: Place,
     },
-    /// Whether the sender would.
+    /// The response to `PreVote`.
     PreVoteAnswer {
-        /// Yes or no.
+        /// Whether the request is granted.
         granted: bool,
         /// Where the sender's log ends.
         last: Place,
     },
-    /// Vote for me.
+    /// Requests a vote.
     Vote {
         /// Where the candidate's log ends.
         last: Place,
     },
-    /// Whether the sender did; what it promised is on its disk.
+    /// The response to a vote request. A granted vote is durable.
     VoteAnswer {
-        /// Yes or no.
+        /// Whether the request is granted.
         granted: bool,
         /// Where the sender's log ends.
         last: Place,
     },
     /// Entries for a follower.
     Append {
-        /// The place right before them.
+        /// The position before the entries.
         prev: Place,
-        /// What the leader knows to be chosen.
+        /// The leader's commit index.
         commit: Index,
-        /// The entries, dense from `prev` on; none to ask whether `prev` is there.
+        /// Contiguous after `prev`. Empty in a probe for `prev`.
         entries: Vec<Entry>,
     },
-    /// Everything up to this place of the leader's log is chosen. It does not wait for entries
-    /// that are on their way: whoever lacks the place will find it chosen when it comes.
+    /// Announces the leader's commit position. It may overtake entries in flight, which are then committed on
+    /// arrival.
     Commit {
-        /// Up to where.
+        /// The last committed position.
         place: Place,
     },
     /// The log agrees with the leader's up to here, on the sender's disk.
     AppendAnswer {
-        /// Up to where.
+        /// The match index.
         matched: Index,
     },
     /// The sender's log does not have the leader's entry at `tried`.
     Reject {
         /// The `prev` of the refused message.
         tried: Index,
-        /// The last place where the two logs can still agree.
+        /// The last position at which the two logs can still match.
         near: Place,
     },
-    /// The leader is there.
+    /// The leader's heartbeat.
     Heartbeat {
-        /// What is chosen, as far as the receiver is known to have it.
+        /// The commit index, capped at the receiver's match index.
         commit: Index,
         /// The newest leadership round.
         round: u64,
     },
-    /// The sender follows.
+    /// The response to a heartbeat.
     HeartbeatAnswer {
         /// The log agrees with the leader's up to here, perhaps in memory only.
         held: Index,
-        /// And up to here on disk.
+        /// The durable part of `held`.
         matched: Index,
         /// The round that the heartbeat began or repeated.
         round: u64,
     },
-    /// From which index on may a read that begins now be served?
+    /// Requests the read index for reads that start now.
     ReadAsk {
-        /// Names the answer; never used twice.
+        /// The request id; never reused.
         ctx: u64,
     },
-    /// From this one.
+    /// The response to `ReadAsk`.
     ReadAnswer {
-        /// Which question.
+        /// The request id.
         ctx: u64,
-        /// The index.
+        /// The read index.
         index: Index,
     },
     /// The receiver's term is over; the sender's is in `term`.
     TermOver,
-    /// Stand for leader at once: the sender leads, and the receiver has all of
-    /// its log (dissertation, 3.10).
+    /// Transfers leadership: the receiver has the leader's whole log and should campaign immediately (dissertation,
+    /// 3.10).
     TimeoutNow,
-    /// Vote for me though a leader is alive: it told me to stand.
+    /// Requests a vote during a leadership transfer, overriding leader stickiness.
     VoteForced {
         /// Where the candidate's log ends.
         last: Place,
     },
-    /// What does the receiver's log have behind this place, or behind the last
-    /// before it that it has too? Changes nothing at the receiver.
+    /// Requests the entries after `near`, or after the last earlier position that both logs may share. Changes no
+    /// state at the receiver.
     Pull {
-        /// A place of the sender's log.
+        /// A position in the sender's log.
         near: Place,
     },
-    /// What it has; in the term of who asked.
+    /// The response to `Pull`, sent with the requester's term.
     Pulled {
-        /// The place right before the entries.
+        /// The position before the entries.
         prev: Place,
         /// Where the sender's log ends.
         last: Place,
-        /// The entries, dense from `prev` on.
+        /// The entries, contiguous after `prev`.
         entries: Vec<Entry>,
     },
 }
@@ -222,7 +220,7 @@ impl Message {
     }
 }
 
-/// The number of what was said, and whether by a non-voting replica.
+/// Splits a tag into the message type and the non-voting flag.
 const fn spoken(number: u8) -> (u8, bool) {
     match number {
         NON_VOTING_APPEND_ANSWER => (6, true),
@@ -234,7 +232,7 @@ const fn spoken(number: u8) -> (u8, bool) {
 }
 
 impl Content {
-    /// Whether it matters who says it: a leader counts these.
+    /// Whether a leader counts this message, so that it must carry the non-voting flag.
     pub(super) const fn counts(&self) -> bool {
         matches!(
             self,

@@ -1,12 +1,11 @@
-//! Raft (Ongaro and Ousterhout, "In search of an understandable consensus
-//! algorithm", extended version; Ongaro's dissertation): the state and the one
-//! match. What each input means is in the file that is named after the job.
+//! Implements Raft (Ongaro and Ousterhout, "In search of an understandable consensus algorithm", extended version;
+//! Ongaro's dissertation). This file dispatches inputs to the handlers in the submodules.
 //!
 //! ```text
 //!   Follower --deadline--> PreCandidate --majority--> Candidate --majority--> Leader
 //!      ^------ a leader is heard, or a higher term is seen, or no quorum is heard --|
 //!
-//!   PreCandidate --refused for its log, and nobody else can be elected--> Puller
+//!   PreCandidate --refused for its log, and no other can be elected-----> CatchingUp
 //!      ^------------------------- has what it lacked ------------------------|
 //! ```
 
@@ -29,12 +28,12 @@ use base::{Ballot, Index, NodeId, Time, mutant};
 use message::{Content, Message};
 use state::{Core, Role};
 
-/// One replica that speaks Raft.
+/// A Raft replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Raft {
     core: Core,
     role: Role,
-    /// What the outside was told last.
+    /// The value last reported in the outbox.
     lead: Lead,
 }
 
@@ -44,7 +43,7 @@ impl Raft {
         Self { core, role, lead }
     }
 
-    /// The only way in.
+    /// Processes one input.
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
         out.dropped = None;
         self.core.log.void_stale(out);
@@ -83,8 +82,8 @@ impl Raft {
         }
     }
 
-    /// When to step with a timeout: a leader gives up without its quorum, or a
-    /// transfer that came to nothing; any other stands. Before the first step at once, to learn the time.
+    /// When to step with a timeout: a leader's check-quorum or transfer deadline, otherwise the election deadline.
+    /// Due immediately before the first step, which supplies the time.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         match &self.role {
@@ -96,7 +95,7 @@ impl Raft {
         }
     }
 
-    /// What people and tests may see.
+    /// The state exposed to operators and tests.
     #[must_use]
     pub fn status(&self) -> Status {
         let log = &self.core.log;
@@ -115,26 +114,25 @@ impl Raft {
         }
     }
 
-    /// Whether a checkpoint at `place` would bring this replica forward and
-    /// contradicts nothing.
+    /// Whether a checkpoint at `place` would advance this replica without conflict.
     #[must_use]
     pub fn takes(&self, place: Place) -> bool {
         self.has_promised(place.ballot) && self.core.log.takes(place)
     }
 
-    /// Since when it takes part: what its node was before is somebody else.
+    /// Sets the incarnation, which distinguishes this replica from earlier ones on its node.
     pub fn set_incarnation(&mut self, life: u64) {
         let viewer = Viewer { node: self.core.me, life };
         self.core.log.view_as(viewer);
     }
 
-    /// Who takes part, by what stands in the log.
+    /// The membership history in the log.
     #[must_use]
     pub const fn roster(&self) -> &Roster {
         self.core.log.roster()
     }
 
-    /// Up to where what is chosen is in the log on this disk.
+    /// The index up to which committed entries are in the durable log.
     #[must_use]
     pub const fn durable(&self) -> Index {
         self.core.log.durable()
@@ -145,7 +143,7 @@ impl Raft {
         ballot.round <= self.core.durable_term
     }
 
-    /// When the leader that is followed was heard, if one is.
+    /// The time of the last contact with the current leader, if there is one.
     #[must_use]
     pub const fn heard(&self) -> Option<Time> {
         match &self.role {
@@ -166,7 +164,7 @@ impl Raft {
         self.core.log.entry(index)
     }
 
-    /// The term, and who leads it if that is known.
+    /// The term, and its leader if known.
     fn ballot(&self) -> Ballot {
         Ballot::new(self.core.term, self.core.led.unwrap_or_default())
     }
@@ -190,8 +188,7 @@ impl Raft {
         }
     }
 
-    /// The one match over messages. The rules about terms (Raft, 5.1) come
-    /// first, so that every handler below sees its own term only.
+    /// Dispatches a message. The term rules (Raft, 5.1) come first, so that handlers see only the current term.
     fn on_message(&mut self, now: Time, from: NodeId, message: Message, out: &mut Outbox) {
         let Message { term, non_voting, content } = message;
         if from == self.core.me {

@@ -1,17 +1,14 @@
-//! A log that lacks entries, and nobody else who could be elected: what is lacking
-//! is fetched before one stands (after Omni-Paxos, whose new leader does the same;
-//! for Raft a derivation of our own, explored in all small worlds).
+//! Lets a replica fetch missing entries before it campaigns, when no other replica can be elected. A new leader in
+//! Omni-Paxos does the same; the adaptation to Raft is our own, and model-checked for small configurations.
 //!
-//! Why it is safe. What is pulled is a prefix of some leader's log, as every log
-//! is. What is cut for it ends in a lower term than the other log does, so the
-//! leader of that later term was elected without it, and it was not chosen. The
-//! puller first stores a term above every one that it knows: whatever it confirmed
-//! was in earlier terms, and no leader of its term counts on what it holds. It
-//! confirms nothing of what it pulls; votes are given by the same rule as ever.
+//! Safety: the pulled entries are a prefix of some leader's log, as every log is. A suffix is truncated only if it
+//! ends in a lower term than the other log. The leader of that later term was elected without it, so it was not
+//! committed. The replica first persists a term above all that it knows, so its acknowledgements belong to earlier
+//! terms and no leader of its term relies on its log. It acknowledges no pulled entry, and the voting rule is
+//! unchanged.
 //!
-//! What the other log does not hold any more is in a checkpoint, and that is
-//! offered. All of it was chosen, so it is taken over like any other: it cuts
-//! nothing that was chosen. Then the rest is pulled.
+//! If the source has evicted the entries, it offers a checkpoint. That holds only committed entries, so it is
+//! restored as usual and removes nothing committed. The rest is then pulled.
 
 use super::Raft;
 use super::message::Content;
@@ -24,13 +21,13 @@ use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
 impl Raft {
-    /// `PreCandidate` -> Puller, if somebody refused who has more. Says whether it did.
+    /// `PreCandidate` -> `CatchingUp`, if a peer with a newer log rejected it. Returns whether the role changed.
     pub(super) fn maybe_pull(&mut self, now: Time, out: &mut Outbox) -> bool {
         let Role::PreCandidate(PreCandidate { ahead: Some((_, from)), .. }) = self.role else {
             return false;
         };
         sometimes!(LogPulled);
-        // Before anything is cut, and on disk before anything is asked for.
+        // The new term is written before any truncation, and durable before the first request.
         let term = self.core.term + 1;
         mutant!(PullKeepsTerm, self.core.promise(term, None, out), ());
         self.role = Role::CatchingUp(CatchingUp { from, deadline: now + self.core.retry() });
@@ -38,8 +35,8 @@ impl Raft {
         true
     }
 
-    /// What this log has behind the last place that both may have, or the checkpoint
-    /// before it. A leader that is alive here will send what is lacking.
+    /// Responds with the entries after the last position that both logs may share, or offers a checkpoint. Ignored
+    /// while a leader is alive, because the leader will send the entries.
     pub(super) fn on_pull(
         &mut self,
         now: Time,
@@ -57,7 +54,7 @@ impl Raft {
         let log = &self.core.log;
         let Some(prev) = log.at_or_below(near) else {
             sometimes!(CatchingUpBehind);
-            // Its log may differ from the chosen one: nothing of it is counted on.
+            // Its log may differ from the committed one, so none of it is assumed to match.
             return out.behind.push((from, Index::ZERO));
         };
         let (entries, _) =
@@ -66,8 +63,8 @@ impl Raft {
         self.core.send_in(term, from, content, Lsn::ZERO, out);
     }
 
-    /// What agrees is kept. What differs is cut if it ends in a lower term than
-    /// the other log. Nothing is confirmed to anybody.
+    /// Keeps matching entries, and truncates a conflicting suffix if it ends in a lower term than the source's log.
+    /// Acknowledges nothing.
     pub(super) fn on_pulled(
         &mut self,
         now: Time,
@@ -99,8 +96,7 @@ impl Raft {
         self.go_on_pulling(now, from, last, out);
     }
 
-    /// A checkpoint took the place of the log, or of its front: what is behind it
-    /// is asked for.
+    /// Requests the entries after a checkpoint that was just restored.
     pub(super) fn pull_behind_checkpoint(&mut self, now: Time, out: &mut Outbox) {
         let deadline = now + self.core.retry();
         let Role::CatchingUp(catching_up) = &mut self.role else { return };
@@ -109,7 +105,7 @@ impl Raft {
         self.core.send_pull(from, self.core.log.last(), out);
     }
 
-    /// All is here, and it stands; or it asks for more.
+    /// Campaigns if the log has caught up, and requests more entries otherwise.
     fn go_on_pulling(&mut self, now: Time, from: NodeId, last: Place, out: &mut Outbox) {
         let mine = self.core.log.last();
         if mutant!(CatchingUpConfirms, false, true) {

@@ -1,4 +1,4 @@
-//! From what the disk gave back to a replica that may take part again.
+//! Rebuilds a replica from its persistent state.
 
 use super::Raft;
 use super::state::{Core, Follower, Role, VOTE_VERSION, vote_body};
@@ -16,15 +16,15 @@ use base::{Ballot, Lsn, NodeId};
 use bytes::Bytes;
 
 impl Raft {
-    /// A follower that knows no leader. The commit index need not be stable (Raft,
-    /// figure 2); as far as the log on the disk says it, it is known at once.
+    /// Opens the replica as a follower without a leader. The commit index need not be persistent (Raft, figure 2),
+    /// but the one recorded in the log is used immediately.
     pub fn open(setup: Setup, stable: Stable) -> Result<Self, OpenError> {
         check_voters(ProtocolKind::Raft, &setup)?;
         let (term, vote) = match stable.vote.clone() {
             Some(body) => read_vote(body).map_err(OpenError::Vote)?,
             None => (0, None),
         };
-        // Who has lost its promises knows of those that its checkpoint was made under.
+        // A replica that lost its promises adopts the ballot of its checkpoint.
         let owed = setup.non_voting && stable.base.ballot.round > term;
         let (term, vote) = if owed { (stable.base.ballot.round, None) } else { (term, vote) };
         check_entries(&stable, term)?;
@@ -32,7 +32,7 @@ impl Raft {
         let Stable { base, base_clock, stale, entries, chosen, durable, .. } = stable;
         let mut log = Log::recovered((base, base_clock), members, stale, entries);
         log.recall(chosen);
-        // Nodes that were given one seed must not wait for the same times.
+        // Nodes with the same seed must not draw the same timeouts.
         let prng = Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let held = log.commit();
         let core = Core {
@@ -64,14 +64,13 @@ impl Raft {
         Ok(Self::new(core, role))
     }
 
-    /// The ballot of a state with which a new group begins, and the promise of a
-    /// replica that has it: the first term, in which nobody votes or leads.
+    /// The ballot and promise for bootstrapping a group: the first term, which has no votes and no leader.
     pub(crate) fn founding() -> (Ballot, Bytes) {
         (Ballot::new(FOUNDING_TERM, NodeId::ZERO), vote_body(FOUNDING_TERM, None).into())
     }
 }
 
-/// Every term in which somebody leads is a later one.
+/// Every leader has a later term.
 const FOUNDING_TERM: u64 = 1;
 
 fn read_vote(body: Bytes) -> Result<(u64, Option<NodeId>), CodecError> {
@@ -86,8 +85,8 @@ fn read_vote(body: Bytes) -> Result<(u64, Option<NodeId>), CodecError> {
     Ok((term, Some(vote).filter(|vote| *vote > NodeId::ZERO)))
 }
 
-/// Dense from the base, no ballot and no clock goes back, no term beyond the
-/// promised one; and nothing is there if all of it is void.
+/// Checks that entries are contiguous from the base, ballots and clocks never decrease, no term exceeds the promised
+/// one, and a stale log is empty.
 fn check_entries(stable: &Stable, term: u64) -> Result<(), OpenError> {
     let (mut before, mut clock) = (stable.base, stable.base_clock);
     for entry in &stable.entries {

@@ -1,5 +1,4 @@
-//! From the leader's log to the others', and what is committed by it (Raft,
-//! 5.3 and 5.4.2).
+//! Replicates the leader's log and advances the commit index (Raft, 5.3 and 5.4.2).
 
 use super::Raft;
 use super::message::Content;
@@ -90,7 +89,7 @@ impl Raft {
         }
     }
 
-    /// The leader of this term spoke: it is followed, and nobody stands for a while.
+    /// Follows the leader of this term and resets the election timer.
     pub(super) fn on_leader(
         &mut self,
         now: Time,
@@ -113,11 +112,9 @@ impl Raft {
         Some(follower)
     }
 
-    /// What agrees is kept, whatever follows it; the log is cut only where an
-    /// entry really differs, for a late message may know less than the log does
-    /// (Raft, figure 2, `AppendEntries` 3 and 4). The answer vouches for entries
-    /// on disk, so it waits for the write of these, however old that is.
-    /// What is below this log is chosen, so the leader's is the same.
+    /// Truncates only at a conflicting entry, because a delayed message may be shorter than the log (Raft, figure 2,
+    /// `AppendEntries` 3 and 4). The response asserts durability, so it waits for the write of these entries, even an
+    /// earlier one. Entries below the base are committed, so they match the leader's.
     pub(super) fn on_append(
         &mut self,
         now: Time,
@@ -162,7 +159,7 @@ impl Raft {
         core.send(from, Content::AppendAnswer { matched }, after, out);
     }
 
-    /// This may overtake the entries that it is about.
+    /// A commit index may overtake the entries it covers.
     pub(super) fn on_commit(&mut self, now: Time, from: NodeId, place: Place, out: &mut Outbox) {
         if let Some(follower) = self.on_leader(now, from, out) {
             follower.told = follower.told.max(place);
@@ -172,7 +169,7 @@ impl Raft {
         }
     }
 
-    /// The leader never names a commit that this node did not confirm to have.
+    /// A heartbeat's commit index never exceeds what this node has acknowledged.
     pub(super) fn on_heartbeat(
         &mut self,
         now: Time,
@@ -185,7 +182,7 @@ impl Raft {
             return;
         }
         let (core, Role::Follower(follower)) = (&mut self.core, &mut self.role) else { return };
-        // What a non-voting replica confirmed in an earlier life is on no disk any more.
+        // A non-voting replica has lost entries that it acknowledged before its restart.
         let commit = if core.non_voting { commit.min(follower.held) } else { commit };
         if commit <= core.log.last().index {
             follower.held = follower.held.max(commit);
@@ -249,8 +246,8 @@ impl Raft {
 }
 
 impl Follower {
-    /// Commits what the leader said is chosen, if it is here: an entry with the same index and
-    /// ballot, so everything before it is the same too (Raft, 5.3, log matching).
+    /// Commits up to the announced position if the log contains it. An equal index and ballot imply an equal prefix
+    /// (Raft, 5.3, log matching).
     fn commit_what_came(&mut self, log: &mut Log, out: &mut Outbox) {
         let told = self.told;
         let here = log.place(told.index) == Some(told);
@@ -265,9 +262,8 @@ impl Follower {
 }
 
 impl Leader {
-    /// Commits what a majority has on disk, the leader's own disk being one
-    /// vote like the others; only through an entry of its own term (Raft,
-    /// 5.4.2, figure 8).
+    /// Commits what is durable on a majority, with the leader's disk counting like any other, but only through an
+    /// entry of the current term (Raft, 5.4.2, figure 8).
     fn maybe_commit(&self, core: &mut Core, out: &mut Outbox) {
         let own = mutant!(OwnDiskCountsEarly, core.log.durable(), core.log.last().index);
         let matched = |id| self.peers.get(&id).map_or(own, |it| it.voice().matched);
@@ -308,8 +304,7 @@ impl Leader {
     }
 }
 
-/// One message to one follower: the next entries, or none if the question is whether it
-/// has what is before them.
+/// Sends one message to a follower: the next entries, or an empty probe.
 fn send_append(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Outbox) {
     let prev = core.log.place(progress.next().prev());
     invariant!(I105, prev.is_some(), "{peer} is tried at {}", progress.next());
@@ -323,7 +318,7 @@ fn send_append(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Out
 }
 
 fn send(peer: NodeId, prev: Place, entries: Vec<Entry>, core: &Core, out: &mut Outbox) {
-    // Without entries it is a question, and says nothing of what is chosen.
+    // An empty message is a probe and carries no commit index.
     let commit = if entries.is_empty() { Index::ZERO } else { core.log.commit() };
     core.send(peer, Content::Append { prev, commit, entries }, core.promised, out);
 }

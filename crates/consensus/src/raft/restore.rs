@@ -1,6 +1,4 @@
-//! Where the log begins: what a checkpoint makes superfluous and who needs it
-//! still, and a checkpoint that takes the place of the log (Raft, 7; the state
-//! itself travels on other ways than these).
+//! Replaces the log with a checkpoint (Raft, 7). The checkpoint itself is transferred outside this crate.
 
 use super::Raft;
 use super::message::Content;
@@ -11,8 +9,8 @@ use crate::members::Members;
 use base::{Time, invariant, sometimes};
 
 impl Raft {
-    /// The state machine stands at `place` now. A leader whose log does not
-    /// have that place was replaced and did not know it yet.
+    /// The state machine is now at `place`. A leader whose log lacks that position has been deposed without knowing
+    /// it.
     pub(super) fn restore(
         &mut self,
         now: Time,
@@ -35,7 +33,7 @@ impl Raft {
         let core = &mut self.core;
         let before = core.log.last();
         let lsn = core.log.restore(place, clock, members, out);
-        // Votes were given to logs that miss nothing of this one (Raft, 5.4.1).
+        // The log must not regress, because votes are granted by comparison with it (Raft, 5.4.1).
         let last = core.log.last();
         invariant!(I29, last >= before, "{last:?} after {before:?}");
         core.trim.on_restored(place.index);

@@ -1,4 +1,4 @@
-//! What a replica knows: what is true in every role, and what only in one.
+//! Defines a replica's state: the part common to all roles, and that of each role.
 
 use super::message::{Content, Message};
 use crate::contract::{Outbox, Timing, Write};
@@ -22,39 +22,39 @@ use core::time::Duration;
 /// The version of the vote record that this code writes, and the only one it reads.
 pub(super) const VOTE_VERSION: u8 = 1;
 
-/// What a replica knows in every role.
+/// The replica state that exists in every role.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Core {
     pub(super) me: NodeId,
-    /// Whether its promises are lost: it votes for nobody and nobody counts it.
+    /// Whether its promises are lost. If so, it does not vote and counts towards no quorum.
     pub(super) non_voting: bool,
-    /// Whether it was told that it reaches no majority.
+    /// Whether the node reported that no majority is reachable.
     pub(super) stranded: bool,
     pub(super) timing: Timing,
     pub(super) prng: Prng,
-    /// Never goes back. Every entry of the log has a term up to it.
+    /// Never decreases. No entry in the log has a higher term.
     pub(super) term: u64,
-    /// Whom this node voted for in `term`; once set it stays.
+    /// This node's vote in `term`. Once set, it does not change.
     pub(super) vote: Option<NodeId>,
     /// The write that holds `term` and `vote`.
     pub(super) promised: Lsn,
-    /// The term was only heard of, or is that of a non-voting replica's checkpoint: no record says
-    /// so yet. One does before this replica does anything in it.
+    /// The term came from a message or a non-voting replica's checkpoint, and is not written yet. It is written
+    /// before this replica acts in it.
     pub(super) owed: bool,
     /// The newest term whose promise is durable. durable_term <= term.
     pub(super) durable_term: u64,
-    /// Who was seen to lead `term`; there is one at most.
+    /// The leader seen in `term`; there is at most one.
     pub(super) led: Option<NodeId>,
     pub(super) patience: Patience,
     /// Writes up to here are durable.
     pub(super) durable: Lsn,
     pub(super) log: Log,
     pub(super) trim: Trim,
-    /// The newest context of a read that went to a leader.
+    /// The id of the last read index request.
     pub(super) ctx: Option<u64>,
 }
 
-/// What a replica is. A field that means nothing in a role does not exist in it.
+/// A replica's role, with the state that exists only in that role.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Role {
     Follower(Follower),
@@ -66,46 +66,46 @@ pub(super) enum Role {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Follower {
-    /// Whom it follows.
+    /// The leader, if known.
     pub(super) leader: Option<NodeId>,
-    /// When that leader was heard; nothing once it is forgotten.
+    /// The time of the last contact with the leader; `None` once the leader is forgotten.
     pub(super) heard: Option<Time>,
-    /// When it stands for leader; nothing before the first step.
+    /// The election deadline; `None` before the first step.
     pub(super) deadline: Option<Time>,
     /// The log agrees with that of the term's leader up to here. commit <= held <= last.
     pub(super) held: Index,
-    /// The leader has said that all up to here is chosen, and it has not come yet.
+    /// A commit position announced by the leader, whose entry has not arrived yet.
     pub(super) told: Place,
     pub(super) asked: Asked,
 }
 
-/// One who asks for votes in its term. It stays one until somebody refuses: a vote that did not
-/// come yet is being written, or on its way.
+/// A replica that requests votes in its term. It keeps this role until a voter rejects it, since a missing vote is
+/// still being written or in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Candidate {
     pub(super) tally: Tally,
-    /// Whether a leader that hands over wants it.
+    /// Whether a leadership transfer started this election.
     pub(super) forced: bool,
     pub(super) deadline: Time,
 }
 
-/// One who asks whether there would be votes.
+/// A replica in the pre-vote phase.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct PreCandidate {
     pub(super) tally: Tally,
     pub(super) deadline: Time,
-    /// Whether it may fetch what its log lacks, because nobody else is there to stand.
+    /// Whether it may fetch missing entries, because no other replica can campaign.
     pub(super) claims: bool,
-    /// The votes of its present term, if it asked for them: those that come late still count.
+    /// The votes of its current term, if it requested any. Late votes still count.
     pub(super) votes: Option<Tally>,
-    /// Who refused it with the log that goes farthest beyond its own.
+    /// The rejecting peer whose log is furthest ahead.
     pub(super) ahead: Option<(Place, NodeId)>,
 }
 
-/// One who fetches what its log lacks, in a term in which it follows nobody.
+/// A replica that fetches missing entries, in a term in which it follows no leader.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct CatchingUp {
-    /// From whom.
+    /// The source of the entries.
     pub(super) from: NodeId,
     pub(super) deadline: Time,
 }
@@ -147,12 +147,12 @@ impl Knowledge for Core {
 }
 
 impl Core {
-    /// Sends what must not overtake the write `after`.
+    /// Sends a message once the write `after` is durable.
     pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
         self.send_in(self.term, to, content, after, out);
     }
 
-    /// The same in a term that is not this node's: a pre-vote and what is pulled have that.
+    /// Like `send`, with another term: for pre-votes and pull responses.
     pub(super) fn send_in(
         &self,
         term: u64,
@@ -166,13 +166,13 @@ impl Core {
         out.send(to, ProtocolMessage::Raft(Message { term, non_voting, content }), after);
     }
 
-    /// Whether the last promise is not on disk yet: nobody is helped to another one before.
+    /// Whether the last promise is not durable yet. Until it is, no other candidate is supported.
     pub(super) fn is_promising(&self) -> bool {
         mutant!(PromisesPileUp, self.promised > self.durable, false)
     }
 
-    /// Somebody is in this later term. A crash may forget that, as long as nothing was done in
-    /// it: to write it down would only keep the disk from the vote that will be asked for.
+    /// Adopts a later term without writing it. A crash may lose the term as long as nothing was done in it, and a
+    /// write would delay the vote that is about to be requested.
     pub(super) fn hear_of(&mut self, term: u64) {
         invariant!(I11, term > self.term, "{term} after {}", self.term);
         (self.term, self.vote, self.led, self.owed) = (term, None, None, true);
@@ -198,7 +198,7 @@ impl Core {
         self.promised = out.write(Write::Vote { ballot, body: vote_body(term, vote).into() });
     }
 
-    /// Writes the term down, if no record says it yet.
+    /// Persists the term if that is still pending.
     pub(super) fn write_owed(&mut self, out: &mut Outbox) {
         if self.owed {
             self.promise(self.term, self.vote, out);
@@ -215,7 +215,7 @@ impl Core {
         self.patience.draw(self.timing, &mut self.prng)
     }
 
-    /// A time to wait, longer than `least` and up to twice that.
+    /// A random duration between `least` and twice that.
     pub(super) fn random(&mut self, least: Duration) -> Duration {
         self.prng.span(least, least * 2)
     }

@@ -1,5 +1,4 @@
-//! A replica without what changes nothing but when things happen: which states
-//! are one and the same, for whoever looks at all of them.
+//! Normalizes state that affects only timing, so that a model checker can recognize equivalent states.
 
 use super::Raft;
 use super::state::{Core, Role};
@@ -9,10 +8,8 @@ use base::prng::Prng;
 use base::{Lsn, Time};
 
 impl Raft {
-    /// The same replica, as if all that it remembers had just happened at `now`,
-    /// its waiting were over, its chance began anew from `seed`, and writes were
-    /// counted from the newest that is durable, which is returned. Who waits or
-    /// answered more than once or first is no difference either.
+    /// Sets timestamps and deadlines to `now`, reseeds from `seed`, and renumbers LSNs relative to the durable one,
+    /// which it returns. Also sorts and deduplicates waiting reads and votes.
     pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
         (self.core.prng, self.core.patience) = (Prng::new(seed), Patience::default());
         match &mut self.role {

@@ -1,13 +1,12 @@
-//! Who leads the next epoch, and with which history (DSN 2011, phase 1).
+//! Determines the leader of the next epoch and its initial history (DSN 2011, phase 1).
 //!
-//! Anybody may be a prospective leader, however old its log is: it takes over the best
-//! history of a quorum, the one that was accepted in the latest epoch and of these the
-//! longest. `ZooKeeper` elects whoever has that already; here it is fetched, as the
-//! paper says (`pull`).
+//! Any replica may be a prospective leader, however old its log. It adopts the best history of a quorum: the longest
+//! of those accepted in the latest epoch. `ZooKeeper` elects the node that already has that history; this code
+//! fetches it, as in the paper (`pull`).
 //!
-//! Why an epoch has one leader. It leads who has the promise of a quorum for
-//! (epoch, owner), each durable before it was said. Two quorums share a replica, and
-//! that promised an epoch to one owner only: a claim with an equal epoch is refused.
+//! An epoch has at most one leader. A leader needs a quorum of promises for (epoch, owner), each durable before it is
+//! sent. Two quorums share a replica, and a replica promises an epoch to one owner only: it rejects another claim for
+//! the same epoch.
 
 use super::Zab;
 use super::message::{Content, History};
@@ -26,9 +25,9 @@ use core::cmp::Reverse;
 use core::time::Duration;
 
 impl Zab {
-    /// The first step of a life learns the time. If a leader is alive it is heard
-    /// within a tick or two; a claim after that disturbs nobody, and a cluster that
-    /// starts together serves soon. A single voter waits for nobody.
+    /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
+    /// two ticks, so a campaign after that is not disruptive, and a cluster that starts together is available soon. A
+    /// single voter does not wait.
     pub(super) fn arm(&mut self, now: Time) {
         let Role::Follower(follower) = &mut self.role else { return };
         if follower.deadline.is_none() {
@@ -48,8 +47,8 @@ impl Zab {
         }
     }
 
-    /// A leader of a lower ballot is alive, so its followers have ignored this candidate. The answer to it ends
-    /// its leadership: they are asked again soon.
+    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
+    /// step down, so the candidate retries soon.
     pub(super) fn on_old_leader(&mut self, now: Time) {
         if let Role::Candidate(Candidate { deadline, phase: Phase::Claiming { .. } }) =
             &mut self.role
@@ -72,9 +71,9 @@ impl Zab {
         }
     }
 
-    /// Who does not lead has waited long enough. Whoever cannot win does not ask, and nobody
-    /// does whose last promise is not on disk yet: another one would stand behind it. Who has
-    /// an epoch that nobody has refused only asks again.
+    /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
+    /// durable, since a new one would queue behind it. A candidate whose epoch was not rejected only resends its
+    /// requests.
     fn on_patience_over(&mut self, now: Time, out: &mut Outbox) {
         let hopeless = self.core.non_voting || self.core.stranded || !self.core.may_lead();
         let promising = self.core.is_promising();
@@ -102,7 +101,7 @@ impl Zab {
         self.follow(now, None, out);
     }
 
-    /// The trigger lets this replica claim.
+    /// The election coordinator lets this replica campaign.
     pub(super) fn on_turn(&mut self, now: Time, out: &mut Outbox) {
         if matches!(self.role, Role::Follower(_)) && self.core.patience.gives_way(now) {
             return out.drop_message("somebody else claims");
@@ -110,7 +109,7 @@ impl Zab {
         self.on_campaign(now, out);
     }
 
-    /// A non-voting replica never leads: who leads counts its own promise.
+    /// A non-voting replica never campaigns, because a leader counts its own promise.
     pub(super) fn on_campaign(&mut self, now: Time, out: &mut Outbox) {
         match &self.role {
             _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
@@ -123,7 +122,7 @@ impl Zab {
         }
     }
 
-    /// An ordinary voter from now on. The node knows that no promise was lost.
+    /// Becomes an ordinary voter. The node has established that no promise was lost.
     pub(super) const fn regain_vote(&mut self, out: &mut Outbox) {
         if !self.core.non_voting {
             return out.drop_message("this replica votes already");
@@ -131,9 +130,8 @@ impl Zab {
         self.core.non_voting = false;
     }
 
-    /// The link to the leader is closed: it is forgotten, and after a short random
-    /// wait, so that not all claim at once, this node does. Only a hint: a leader that
-    /// is heard again is followed again.
+    /// If the link to the leader closed, forgets the leader and campaigns after a short random delay that avoids
+    /// simultaneous candidates. Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
         let gone = !up && self.core.patience.end_way(peer);
         match &mut self.role {
@@ -155,7 +153,7 @@ impl Zab {
         }
     }
 
-    /// What was on its way to the peer may be lost.
+    /// Messages in flight to the peer may be lost.
     pub(super) fn on_lost(&mut self, now: Time, peer: NodeId, bulk: bool, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.on_lost(peer, bulk),
@@ -172,8 +170,7 @@ impl Zab {
         }
     }
 
-    /// The leader hands over: the others are asked for their promise though it lives.
-    /// Everything else is a claim like any other.
+    /// Handles a leadership transfer: an ordinary claim of a new epoch, except that it overrides leader stickiness.
     pub(super) fn on_hand_over(&mut self, now: Time, out: &mut Outbox) {
         if self.core.non_voting || !self.core.in_sync() {
             return out.drop_message("this replica is non-voting, or not in sync");
@@ -183,8 +180,8 @@ impl Zab {
         self.claim(now, self.core.promised.round, true, out);
     }
 
-    /// Whether a leader is known to be alive, so that nobody else is helped to replace
-    /// it. A leader without its quorum steps down by its own deadline.
+    /// Leader stickiness: while a leader is known to be alive, no candidate is supported. A leader that loses its
+    /// quorum steps down by itself.
     pub(super) fn sticks(&self, now: Time) -> bool {
         match &self.role {
             Role::Follower(follower) => {
@@ -196,8 +193,8 @@ impl Zab {
         }
     }
 
-    /// Follower -> Prospect: asks who hears no leader either, and what they promised
-    /// (Z1). No promise changes, so a node that cannot win disturbs nobody.
+    /// Follower -> Candidate: asks the peers that have no leader for their promised epochs (Z1). No promise changes,
+    /// so a node that cannot win is not disruptive.
     pub(super) fn campaign(&mut self, now: Time, out: &mut Outbox) {
         if self.core.patience.defers {
             return self.follow(now, None, out);
@@ -216,7 +213,7 @@ impl Zab {
         self.conclude(now, out);
     }
 
-    /// Whoever hears a leader does not answer.
+    /// A replica with a live leader does not respond.
     pub(super) fn on_claim(&mut self, now: Time, from: NodeId, history: History, out: &mut Outbox) {
         if self.core.non_voting {
             return out.drop_message("this replica is non-voting");
@@ -226,17 +223,18 @@ impl Zab {
             return out.drop_message("a leader is alive");
         }
         if self.core.is_promising() || self.core.patience.is_bound(now, from) {
-            // Whom it has promised something may win by that, and another promise would wait for it.
+            // The candidate that has this replica's promise may still win, and a new promise would queue behind that
+            // one.
             return out.drop_message("another one has its promise");
         }
         if self.core.is_far_ahead(&history) && self.core.patience.refuse_lagging() {
-            // To lead, it would have to fetch all of that first, and nobody would serve meanwhile.
+            // The candidate would have to fetch its backlog first, while the group is unavailable.
             out.drop_message("its log is too old");
             return self.on_turn(now, out);
         }
         self.core.send(from, Content::CEpoch, Lsn::ZERO, out);
-        // Two who ask at the same moment would split the promises: whoever has more
-        // goes first, then the lower number; and before everybody who does not ask yet.
+        // Two simultaneous candidates would split the promises. The better history goes first, then the lower id.
+        // Followers always yield.
         let until = now + self.core.retry();
         let stood =
             matches!(&self.role, Role::Candidate(Candidate { phase: Phase::Asking { .. }, .. }))
@@ -268,7 +266,7 @@ impl Zab {
         self.conclude(now, out);
     }
 
-    /// The answers to whoever has asked for promises of its epoch.
+    /// The responses, if this replica has requested promises for its epoch.
     const fn claimed(&mut self) -> Option<&mut Claimed> {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return None };
         match phase {
@@ -278,7 +276,7 @@ impl Zab {
         }
     }
 
-    /// A quorum may have answered.
+    /// Moves to the next phase if a quorum has responded.
     fn conclude(&mut self, now: Time, out: &mut Outbox) {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return };
         let verdict = |tally: &Tally| self.core.members().verdict(tally, Quorum::Claim);
@@ -298,9 +296,8 @@ impl Zab {
         }
     }
 
-    /// Asking -> Claiming: an epoch above all that a quorum has promised (Z1). The own
-    /// promise is on disk before it is asked for, and counts when it is. `forced` by
-    /// a leader that hands over.
+    /// Asking -> Claiming: picks an epoch above all that a quorum has promised (Z1). It counts its own promise and
+    /// requests others once that is durable. `forced` is set by a leadership transfer.
     pub(super) fn claim(&mut self, now: Time, highest: u64, forced: bool, out: &mut Outbox) {
         let epoch = highest.max(self.core.promised.round).max(self.core.seen) + 1;
         self.core.promise(Ballot::new(epoch, self.core.me), false, out);
@@ -310,8 +307,8 @@ impl Zab {
         self.role = Role::Candidate(Candidate { phase, deadline: now + self.core.retry() });
     }
 
-    /// The last promise is on disk. If it is that of its own epoch, it counts, and from now on the
-    /// others write theirs.
+    /// The last promise is durable. A promise for its own epoch counts from now on, and the peers start writing
+    /// theirs.
     pub(super) fn on_promised(&mut self, now: Time, out: &mut Outbox) {
         let core = &mut self.core;
         let until = match &mut self.role {
@@ -320,7 +317,7 @@ impl Zab {
                 *deadline = now + core.retry() + core.patience.slack(now);
                 *deadline
             }
-            // Who has given up its own election waits for nobody.
+            // A replica that abandoned its own election has no candidate to wait for.
             Role::Follower(follower)
                 if follower.leader.is_none() && core.promised.node != core.me =>
             {
@@ -335,7 +332,7 @@ impl Zab {
         self.conclude(now, out);
     }
 
-    /// One promise per epoch, first come first served (Z2). On disk before it is said.
+    /// Grants one promise per epoch, first come first served (Z2). The promise is durable before it is sent.
     pub(super) fn on_new_epoch(
         &mut self,
         now: Time,
@@ -387,7 +384,7 @@ impl Zab {
         }
     }
 
-    /// The epoch of a message was over at its receiver, which names its own.
+    /// A peer rejected a message's epoch and reported its own.
     pub(super) fn on_epoch_over(
         &mut self,
         now: Time,
@@ -413,11 +410,11 @@ impl Zab {
         }
     }
 
-    /// Prospect -> Leader: the log is the history of the epoch, and accepted in it. It
-    /// serves when a quorum has accepted it as well.
+    /// Candidate -> Leader: accepts its log as the epoch's initial history. It serves once a quorum has accepted that
+    /// too.
     ///
-    /// The history may name other members than those who promised: then these are asked,
-    /// and their histories looked at, in an epoch of its own.
+    /// The history may contain a membership in which the promises are no quorum. The replica then campaigns among
+    /// those members in a new epoch.
     pub(super) fn lead(&mut self, now: Time, joined: BTreeMap<NodeId, History>, out: &mut Outbox) {
         let promised = |id| id == self.core.me || joined.contains_key(&id);
         if !self.core.members().are_enough(Quorum::Claim, promised) {
@@ -434,12 +431,12 @@ impl Zab {
         let mut leader = Leader::new(peers, (history, false), core.log.clock(), now);
         for (from, history) in joined {
             leader.join(Heard { from, at: now, non_voting: false }, history, core, out);
-            // That was said a while ago.
+            // The promise may be old.
             if let Some(peer) = leader.peers.get_mut(&from) {
                 peer.progress.doubt();
             }
         }
-        // Whoever has not promised hears that there is a leader, and joins.
+        // Peers that have not promised learn of the leader and join.
         leader.send_pings(core, out);
         self.role = Role::Leader(leader);
     }
@@ -457,7 +454,7 @@ impl Zab {
         });
     }
 
-    /// Nobody waits for an answer that the next role cannot give.
+    /// Rejects the pending reads, which the next role cannot answer.
     pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         match &mut self.role {
             Role::Follower(follower) => follower.asked.refuse(leader, out),
@@ -468,13 +465,12 @@ impl Zab {
 }
 
 impl Phase {
-    /// Whether somebody serves another one in the epoch that is claimed, or a later one.
+    /// Whether a peer has promised the claimed epoch, or a later one, to another node.
     const fn is_refused(&self) -> bool {
         matches!(self, Self::Claiming { claimed, .. } if claimed.tally.is_refused())
     }
 
-    /// Asks those for their promise of whom this holds and who have not answered, once the own
-    /// one is on disk.
+    /// Requests promises from the selected peers that have not responded, once the local promise is durable.
     fn ask(&self, core: &Core, whom: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let Self::Claiming { claimed, forced } = self else { return };
         for peer in
@@ -494,13 +490,12 @@ impl Core {
         self.log.at_or_below(other.last).is_none_or(|near| self.log.has_much_after(near.index))
     }
 
-    /// Promises this epoch to `to`, and says with which log. That was written before
-    /// the promise was.
+    /// Sends the promise to `to`, with the local history, which was written before the promise.
     pub(super) fn ack_epoch(&self, to: NodeId, out: &mut Outbox) {
         self.send(to, Content::AckEpoch { history: self.history() }, self.after_history(), out);
     }
 
-    /// What says which log was there when the epoch was promised must not overtake either.
+    /// The write that a report of the history waits for. It covers both the promise and the log.
     pub(super) fn after_history(&self) -> Lsn {
         self.after_promise().max(self.log.written(self.log.last().index))
     }

@@ -1,11 +1,9 @@
-//! Zab's messages (Junqueira, Reed and Serafini, "Zab: high-performance broadcast for
-//! primary-backup systems", DSN 2011, section IV) and their bytes.
+//! Defines Zab's messages and their encoding (Junqueira, Reed and Serafini, "Zab: high-performance broadcast for
+//! primary-backup systems", DSN 2011, section IV).
 //!
-//! Names are those of the paper and of `ZooKeeper`, but for four that it has no word
-//! for: `Claim`, by which a prospective leader asks for CEPOCH, `Pull` and `Pulled`,
-//! by which it fetches a history instead of receiving whole ones, and `Reject`.
-//! COMMIT of the history that a new leader inherits is `UpToDate`. Numbers are
-//! varints; a place is (epoch, owner, index).
+//! Names follow the paper and `ZooKeeper`, with four additions: `Claim` requests CEPOCH, `Pull` and `Pulled` fetch
+//! one history instead of receiving all in full, and `Reject` reports a log mismatch. `UpToDate` is the COMMIT of the
+//! inherited history. Numbers are varints; a log position is (epoch, owner, index).
 
 use crate::encode::{
     invalid, put_ballot, put_entries, put_place, read_ballot, read_bool, read_entries, read_index,
@@ -17,20 +15,20 @@ use base::codec::{CodecError, Reader, Writer};
 use base::limits::FRAME_BYTES_MAX;
 use base::{Ballot, Index};
 
-/// Added to the number of an answer of a non-voting replica: whoever does not know that
-/// drops the message, and does not count it by mistake.
+/// Added to the tag of a non-voting replica's response, so a receiver that does not know the flag drops the message
+/// instead of counting it.
 const NON_VOTING: u8 = 128;
 
 /// A message between two replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Message {
-    /// In `Claim`, `CEpoch` and `EpochOver` the epoch that the sender has promised to;
-    /// in all others the one that the message is about, with the node whose it is.
+    /// In `Claim`, `CEpoch` and `EpochOver`, the sender's promised epoch. Otherwise the epoch that the message refers
+    /// to, with its owner.
     pub ballot: Ballot,
-    /// Whether the sender's promises are lost, so that its answer counts for
-    /// nothing but the flow of messages. Only answers to a leader say so.
+    /// Whether the sender has lost its promises, so that the message is used only for flow control. Set only on
+    /// messages to a leader.
     pub non_voting: bool,
-    /// What it says.
+    /// The payload.
     pub content: Content,
 }
 
@@ -44,131 +42,129 @@ pub struct History {
     pub last: Place,
 }
 
-/// What a message says.
+/// The payload of a message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Content {
-    /// I may come to lead: which epoch have you promised to? Changes nothing anywhere.
+    /// A prospective leader requests the receiver's promised epoch. Changes no state.
     Claim {
         /// The sender's log.
         history: History,
     },
-    /// This one (CEPOCH); the sender hears no leader.
+    /// Reports the promised epoch (CEPOCH). The sender has no live leader.
     CEpoch,
-    /// Serve nothing below this epoch any more, and follow me in it (NEWEPOCH).
+    /// Requests a promise to reject earlier epochs and follow the sender in this one (NEWEPOCH).
     NewEpoch {
-        /// The leader of the epoch before told the sender to claim.
+        /// Set during a leadership transfer, to override leader stickiness.
         forced: bool,
     },
-    /// The sender does; this is its log (ACKEPOCH).
+    /// Grants the promise and reports the sender's history (ACKEPOCH).
     AckEpoch {
         /// Its log.
         history: History,
     },
-    /// What does the receiver's log have behind this place, or behind the last
-    /// before it that it has too? Changes nothing at the receiver.
+    /// Requests the entries after `near`, or after the last earlier position that both logs may share. Changes no
+    /// state at the receiver.
     Pull {
-        /// A place of the sender's log.
+        /// A position in the sender's log.
         near: Place,
     },
-    /// What it has.
+    /// The response to `Pull`.
     Pulled {
-        /// The place right before the entries.
+        /// The position before the entries.
         prev: Place,
         /// Where the sender's log ends.
         last: Place,
-        /// The entries, dense from `prev` on.
+        /// The entries, contiguous after `prev`.
         entries: Vec<Entry>,
     },
-    /// What the receiver's log lacks of the leader's history (DIFF).
+    /// Entries of the leader's history that the receiver lacks (DIFF).
     Diff {
-        /// The place right before the entries.
+        /// The position before the entries.
         prev: Place,
-        /// The entries, dense from `prev` on; none to ask whether `prev` is there.
+        /// Contiguous after `prev`. Empty in a probe for `prev`.
         entries: Vec<Entry>,
     },
-    /// The leader's history ends here: what follows is to be cut (TRUNC), and what is
-    /// up to there accepted in this epoch (NEWLEADER).
+    /// Marks the end of the leader's history. The receiver truncates later entries (TRUNC) and accepts the rest in
+    /// this epoch (NEWLEADER).
     NewLeader {
-        /// Where it ends.
+        /// The end of the history.
         history: Place,
     },
-    /// It is (ACK of NEWLEADER).
+    /// The sender has accepted the history (ACK of NEWLEADER).
     AckNewLeader {
-        /// How far the sender's disk has the log. Not before the end of the history.
+        /// The sender's durable index; at least the end of the history.
         matched: Index,
     },
     /// Entries that the leader proposes in its epoch (PROPOSAL), and what is committed.
     Proposal {
-        /// The place right before them.
+        /// The position before the entries.
         prev: Place,
         /// Everything up to here is committed.
         commit: Index,
-        /// The entries, dense from `prev` on; none to ask whether `prev` is there.
+        /// Contiguous after `prev`. Empty in a probe for `prev`.
         entries: Vec<Entry>,
     },
     /// The same for an observer: entries that are committed (INFORM).
     Inform {
-        /// The place right before them.
+        /// The position before the entries.
         prev: Place,
         /// Everything up to here is committed.
         commit: Index,
-        /// The entries, dense from `prev` on.
+        /// The entries, contiguous after `prev`.
         entries: Vec<Entry>,
     },
-    /// Everything up to here is committed (COMMIT). It does not wait for entries that are on
-    /// their way: whoever lacks them will find them committed when they come.
+    /// Announces the commit index (COMMIT). It may overtake entries in flight, which are then committed on arrival.
     Commit {
-        /// Up to where.
+        /// The commit index.
         commit: Index,
     },
-    /// The sender's disk has the log up to here (ACK, for all entries up to it). Nothing yet
-    /// says that it is there, and that its disk is busy.
+    /// The sender's log is durable up to here (a cumulative ACK). Zero means that the sender is alive and its disk is
+    /// busy.
     Ack {
-        /// Up to where.
+        /// The match index.
         matched: Index,
     },
     /// The sender's log does not have the leader's entry at `tried`.
     Reject {
         /// The `prev` of the refused message.
         tried: Index,
-        /// The last place where the two logs can still agree.
+        /// The last position at which the two logs can still match.
         near: Place,
     },
-    /// The leader is there; it does not serve the receiver yet.
+    /// The leader's heartbeat to a follower that it does not serve yet.
     Ping,
-    /// The leader is there, its history is committed, and the receiver's log is in
-    /// sync (UPTODATE, said again at every tick).
+    /// The leader's heartbeat once its history is committed and the receiver is in sync (UPTODATE, repeated at every
+    /// tick).
     UpToDate {
         /// Everything up to here is committed.
         commit: Index,
         /// The newest leadership round.
         round: u64,
     },
-    /// The sender follows, and its log is in sync.
+    /// The heartbeat response of a follower that is in sync.
     Pong {
         /// The log ends here, perhaps in memory only.
         held: Index,
         /// And up to here it is on disk.
         matched: Index,
-        /// The newest round that it was told of.
+        /// The newest round that it has received.
         round: u64,
     },
-    /// From which index on may a read that begins now be served?
+    /// Requests the read index for reads that start now.
     ReadAsk {
-        /// Names the answer; never used twice.
+        /// The request id; never reused.
         ctx: u64,
     },
-    /// From this one.
+    /// The response to `ReadAsk`.
     ReadAnswer {
-        /// Which question.
+        /// The request id.
         ctx: u64,
-        /// The index.
+        /// The read index.
         index: Index,
     },
-    /// Claim the next epoch at once: the sender leads and hands over, and the receiver
-    /// has all of its log.
+    /// Transfers leadership: the receiver has the leader's whole log and should claim the next epoch immediately.
     HandOver,
-    /// The receiver's epoch is over, or was promised to somebody else.
+    /// The receiver's epoch is over, or was promised to another node.
     EpochOver,
 }
 
@@ -265,7 +261,7 @@ impl Message {
 }
 
 impl Content {
-    /// Whether it matters who says it: a leader counts these.
+    /// Whether a leader counts this message, so that it must carry the non-voting flag.
     pub(super) const fn counts(&self) -> bool {
         matches!(
             self,
@@ -278,8 +274,7 @@ impl Content {
         )
     }
 
-    /// Whether only the leader of an epoch says this: one to whom a quorum has
-    /// promised it.
+    /// Whether only an epoch's leader, which has a quorum of promises, sends this message.
     pub(super) const fn is_leaders(&self) -> bool {
         matches!(
             self,

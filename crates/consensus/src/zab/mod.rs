@@ -1,16 +1,15 @@
-//! Zab as published (Junqueira, Reed and Serafini, "Zab: high-performance broadcast
-//! for primary-backup systems", DSN 2011): the state and the one match. What each
-//! input means is in the file that is named after the job.
+//! Implements Zab as published (Junqueira, Reed and Serafini, "Zab: high-performance broadcast for primary-backup
+//! systems", DSN 2011). This file dispatches inputs to the handlers in the submodules.
 //!
 //! ```text
 //!               discovery                                    synchronization, broadcast
-//!   Follower --deadline--> Prospect: Asking -> Claiming -> Pulling --> Leader
+//!   Follower --deadline-> Candidate: Asking -> Claiming -> Pulling --> Leader
 //!      ^                   CEPOCH       NEWEPOCH, ACKEPOCH  (the best history)  |
 //!      |------ a leader is heard, or a higher epoch is promised, or no quorum is heard --|
 //! ```
 //!
-//! What a zxid is: the epoch of an entry's ballot and its index. An entry keeps both
-//! for ever. The whole log is tagged anew by one write of f.a (see `Core::accepted`).
+//! A zxid is the epoch of an entry's ballot and its index; neither ever changes. One write of f.a retags the whole
+//! log (see `Core::accepted`).
 
 mod elect;
 pub mod message;
@@ -32,12 +31,12 @@ use base::{Ballot, Index, Lsn, NodeId, Time};
 use message::{Content, Message};
 use state::{Core, Follower, Role};
 
-/// One replica that speaks Zab.
+/// A Zab replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Zab {
     core: Core,
     role: Role,
-    /// What the outside was told last.
+    /// The value last reported in the outbox.
     lead: Lead,
 }
 
@@ -47,7 +46,7 @@ impl Zab {
         Self { core, role, lead }
     }
 
-    /// The only way in.
+    /// Processes one input.
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
         out.dropped = None;
         self.arm(now);
@@ -76,7 +75,7 @@ impl Zab {
             }
             Input::Change { id, change } => self.change(now, id, change, out),
             Input::Transfer { to } => self.transfer(now, to, out),
-            // Its promise is to the leader whom it follows, and to nobody else, already.
+            // It has already promised the epoch to its leader alone.
             Input::PersistVote => {}
             Input::RegainVote => self.regain_vote(out),
             Input::Flush => self.flush(now, out),
@@ -88,9 +87,8 @@ impl Zab {
         }
     }
 
-    /// When to step with a timeout: a leader gives up without its quorum, or a
-    /// transfer that came to nothing; any other claims. Before the first step at
-    /// once, to learn the time.
+    /// When to step with a timeout: a leader's check-quorum or transfer deadline, otherwise the election deadline.
+    /// Due immediately before the first step, which supplies the time.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         match &self.role {
@@ -100,8 +98,8 @@ impl Zab {
         }
     }
 
-    /// What people and tests may see. A leader whose history is not committed yet is
-    /// known as the leader, and does not lead.
+    /// The state exposed to operators and tests. Until its history is committed, a leader reports itself as `leader`
+    /// but not `leads`.
     #[must_use]
     pub fn status(&self) -> Status {
         let log = &self.core.log;
@@ -120,9 +118,8 @@ impl Zab {
         }
     }
 
-    /// Whether a checkpoint at `place` would bring this replica forward and
-    /// contradicts nothing. While the log is not in sync it may be of an epoch that
-    /// came to nothing, however it ends: what is committed takes its place (SNAP).
+    /// Whether a checkpoint at `place` would advance this replica without conflict. A log that is not in sync may
+    /// come from a failed epoch, so committed state replaces it wherever it ends (SNAP).
     #[must_use]
     pub fn takes(&self, place: Place) -> bool {
         let (core, log) = (&self.core, &self.core.log);
@@ -130,19 +127,19 @@ impl Zab {
         self.has_promised(place.ballot) && fits
     }
 
-    /// Since when it takes part: what its node was before is somebody else.
+    /// Sets the incarnation, which distinguishes this replica from earlier ones on its node.
     pub fn set_incarnation(&mut self, life: u64) {
         let viewer = Viewer { node: self.core.me, life };
         self.core.log.view_as(viewer);
     }
 
-    /// Who takes part, by what stands in the log.
+    /// The membership history in the log.
     #[must_use]
     pub const fn roster(&self) -> &Roster {
         self.core.log.roster()
     }
 
-    /// Up to where what is chosen is in the log on this disk.
+    /// The index up to which committed entries are in the durable log.
     #[must_use]
     pub const fn durable(&self) -> Index {
         self.core.log.durable()
@@ -153,7 +150,7 @@ impl Zab {
         ballot.round <= self.core.durable_epoch
     }
 
-    /// When the leader that is followed was heard, if one is.
+    /// The time of the last contact with the current leader, if there is one.
     #[must_use]
     pub const fn heard(&self) -> Option<Time> {
         match &self.role {
@@ -175,7 +172,7 @@ impl Zab {
         self.core.log.entry(index)
     }
 
-    /// What is in sync is a prefix of the leader's log.
+    /// A log that is in sync is a prefix of the leader's.
     fn confirmed(&self) -> Index {
         let log = &self.core.log;
         if self.core.accepted_here() { log.durable() } else { log.commit().min(log.durable()) }
@@ -189,8 +186,7 @@ impl Zab {
         }
     }
 
-    /// The one match over messages. The rules about epochs come first, so that every
-    /// handler below sees the epoch that was promised only.
+    /// Dispatches a message. The epoch rules come first, so that handlers see only the promised epoch.
     fn on_message(&mut self, now: Time, from: NodeId, message: Message, out: &mut Outbox) {
         let Message { ballot, non_voting, content } = message;
         if from == self.core.me {
@@ -244,10 +240,9 @@ impl Zab {
         }
     }
 
-    /// A leader speaks: one to whom a quorum has promised its epoch. A later epoch is
-    /// promised as well, and so is this one if the promise was given to somebody who
-    /// cannot come to lead it any more. Says whether the message is of the epoch that
-    /// this replica was in before.
+    /// Checks the epoch of a message from a leader, which has a quorum of promises. Promises the epoch if it is
+    /// later, or if it was promised to a candidate that can no longer win it. Returns whether the message belongs to
+    /// the epoch that this replica was already in.
     fn on_epoch(
         &mut self,
         now: Time,
@@ -284,7 +279,7 @@ impl Zab {
         true
     }
 
-    /// The leader of the epoch that was promised spoke: nobody claims for a while.
+    /// Follows the leader of the promised epoch and resets the election timer.
     fn on_leader(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
         if self.leader() != Some(from) {
             self.follow(now, Some(from), out);
@@ -296,8 +291,8 @@ impl Zab {
         }
     }
 
-    /// Of an epoch that is over or that was promised to somebody else (Z2: an equal
-    /// epoch never counts twice), or of one that is not promised here.
+    /// Handles a message of an epoch that is over, was promised to another node (Z2: an equal epoch never counts
+    /// twice), or is not promised here.
     fn on_other_epoch(&self, from: NodeId, ballot: Ballot, content: &Content, out: &mut Outbox) {
         if ballot.round > self.core.promised.round {
             return out.drop_message("of an epoch that was not promised");

@@ -1,5 +1,5 @@
-//! A prospective leader fetches the history that its epoch begins with, from whoever has
-//! the best one, and by its missing end instead of whole (DSN 2011, step l.1.2).
+//! Fetches a prospective leader's initial history from the peer with the best one. Only the missing suffix is
+//! transferred (DSN 2011, step l.1.2).
 
 use super::Zab;
 use super::message::{Content, History};
@@ -11,15 +11,14 @@ use alloc::collections::BTreeMap;
 use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{Ballot, NodeId, Time, mutant, sometimes};
 
-/// A history comes over a link of any width, and to ask for it in another epoch would only put a
-/// copy behind it. Others may claim meanwhile: who has all of it needs no such time.
+/// The link may be slow, and a retry in a new epoch would only queue a second copy. Other replicas may campaign
+/// meanwhile; one that has the history needs no extra time.
 const PULL_RETRIES: u32 = 8;
 
 impl Zab {
-    /// Claiming -> Leader, or Pulling first: the best history of the quorum is the one
-    /// that the epoch begins with (step l.1.2). `mine` is what the log holds now. It is
-    /// asked again for every history that was fetched: that may name other members, so
-    /// that another quorum counts.
+    /// Claiming -> Leader, or Pulling first: the epoch starts with the quorum's best history (step l.1.2). `mine` is
+    /// the current log. Runs again after each fetch, because the history may change the membership and hence the
+    /// quorum.
     pub(super) fn reconcile(
         &mut self,
         now: Time,
@@ -42,7 +41,7 @@ impl Zab {
         }
     }
 
-    /// All is here, and what follows it is cut; or more is asked for.
+    /// Truncates after the history if it is complete, and requests more entries otherwise.
     fn go_on_pulling(&mut self, now: Time, near: Place, out: &mut Outbox) {
         let Role::Candidate(Candidate { phase: Phase::Pulling { from, goal, joined }, .. }) =
             &mut self.role
@@ -63,15 +62,14 @@ impl Zab {
         self.reconcile(now, goal, joined, out);
     }
 
-    /// A checkpoint took the place of the log while a history is fetched, or what was on its way
-    /// may be lost.
+    /// Resumes the fetch after a checkpoint was restored or messages may have been lost.
     pub(super) fn pull_again(&mut self, now: Time, out: &mut Outbox) {
         let near = self.core.log.last();
         self.go_on_pulling(now, near, out);
     }
 
-    /// What this log has behind the last place that both may have. It stays as it is
-    /// while the promise does: nobody else brings it into another shape.
+    /// Responds with the entries after the last position that both logs may share. No other node can change this log
+    /// while the promise holds.
     pub(super) fn on_pull(&self, from: NodeId, near: Place, out: &mut Outbox) {
         if self.core.promised.node != from {
             return out.drop_message("nothing was promised to it");
@@ -88,7 +86,7 @@ impl Zab {
         self.core.send(from, content, self.core.after_promise(), out);
     }
 
-    /// What agrees is kept, what differs is cut. Nothing is confirmed to anybody.
+    /// Keeps matching entries and truncates conflicting ones. Acknowledges nothing.
     pub(super) fn on_pulled(&mut self, now: Time, from: NodeId, piece: Piece, out: &mut Outbox) {
         let until = now + self.core.retry() * PULL_RETRIES;
         let Role::Candidate(candidate) = &mut self.role else {

@@ -1,4 +1,4 @@
-//! From what the disk gave back to a replica that may take part again.
+//! Rebuilds a replica from its persistent state.
 
 use super::Zab;
 use super::state::{Core, Follower, Role, VOTE_VERSION, vote_body};
@@ -16,16 +16,15 @@ use base::{Ballot, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 impl Zab {
-    /// A follower that knows no leader. What the log on the disk says to be committed
-    /// is. That log is the only truth: of an election that was under way nothing is kept
-    /// but the promise.
+    /// Opens the replica as a follower without a leader, with the commit index recorded in the log. Of an election in
+    /// progress, only the promise survives.
     pub fn open(setup: Setup, stable: Stable) -> Result<Self, OpenError> {
         check_voters(ProtocolKind::Zab, &setup)?;
         let (promised, accepted) = match stable.vote.clone() {
             Some(body) => read_vote(body).map_err(OpenError::Vote)?,
             None => (Ballot::ZERO, Ballot::ZERO),
         };
-        // Who has lost its promises knows of those that its checkpoint was made under.
+        // A replica that lost its promises adopts the ballot of its checkpoint.
         let owed = setup.non_voting && stable.base.ballot.round > promised.round;
         let promised = if owed { stable.base.ballot } else { promised };
         check_entries(&stable, promised)?;
@@ -33,7 +32,7 @@ impl Zab {
         let Stable { base, base_clock, stale, entries, chosen, durable, .. } = stable;
         let mut log = Log::recovered((base, base_clock), members, stale, entries);
         log.recall(chosen);
-        // Nodes that were given one seed must not wait for the same times.
+        // Nodes with the same seed must not draw the same timeouts.
         let prng = Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let core = Core {
             me,
@@ -65,8 +64,8 @@ impl Zab {
         Ok(Self::new(core, role))
     }
 
-    /// The ballot of a state with which a new group begins, and the promise of a
-    /// replica that has it: it is accepted in the first epoch, which nobody leads.
+    /// The ballot and promise for bootstrapping a group: the state is accepted in the first epoch, which has no
+    /// leader.
     pub(crate) fn founding() -> (Ballot, Bytes) {
         let ballot = Ballot::new(FOUNDING_EPOCH, NodeId::ZERO);
         (ballot, vote_body(ballot, ballot).into())
@@ -79,7 +78,7 @@ impl Zab {
     }
 }
 
-/// Every epoch in which somebody leads is a later one.
+/// Every leader has a later epoch.
 const FOUNDING_EPOCH: u64 = 1;
 
 /// f.p and f.a, as a vote record holds them.
@@ -99,8 +98,8 @@ pub fn read_vote(body: Bytes) -> Result<(Ballot, Ballot), CodecError> {
     Ok((promised, accepted))
 }
 
-/// Dense from the base, no ballot and no clock goes back, no epoch beyond the promised
-/// one; and nothing is there if all of it is void.
+/// Checks that entries are contiguous from the base, ballots and clocks never decrease, no epoch exceeds the promised
+/// one, and a stale log is empty.
 fn check_entries(stable: &Stable, promised: Ballot) -> Result<(), OpenError> {
     let (mut before, mut clock) = (stable.base, stable.base_clock);
     for entry in &stable.entries {

@@ -1,9 +1,8 @@
-//! What the leader of an epoch proposes, in its order, and what is committed by it
-//! (DSN 2011, phase 3).
+//! Broadcasts the leader's proposals in order and commits them (DSN 2011, phase 3).
 //!
-//! Every follower that gets a proposal is in sync: its log is a prefix of the leader's.
-//! So it only ever appends, and whatever index the leader calls committed is right for
-//! what it has: primary order needs no check of epochs at commit, as Raft's does.
+//! Only followers in sync get proposals, and their logs are prefixes of the leader's. They therefore only append, and
+//! the leader's commit index is always valid for their entries. Unlike Raft, primary order needs no epoch check at
+//! commit.
 
 use super::Zab;
 use super::message::Content;
@@ -98,9 +97,8 @@ impl Zab {
         }
     }
 
-    /// Z5. The answer vouches for entries on disk, so it waits for the write of these,
-    /// however old that is. What is below this log is committed, so the leader's is
-    /// the same.
+    /// Z5. The response asserts durability, so it waits for the write of these entries, even an earlier one. Entries
+    /// below the base are committed, so they match the leader's.
     pub(super) fn on_proposal(
         &mut self,
         from: NodeId,
@@ -141,7 +139,7 @@ impl Zab {
         core.send(from, Content::Ack { matched }, after, out);
     }
 
-    /// Only a leader that serves says so (COMMIT), to who is in sync.
+    /// Only an established leader sends COMMIT, and only to followers in sync.
     pub(super) fn on_commit(&mut self, commit: Index, out: &mut Outbox) {
         if !self.core.in_sync() {
             return out.drop_message("the log is not in sync yet");
@@ -149,7 +147,7 @@ impl Zab {
         let core = &mut self.core;
         let commit = commit.max(core.told);
         core.log.commit_to(commit.min(core.log.last().index), out);
-        // It may have overtaken the entries that it is about.
+        // The commit index may have overtaken the entries it covers.
         core.told = if commit > core.log.commit() { commit } else { Index::ZERO };
         if let Some(follower) = self.following() {
             follower.up_to_date = true;
@@ -170,8 +168,8 @@ impl Zab {
         self.on_ping(from, round, out);
     }
 
-    /// Who is not in sync says again which log it has: the leader may not know it. That it is
-    /// there must not wait for its disk, or a new leader would give up.
+    /// A follower that is not in sync resends its history, which the leader may not have. It signals liveness without
+    /// waiting for its disk, or a new leader would step down.
     pub(super) fn on_ping(&self, from: NodeId, round: u64, out: &mut Outbox) {
         let core = &self.core;
         let synced = mutant!(ZabPongUnsynced, core.in_sync(), true);
@@ -245,9 +243,8 @@ impl Zab {
 }
 
 impl Leader {
-    /// Commits what a majority has on disk in this epoch, the leader's own disk being
-    /// one vote like the others; first all that was inherited, and not before a
-    /// majority has accepted that (Z4).
+    /// Commits what is durable on a majority in this epoch, with the leader's disk counting like any other. The
+    /// inherited history is committed first, once a majority has accepted it (Z4).
     pub(super) fn maybe_commit(&mut self, core: &mut Core, out: &mut Outbox) {
         let own = if core.accepted_here() { core.log.durable() } else { Index::ZERO };
         let matched = |id| self.peers.get(&id).map_or(own, Peer::matched);
@@ -278,7 +275,7 @@ impl Leader {
         }
     }
 
-    /// Past phase 2 on both sides a tick says UPTODATE.
+    /// The heartbeat is UPTODATE once both sides have finished phase 2.
     pub(super) fn send_tick(&mut self, to: NodeId, core: &Core, out: &mut Outbox) {
         let Some(peer) = self.peers.get_mut(&to) else { return };
         let content = if self.established && peer.stage == Stage::Synced {
@@ -305,15 +302,14 @@ impl Leader {
 }
 
 impl Peer {
-    /// Up to where it counts that it has the log.
+    /// The match index that counts towards quorums.
     const fn matched(&self) -> Index {
         if self.counts { self.progress.voice().matched } else { Index::ZERO }
     }
 }
 
-/// The entries that a follower lacks, in order; for an observer those that are
-/// committed. What it has may have been committed since: it must not wait for the
-/// next tick to say so to its clients.
+/// Sends the entries that a follower lacks; to an observer, only committed ones. Also sends a new commit index, so
+/// that the follower's clients need not wait for the next tick.
 fn send_proposals(to: NodeId, peer: &mut Peer, core: &Core, out: &mut Outbox) {
     let (progress, commit) = (&mut peer.progress, core.log.commit());
     let observer = progress.is_non_voting();
@@ -331,7 +327,7 @@ fn send_proposals(to: NodeId, peer: &mut Peer, core: &Core, out: &mut Outbox) {
     }
 }
 
-/// One message: the next entries, or none if the question is what it has.
+/// Sends one message: the next entries, or an empty probe.
 fn send_entries(to: NodeId, progress: &mut Progress, last: Index, core: &Core, out: &mut Outbox) {
     let prev = core.log.place(progress.next().prev());
     invariant!(I105, prev.is_some(), "{to} is tried at {}", progress.next());
@@ -361,7 +357,7 @@ fn send(
 }
 
 impl Core {
-    /// What the next message to a follower has, of the log up to `last`.
+    /// The entries for the next message to a follower, up to `last`.
     pub(super) fn next_entries(&self, progress: &Progress, last: Index) -> (Vec<Entry>, usize) {
         let left = (last.0 + 1).saturating_sub(progress.next().0);
         let count = usize::try_from(left).unwrap_or(usize::MAX).min(MESSAGE_ENTRIES_MAX);

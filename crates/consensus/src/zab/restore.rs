@@ -1,6 +1,4 @@
-//! Where the log begins: what a checkpoint makes superfluous and who needs it still,
-//! and a checkpoint that takes the place of the log (SNAP; the state itself travels on
-//! other ways than these).
+//! Replaces the log with a checkpoint (SNAP). The checkpoint itself is transferred outside this crate.
 
 use super::Zab;
 use super::message::Content;
@@ -11,9 +9,8 @@ use crate::members::Members;
 use base::{Time, sometimes};
 
 impl Zab {
-    /// The state machine stands at `place` now. A leader whose log does not have that
-    /// place was replaced and did not know it yet. A follower says what it has; the
-    /// leader goes on from there.
+    /// The state machine is now at `place`. A leader whose log lacks that position has been deposed without knowing
+    /// it. A follower reports its new position, and the leader continues from there.
     pub(super) fn restore(
         &mut self,
         now: Time,

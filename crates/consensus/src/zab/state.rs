@@ -1,4 +1,4 @@
-//! What a replica knows: what is true in every role, and what only in one.
+//! Defines a replica's state: the part common to all roles, and that of each role.
 
 use super::message::{Content, History, Message};
 use crate::contract::{Outbox, Timing, Write};
@@ -24,47 +24,44 @@ use core::time::Duration;
 /// The version of the vote record that this code writes, and the only one it reads.
 pub(super) const VOTE_VERSION: u8 = 1;
 
-/// What a replica knows in every role.
+/// The replica state that exists in every role.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Core {
     pub(super) me: NodeId,
-    /// Whether its promises are lost: it answers no claim and nobody counts it.
+    /// Whether its promises are lost. If so, it ignores candidates and counts towards no quorum.
     pub(super) non_voting: bool,
-    /// Whether it was told that it reaches no majority.
+    /// Whether the node reported that no majority is reachable.
     pub(super) stranded: bool,
     pub(super) timing: Timing,
     pub(super) prng: Prng,
-    /// f.p (`acceptedEpoch`): nothing of an earlier epoch is served, nor this one if
-    /// somebody else claims it. Its epoch never goes back.
+    /// f.p (`acceptedEpoch`): earlier epochs are rejected, as are other claims for this one. The epoch never
+    /// decreases.
     pub(super) promised: Ballot,
-    /// f.a (`currentEpoch`): the epoch in which the log as a whole was accepted last;
-    /// with it every entry is tagged anew, and none is rewritten. accepted <= promised.
-    /// If they are one, the log is a prefix of the log of that epoch's leader.
+    /// f.a (`currentEpoch`): the epoch in which the whole log was last accepted. It retags every entry without
+    /// rewriting any. accepted <= promised. If they are equal, the log is a prefix of that epoch's leader's log.
     pub(super) accepted: Ballot,
     /// The write that holds `promised`.
     pub(super) promised_by: Lsn,
     /// The write that holds `accepted`. All that was accepted with it was written before.
     pub(super) accepted_by: Lsn,
-    /// A non-voting replica's promise is the epoch of its checkpoint, and no record says so yet.
+    /// A non-voting replica adopted its checkpoint's epoch, and has not written that promise yet.
     pub(super) owed: bool,
     /// The newest epoch whose promise is durable. `durable_epoch` <= promised.
     pub(super) durable_epoch: u64,
-    /// The highest epoch that anybody has named who refused something: a number to
-    /// begin above, and no promise.
+    /// The highest epoch seen in a rejection; the next claim is above it. It is not a promise.
     pub(super) seen: u64,
     pub(super) patience: Patience,
     /// Writes up to here are durable.
     pub(super) durable: Lsn,
     pub(super) log: Log,
     pub(super) trim: Trim,
-    /// The leader that is followed in sync has said that all up to here is committed. Zero once
-    /// that is known here.
+    /// A commit index announced by the leader while in sync. Zero once the local one has reached it.
     pub(super) told: Index,
-    /// The newest context of a read that went to a leader.
+    /// The id of the last read index request.
     pub(super) ctx: Option<u64>,
 }
 
-/// What a replica is. A field that means nothing in a role does not exist in it.
+/// A replica's role, with the state that exists only in that role.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Role {
     Follower(Follower),
@@ -74,13 +71,13 @@ pub(super) enum Role {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Follower {
-    /// Whom it follows.
+    /// The leader, if known.
     pub(super) leader: Option<NodeId>,
-    /// When that leader was heard; nothing once it is forgotten.
+    /// The time of the last contact with the leader; `None` once the leader is forgotten.
     pub(super) heard: Option<Time>,
-    /// When it claims; nothing before the first step.
+    /// The election deadline; `None` before the first step.
     pub(super) deadline: Option<Time>,
-    /// Whether that leader has said that it serves (UPTODATE).
+    /// Whether the leader has announced that it serves (UPTODATE).
     pub(super) up_to_date: bool,
     pub(super) asked: Asked,
 }
@@ -94,25 +91,25 @@ pub(super) struct Candidate {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Phase {
-    /// It asks who would follow, and what they promised (CEPOCH).
+    /// Collects the promised epochs of potential followers (CEPOCH).
     Asking {
         tally: Tally,
-        /// The highest epoch that was named.
+        /// The highest epoch reported.
         highest: u64,
-        /// The epoch that it has, if it asked for that: promises that come late still count.
+        /// The promises for its current epoch, if it requested any. Late promises still count.
         claimed: Option<Claimed>,
     },
-    /// It has an epoch, and asks for the promise (NEWEPOCH). It goes on until somebody
-    /// refuses: a promise that did not come yet is being written, or on its way.
+    /// Requests promises for its epoch (NEWEPOCH). It continues until a voter rejects it, since a missing promise is
+    /// still being written or in flight.
     Claiming {
         claimed: Claimed,
-        /// Whether a leader that hands over wants it.
+        /// Whether a leadership transfer started this election.
         forced: bool,
     },
     /// A quorum has promised; it fetches the best of their histories.
     Pulling {
         from: NodeId,
-        /// Which that is, and where it ends.
+        /// The history being fetched.
         goal: History,
         joined: BTreeMap<NodeId, History>,
     },
@@ -130,24 +127,24 @@ pub(super) struct Claimed {
 /// (DSN 2011, phase 3).
 pub(super) type Leader = crate::leader::Leader<Peer>;
 
-/// A leader's knowledge of another voter.
+/// A leader's state for one follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Peer {
     pub(super) progress: Progress,
     pub(super) stage: Stage,
-    /// Whether it has accepted the history of this epoch and said so while it could
-    /// keep promises: only then what it has on disk counts.
+    /// Whether it acknowledged this epoch's history while it was not non-voting. Only then does its log count towards
+    /// quorums.
     pub(super) counts: bool,
 }
 
-/// How far a follower has come with its leader (DSN 2011, phases 1 to 3).
+/// A follower's synchronization stage (DSN 2011, phases 1 to 3).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Stage {
     /// It has not promised this epoch, as far as is known.
     Unknown,
     /// Its log is made equal to the leader's history.
     Syncing {
-        /// NEWLEADER is on its way behind the history, if there is one, for so long.
+        /// The retry timer of NEWLEADER, once that was sent after the history.
         told: Option<Pause>,
     },
     /// Its log is a prefix of the leader's.
@@ -204,8 +201,7 @@ impl Knowledge for Core {
 }
 
 impl Core {
-    /// Says something about the epoch that this replica has promised to, not before
-    /// the write `after` is durable.
+    /// Sends a message of the promised epoch once the write `after` is durable.
     pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
         invariant!(I25, after <= out.lsn, "{after} is not written, {} is", out.lsn);
         let non_voting = self.non_voting && content.counts();
@@ -221,21 +217,18 @@ impl Core {
         History { accepted: self.accepted, last: self.log.last() }
     }
 
-    /// Whether the log was accepted in the epoch that was promised: whatever its
-    /// leader proposes follows on it.
+    /// Whether the log was accepted in the promised epoch, so that the leader's proposals extend it.
     pub(super) fn in_sync(&self) -> bool {
         self.accepted == self.promised
     }
 
-    /// Whether this replica's own disk says so too.
+    /// Whether the log is in sync and that fact is durable.
     pub(super) fn accepted_here(&self) -> bool {
         self.in_sync() && mutant!(ZabOwnSyncEarly, self.accepted_by <= self.durable, true)
     }
 
-    /// Writes down that nothing of an earlier epoch is served any more (DSN 2011,
-    /// step f.1.1). `settled`: by a leader whom a quorum has promised that epoch, so
-    /// that nobody else can come to lead it: then a promise to somebody else who
-    /// claimed the same epoch binds nobody any more.
+    /// Persists the promise to reject earlier epochs (DSN 2011, step f.1.1). `settled` means that the ballot's owner
+    /// already has a quorum. No other candidate can win the epoch then, so a promise to one is no longer binding.
     pub(super) fn promise(&mut self, ballot: Ballot, settled: bool, out: &mut Outbox) {
         let newer = ballot.round > self.promised.round;
         let moved = settled && ballot.round == self.promised.round && !self.in_sync();
@@ -244,20 +237,20 @@ impl Core {
         self.promised_by = self.write_vote(out);
     }
 
-    /// Whether the last promise is not on disk yet: nobody is helped to another one before.
+    /// Whether the last promise is not durable yet. Until it is, no other candidate is supported.
     pub(super) fn is_promising(&self) -> bool {
         mutant!(PromisesPileUp, self.promised_by > self.durable, false)
     }
 
-    /// The log as it is now is accepted in the epoch that was promised (step f.2.1).
-    /// What makes it so was written before: this write is durable after that.
+    /// Accepts the current log in the promised epoch (step f.2.1). The entries were written earlier, so they are
+    /// durable before this record.
     pub(super) fn accept(&mut self, out: &mut Outbox) {
         invariant!(I141, self.accepted.round < self.promised.round, "{}", self.accepted);
         self.accepted = self.promised;
         self.accepted_by = self.write_vote(out);
     }
 
-    /// Whoever starts without this record when it is non-voting no more has lost promises.
+    /// Writes a pending promise: a voter that restarts without this record counts as having lost promises.
     pub(super) fn write_owed(&mut self, out: &mut Outbox) {
         if core::mem::take(&mut self.owed) {
             self.promised_by = self.write_vote(out);
@@ -270,17 +263,17 @@ impl Core {
         out.write(Write::Vote { ballot: self.promised, body })
     }
 
-    /// What says that this replica has promised must not overtake that.
+    /// The write that a message asserting the promise waits for.
     pub(super) fn after_promise(&self) -> Lsn {
         mutant!(ZabAckEpochBeforeSync, self.promised_by, Lsn::ZERO)
     }
 
-    /// What says that the log was accepted must not overtake that, nor the log.
+    /// The write that a message asserting acceptance waits for. It also covers the accepted log.
     pub(super) fn after_accept(&self) -> Lsn {
         self.accepted_by.max(self.promised_by)
     }
 
-    /// Whether the log has `place`, or a checkpoint what is there.
+    /// Whether the log contains `place`, or a checkpoint covers it.
     pub(super) fn holds(&self, place: Place) -> bool {
         place.index < self.log.base().index || self.log.place(place.index) == Some(place)
     }
@@ -306,7 +299,7 @@ impl Core {
         self.patience.draw(self.timing, &mut self.prng)
     }
 
-    /// A time to wait, longer than `least` and up to twice that.
+    /// A random duration between `least` and twice that.
     pub(super) fn random(&mut self, least: Duration) -> Duration {
         self.prng.span(least, least * 2)
     }

@@ -1,15 +1,12 @@
-//! From the history of a new leader to that of its followers (DSN 2011, phase 2).
+//! Synchronizes followers with a new leader's history (DSN 2011, phase 2).
 //!
-//! A follower's log is made equal to the history with which the epoch begins: what it
-//! lacks is sent (DIFF), what it has beyond it is cut (TRUNC), and where the leader's
-//! log does not reach back a checkpoint takes its place (SNAP). Then it is accepted:
-//! one write of f.a, made after all of that. A log is one order of writes, so whoever
-//! finds f.a finds the log too; the answer leaves when that write is durable. (What
-//! `ZooKeeper` got wrong in -3911, -4643, -4646 and -4785 has no place to stand.)
+//! The leader sends missing entries (DIFF), the follower truncates extra ones (TRUNC), and a checkpoint replaces
+//! entries that the leader has evicted (SNAP). The follower then accepts the history with one write of f.a. Writes
+//! are totally ordered, so if f.a survives a crash the entries do too. The response is sent once that write is
+//! durable. This rules out the `ZooKeeper` bugs -3911, -4643, -4646 and -4785.
 //!
-//! Why a crash in between does no harm. Until f.a is written the log is what it was, or
-//! a prefix of the new history that reaches at least to where both agree. Whatever was
-//! committed is in both. So it is as good a log of its old epoch as it was.
+//! A crash in between is harmless. Until f.a is written, the log is either unchanged or a prefix of the new history
+//! that includes their common prefix. Every committed entry is in both, so the log remains valid for its old epoch.
 
 use super::Zab;
 use super::message::{Content, History};
@@ -25,8 +22,8 @@ use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
 impl Zab {
-    /// Entries of the leader's history. They are confirmed for the flow of messages;
-    /// what counts is that the history was accepted.
+    /// Appends entries of the leader's history. The acknowledgement is only for flow control; quorums count
+    /// acceptance of the history.
     pub(super) fn on_diff(
         &mut self,
         from: NodeId,
@@ -54,8 +51,7 @@ impl Zab {
         core.send(from, Content::Ack { matched }, after, out);
     }
 
-    /// Z3: the log equals the leader's history, which ends here, then f.a says so, then
-    /// the leader is told.
+    /// Z3: makes the log equal to the leader's history, then writes f.a, then acknowledges.
     pub(super) fn on_new_leader(&mut self, from: NodeId, history: Place, out: &mut Outbox) {
         let core = &mut self.core;
         if core.in_sync() && core.accepted_by > core.durable {
@@ -87,7 +83,7 @@ impl Zab {
         peer.on_synced(heard);
         peer.progress.on_matched(matched);
         if leader.established {
-            // A late follower: everybody else has heard it.
+            // This follower is late; the others already got UPTODATE.
             leader.send_tick(heard.from, &self.core, out);
         }
         leader.maybe_commit(&mut self.core, out);
@@ -95,8 +91,7 @@ impl Zab {
 }
 
 impl Core {
-    /// Entries of another log, which was checked to follow on this one: what agrees is
-    /// kept, and the log is cut only where an entry really differs.
+    /// Appends validated entries from another log, truncating only at a conflicting entry.
     pub(super) fn take(&mut self, entries: Vec<Entry>, out: &mut Outbox) {
         for entry in entries {
             let known = self.log.place(entry.index).is_some_and(|it| it.ballot == entry.ballot);
@@ -106,7 +101,7 @@ impl Core {
         }
     }
 
-    /// The last place where the logs can still agree is named.
+    /// Responds with the last position at which the logs can still match.
     pub(super) fn reject(&self, from: NodeId, prev: Place, out: &mut Outbox) {
         let near = self.log.at_or_below(prev).unwrap_or(self.log.base());
         self.send(from, Content::Reject { tried: prev.index, near }, Lsn::ZERO, out);
@@ -149,8 +144,8 @@ impl Peer {
 }
 
 impl Leader {
-    /// A follower has promised this epoch, and says which log it has. Where the two
-    /// agree is known if the leader's has that place; else it is tried where they can.
+    /// Handles a follower's promise and history. If the leader's log contains the follower's last position, they
+    /// match up to there; otherwise it probes the last possible match.
     pub(super) fn join(&mut self, heard: Heard, history: History, core: &Core, out: &mut Outbox) {
         let Some(peer) = self.peers.get_mut(&heard.from) else { return };
         peer.progress.hear(heard.at, heard.non_voting);
@@ -179,7 +174,7 @@ impl Leader {
         mutant!(ZabServesUnaccepted, core.members().are_enough(Quorum::Commit, has), true)
     }
 
-    /// What is to be committed first: all that was inherited, as a whole.
+    /// Starts serving. The first commit must cover the whole inherited history.
     pub(super) fn establish(&mut self, reached: Index) {
         let whole = reached >= self.opening.index;
         invariant!(I142, mutant!(ZabServesUnaccepted, whole, true), "{reached}");
@@ -188,7 +183,7 @@ impl Leader {
     }
 }
 
-/// What a follower lacks of the history, then that this was all.
+/// Sends the part of the history that a follower lacks, then NEWLEADER.
 pub(super) fn send_history(
     to: NodeId,
     peer: &mut Peer,
@@ -211,7 +206,7 @@ pub(super) fn send_history(
     if let Some(prev) = progress.to_verify().and_then(|end| core.log.place(end)) {
         core.send(to, Content::Diff { prev, entries: Vec::new() }, core.promised_by, out);
     }
-    // It travels behind the history: whoever gets it has all of that, or lacks what was lost.
+    // NEWLEADER follows the history on one connection, so its receiver has all of it unless messages were lost.
     if !progress.agrees() || progress.next() <= history.index {
         *told = None;
     } else if told.as_mut().is_none_or(Pause::take_over) {

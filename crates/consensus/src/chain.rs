@@ -8,7 +8,7 @@ use base::Index;
 
 /// Drops the entries up to the base of `log` (usually none): they are committed, hence already known. Returns `None`
 /// if the message contradicts the base.
-pub(crate) fn behind_base(
+pub(crate) fn after_base(
     log: &Log,
     prev: Place,
     mut entries: Vec<Entry>,
@@ -58,7 +58,7 @@ pub(crate) fn check_entries(
 }
 
 /// A run of entries from another replica's log.
-pub(crate) struct Piece {
+pub(crate) struct PulledEntries {
     /// The position before the entries.
     pub(crate) prev: Place,
     /// Where that log ends.

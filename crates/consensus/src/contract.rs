@@ -272,7 +272,7 @@ pub struct Outbox {
 impl Outbox {
     /// Whether the connection to this peer can take entries now.
     #[must_use]
-    pub fn has_room(&self, peer: NodeId) -> bool {
+    pub fn has_capacity(&self, peer: NodeId) -> bool {
         mutant!(RoomNotHeeded, !self.full.contains(&peer), true)
     }
 

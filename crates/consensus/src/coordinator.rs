@@ -43,7 +43,7 @@ pub struct Heartbeat {
 
 /// The local replica's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Own {
+pub struct LocalStatus {
     /// The current ballot.
     pub ballot: Ballot,
     /// The leader, if known.
@@ -58,7 +58,7 @@ pub struct Own {
 
 /// The latest heartbeat from a peer.
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct PeerReport {
     from: NodeId,
     at: Time,
     /// When its ballot was first heard of.
@@ -74,11 +74,11 @@ pub struct ElectionCoordinator {
     me: NodeId,
     members: Members,
     timing: Timing,
-    told: Vec<Told>,
+    reports: Vec<PeerReport>,
     /// The end of the startup period, in which reachability is still unknown.
-    young: Option<Time>,
+    startup_until: Option<Time>,
     /// The time since which no leader is known.
-    without: Option<Time>,
+    leaderless_since: Option<Time>,
     /// The last reported value of whether a majority is reachable.
     reach: bool,
     /// Whether this replica defers to a candidate.
@@ -97,9 +97,9 @@ impl ElectionCoordinator {
             me,
             members,
             timing,
-            told: Vec::new(),
-            young: None,
-            without: None,
+            reports: Vec::new(),
+            startup_until: None,
+            leaderless_since: None,
             reach: true,
             defers: false,
             due: None,
@@ -109,12 +109,12 @@ impl ElectionCoordinator {
 
     /// Updates the membership and returns whether it changed.
     pub fn on_members(&mut self, members: &Members) -> bool {
-        let news = self.members != *members;
-        if news {
+        let changed = self.members != *members;
+        if changed {
             self.members = members.clone();
-            self.told.retain(|told| members.votes(told.from));
+            self.reports.retain(|report| members.votes(report.from));
         }
-        news
+        changed
     }
 
     /// Records a voter's heartbeat and whether its link works both ways. Returns whether the current leader has
@@ -125,43 +125,43 @@ impl ElectionCoordinator {
         from: NodeId,
         both_ways: bool,
         heartbeat: Heartbeat,
-        own: &Own,
+        own: &LocalStatus,
     ) -> bool {
-        let told = Told { from, at: now, ballot_since: now, both_ways, heartbeat };
-        match self.told.iter_mut().find(|known| known.from == from) {
+        let report = PeerReport { from, at: now, ballot_since: now, both_ways, heartbeat };
+        match self.reports.iter_mut().find(|known| known.from == from) {
             Some(known) if known.heartbeat.ballot == heartbeat.ballot => {
-                *known = Told { ballot_since: known.ballot_since, ..told };
+                *known = PeerReport { ballot_since: known.ballot_since, ..report };
             }
-            Some(known) => *known = told,
-            None => self.told.push(told),
+            Some(known) => *known = report,
+            None => self.reports.push(report),
         }
-        let abdicated = own.leader == Some(from) && !heartbeat.leads;
-        abdicated && heartbeat.ballot.round >= own.ballot.round
+        let stepped_down = own.leader == Some(from) && !heartbeat.leads;
+        stepped_down && heartbeat.ballot.round >= own.ballot.round
     }
 
     /// Builds the heartbeat to send now.
     #[must_use]
-    pub fn heartbeat(&self, now: Time, own: &Own) -> Heartbeat {
+    pub fn heartbeat(&self, now: Time, own: &LocalStatus) -> Heartbeat {
         let leads = own.leader == Some(self.me);
         let silence = own.leader.and(own.heard).map(|heard| now.since(heard));
-        let Own { ballot, candidate, last, .. } = *own;
+        let LocalStatus { ballot, candidate, last, .. } = *own;
         Heartbeat { ballot, leads, candidate, quorum: self.reaches(now), silence, last }
     }
 
     /// Handles a tick. Returns whether a majority is reachable, if that has changed.
-    pub fn tick(&mut self, now: Time, own: &Own) -> Option<bool> {
-        let young = *self.young.get_or_insert(now + self.timing.election);
+    pub fn tick(&mut self, now: Time, own: &LocalStatus) -> Option<bool> {
+        let startup_until = *self.startup_until.get_or_insert(now + self.timing.election);
         if own.leader.is_some() {
-            self.without = None;
+            self.leaderless_since = None;
         } else {
-            self.without.get_or_insert(now);
+            self.leaderless_since.get_or_insert(now);
         }
         self.plan(now, own);
         // If no heartbeat has ever arrived, assume that the peers do not send any.
-        let reach = self.reaches(now) || now < young || self.told.is_empty();
-        let news = reach != self.reach;
+        let reach = self.reaches(now) || now < startup_until || self.reports.is_empty();
+        let changed = reach != self.reach;
         self.reach = reach;
-        news.then_some(reach)
+        changed.then_some(reach)
     }
 
     /// Decides whether this replica leaves the election to another one; returns `Some` if that has changed.
@@ -170,12 +170,12 @@ impl ElectionCoordinator {
     /// A candidate asks for no vote before its own is durable. On a slow disk that takes longer than the timers of
     /// the others, who would overtake it and then be overtaken in turn. A replica with a fast disk hardly waits:
     /// its own election is over sooner.
-    pub fn update_deferral(&mut self, now: Time, own: &Own, sync: Duration) -> Option<bool> {
-        let may_win = |Told { heartbeat, ballot_since, .. }: &Told| {
+    pub fn update_deferral(&mut self, now: Time, own: &LocalStatus, sync: Duration) -> Option<bool> {
+        let may_win = |PeerReport { heartbeat, ballot_since, .. }: &PeerReport| {
             let current = heartbeat.quorum && heartbeat.ballot.round >= own.ballot.round;
             heartbeat.candidate && current && now.since(*ballot_since) < sync * ELECTION_SYNCS_MAX
         };
-        let defers = base::mutant!(CandidateOvertaken, self.there(now).any(may_win), false);
+        let defers = base::mutant!(CandidateOvertaken, self.reachable_peers(now).any(may_win), false);
         (core::mem::replace(&mut self.defers, defers) != defers).then_some(defers)
     }
 
@@ -187,56 +187,56 @@ impl ElectionCoordinator {
 
     /// Whether to campaign now: neither this replica nor a reachable peer has heard from a leader for an election
     /// timeout, a majority is reachable, and it is this node's turn.
-    pub fn claims(&mut self, now: Time, own: &Own) -> bool {
+    pub fn claims(&mut self, now: Time, own: &LocalStatus) -> bool {
         if self.due.is_none_or(|due| now < due) {
             return false;
         }
         // The schedule is stale if a leader has made contact since.
         self.plan(now, own);
-        if self.due.take_if(|due| *due <= now).is_none() || self.content(now) {
+        if self.due.take_if(|due| *due <= now).is_none() || self.any_peer_has_leader(now) {
             return false;
         }
         if self.defers || own.candidate {
             return false;
         }
         sometimes!(Claimed);
-        self.after = now + self.timing.heartbeat * 3 + self.turn(now, own);
+        self.after = now + self.timing.heartbeat * 3 + self.campaign_delay(now, own);
         true
     }
 
     /// Schedules this node's turn to campaign.
-    fn plan(&mut self, now: Time, own: &Own) {
+    fn plan(&mut self, now: Time, own: &LocalStatus) {
         let silent = match (own.leader, own.heard) {
             (Some(leader), _) if leader == self.me => None,
             (Some(_), Some(heard)) => Some(heard + self.timing.election),
-            _ => self.without.map(|since| since + self.timing.heartbeat),
+            _ => self.leaderless_since.map(|since| since + self.timing.heartbeat),
         };
         let open = silent.filter(|_| !self.members.is_alone(self.me) && self.reaches(now));
         let tick = self.timing.heartbeat;
-        let due = open.map(|silent| (silent + tick / 2 + self.turn(now, own)).max(self.after));
+        let due = open.map(|silent| (silent + tick / 2 + self.campaign_delay(now, own)).max(self.after));
         // A later deadline is recomputed at the next tick.
         self.due = due.filter(|due| *due <= now + tick);
     }
 
     /// The delay that lets reachable peers with longer logs campaign first: the longest log needs no catch-up.
-    fn turn(&self, now: Time, own: &Own) -> Duration {
+    fn campaign_delay(&self, now: Time, own: &LocalStatus) -> Duration {
         let mine = (own.last, Reverse(self.me));
-        let before = self.there(now).filter(|told| {
-            let unhappy = !self.is_content(now, told);
-            told.heartbeat.quorum && unhappy && (told.heartbeat.last, Reverse(told.from)) > mine
+        let before = self.reachable_peers(now).filter(|report| {
+            let leaderless = !self.peer_has_leader(now, report);
+            report.heartbeat.quorum && leaderless && (report.heartbeat.last, Reverse(report.from)) > mine
         });
         self.timing.heartbeat * 2 * u32::try_from(before.count()).unwrap_or(0)
     }
 
     /// Whether any reachable peer is in contact with a leader.
-    fn content(&self, now: Time) -> bool {
-        self.there(now).any(|told| self.is_content(now, told))
+    fn any_peer_has_leader(&self, now: Time) -> bool {
+        self.reachable_peers(now).any(|report| self.peer_has_leader(now, report))
     }
 
     /// Adds the age of the heartbeat to the silence it reports.
-    fn is_content(&self, now: Time, told: &Told) -> bool {
-        let silence = told.heartbeat.silence.map(|silence| silence + now.since(told.at));
-        told.heartbeat.leads || silence.is_some_and(|silence| silence < self.timing.election)
+    fn peer_has_leader(&self, now: Time, report: &PeerReport) -> bool {
+        let silence = report.heartbeat.silence.map(|silence| silence + now.since(report.at));
+        report.heartbeat.leads || silence.is_some_and(|silence| silence < self.timing.election)
     }
 
     fn reaches(&self, now: Time) -> bool {
@@ -246,13 +246,13 @@ impl ElectionCoordinator {
     /// Whether there was recent two-way contact with `node`.
     #[must_use]
     pub fn is_there(&self, now: Time, node: NodeId) -> bool {
-        self.there(now).any(|told| told.from == node)
+        self.reachable_peers(now).any(|report| report.from == node)
     }
 
     /// The peers with recent two-way contact.
-    fn there(&self, now: Time) -> impl Iterator<Item = &Told> {
+    fn reachable_peers(&self, now: Time) -> impl Iterator<Item = &PeerReport> {
         let lately = lately(self.timing);
-        self.told.iter().filter(move |told| told.both_ways && now.since(told.at) < lately)
+        self.reports.iter().filter(move |report| report.both_ways && now.since(report.at) < lately)
     }
 }
 
@@ -283,9 +283,9 @@ mod tests {
         Place { ballot: Ballot::new(1, NodeId(3)), index: Index(index) }
     }
 
-    fn own(heard: u64, last: u64) -> Own {
+    fn own(heard: u64, last: u64) -> LocalStatus {
         let ballot = Ballot::new(1, NodeId(3));
-        Own {
+        LocalStatus {
             ballot,
             candidate: false,
             leader: Some(NodeId(3)),
@@ -306,12 +306,12 @@ mod tests {
     }
 
     /// When of the ticks from `from` on this node claims, if the other tells so much.
-    fn claimed(me: u64, own: &Own, told: impl Fn(u64) -> Option<(bool, Heartbeat)>) -> Option<u64> {
+    fn claimed(me: u64, own: &LocalStatus, report: impl Fn(u64) -> Option<(bool, Heartbeat)>) -> Option<u64> {
         let mut coordinator = ElectionCoordinator::new(NodeId(me), three(), TIMING);
         let other = NodeId(3 - me);
         for tick in 0..40 {
             let ms = tick * 100;
-            if let Some((both, heartbeat)) = told(ms) {
+            if let Some((both, heartbeat)) = report(ms) {
                 coordinator.on_heartbeat(at(ms), other, both, heartbeat, own);
             }
             coordinator.tick(at(ms), own);
@@ -327,10 +327,10 @@ mod tests {
     #[test]
     fn whoever_has_the_longest_log_claims_half_a_tick_after_the_silence_and_the_other_two_ticks_later()
      {
-        let told = |last| move |ms: u64| Some((true, heartbeat(ms, last)));
-        assert_eq!(claimed(1, &own(0, 7), told(7)), Some(1_050), "the lower number first");
-        assert_eq!(claimed(2, &own(0, 7), told(7)), Some(1_250));
-        assert_eq!(claimed(2, &own(0, 8), told(7)), Some(1_050), "the longer log first");
+        let report = |last| move |ms: u64| Some((true, heartbeat(ms, last)));
+        assert_eq!(claimed(1, &own(0, 7), report(7)), Some(1_050), "the lower number first");
+        assert_eq!(claimed(2, &own(0, 7), report(7)), Some(1_250));
+        assert_eq!(claimed(2, &own(0, 8), report(7)), Some(1_050), "the longer log first");
     }
 
     #[test]

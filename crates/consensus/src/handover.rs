@@ -14,7 +14,7 @@ pub(crate) struct Transfer {
     /// When the transfer is abandoned.
     pub(crate) deadline: Time,
     /// Whether the target was asked to campaign since the last tick.
-    pub(crate) told: bool,
+    pub(crate) notified: bool,
 }
 
 /// The time until a leader's entry is durable on a follower, including link, disk and backlog. Samples one entry at a
@@ -33,7 +33,7 @@ impl Lag {
     pub(crate) const NONE: Self = Self { since: None, took: Duration::ZERO, trails: false };
 
     /// The leader has entries up to `last`, and the follower has confirmed those up to `matched`.
-    pub(crate) fn look(&mut self, now: Time, last: Index, matched: Index) {
+    pub(crate) fn sample(&mut self, now: Time, last: Index, matched: Index) {
         if let Some((_, at)) = self.since.take_if(|(index, _)| *index <= matched) {
             self.took = now.since(at);
             self.trails = self.took > LAG_MAX && matched < last;
@@ -65,32 +65,32 @@ impl Transfer {
     /// gave up earlier would still be replaced, and would accept writes that its successor lacks.
     pub(crate) fn new(to: NodeId, now: Time, timing: Timing, lag: Lag) -> Self {
         let takes = mutant!(TransferUnmeasured, lag.known(now) * 4, Duration::ZERO);
-        Self { to, deadline: now + timing.election + takes, told: false }
+        Self { to, deadline: now + timing.election + takes, notified: false }
     }
 
     /// Whether to ask `to` to campaign now, which requires its log to reach `last`. `matched` is `None` if it is
     /// unreachable or non-voting.
     pub(crate) fn is_due(&mut self, matched: Option<Index>, last: Index) -> bool {
-        if self.told {
+        if self.notified {
             return false;
         }
         if matched.is_none() {
-            self.call_off();
+            self.cancel();
         }
-        self.told = matched == Some(last);
-        self.told
+        self.notified = matched == Some(last);
+        self.notified
     }
 
     /// Cancels the transfer because `to` is unreachable or has become non-voting. Proposals resume in the next step.
-    const fn call_off(&mut self) {
+    const fn cancel(&mut self) {
         self.deadline = Time::ZERO;
     }
 }
 
 /// Called at each tick, because the request to campaign may have been lost.
-pub(crate) const fn again(transfer: &mut Option<Transfer>) {
+pub(crate) const fn retry_on_tick(transfer: &mut Option<Transfer>) {
     if let Some(transfer) = transfer {
-        transfer.told = false;
+        transfer.notified = false;
     }
 }
 

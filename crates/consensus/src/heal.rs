@@ -68,35 +68,35 @@ impl Healing {
 
     /// Records a peer's report. Only a leader's first report in a term counts: it covers everything this replica can
     /// have acknowledged, and a growing log would be a moving target.
-    pub fn on_answer(&mut self, from: NodeId, said: SoFar) {
+    pub fn on_answer(&mut self, from: NodeId, report: SoFar) {
         let before = self.heard.get(&from);
-        let known = before.is_some_and(|it| said.leads && it.leads && it.term == said.term);
-        if said.ctx == self.ctx && !known {
-            self.heard.insert(from, said);
+        let known = before.is_some_and(|it| report.leads && it.leads && it.term == report.term);
+        if report.ctx == self.ctx && !known {
+            self.heard.insert(from, report);
         }
     }
 
     /// Whether the repair is complete. Once true, it stays true.
     pub fn is_whole(&mut self, status: &Status) -> bool {
-        self.whole |= mutant!(WholeWithoutLog, self.is_level(status), status.leader.is_some());
+        self.whole |= mutant!(WholeWithoutLog, self.is_caught_up(status), status.leader.is_some());
         self.whole
     }
 
-    fn is_level(&self, status: &Status) -> bool {
+    fn is_caught_up(&self, status: &Status) -> bool {
         // A commit quorum without this replica intersects every past election quorum.
-        let speaks = |id| self.heard.get(&id).is_some_and(|said| !said.non_voting);
-        let enough = self.members.are_enough(Quorum::Commit, speaks);
+        let is_voting = |id| self.heard.get(&id).is_some_and(|report| !report.non_voting);
+        let enough = self.members.are_enough(Quorum::Commit, is_voting);
         let all = {
             let voters = self.members.voters();
             voters.iter().all(|id| *id == self.me || self.heard.contains_key(id))
         };
-        let speaking = self.heard.values().filter(|said| !said.non_voting);
-        let newest = speaking.map(|said| said.term).max().unwrap_or(u64::MAX);
+        let voting = self.heard.values().filter(|report| !report.non_voting);
+        let newest = voting.map(|report| report.term).max().unwrap_or(u64::MAX);
         let term = status.ballot.round;
         let leader = status.leader.and_then(|leader| self.heard.get(&leader));
-        let leader = leader.filter(|said| said.leads && said.term == term);
+        let leader = leader.filter(|report| report.leads && report.term == term);
         let bar = mutant!(WholeInOldTerm, newest <= term, true);
-        enough && all && bar && leader.is_some_and(|said| said.last <= status.confirmed)
+        enough && all && bar && leader.is_some_and(|report| report.last <= status.confirmed)
     }
 }
 
@@ -108,7 +108,7 @@ mod tests {
 
     const L: NodeId = NodeId(1);
 
-    fn said(term: u64) -> SoFar {
+    fn report(term: u64) -> SoFar {
         SoFar { ctx: 9, term, non_voting: false, leads: false, last: Index(99) }
     }
 
@@ -130,45 +130,45 @@ mod tests {
     fn healing(heard: &[(u64, SoFar)]) -> Healing {
         let mut healing =
             Healing::new(9, NodeId(2), Members::new(Voters::majority([1, 2, 3].map(NodeId))));
-        heard.iter().for_each(|(from, said)| healing.on_answer(NodeId(*from), *said));
+        heard.iter().for_each(|(from, report)| healing.on_answer(NodeId(*from), *report));
         healing
     }
 
     #[test]
     fn the_leaders_log_and_no_later_term_anywhere() {
-        let leader = SoFar { leads: true, last: Index(7), ..said(4) };
+        let leader = SoFar { leads: true, last: Index(7), ..report(4) };
         let whole = |heard: &[(u64, SoFar)], term, confirmed| {
             healing(heard).is_whole(&status(term, confirmed))
         };
-        assert!(whole(&[(1, leader), (3, said(3))], 4, 7));
-        assert!(!whole(&[(1, leader), (3, said(3))], 4, 6), "it lacks an entry");
+        assert!(whole(&[(1, leader), (3, report(3))], 4, 7));
+        assert!(!whole(&[(1, leader), (3, report(3))], 4, 6), "it lacks an entry");
         assert!(!whole(&[(1, leader)], 4, 7), "a vote for the silent one may be lost");
-        assert!(!whole(&[(1, leader), (3, said(5))], 4, 7), "a later term");
-        assert!(!whole(&[(1, leader), (3, said(3))], 5, 7), "the log of an earlier leader");
-        let other = SoFar { ctx: 8, ..said(3) };
+        assert!(!whole(&[(1, leader), (3, report(5))], 4, 7), "a later term");
+        assert!(!whole(&[(1, leader), (3, report(3))], 5, 7), "the log of an earlier leader");
+        let other = SoFar { ctx: 8, ..report(3) };
         assert!(!whole(&[(1, leader), (3, other)], 4, 7), "said to an earlier life");
-        let non_voting = SoFar { non_voting: true, ..said(3) };
+        let non_voting = SoFar { non_voting: true, ..report(3) };
         assert!(!whole(&[(1, leader), (3, non_voting)], 4, 7), "two of three have forgotten");
     }
 
     #[test]
     fn what_its_leader_writes_later_is_not_waited_for() {
-        let leader = |last| SoFar { leads: true, last: Index(last), ..said(4) };
-        let all = [(1, leader(7)), (3, said(3)), (1, leader(9))];
+        let leader = |last| SoFar { leads: true, last: Index(last), ..report(4) };
+        let all = [(1, leader(7)), (3, report(3)), (1, leader(9))];
         assert!(healing(&all).is_whole(&status(4, 7)));
         let again = SoFar { term: 6, ..leader(9) };
-        assert!(!healing(&[(1, leader(7)), (3, said(3)), (1, again)]).is_whole(&status(6, 7)));
+        assert!(!healing(&[(1, leader(7)), (3, report(3)), (1, again)]).is_whole(&status(6, 7)));
     }
 
     #[test]
     fn of_five_one_other_may_be_non_voting() {
         let mut healing =
             Healing::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
-        let leader = SoFar { leads: true, last: Index(7), ..said(4) };
-        let all = [leader, said(1), said(4), SoFar { non_voting: true, ..said(0) }];
-        for (from, said) in (1..).zip(all) {
+        let leader = SoFar { leads: true, last: Index(7), ..report(4) };
+        let all = [leader, report(1), report(4), SoFar { non_voting: true, ..report(0) }];
+        for (from, report) in (1..).zip(all) {
             assert!(!healing.is_whole(&status(4, 7)));
-            healing.on_answer(NodeId(from), said);
+            healing.on_answer(NodeId(from), report);
         }
         assert!(healing.is_whole(&status(4, 7)));
         assert!(healing.is_whole(&status(9, 0)), "for good");

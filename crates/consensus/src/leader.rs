@@ -5,13 +5,13 @@ use crate::contract::{Answer, Outbox};
 use crate::entry::Place;
 use crate::handover::Transfer;
 use crate::log::Log;
-use crate::members::Named;
+use crate::members::LatestMembers;
 use crate::members::{Change, ChangeError, Fitness, Members};
-use crate::others::Others;
+use crate::peer_map::PeerMap;
 use crate::progress::Progress;
 use crate::quorum::{Quorum, Tally};
 use crate::trim::Trim;
-use crate::waiting::{Reader, Rounds, needs_no_round};
+use crate::read_index::{ReadOrigin, Rounds, needs_no_round};
 use alloc::vec::Vec;
 use base::limits::UNCOMMITTED_BYTES_MAX;
 use base::time::earliest;
@@ -19,7 +19,7 @@ use base::{Index, NodeId, Time, invariant, mutant, sometimes};
 
 /// Messages that every protocol has, each in its own encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Common {
+pub(crate) enum CommonMessage {
     /// A follower requests a read index.
     ReadAsk { ctx: u64 },
     /// The leader returns the read index.
@@ -29,20 +29,20 @@ pub(crate) enum Common {
 }
 
 /// The replica state that exists in every role.
-pub(crate) trait Knowledge {
+pub(crate) trait ReplicaCore {
     fn me(&self) -> NodeId;
     fn timing(&self) -> Timing;
     fn log(&self) -> &Log;
     /// The eviction state and the log it applies to.
     fn trimmed(&mut self) -> (&mut Trim, &mut Log);
     /// The id for the next read index request.
-    fn next_question(&mut self, now: Time) -> u64;
-    fn send_common(&self, to: NodeId, content: Common, out: &mut Outbox);
+    fn next_read_ctx(&mut self, now: Time) -> u64;
+    fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox);
 
     /// The latest membership in the log, and its index.
-    fn named(&self) -> Named<'_> {
+    fn named(&self) -> LatestMembers<'_> {
         let roster = self.log().roster();
-        Named { members: roster.newest(), since: roster.since() }
+        LatestMembers { members: roster.newest(), since: roster.since() }
     }
 
     fn members(&self) -> &Members {
@@ -61,7 +61,7 @@ pub(crate) trait Knowledge {
 
     /// Whether the votes so far, and those that may still come from the nodes that it `reaches`, would elect it.
     fn may_win(&self, votes: &Tally, reaches: impl Fn(NodeId) -> bool) -> bool {
-        let may = |id| votes.said(id).unwrap_or_else(|| id == self.me() || reaches(id));
+        let may = |id| votes.vote_of(id).unwrap_or_else(|| id == self.me() || reaches(id));
         self.members().are_enough(Quorum::Claim, may)
     }
 
@@ -79,7 +79,7 @@ pub(crate) trait Knowledge {
 }
 
 /// A leader's state for another member.
-pub(crate) trait Peer: From<Progress> + AsRef<Progress> + AsMut<Progress> {
+pub(crate) trait PeerState: From<Progress> + AsRef<Progress> + AsMut<Progress> {
     /// Whether it could lead with the log that it has, once that is complete.
     fn is_in_sync(&self) -> bool {
         self.as_ref().pin().is_none()
@@ -100,7 +100,7 @@ pub(crate) trait Peer: From<Progress> + AsRef<Progress> + AsMut<Progress> {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader<P> {
     /// All other voters and learners.
-    pub(crate) peers: Others<P>,
+    pub(crate) peers: PeerMap<P>,
     /// An upper bound on what earlier leaders committed: this leader's first entry (Raft, 8, and Multi-Paxos), or the
     /// end of its inherited history (Zab). Once it is committed, the leader's commit index is current.
     pub(crate) opening: Place,
@@ -113,13 +113,13 @@ pub(crate) struct Leader<P> {
     /// Proposals are rejected during a transfer.
     pub(crate) transfer: Option<Transfer>,
     /// The index of the membership that `peers` reflects, and whether it was committed then.
-    met: (Index, bool),
+    synced_members: (Index, bool),
 }
 
-impl<P: Peer> Leader<P> {
+impl<P: PeerState> Leader<P> {
     /// A leader that begins `now`, at the log time `clock`.
     pub(crate) fn new(
-        peers: Others<P>,
+        peers: PeerMap<P>,
         (opening, established): (Place, bool),
         clock: u64,
         now: Time,
@@ -132,7 +132,7 @@ impl<P: Peer> Leader<P> {
             since: now,
             rounds: Rounds::default(),
             transfer: None,
-            met: (Index::ZERO, false),
+            synced_members: (Index::ZERO, false),
         }
     }
 
@@ -153,16 +153,16 @@ impl<P: Peer> Leader<P> {
     }
 
     /// The earlier of the check-quorum and transfer deadlines.
-    pub(crate) fn deadline(&self, core: &impl Knowledge) -> Option<Time> {
+    pub(crate) fn deadline(&self, core: &impl ReplicaCore) -> Option<Time> {
         let transfer = self.transfer.as_ref().map(|transfer| transfer.deadline);
         earliest(self.quorum_deadline(core), transfer)
     }
 
     /// The time at which a quorum will have been silent for an election timeout. The leader always counts itself, so
     /// a single voter has no deadline.
-    pub(crate) fn quorum_deadline(&self, core: &impl Knowledge) -> Option<Time> {
+    pub(crate) fn quorum_deadline(&self, core: &impl ReplicaCore) -> Option<Time> {
         let forever = Time(u64::MAX);
-        let heard = |id| self.peers.get(&id).map_or(forever, |it| it.as_ref().voice().heard);
+        let heard = |id| self.peers.get(&id).map_or(forever, |it| it.as_ref().acks().heard);
         let heard = core.members().reached(Quorum::Commit, heard);
         let some = mutant!(LeadsUnheard, heard < forever, false);
         some.then(|| heard + core.timing().election)
@@ -172,32 +172,32 @@ impl<P: Peer> Leader<P> {
     pub(crate) fn changed(
         &self,
         now: Time,
-        core: &impl Knowledge,
+        core: &impl ReplicaCore,
         change: Change,
     ) -> Result<Members, ChangeError> {
         let (last, log) = (core.newest_place().index, core.log());
-        let own = |id| Fitness { there: id == core.me(), matched: last };
+        let own = |id| Fitness { live: id == core.me(), matched: last };
         let fitness = |id| self.peers.fitness(id, now, core.timing()).unwrap_or_else(|| own(id));
         core.named().changed(change, (log.commit(), last, self.serves(log)), fitness)
     }
 
     /// Updates `peers` after a membership change.
-    pub(crate) fn meet(&mut self, now: Time, core: &impl Knowledge) {
+    pub(crate) fn sync_peers(&mut self, now: Time, core: &impl ReplicaCore) {
         let since = core.named().since;
         let named = (since, since <= core.log().commit());
-        if self.met != named {
-            self.met = named;
+        if self.synced_members != named {
+            self.synced_members = named;
             let next = core.newest_place().index.next();
-            self.peers.meet(&core.peers(), || Progress::new(next, now).into());
+            self.peers.sync_peers(&core.peers(), || Progress::new(next, now).into());
         }
     }
 
     /// Handles a read. `follower` is the requester, if it counts towards a quorum.
     pub(crate) fn read(
         &mut self,
-        reader: Reader,
+        reader: ReadOrigin,
         follower: Option<NodeId>,
-        core: &impl Knowledge,
+        core: &impl ReplicaCore,
         out: &mut Outbox,
     ) {
         let barred = !self.serves(core.log());
@@ -216,7 +216,7 @@ impl<P: Peer> Leader<P> {
     pub(crate) fn begin_round(
         &mut self,
         now: Time,
-        core: &impl Knowledge,
+        core: &impl ReplicaCore,
         out: &mut Outbox,
     ) -> bool {
         let commit = core.log().commit();
@@ -229,7 +229,7 @@ impl<P: Peer> Leader<P> {
 
     /// Answers the readers of all rounds that a majority has answered, once this leader knows
     /// what is committed.
-    pub(crate) fn end_rounds(&mut self, core: &impl Knowledge, out: &mut Outbox) {
+    pub(crate) fn end_rounds(&mut self, core: &impl ReplicaCore, out: &mut Outbox) {
         let barred = mutant!(ReadBeforeOpening, !self.serves(core.log()), false);
         if barred {
             return;
@@ -246,35 +246,35 @@ impl<P: Peer> Leader<P> {
         &mut self,
         now: Time,
         to: Option<NodeId>,
-        core: &impl Knowledge,
+        core: &impl ReplicaCore,
     ) -> bool {
         let votes = |to: &NodeId| core.members().votes(*to);
         let able = |id: NodeId, it: &P| votes(&id) && it.is_in_sync();
         let to = to.or_else(|| self.peers.best_placed(now, core.timing(), able));
-        let heir = to.filter(votes).and_then(|to| Some((to, self.peers.get(&to)?.as_ref())));
+        let target = to.filter(votes).and_then(|to| Some((to, self.peers.get(&to)?.as_ref())));
         let able = |it: &Progress| it.may_lead(now, core.timing()) && it.lag().is_short(now);
-        let heir = heir.filter(|(_, it)| mutant!(SilentHeir, able(it), !it.is_non_voting()));
-        let transfer = heir.map(|(to, it)| Transfer::new(to, now, core.timing(), it.lag()));
+        let target = target.filter(|(_, it)| mutant!(SilentHeir, able(it), !it.is_non_voting()));
+        let transfer = target.map(|(to, it)| Transfer::new(to, now, core.timing(), it.lag()));
         self.transfer = transfer;
         self.transfer.is_some()
     }
 
     /// Ends a turn: asks the transfer target to campaign once it has the whole log.
-    pub(crate) fn end_turn(&mut self, now: Time, core: &impl Knowledge, out: &mut Outbox) {
+    pub(crate) fn end_turn(&mut self, now: Time, core: &impl ReplicaCore, out: &mut Outbox) {
         let last = core.newest_place().index;
-        self.peers.values_mut().for_each(|peer| peer.as_mut().look(now, last));
+        self.peers.values_mut().for_each(|peer| peer.as_mut().sample_lag(now, last));
         let Some(transfer) = &mut self.transfer else { return };
         let to = transfer.to;
-        let heir = self.peers.get(&to);
+        let target = self.peers.get(&to);
         // A target that campaigns is silent until its promise is durable. A silent one that lacks entries is down, or
         // its disk hangs.
         let keeps_up = |it: &Progress| mutant!(HungHeirAwaited, it.lag().is_short(now), true);
-        let there =
-            heir.map(P::as_ref).is_some_and(|it| it.may_lead(now, core.timing()) && keeps_up(it));
-        let matched = self.peers.matched(to).filter(|matched| there || *matched == last);
-        let in_sync = heir.is_some_and(P::is_in_sync);
+        let live =
+            target.map(P::as_ref).is_some_and(|it| it.may_lead(now, core.timing()) && keeps_up(it));
+        let matched = self.peers.matched(to).filter(|matched| live || *matched == last);
+        let in_sync = target.is_some_and(P::is_in_sync);
         if (matched.is_none() || in_sync) && transfer.is_due(matched, last) {
-            core.send_common(to, Common::HandOver, out);
+            core.send_common(to, CommonMessage::HandOver, out);
         }
     }
 
@@ -303,9 +303,9 @@ impl<P: Peer> Leader<P> {
     }
 }
 
-fn answer(reader: Reader, index: Index, core: &impl Knowledge, out: &mut Outbox) {
+fn answer(reader: ReadOrigin, index: Index, core: &impl ReplicaCore, out: &mut Outbox) {
     match reader {
-        Reader::Own(id) => out.answers.push(Answer::ReadAt { id, index }),
-        Reader::Peer(peer, ctx) => core.send_common(peer, Common::ReadAnswer { ctx, index }, out),
+        ReadOrigin::Local(id) => out.answers.push(Answer::ReadAt { id, index }),
+        ReadOrigin::Peer(peer, ctx) => core.send_common(peer, CommonMessage::ReadAnswer { ctx, index }, out),
     }
 }

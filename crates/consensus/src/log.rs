@@ -42,7 +42,7 @@ pub struct Log {
     /// Entries up to here are discarded, but the record for that is still to be written.
     stale: Option<Index>,
     /// The commit index recovered from disk, until the first step reports it.
-    untold: Option<Index>,
+    unreported_commit: Option<Index>,
     /// The membership history in the log.
     roster: Roster,
 }
@@ -70,21 +70,21 @@ impl Log {
     }
 
     /// Restores the commit index found on disk, so that the state machine can apply entries without a leader.
-    pub fn recall(&mut self, chosen: Index) {
-        let chosen = chosen.min(self.last.index);
-        if chosen > self.commit {
-            self.uncommitted_bytes -= self.bytes(self.commit, chosen);
-            self.commit = chosen;
+    pub fn recover_commit(&mut self, commit: Index) {
+        let commit = commit.min(self.last.index);
+        if commit > self.commit {
+            self.uncommitted_bytes -= self.bytes(self.commit, commit);
+            self.commit = commit;
         }
-        self.untold = Some(self.commit).filter(|commit| *commit > self.base.index);
+        self.unreported_commit = Some(self.commit).filter(|commit| *commit > self.base.index);
     }
 
     /// Reports the recovered commit index in the first step, unless that step restores a checkpoint, which covers it.
-    pub fn tell_recalled(&mut self, input: &Input, out: &mut Outbox) {
+    pub fn report_recovered_commit(&mut self, input: &Input, out: &mut Outbox) {
         if !matches!(input, Input::Restore { .. })
-            && let Some(chosen) = self.untold.take()
+            && let Some(commit) = self.unreported_commit.take()
         {
-            out.commit = Some(chosen);
+            out.commit = Some(commit);
         }
     }
 
@@ -208,8 +208,8 @@ impl Log {
         if cut {
             self.cut(entry.index);
         }
-        let chosen = self.commit;
-        let lsn = out.write(Write::Entry { entry: entry.clone(), cut, chosen });
+        let commit = self.commit;
+        let lsn = out.write(Write::Entry { entry: entry.clone(), cut, chosen: commit });
         self.writes.push_back((lsn, entry.index));
         self.push_next(entry);
         cut
@@ -275,7 +275,7 @@ impl Log {
             self.uncommitted_bytes -= entry.cost();
             self.held_bytes -= entry.cost();
         }
-        self.see_end();
+        self.refresh_last();
         self.roster.cut(from);
         while self.runs.last().is_some_and(|(first, _)| *first > keep) {
             self.runs.pop();
@@ -287,7 +287,7 @@ impl Log {
     }
 
     /// Recomputes `last` and `clock`.
-    fn see_end(&mut self) {
+    fn refresh_last(&mut self) {
         let end = self.entries.back().map(|entry| (entry.index, entry.clock));
         let (index, clock) = end.unwrap_or((self.base.index, self.base_clock));
         (self.last, self.clock) = (self.place(index).unwrap_or(self.base), clock);
@@ -327,7 +327,7 @@ impl Log {
         }
         self.uncommitted_bytes -= self.bytes(self.commit, index);
         self.commit = index;
-        invariant!(I13, out.commit.is_none_or(|told| told < index), "{index} was told before");
+        invariant!(I13, out.commit.is_none_or(|reported| reported < index), "{index} was told before");
         out.commit = Some(index);
         true
     }

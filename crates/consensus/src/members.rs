@@ -12,9 +12,9 @@
 mod change;
 mod roster;
 mod set;
-mod written;
+mod encode;
 
 pub use change::{Change, ChangeError};
-pub(crate) use change::{Due, Fitness, Named};
+pub(crate) use change::{Due, Fitness, LatestMembers};
 pub use roster::{Roster, Viewer};
 pub use set::Members;

@@ -109,7 +109,7 @@ fn check_version(version: u8, known: u8) -> Result<(), CodecError> {
 
 /// The sender of a response, its arrival time, and whether the sender is non-voting.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct Responder {
     pub(crate) from: NodeId,
     pub(crate) at: Time,
     pub(crate) non_voting: bool,

@@ -2,7 +2,7 @@
 
 use crate::contract::Timing;
 use crate::handover::Lag;
-use crate::pause::Pause;
+use crate::probe_timer::ProbeTimer;
 use alloc::collections::VecDeque;
 use base::limits::{
     HELD_PIECE_BYTES_MAX, HELD_UNSYNCED_BYTES_MAX, INFLIGHT_BYTES_MAX, INFLIGHT_MESSAGES_MAX,
@@ -17,28 +17,28 @@ pub struct Progress {
     matched: Index,
     /// The first entry of the next message.
     next: Index,
-    mode: Mode,
+    mode: ReplicationMode,
     /// The commit index sent to the follower so far.
-    pub told: Index,
+    pub commit_sent: Index,
     /// The time of its last response.
     pub heard: Time,
-    voice: Voice,
-    /// Whether it has lost its promises. If so, its responses do not update `voice`.
+    acks: QuorumAcks,
+    /// Whether it has lost its promises. If so, its responses do not update `acks`.
     non_voting: bool,
     /// Whether it has not responded yet, or not since its connection closed.
     unheard: bool,
     /// Schedules probes for lost messages.
-    pause: Pause,
+    probe_timer: ProbeTimer,
     /// The index that those probes named, and how many of them were not rejected.
-    asked: (Index, u8),
-    /// The same for probes sent before `Mode::Probe` was last entered. Their responses may still be in flight.
-    asked_before: (Index, u8),
+    loss_probes: (Index, u8),
+    /// The same for probes sent before `ReplicationMode::Probe` was last entered. Their responses may still be in flight.
+    earlier_loss_probes: (Index, u8),
     lag: Lag,
 }
 
 /// The follower's acknowledgements that count towards quorums, excluding those sent while non-voting.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Voice {
+pub struct QuorumAcks {
     /// It has the leader's log on its disk up to here.
     pub matched: Index,
     /// The time of its last response.
@@ -50,14 +50,14 @@ pub struct Voice {
 /// The replication mode. A live connection is ordered and lossless, so delay alone never causes a resend. Entries are
 /// resent when the connection was replaced or the follower lacks their predecessor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-enum Mode {
+enum ReplicationMode {
     /// The point of divergence is unknown: send one message and wait for its response.
     Probe {
         /// The last index of the message that is on its way, if one is.
         sent: Option<Index>,
     },
     /// The logs match up to `next`: messages are pipelined.
-    Replicate(Window),
+    Replicate(Inflights),
     /// The follower needs entries below the leader's log, which starts at `next`. It must restore a checkpoint first.
     Behind {
         /// The leader's newest checkpoint on entering this mode. The follower gets that or a newer one, so the log is
@@ -68,7 +68,7 @@ enum Mode {
 
 /// The entries that were sent but are not known to be durable on the follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Window {
+struct Inflights {
     /// The last index and size of each message in flight.
     messages: VecDeque<(Index, usize)>,
     bytes: usize,
@@ -94,20 +94,20 @@ impl Progress {
     /// Creates the state for an unknown follower. Probing starts at `next`, just past the end of the leader's log.
     #[must_use]
     pub fn new(next: Index, now: Time) -> Self {
-        let (mode, matched) = (Mode::Probe { sent: None }, Index::ZERO);
-        let voice = Voice { matched, heard: now, round: 0 };
+        let (mode, matched) = (ReplicationMode::Probe { sent: None }, Index::ZERO);
+        let acks = QuorumAcks { matched, heard: now, round: 0 };
         Self {
             matched,
             next,
             mode,
-            told: Index::ZERO,
+            commit_sent: Index::ZERO,
             heard: now,
-            voice,
+            acks,
             non_voting: false,
             unheard: true,
-            pause: Pause::default(),
-            asked: (Index::ZERO, 0),
-            asked_before: (Index::ZERO, 0),
+            probe_timer: ProbeTimer::default(),
+            loss_probes: (Index::ZERO, 0),
+            earlier_loss_probes: (Index::ZERO, 0),
             lag: Lag::NONE,
         }
     }
@@ -117,8 +117,8 @@ impl Progress {
     }
 
     /// Samples the lag at the end of a turn. The leader's log ends at `last`.
-    pub(crate) fn look(&mut self, now: Time, last: Index) {
-        self.lag.look(now, last, self.matched);
+    pub(crate) fn sample_lag(&mut self, now: Time, last: Index) {
+        self.lag.sample(now, last, self.matched);
     }
 
     /// Records a response. A follower that becomes non-voting has lost its disk, so its progress is reset.
@@ -131,30 +131,30 @@ impl Progress {
         self.non_voting = non_voting;
         (self.heard, self.unheard) = (now, false);
         if !non_voting {
-            self.voice.heard = now;
+            self.acks.heard = now;
         }
     }
 
     /// Marks the last contact as possibly outdated.
-    pub const fn doubt(&mut self) {
+    pub const fn mark_unheard(&mut self) {
         self.unheard = true;
     }
 
     /// Whether the follower responded recently and is not non-voting.
     #[must_use]
-    pub fn is_there(&self, now: Time, timing: Timing) -> bool {
+    pub fn is_live(&self, now: Time, timing: Timing) -> bool {
         !self.unheard && self.may_lead(now, timing)
     }
 
-    /// Like `is_there`, but the follower need not have responded to this leader yet.
+    /// Like `is_live`, but the follower need not have responded to this leader yet.
     pub(crate) fn may_lead(&self, now: Time, timing: Timing) -> bool {
         !self.non_voting && now.since(self.heard) < timing.election
     }
 
     /// The acknowledgements that count towards quorums.
     #[must_use]
-    pub const fn voice(&self) -> Voice {
-        self.voice
+    pub const fn acks(&self) -> QuorumAcks {
+        self.acks
     }
 
     /// Whether the follower was non-voting when it was heard last.
@@ -179,13 +179,13 @@ impl Progress {
     #[must_use]
     pub fn ready(&self) -> bool {
         match &self.mode {
-            Mode::Probe { sent } => sent.is_none(),
-            Mode::Replicate(window) => {
+            ReplicationMode::Probe { sent } => sent.is_none(),
+            ReplicationMode::Replicate(window) => {
                 window.messages.len() < INFLIGHT_MESSAGES_MAX
                     && window.bytes < INFLIGHT_BYTES_MAX
                     && window.held_bytes < HELD_UNSYNCED_BYTES_MAX
             }
-            Mode::Behind { .. } => false,
+            ReplicationMode::Behind { .. } => false,
         }
     }
 
@@ -194,57 +194,57 @@ impl Progress {
     #[must_use]
     pub const fn message_bytes(&self) -> usize {
         match self.mode {
-            Mode::Probe { .. } => PROBE_BYTES_MAX,
-            Mode::Replicate(_) | Mode::Behind { .. } => PROTOCOL_MESSAGE_BYTES_MAX,
+            ReplicationMode::Probe { .. } => PROBE_BYTES_MAX,
+            ReplicationMode::Replicate(_) | ReplicationMode::Behind { .. } => PROTOCOL_MESSAGE_BYTES_MAX,
         }
     }
 
     /// Whether a probe is needed: the logs are not known to match before `next`, and none is in flight.
     #[must_use]
     pub fn unsure(&self) -> bool {
-        matches!(self.mode, Mode::Probe { sent: None }) && self.matched < self.next.prev()
+        matches!(self.mode, ReplicationMode::Probe { sent: None }) && self.matched < self.next.prev()
     }
 
     /// Whether it is known that the logs agree before `next`.
     #[must_use]
     pub fn agrees(&self) -> bool {
         match &self.mode {
-            Mode::Probe { sent } => sent.is_none() && self.matched == self.next.prev(),
-            Mode::Replicate(_) => true,
-            Mode::Behind { .. } => false,
+            ReplicationMode::Probe { sent } => sent.is_none() && self.matched == self.next.prev(),
+            ReplicationMode::Replicate(_) => true,
+            ReplicationMode::Behind { .. } => false,
         }
     }
 
     /// The commit index to send, if it is new to the follower. It uses a different connection than entries, so it
     /// does not wait for them.
-    pub fn commit_to_tell(&mut self, commit: Index) -> Option<Index> {
+    pub fn commit_to_send(&mut self, commit: Index) -> Option<Index> {
         let commit = commit.min(self.next.prev());
-        let news = self.agrees() && commit > self.told;
+        let news = self.agrees() && commit > self.commit_sent;
         news.then(|| {
-            self.told = commit;
+            self.commit_sent = commit;
             commit
         })
     }
 
     /// Records that entries up to `last` carry the commit index. That counts as sent unless they queue behind other
     /// entries.
-    pub fn told_with_entries(&mut self, commit: Index, last: Index) {
-        let late = matches!(&self.mode, Mode::Replicate(it) if it.bytes > PROMPT_BYTES_MAX);
+    pub fn on_commit_piggybacked(&mut self, commit: Index, last: Index) {
+        let late = matches!(&self.mode, ReplicationMode::Replicate(it) if it.bytes > PROMPT_BYTES_MAX);
         if !late {
-            self.told = self.told.max(commit.min(last));
+            self.commit_sent = self.commit_sent.max(commit.min(last));
         }
     }
 
     /// A message left that ends at `last` with `bytes` of entries.
     pub fn on_sent(&mut self, last: Index, bytes: usize) {
         match &mut self.mode {
-            Mode::Probe { sent } => *sent = Some(last),
-            Mode::Replicate(window) => {
+            ReplicationMode::Probe { sent } => *sent = Some(last),
+            ReplicationMode::Replicate(window) => {
                 window.messages.push_back((last, bytes));
                 window.bytes += bytes;
                 self.next = last.next();
             }
-            Mode::Behind { .. } => {}
+            ReplicationMode::Behind { .. } => {}
         }
         self.check();
     }
@@ -252,45 +252,45 @@ impl Progress {
     /// The last index sent, if a response is long overdue. The caller sends an empty append at that index, which the
     /// follower rejects if anything was lost.
     pub fn to_verify(&mut self) -> Option<Index> {
-        let end = self.unanswered().filter(|_| self.pause.take_over())?;
+        let end = self.unanswered().filter(|_| self.probe_timer.take_due())?;
         let again = mutant!(LateTakenForLost, false, true);
         if again {
             self.probe(self.matched.next());
         }
-        let (before, times) = self.asked;
-        self.asked = (end, if before == end { times.saturating_add(1) } else { 1 });
+        let (before, times) = self.loss_probes;
+        self.loss_probes = (end, if before == end { times.saturating_add(1) } else { 1 });
         mutant!(SilentLossNotMissed, Some(end).filter(|_| !again), None)
     }
 
     /// The end of what was sent, unless all of it was answered.
     fn unanswered(&self) -> Option<Index> {
         match &self.mode {
-            Mode::Probe { sent } => *sent,
-            Mode::Replicate(_) => Some(self.next.prev()).filter(|end| self.matched < *end),
-            Mode::Behind { .. } => None,
+            ReplicationMode::Probe { sent } => *sent,
+            ReplicationMode::Replicate(_) => Some(self.next.prev()).filter(|end| self.matched < *end),
+            ReplicationMode::Behind { .. } => None,
         }
     }
 
     /// The follower answered this round of leadership.
     pub fn on_round(&mut self, round: u64) {
         if !self.non_voting {
-            self.voice.round = self.voice.round.max(round);
+            self.acks.round = self.acks.round.max(round);
         }
     }
 
     /// Records that the follower's log is durable up to `matched`. Returns whether the index that counts for quorums
     /// advanced.
     pub fn on_matched(&mut self, matched: Index) -> bool {
-        let news = !self.non_voting && matched > self.voice.matched;
+        let news = !self.non_voting && matched > self.acks.matched;
         if news {
-            self.voice.matched = matched;
+            self.acks.matched = matched;
         }
         if matched > self.matched {
             self.matched = matched;
-            self.pause = Pause::default();
+            self.probe_timer = ProbeTimer::default();
         }
         self.on_agreed(matched);
-        if let Mode::Replicate(window) = &mut self.mode {
+        if let ReplicationMode::Replicate(window) = &mut self.mode {
             window.free(self.matched);
         }
         self.next = self.next.max(self.matched.next());
@@ -305,7 +305,7 @@ impl Progress {
             // It may have lost another disk: that costs messages and nothing else.
             self.start_over(held.next());
         }
-        if let Mode::Replicate(window) = &mut self.mode {
+        if let ReplicationMode::Replicate(window) = &mut self.mode {
             window.arrived(held);
         } else {
             self.on_agreed(held);
@@ -317,14 +317,14 @@ impl Progress {
     /// pipelining can start.
     fn on_agreed(&mut self, index: Index) {
         let sent = match self.mode {
-            Mode::Probe { sent } => sent.unwrap_or_default(),
-            Mode::Behind { .. } => Index::ZERO,
-            Mode::Replicate(_) => return,
+            ReplicationMode::Probe { sent } => sent.unwrap_or_default(),
+            ReplicationMode::Behind { .. } => Index::ZERO,
+            ReplicationMode::Replicate(_) => return,
         };
         if index >= self.next.prev() {
             self.replicate(index.max(sent).next());
         }
-        if let Mode::Replicate(window) = &mut self.mode
+        if let ReplicationMode::Replicate(window) = &mut self.mode
             && index < sent
         {
             window.messages.push_back((sent, 0));
@@ -334,7 +334,7 @@ impl Progress {
     /// The follower lacks the leader's entry at `tried`; the logs may match up to `agree`. Returns false for a stale
     /// rejection.
     pub fn on_reject(&mut self, tried: Index, agree: Index) -> bool {
-        let news = self.is_news(tried);
+        let news = self.is_current_rejection(tried);
         if news {
             self.probe(agree.next().min(tried));
         }
@@ -345,7 +345,7 @@ impl Progress {
     /// The follower accepted entries after `tried` but has a gap after `matched`. Messages arrive in order, so those
     /// entries were lost.
     pub fn on_gap(&mut self, tried: Index, matched: Index) {
-        if self.is_news(tried) {
+        if self.is_current_rejection(tried) {
             self.probe(matched.next());
         }
         self.check();
@@ -354,33 +354,33 @@ impl Progress {
     /// The follower lacks the entry at `tried` and cannot match anywhere in the leader's log, which starts at
     /// `first`. `newest` is the leader's newest checkpoint. Returns false for a stale rejection.
     pub fn on_behind(&mut self, tried: Index, first: Index, newest: Index) -> bool {
-        let news = self.is_news(tried) && self.matched < first.prev();
+        let news = self.is_current_rejection(tried) && self.matched < first.prev();
         if news {
             self.next = first;
-            self.mode = Mode::Behind { pin: newest };
+            self.mode = ReplicationMode::Behind { pin: newest };
         }
         self.check();
         news
     }
 
     /// Whether a rejection of `tried` refers to an outstanding message.
-    fn is_news(&mut self, tried: Index) -> bool {
-        if take_answer(&mut self.asked_before, tried) {
+    fn is_current_rejection(&mut self, tried: Index) -> bool {
+        if take_answer(&mut self.earlier_loss_probes, tried) {
             // What was sent since may end there as well, and is answered after this.
             return false;
         }
-        take_answer(&mut self.asked, tried);
+        take_answer(&mut self.loss_probes, tried);
         // Ignore a rejection of acknowledged entries, which would cause endless probing.
         tried > self.matched
             && match &self.mode {
                 // Answers to what left before the probe may still be on their way.
-                Mode::Probe { sent } => tried == self.next.prev() || Some(tried) == *sent,
+                ReplicationMode::Probe { sent } => tried == self.next.prev() || Some(tried) == *sent,
                 // So may those to what left before these messages.
-                Mode::Replicate(window) => {
+                ReplicationMode::Replicate(window) => {
                     let sent = || window.messages.iter().any(|(last, _)| *last == tried);
                     tried == self.next.prev() || sent()
                 }
-                Mode::Behind { .. } => false,
+                ReplicationMode::Behind { .. } => false,
             }
     }
 
@@ -389,8 +389,8 @@ impl Progress {
     pub fn on_trimmed(&mut self, first: Index, newest: Index) {
         if self.next < first {
             match &mut self.mode {
-                Mode::Probe { .. } | Mode::Replicate(_) => self.probe(first),
-                Mode::Behind { pin } => {
+                ReplicationMode::Probe { .. } | ReplicationMode::Replicate(_) => self.probe(first),
+                ReplicationMode::Behind { pin } => {
                     self.next = first;
                     *pin = if *pin < first.prev() { newest } else { *pin };
                 }
@@ -403,8 +403,8 @@ impl Progress {
     #[must_use]
     pub const fn pin(&self) -> Option<Index> {
         match self.mode {
-            Mode::Behind { pin } => Some(pin),
-            Mode::Probe { .. } | Mode::Replicate(_) => None,
+            ReplicationMode::Behind { pin } => Some(pin),
+            ReplicationMode::Probe { .. } | ReplicationMode::Replicate(_) => None,
         }
     }
 
@@ -416,27 +416,27 @@ impl Progress {
     /// Messages in flight may be lost; entries if `bulk`. A probe at the last index sent finds out how many arrived.
     pub fn on_lost(&mut self, bulk: bool) {
         if !bulk {
-            self.told = Index::ZERO;
+            self.commit_sent = Index::ZERO;
         } else if mutant!(LostEntriesNotMissed, self.unanswered().is_some(), false) {
             self.probe(self.next);
-            self.asked_before = (Index::ZERO, 0);
+            self.earlier_loss_probes = (Index::ZERO, 0);
         }
     }
 
     /// Called when a heartbeat is sent. Returns whether the follower is responsive, so that other responses could
     /// have arrived too.
     pub fn on_tick(&mut self, now: Time, timing: Timing) -> bool {
-        let there = now.since(self.heard) < timing.heartbeat * 2;
-        if there && self.unanswered().is_some() {
-            self.pause.on_tick();
+        let live = now.since(self.heard) < timing.heartbeat * 2;
+        if live && self.unanswered().is_some() {
+            self.probe_timer.on_tick();
         }
-        there
+        live
     }
 
     /// Resets all timestamps to `now`. See `Protocol::timeless`.
     pub const fn timeless(&mut self, now: Time) {
         self.heard = now;
-        self.voice.heard = now;
+        self.acks.heard = now;
         self.lag = Lag::NONE;
     }
 
@@ -449,25 +449,25 @@ impl Progress {
 
     fn probe(&mut self, next: Index) {
         self.next = next.max(self.matched.next());
-        self.mode = Mode::Probe { sent: None };
-        self.told = Index::ZERO;
-        (self.pause, self.asked_before) = (Pause::default(), core::mem::take(&mut self.asked));
+        self.mode = ReplicationMode::Probe { sent: None };
+        self.commit_sent = Index::ZERO;
+        (self.probe_timer, self.earlier_loss_probes) = (ProbeTimer::default(), core::mem::take(&mut self.loss_probes));
     }
 
     fn replicate(&mut self, next: Index) {
         self.next = next;
-        self.mode = Mode::Replicate(Window::default());
+        self.mode = ReplicationMode::Replicate(Inflights::default());
     }
 
     fn check(&self) {
         invariant!(I20, self.matched < self.next, "{} and {}", self.matched, self.next);
-        if let Mode::Replicate(window) = &self.mode {
+        if let ReplicationMode::Replicate(window) = &self.mode {
             invariant!(I21, window.messages.len() <= INFLIGHT_MESSAGES_MAX);
         }
     }
 }
 
-impl Window {
+impl Inflights {
     /// The follower has everything up to `matched` on its disk.
     fn free(&mut self, matched: Index) {
         self.arrived(matched);
@@ -488,8 +488,8 @@ impl Window {
 }
 
 /// Consumes one outstanding probe for `tried`, and returns whether there was one.
-fn take_answer(asked: &mut (Index, u8), tried: Index) -> bool {
-    let (end, times) = asked;
+fn take_answer(loss_probes: &mut (Index, u8), tried: Index) -> bool {
+    let (end, times) = loss_probes;
     let is_one = *end == tried && *times > 0;
     *times -= u8::from(is_one);
     is_one
@@ -510,7 +510,7 @@ mod tests {
     use core::time::Duration;
 
     fn probing(progress: &Progress) -> bool {
-        matches!(progress.mode, Mode::Probe { .. })
+        matches!(progress.mode, ReplicationMode::Probe { .. })
     }
 
     fn replicating() -> Progress {
@@ -653,16 +653,16 @@ mod tests {
     #[test]
     fn a_commit_is_told_once_and_not_behind_many_entries() {
         let mut progress = replicating();
-        assert_eq!(progress.commit_to_tell(Index(9)), Some(Index(4)), "no more than was sent");
-        assert_eq!(progress.commit_to_tell(Index(9)), None);
-        progress.told_with_entries(Index(5), Index(6));
+        assert_eq!(progress.commit_to_send(Index(9)), Some(Index(4)), "no more than was sent");
+        assert_eq!(progress.commit_to_send(Index(9)), None);
+        progress.on_commit_piggybacked(Index(5), Index(6));
         progress.on_sent(Index(6), PROMPT_BYTES_MAX + 1);
-        assert_eq!(progress.commit_to_tell(Index(5)), None, "it went with the entries");
-        progress.told_with_entries(Index(6), Index(7));
+        assert_eq!(progress.commit_to_send(Index(5)), None, "it went with the entries");
+        progress.on_commit_piggybacked(Index(6), Index(7));
         progress.on_sent(Index(7), 1);
-        assert_eq!(progress.commit_to_tell(Index(6)), Some(Index(6)));
+        assert_eq!(progress.commit_to_send(Index(6)), Some(Index(6)));
         progress.on_lost(false);
-        assert_eq!(progress.commit_to_tell(Index(6)), Some(Index(6)), "it may be lost");
+        assert_eq!(progress.commit_to_send(Index(6)), Some(Index(6)), "it may be lost");
     }
 
     #[test]
@@ -738,8 +738,8 @@ mod tests {
         progress.on_sent(Index(9), 1);
         assert!(!progress.on_matched(Index(9)));
         progress.on_round(4);
-        let voice = progress.voice();
-        assert_eq!((voice.matched, voice.round, voice.heard), (Index(4), 3, Time::ZERO));
+        let acks = progress.acks();
+        assert_eq!((acks.matched, acks.round, acks.heard), (Index(4), 3, Time::ZERO));
         assert_eq!(
             (progress.matched(), progress.heard, progress.next()),
             (Index(9), Time(7), Index(10))
@@ -748,7 +748,7 @@ mod tests {
         assert_eq!((progress.matched(), progress.next()), (Index(0), Index(3)), "lost again");
         progress.hear(Time(8), false);
         assert!(progress.on_matched(Index(9)), "a voter again");
-        assert_eq!((progress.voice().matched, progress.voice().heard), (Index(9), Time(8)));
+        assert_eq!((progress.acks().matched, progress.acks().heard), (Index(9), Time(8)));
     }
 
     fn behind() -> Progress {

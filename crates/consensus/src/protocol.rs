@@ -132,11 +132,11 @@ impl Protocol {
 
     /// Sets this replica's incarnation, before the first step or as soon as it is known. Log entries about earlier
     /// incarnations of its node do not apply to it.
-    pub fn set_incarnation(&mut self, life: u64) {
+    pub fn set_incarnation(&mut self, incarnation: u64) {
         match self {
-            Self::Raft(raft) => raft.set_incarnation(life),
-            Self::Paxos(paxos) => paxos.set_incarnation(life),
-            Self::Zab(zab) => zab.set_incarnation(life),
+            Self::Raft(raft) => raft.set_incarnation(incarnation),
+            Self::Paxos(paxos) => paxos.set_incarnation(incarnation),
+            Self::Zab(zab) => zab.set_incarnation(incarnation),
         }
     }
 

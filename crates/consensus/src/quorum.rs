@@ -219,21 +219,21 @@ impl Voters {
         // This runs for every response, so it does not allocate. With so few voters, counting is cheaper than
         // sorting.
         let mut all = [(T::default(), 0); VOTERS_MAX];
-        let said = self.all.iter().map(|(id, weight)| (value(*id), *weight));
-        let count = all.iter_mut().zip(said).map(|(place, said)| *place = said).count();
+        let weighted = self.all.iter().map(|(id, weight)| (value(*id), *weight));
+        let count = all.iter_mut().zip(weighted).map(|(place, weighted)| *place = weighted).count();
         let voters = all.get(..count).unwrap_or_default();
-        let there = |value: &T| -> u32 {
+        let weight_at_least = |value: &T| -> u32 {
             voters.iter().filter(|(other, _)| other >= value).map(|(_, weight)| weight).sum()
         };
         let least = self.least(what);
-        let enough = voters.iter().map(|(value, _)| value).filter(|value| there(value) >= least);
+        let enough = voters.iter().map(|(value, _)| value).filter(|value| weight_at_least(value) >= least);
         enough.max().copied().unwrap_or_default()
     }
 }
 
 /// The current result of a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum VoteResult {
     /// A quorum granted the vote.
     Won,
     /// Too many voters rejected for a quorum to remain.
@@ -272,7 +272,7 @@ impl Tally {
 
     /// What this voter has answered, if it has.
     #[must_use]
-    pub fn said(&self, voter: NodeId) -> Option<bool> {
+    pub fn vote_of(&self, voter: NodeId) -> Option<bool> {
         let yes = self.yes.contains(&voter).then_some(true);
         yes.or_else(|| self.no.contains(&voter).then_some(false))
     }
@@ -371,28 +371,28 @@ mod tests {
     #[test]
     fn a_voter_counts_once() {
         let voters = Voters::majority(ids(3));
-        let verdict = |tally: &Tally| Members::new(voters.clone()).verdict(tally, Quorum::Claim);
+        let vote_result = |tally: &Tally| Members::new(voters.clone()).vote_result(tally, Quorum::Claim);
         let mut tally = Tally::default();
         tally.note(NodeId(1), true);
         tally.note(NodeId(1), true);
-        assert_eq!(verdict(&tally), Verdict::Open);
+        assert_eq!(vote_result(&tally), VoteResult::Open);
         tally.note(NodeId(2), false);
         tally.note(NodeId(2), true);
-        assert_eq!(verdict(&tally), Verdict::Open);
+        assert_eq!(vote_result(&tally), VoteResult::Open);
         tally.note(NodeId(3), true);
-        assert_eq!(verdict(&tally), Verdict::Won);
+        assert_eq!(vote_result(&tally), VoteResult::Won);
     }
 
     #[test]
     fn lost_when_a_majority_is_out_of_reach() {
         let voters = Voters::majority(ids(5));
-        let verdict = |tally: &Tally| Members::new(voters.clone()).verdict(tally, Quorum::Claim);
+        let vote_result = |tally: &Tally| Members::new(voters.clone()).vote_result(tally, Quorum::Claim);
         let mut tally = Tally::default();
         tally.note(NodeId(1), true);
         tally.note(NodeId(2), false);
         tally.note(NodeId(3), false);
-        assert_eq!(verdict(&tally), Verdict::Open);
+        assert_eq!(vote_result(&tally), VoteResult::Open);
         tally.note(NodeId(4), false);
-        assert_eq!(verdict(&tally), Verdict::Lost);
+        assert_eq!(vote_result(&tally), VoteResult::Lost);
     }
 }

@@ -4,10 +4,10 @@
 use crate::contract::{Answer, Outbox, Refusal};
 use crate::entry::{EntryKind, Place};
 use crate::handover;
-use crate::leader::{Common, Knowledge, Leader, Peer};
+use crate::leader::{CommonMessage, ReplicaCore, Leader, PeerState};
 use crate::members::{Change, ChangeError, Due};
-use crate::message::Heard;
-use crate::waiting::{Asked, Reader};
+use crate::message::Responder;
+use crate::read_index::{ReadRequests, ReadOrigin};
 use alloc::vec::Vec;
 use base::limits::ENTRY_BYTES_MAX;
 use base::{Index, NodeId, RequestId, Time, mutant};
@@ -15,8 +15,8 @@ use bytes::Bytes;
 
 /// One replica of a group.
 pub(crate) trait Replica {
-    type Core: Knowledge;
-    type Peer: Peer;
+    type Core: ReplicaCore;
+    type Peer: PeerState;
 
     fn core(&self) -> &Self::Core;
     /// The leader state, if this replica leads.
@@ -24,9 +24,9 @@ pub(crate) trait Replica {
     /// The leader state and the core, mutably.
     fn parts(&mut self) -> (Option<&mut Leader<Self::Peer>>, &mut Self::Core);
     /// The read index requests, if this replica is a follower.
-    fn asked(&self) -> Option<&Asked>;
+    fn reads(&self) -> Option<&ReadRequests>;
     /// The leader that it follows, if known, and the read index requests to it.
-    fn following(&mut self) -> Option<(NodeId, &mut Asked, &mut Self::Core)>;
+    fn following(&mut self) -> Option<(NodeId, &mut ReadRequests, &mut Self::Core)>;
     /// The leader that serves requests, if known.
     fn serving(&self) -> Option<NodeId>;
     /// A leader adds an entry to its log.
@@ -90,7 +90,7 @@ pub(crate) trait Replica {
     /// Completes a committed membership change.
     fn follow_members(&mut self, now: Time, out: &mut Outbox) {
         let (Some(leader), core) = self.parts() else { return };
-        leader.meet(now, core);
+        leader.sync_peers(now, core);
         if leader.transfer.is_some() || !leader.serves(core.log()) {
             return;
         }
@@ -115,9 +115,9 @@ pub(crate) trait Replica {
             if let (Some(leader), core) = self.parts() {
                 leader.end_turn(now, core, out);
             }
-        } else if let Some((leader, asked, core)) = self.following() {
-            let ctx = asked.next(now, || core.next_question(now));
-            ask(leader, ctx, core, out);
+        } else if let Some((leader, reads, core)) = self.following() {
+            let ctx = reads.next(now, || core.next_read_ctx(now));
+            request_read_index(leader, ctx, core, out);
         }
     }
 
@@ -129,11 +129,11 @@ pub(crate) trait Replica {
             self.send_ticks(out);
             if let (Some(leader), _) = self.parts() {
                 out.behind.extend(leader.peers.behind(now, timing));
-                handover::again(&mut leader.transfer);
+                handover::retry_on_tick(&mut leader.transfer);
             }
-        } else if let Some((leader, asked, core)) = self.following() {
-            let ctx = asked.on_tick();
-            ask(leader, ctx, core, out);
+        } else if let Some((leader, reads, core)) = self.following() {
+            let ctx = reads.on_tick();
+            request_read_index(leader, ctx, core, out);
         }
         self.forget(now);
     }
@@ -142,42 +142,42 @@ pub(crate) trait Replica {
     fn read_due(&self) -> Option<Time> {
         match self.leading() {
             Some(leader) => leader.rounds.due().filter(|_| leader.established),
-            None => self.asked()?.due(),
+            None => self.reads()?.due(),
         }
     }
 
     /// A linearizable read of this node.
     fn read(&mut self, id: RequestId, out: &mut Outbox) {
         if let (Some(leader), core) = self.parts() {
-            leader.read(Reader::Own(id), None, core, out);
-        } else if let Some((_, asked, _)) = self.following() {
-            asked.wait(id, out);
+            leader.read(ReadOrigin::Local(id), None, core, out);
+        } else if let Some((_, reads, _)) = self.following() {
+            reads.wait(id, out);
         } else {
             out.answers.push(Answer::Error { id, why: Refusal::NotLeader(None) });
         }
     }
 
     /// Handles a follower's read index request.
-    fn on_read_ask(&mut self, heard: Heard, ctx: u64, out: &mut Outbox) {
-        let Heard { from, non_voting, .. } = heard;
+    fn on_read_ask(&mut self, heard: Responder, ctx: u64, out: &mut Outbox) {
+        let Responder { from, non_voting, .. } = heard;
         let follower = Some(from).filter(|_| mutant!(NonVotingCounts, !non_voting, true));
         let (Some(leader), core) = self.parts() else { return out.drop_message("not leading") };
-        leader.read(Reader::Peer(from, ctx), follower, core, out);
+        leader.read(ReadOrigin::Peer(from, ctx), follower, core, out);
     }
 
     fn on_read_answer(&mut self, from: NodeId, ctx: u64, index: Index, out: &mut Outbox) {
         match self.following() {
-            Some((leader, asked, _)) if leader == from => asked.answer(ctx, index, out),
+            Some((leader, reads, _)) if leader == from => reads.answer(ctx, index, out),
             _ => out.drop_message("not following"),
         }
     }
 
     /// Retries read index requests that the connection to the leader may have lost.
-    fn ask_again(&mut self, peer: NodeId, out: &mut Outbox) {
-        if let Some((leader, asked, core)) = self.following()
+    fn resend_read_request(&mut self, peer: NodeId, out: &mut Outbox) {
+        if let Some((leader, reads, core)) = self.following()
             && leader == peer
         {
-            ask(leader, asked.newest(), core, out);
+            request_read_index(leader, reads.newest(), core, out);
         }
     }
 
@@ -212,8 +212,8 @@ pub(crate) trait Replica {
     }
 }
 
-fn ask(leader: NodeId, ctx: Option<u64>, core: &impl Knowledge, out: &mut Outbox) {
+fn request_read_index(leader: NodeId, ctx: Option<u64>, core: &impl ReplicaCore, out: &mut Outbox) {
     if let Some(ctx) = ctx {
-        core.send_common(leader, Common::ReadAsk { ctx }, out);
+        core.send_common(leader, CommonMessage::ReadAsk { ctx }, out);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::contract::{Retention, Timing};
 use crate::log::Log;
-use crate::others::Others;
+use crate::peer_map::PeerMap;
 use crate::progress::Progress;
 use base::{Index, Time, mutant, sometimes};
 
@@ -13,13 +13,13 @@ pub(crate) struct Trim {
     /// The index of the newest checkpoint on this disk.
     checkpoint: Index,
     /// Entries up to here may be evicted unless a follower needs them.
-    spare: Index,
+    evictable: Index,
 }
 
 impl Trim {
     /// `base` is the index of the checkpoint at which the log starts.
     pub(crate) const fn new(limits: Retention, base: Index) -> Self {
-        Self { limits, checkpoint: base, spare: base }
+        Self { limits, checkpoint: base, evictable: base }
     }
 
     /// The index of the newest checkpoint on this disk.
@@ -38,17 +38,17 @@ impl Trim {
         &mut self,
         (now, timing): (Time, Timing),
         upto: Index,
-        followers: Option<&Others<T>>,
+        followers: Option<&PeerMap<T>>,
         log: &mut Log,
     ) {
         self.checkpoint = self.checkpoint.max(upto.min(log.commit()));
         let covered = mutant!(TrimBeyondCheckpoint, self.checkpoint, log.commit());
-        self.spare = log.spare(covered, self.limits);
+        self.evictable = log.evictable(covered, self.limits);
         if let Some(pin) = followers.and_then(|all| all.pin(now, timing))
-            && log.bytes(pin, self.spare) > self.limits.pinned_bytes
+            && log.bytes(pin, self.evictable) > self.limits.pinned_bytes
         {
             sometimes!(PinAbandoned);
-            log.forget(self.spare);
+            log.forget(self.evictable);
         }
         self.forget((now, timing), followers, log);
     }
@@ -58,13 +58,13 @@ impl Trim {
     pub(crate) fn forget<T: AsRef<Progress>>(
         &self,
         (now, timing): (Time, Timing),
-        followers: Option<&Others<T>>,
+        followers: Option<&PeerMap<T>>,
         log: &mut Log,
     ) {
-        let had = followers.map_or(log.commit(), Others::had_by_all);
-        let spare = self.spare.max(log.beyond(self.limits.held_bytes).min(had));
+        let had = followers.map_or(log.commit(), PeerMap::min_matched);
+        let evictable = self.evictable.max(log.evictable_over(self.limits.held_bytes).min(had));
         let pin = followers.and_then(|all| all.pin(now, timing));
-        if log.forget(pin.map_or(spare, |pin| pin.min(spare))) {
+        if log.forget(pin.map_or(evictable, |pin| pin.min(evictable))) {
             sometimes!(LogForgotten);
         }
     }

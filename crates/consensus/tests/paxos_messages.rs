@@ -20,7 +20,7 @@ fn samples() -> Vec<(bool, Content, &'static [u8])> {
     let promise =
         Content::Promise { from, upto: Index(12), last: Index(13), commit: Index(9), slots };
     let prev = Index(10);
-    let accepted = Content::Accepted { prev, matched, beyond: vec![(Index(11), Index(12))] };
+    let accepted = Content::Accepted { prev, matched, after_gap: vec![(Index(11), Index(12))] };
     let answer = Content::LearnAnswer { held, matched, round };
     vec![
         (false, Content::Canvass { commit }, &[2, 1, 1, 7, 1, 0xac, 2]),

@@ -22,7 +22,7 @@ impl Log {
     /// The last index that a checkpoint at `upto` makes evictable, keeping a tail for slow followers. Never above the
     /// commit or durable index.
     #[must_use]
-    pub fn spare(&self, upto: Index, keep: Retention) -> Index {
+    pub fn evictable(&self, upto: Index, keep: Retention) -> Index {
         let mut end = upto.min(self.commit).min(self.durable);
         if self.held_bytes <= keep.bytes {
             // The byte limit is met, so only the count matters.
@@ -43,7 +43,7 @@ impl Log {
 
     /// The index up to which to evict so that at most `most` bytes remain. Never above the commit or durable index.
     #[must_use]
-    pub fn beyond(&self, most: usize) -> Index {
+    pub fn evictable_over(&self, most: usize) -> Index {
         let end = self.commit.min(self.durable);
         let (mut upto, mut held) = (self.base.index, self.held_bytes);
         for entry in self.entries.iter().take_while(|entry| entry.index <= end) {
@@ -63,7 +63,7 @@ impl Log {
         };
         invariant!(I28, upto <= self.commit, "forgot {upto}, chosen up to {}", self.commit);
         let clock = self.clock_at(upto).unwrap_or_default();
-        self.begin_behind(place, clock);
+        self.advance_base(place, clock);
         true
     }
 
@@ -80,19 +80,19 @@ impl Log {
         let keep = mutant!(RestoreKeepsLog, self.holds(place), true);
         if keep {
             self.uncommitted_bytes -= self.bytes(self.commit, place.index);
-            self.begin_behind(place, clock);
+            self.advance_base(place, clock);
         } else {
-            self.begin_anew(place, clock, members);
+            self.reset_to(place, clock, members);
         }
-        (self.commit, self.untold) = (place.index, None);
+        (self.commit, self.unreported_commit) = (place.index, None);
         self.write_restore(keep, out)
     }
 
     /// Replaces the whole log with a checkpoint above the commit index. The caller manages entries after `place`.
     pub fn skip_to(&mut self, place: Place, clock: u64, members: Members, out: &mut Outbox) -> Lsn {
         invariant!(I136, place.index > self.commit, "{place:?}, chosen up to {}", self.commit);
-        self.begin_anew(place, clock, members);
-        (self.commit, self.untold) = (place.index, None);
+        self.reset_to(place, clock, members);
+        (self.commit, self.unreported_commit) = (place.index, None);
         self.write_restore(true, out)
     }
 
@@ -114,14 +114,14 @@ impl Log {
     }
 
     /// Moves the base to `place` and keeps the entries after it.
-    fn begin_behind(&mut self, place: Place, clock: u64) {
+    fn advance_base(&mut self, place: Place, clock: u64) {
         let gone = self.offset(place.index.next()).unwrap_or(0).min(self.entries.len());
         self.held_bytes -= self.entries.drain(..gone).map(|entry| entry.cost()).sum::<usize>();
         // After a restart or a follower's long absence, most of the capacity is unused.
         if self.entries.capacity() / 4 > self.entries.len() {
             self.entries.shrink_to(self.entries.len() * 2);
         }
-        self.roster.begin_behind(place.index);
+        self.roster.advance_base(place.index);
         self.runs.retain(|(first, _)| *first > place.index);
         if let Some(front) = self.entries.front()
             && self.runs.first().is_none_or(|(first, _)| *first > front.index)
@@ -129,18 +129,18 @@ impl Log {
             self.runs.insert(0, (front.index, front.ballot));
         }
         (self.base, self.base_clock) = (place, clock);
-        self.see_end();
+        self.refresh_last();
     }
 
     /// Discards all entries. What was durable up to `place` remains so, in the checkpoint.
-    fn begin_anew(&mut self, place: Place, clock: u64, members: Members) {
-        self.roster.begin_anew(members);
+    fn reset_to(&mut self, place: Place, clock: u64, members: Members) {
+        self.roster.reset_to(members);
         self.entries.clear();
         self.runs.clear();
         self.writes.clear();
         (self.uncommitted_bytes, self.held_bytes) = (0, 0);
         self.durable = self.durable.min(place.index);
         (self.base, self.base_clock) = (place, clock);
-        self.see_end();
+        self.refresh_last();
     }
 }

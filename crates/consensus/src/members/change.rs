@@ -73,13 +73,13 @@ impl Members {
         match change {
             Change::Add(id, _) if self.votes(id) || self.learns(id) => Err(ChangeError::Known(id)),
             Change::Add(..) if self.learners.len() >= LEARNERS_MAX => Err(ChangeError::TooMany),
-            Change::Add(id, life) => {
-                let (mut learners, mut lives) = (self.learners.clone(), self.lives.clone());
+            Change::Add(id, incarnation) => {
+                let (mut learners, mut incarnations) = (self.learners.clone(), self.incarnations.clone());
                 learners.push(id);
                 learners.sort_unstable();
-                lives.extend((life > 0).then_some((id, life)));
-                lives.sort_unstable();
-                Ok(Self { learners, lives, ..self.clone() })
+                incarnations.extend((incarnation > 0).then_some((id, incarnation)));
+                incarnations.sort_unstable();
+                Ok(Self { learners, incarnations, ..self.clone() })
             }
             Change::Follow(by) if by <= self.by => Err(ChangeError::Old),
             Change::Follow(by) => Ok(Self { by, ..self.clone() }),
@@ -112,15 +112,15 @@ impl Members {
     #[must_use]
     pub fn settled(&self) -> Self {
         let voters = self.next.as_ref().unwrap_or(&self.voters).clone();
-        let (learners, lives, by) = (self.learners.clone(), self.lives.clone(), self.by);
-        Self { voters, next: None, learners, lives, by }.tidy()
+        let (learners, incarnations, by) = (self.learners.clone(), self.incarnations.clone(), self.by);
+        Self { voters, next: None, learners, incarnations, by }.tidy()
     }
 
     /// Drops the incarnations of former members.
     fn tidy(mut self) -> Self {
-        let mut lives = core::mem::take(&mut self.lives);
-        lives.retain(|(id, _)| self.votes(*id) || self.learns(*id));
-        Self { lives, ..self }
+        let mut incarnations = core::mem::take(&mut self.incarnations);
+        incarnations.retain(|(id, _)| self.votes(*id) || self.learns(*id));
+        Self { incarnations, ..self }
     }
 }
 
@@ -128,7 +128,7 @@ impl Members {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Fitness {
     /// Whether it responded recently and was not non-voting.
-    pub(crate) there: bool,
+    pub(crate) live: bool,
     /// Its match index.
     pub(crate) matched: Index,
 }
@@ -144,12 +144,12 @@ pub(crate) enum Due {
 
 /// The latest membership in the log, and its index.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Named<'a> {
+pub(crate) struct LatestMembers<'a> {
     pub(crate) members: &'a Members,
     pub(crate) since: Index,
 }
 
-impl Named<'_> {
+impl LatestMembers<'_> {
     /// The membership after a change. Fails if the group would lose its quorum or an earlier change is pending. A
     /// leader cannot know the latter until it has committed an entry of its own (Ongaro, "bug in single-server
     /// membership changes", 2015).
@@ -165,13 +165,13 @@ impl Named<'_> {
         let next = self.members.changed(change)?;
         if let Change::Promote(id) = change {
             let fit = fitness(id);
-            if !fit.there || fit.matched.0 + VOTE_LAG_MAX < last.0 {
+            if !fit.live || fit.matched.0 + VOTE_LAG_MAX < last.0 {
                 return Err(ChangeError::Behind(id));
             }
         }
-        let there = |id| fitness(id).there;
-        let moves = !next.are_enough(Quorum::Lead, there)
-            || !next.settled().are_enough(Quorum::Lead, there);
+        let live = |id| fitness(id).live;
+        let moves = !next.are_enough(Quorum::Lead, live)
+            || !next.settled().are_enough(Quorum::Lead, live);
         if next.is_joint() && moves { Err(ChangeError::Quorum) } else { Ok(next) }
     }
 

@@ -14,7 +14,7 @@ pub struct Viewer {
     /// Its node.
     pub node: NodeId,
     /// Its incarnation.
-    pub life: u64,
+    pub incarnation: u64,
 }
 
 impl Viewer {
@@ -22,11 +22,11 @@ impl Viewer {
     /// While replaying those entries the replica must not use that vote, because it lacks the data that incarnation
     /// promised to keep.
     #[must_use]
-    pub fn sees(self, said: &Members) -> Members {
-        let Self { node, life } = self;
-        let other = said.lives.iter().any(|(id, since)| *id == node && *since != life);
+    pub fn sees(self, logged: &Members) -> Members {
+        let Self { node, incarnation } = self;
+        let other = logged.incarnations.iter().any(|(id, since)| *id == node && *since != incarnation);
         if !base::mutant!(FormerVotes, other, false) {
-            return said.clone();
+            return logged.clone();
         }
         let seen = |voters: &Voters| {
             let ids = voters.ids().map(|id| if id == node { FORMER } else { id });
@@ -34,9 +34,9 @@ impl Viewer {
             ids.sort_unstable();
             Voters::majority(ids)
         };
-        let learners = said.learners.iter().copied().filter(|id| *id != node).collect();
-        let (voters, next) = (seen(&said.voters), said.next.as_ref().map(seen));
-        Members { voters, next, learners, lives: said.lives.clone(), by: said.by }
+        let learners = logged.learners.iter().copied().filter(|id| *id != node).collect();
+        let (voters, next) = (seen(&logged.voters), logged.next.as_ref().map(seen));
+        Members { voters, next, learners, incarnations: logged.incarnations.clone(), by: logged.by }
     }
 }
 
@@ -45,15 +45,15 @@ impl Viewer {
 pub struct Roster {
     viewer: Viewer,
     /// The membership at the base.
-    first: Line,
+    first: MembersView,
     /// The memberships in later entries, by index.
-    later: Vec<(Index, Line)>,
+    later: Vec<(Index, MembersView)>,
 }
 
 /// A membership as logged, and as this replica sees it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Line {
-    said: Members,
+struct MembersView {
+    logged: Members,
     seen: Members,
 }
 
@@ -67,15 +67,15 @@ impl Roster {
     /// Creates a roster with this initial membership.
     #[must_use]
     pub fn new(first: Members) -> Self {
-        let first = Line { seen: first.clone(), said: first };
+        let first = MembersView { seen: first.clone(), logged: first };
         Self { viewer: Viewer::default(), first, later: Vec::new() }
     }
 
     /// Sets the replica from whose perspective memberships are read.
     pub(crate) fn view_as(&mut self, viewer: Viewer) {
         self.viewer = viewer;
-        let lines = self.later.iter_mut().map(|(_, line)| line).chain([&mut self.first]);
-        lines.for_each(|line| line.seen = viewer.sees(&line.said));
+        let views = self.later.iter_mut().map(|(_, view)| view).chain([&mut self.first]);
+        views.for_each(|view| view.seen = viewer.sees(&view.logged));
     }
 
     pub(crate) const fn viewer(&self) -> Viewer {
@@ -83,19 +83,19 @@ impl Roster {
     }
 
     /// Discards the history and starts from `members`.
-    pub(crate) fn begin_anew(&mut self, members: Members) {
-        self.first = self.line(members);
+    pub(crate) fn reset_to(&mut self, members: Members) {
+        self.first = self.view(members);
         self.later.clear();
     }
 
-    fn line(&self, said: Members) -> Line {
-        Line { seen: self.viewer.sees(&said), said }
+    fn view(&self, logged: Members) -> MembersView {
+        MembersView { seen: self.viewer.sees(&logged), logged }
     }
 
     /// The effective membership: the last one in the log.
     #[must_use]
     pub fn newest(&self) -> &Members {
-        &self.later.last().map_or(&self.first, |(_, line)| line).seen
+        &self.later.last().map_or(&self.first, |(_, view)| view).seen
     }
 
     /// The index of the effective membership; 0 if it is at or before the base.
@@ -107,20 +107,20 @@ impl Roster {
     /// The membership at `index`, as logged. `index` must not be below the base.
     #[must_use]
     pub fn at(&self, index: Index) -> &Members {
-        &self.line_at(index).said
+        &self.view_at(index).logged
     }
 
-    fn line_at(&self, index: Index) -> &Line {
+    fn view_at(&self, index: Index) -> &MembersView {
         let named = self.later.iter().rev().find(|(at, _)| *at <= index);
-        named.map_or(&self.first, |(_, line)| line)
+        named.map_or(&self.first, |(_, view)| view)
     }
 
     /// All nodes that were members at `index` or later.
     #[must_use]
     pub fn all_since(&self, index: Index) -> Vec<NodeId> {
-        let later = self.later.iter().filter(|(at, _)| *at > index).map(|(_, line)| line);
-        let lines = [self.line_at(index)].into_iter().chain(later);
-        let mut all: Vec<NodeId> = lines.flat_map(|line| line.seen.ids()).collect();
+        let later = self.later.iter().filter(|(at, _)| *at > index).map(|(_, view)| view);
+        let views = [self.view_at(index)].into_iter().chain(later);
+        let mut all: Vec<NodeId> = views.flat_map(|view| view.seen.ids()).collect();
         all.sort_unstable();
         all.dedup();
         all
@@ -131,12 +131,12 @@ impl Roster {
     #[must_use]
     pub fn votes_since(&self, index: Index, id: NodeId) -> bool {
         let later = self.later.iter().filter(|(at, _)| *at > index);
-        self.line_at(index).seen.votes(id) || { later }.any(|(_, line)| line.seen.votes(id))
+        self.view_at(index).seen.votes(id) || { later }.any(|(_, view)| view.seen.votes(id))
     }
 
     pub(crate) fn name(&mut self, index: Index, members: Members) {
-        let line = self.line(members);
-        self.later.push((index, line));
+        let view = self.view(members);
+        self.later.push((index, view));
     }
 
     /// Drops the memberships at `from` and above.
@@ -145,8 +145,8 @@ impl Roster {
     }
 
     /// Moves the base to `index`.
-    pub(crate) fn begin_behind(&mut self, index: Index) {
-        self.first = self.line_at(index).clone();
+    pub(crate) fn advance_base(&mut self, index: Index) {
+        self.first = self.view_at(index).clone();
         self.later.retain(|(at, _)| *at > index);
     }
 }
@@ -171,7 +171,7 @@ mod tests {
             assert_eq!(Members::decode(&all.encode()).as_ref(), Ok(all));
         }
         let mut roster = Roster::new(first.clone());
-        roster.view_as(Viewer { node: one, life: 9 });
+        roster.view_as(Viewer { node: one, incarnation: 9 });
         assert!(!roster.newest().votes(one) && !roster.newest().is_alone(one));
         assert_eq!(roster.at(Index::ZERO), &first, "others are told what the log says");
         roster.name(Index(3), both);
@@ -180,7 +180,7 @@ mod tests {
         roster.name(Index(5), second);
         roster.name(Index(7), back);
         assert!(roster.newest().learns(one) && roster.newest().is_alone(two));
-        roster.view_as(Viewer { node: one, life: 5 });
+        roster.view_as(Viewer { node: one, incarnation: 5 });
         assert!(!roster.newest().learns(one), "this is the one that left");
     }
 
@@ -194,7 +194,7 @@ mod tests {
         assert_eq!(roster.all_since(Index(4)), [1, 2].map(NodeId));
         roster.cut(Index(9));
         assert_eq!(roster.since(), Index(5));
-        roster.begin_behind(Index(7));
+        roster.advance_base(Index(7));
         assert_eq!((roster.since(), roster.newest()), (Index::ZERO, &members(&[1], &[], &[2])));
     }
 }

@@ -1,6 +1,6 @@
 //! Defines a membership and its quorum checks.
 
-use crate::quorum::{Quorum, Tally, Verdict, Voters};
+use crate::quorum::{Quorum, Tally, VoteResult, Voters};
 use alloc::vec::Vec;
 use base::NodeId;
 use base::limits::VOTERS_MAX;
@@ -15,7 +15,7 @@ pub struct Members {
     /// In ascending order, and disjoint from the voters.
     pub(super) learners: Vec<NodeId>,
     /// Sorted by node. Distinguishes a node that rejoined under the same id from its earlier incarnation.
-    pub(super) lives: Vec<(NodeId, u64)>,
+    pub(super) incarnations: Vec<(NodeId, u64)>,
     /// The metadata version that this membership follows, if the metadata group assigns members. A leader that has
     /// read an older version changes nothing.
     pub(super) by: u64,
@@ -47,20 +47,20 @@ impl Members {
     /// These voters and no learners.
     #[must_use]
     pub const fn new(voters: Voters) -> Self {
-        Self { voters, next: None, learners: Vec::new(), lives: Vec::new(), by: 0 }
+        Self { voters, next: None, learners: Vec::new(), incarnations: Vec::new(), by: 0 }
     }
 
     /// Sets the metadata version, and every member's incarnation, to this value.
     #[must_use]
-    pub fn since(self, life: u64) -> Self {
-        let lives = self.all().into_iter().map(|id| (id, life)).collect();
-        Self { lives, by: life, ..self }
+    pub fn since(self, incarnation: u64) -> Self {
+        let incarnations = self.all().into_iter().map(|id| (id, incarnation)).collect();
+        Self { incarnations, by: incarnation, ..self }
     }
 
     /// The node's incarnation, or 0 if none is recorded.
     #[must_use]
-    pub fn life(&self, id: NodeId) -> u64 {
-        self.lives.iter().find(|(it, _)| *it == id).map_or(0, |(_, life)| *life)
+    pub fn incarnation(&self, id: NodeId) -> u64 {
+        self.incarnations.iter().find(|(it, _)| *it == id).map_or(0, |(_, incarnation)| *incarnation)
     }
 
     /// The metadata version that this membership follows, or 0.
@@ -142,13 +142,13 @@ impl Members {
 
     /// The current result of a vote.
     #[must_use]
-    pub fn verdict(&self, tally: &Tally, what: Quorum) -> Verdict {
-        if self.are_enough(what, |id| tally.said(id) == Some(true)) {
-            Verdict::Won
-        } else if self.are_needed(what, |id| tally.said(id) == Some(false)) {
-            Verdict::Lost
+    pub fn vote_result(&self, tally: &Tally, what: Quorum) -> VoteResult {
+        if self.are_enough(what, |id| tally.vote_of(id) == Some(true)) {
+            VoteResult::Won
+        } else if self.are_needed(what, |id| tally.vote_of(id) == Some(false)) {
+            VoteResult::Lost
         } else {
-            Verdict::Open
+            VoteResult::Open
         }
     }
 
@@ -173,7 +173,7 @@ pub(crate) mod tests {
         let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
         let next = (!next.is_empty()).then(|| Voters::majority(ids(next)));
         let (voters, learners) = (Voters::majority(ids(voters)), ids(learners));
-        Members { voters, next, learners, lives: Vec::new(), by: 0 }
+        Members { voters, next, learners, incarnations: Vec::new(), by: 0 }
     }
 
     #[test]

@@ -6,18 +6,18 @@ use super::message::Content;
 use super::state::{Canvasser, Follower, Leader, Proposer, Role};
 use crate::contract::Outbox;
 use crate::handover;
-use crate::leader::Knowledge;
-use crate::quorum::{Quorum, Tally, Verdict};
+use crate::leader::ReplicaCore;
+use crate::quorum::{Quorum, Tally, VoteResult};
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use base::{Ballot, Index, Lsn, NodeId, Time, sometimes};
 use core::time::Duration;
 
 impl Paxos {
     /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
     /// two ticks, so a canvass after that is not disruptive. A single voter does not wait.
-    pub(super) fn arm(&mut self, now: Time, out: &mut Outbox) {
-        self.core.write_owed(out);
+    pub(super) fn arm_timer(&mut self, now: Time, out: &mut Outbox) {
+        self.core.write_pending(out);
         let Role::Follower(follower) = &mut self.role else { return };
         if follower.deadline.is_none() {
             let alone = self.core.members().is_alone(self.core.me);
@@ -43,7 +43,7 @@ impl Paxos {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return self.on_patience_over(now, out) };
+        let Role::Leader(leader) = &mut self.role else { return self.on_election_timeout(now, out) };
         if handover::give_up(&mut leader.transfer, now) {
             out.lead = Some(self.lead);
         }
@@ -55,17 +55,17 @@ impl Paxos {
 
     /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
     /// durable, since a new one would queue behind it. A proposer only resends its prepare.
-    fn on_patience_over(&mut self, now: Time, out: &mut Outbox) {
-        let hopeless = self.core.non_voting || self.core.stranded || !self.core.may_lead();
+    fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
+        let cannot_win = self.core.non_voting || self.core.isolated || !self.core.may_lead();
         let promising = self.core.is_promising();
         match &mut self.role {
-            _ if hopeless => self.follow(now, None, out),
+            _ if cannot_win => self.follow(now, None, out),
             Role::Proposer(proposer) => {
                 if !promising {
-                    self.core.patience.on_vain();
-                    proposer.ask(&self.core, |_| true, out);
+                    self.core.backoff.on_failure();
+                    proposer.send_prepares(&self.core, |_| true, out);
                 }
-                proposer.deadline = now + self.core.retry();
+                proposer.deadline = now + self.core.retry_timeout();
             }
             _ if promising => self.follow(now, None, out),
             _ => self.canvass(now, out),
@@ -74,7 +74,7 @@ impl Paxos {
 
     /// The election coordinator lets this replica campaign.
     pub(super) fn on_claim(&mut self, now: Time, out: &mut Outbox) {
-        if matches!(self.role, Role::Follower(_)) && self.core.patience.gives_way(now) {
+        if matches!(self.role, Role::Follower(_)) && self.core.backoff.is_yielding(now) {
             return out.drop_message("somebody else stands");
         }
         self.on_campaign(now, out);
@@ -103,7 +103,7 @@ impl Paxos {
     /// If the link to the leader closed, forgets the leader and canvasses after a short random delay that avoids
     /// simultaneous candidates. Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
-        let gone = !up && self.core.patience.end_way(peer);
+        let gone = !up && self.core.backoff.end_grace(peer);
         match &mut self.role {
             Role::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
                 let tick = self.core.timing.heartbeat;
@@ -111,7 +111,7 @@ impl Paxos {
                 follower.leader = None;
                 follower.heard = None;
                 follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
-                follower.asked.refuse(None, out);
+                follower.reads.refuse(None, out);
             }
             Role::Leader(leader) => leader.on_link(peer, up),
             _ => {}
@@ -122,9 +122,9 @@ impl Paxos {
     pub(super) fn on_lost(&mut self, peer: NodeId, bulk: bool, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.on_lost(peer, bulk),
-            Role::Follower(_) if !bulk => self.ask_again(peer, out),
+            Role::Follower(_) if !bulk => self.resend_read_request(peer, out),
             Role::Proposer(proposer) if !bulk && !self.core.is_promising() => {
-                proposer.ask(&self.core, |id| id == peer, out);
+                proposer.send_prepares(&self.core, |id| id == peer, out);
             }
             _ => {}
         }
@@ -147,7 +147,7 @@ impl Paxos {
 
     /// Leader stickiness: while a leader is known to be alive, no candidate is supported. A leader that loses its
     /// quorum steps down by itself.
-    pub(super) fn sticks(&self, now: Time) -> bool {
+    pub(super) fn has_live_leader(&self, now: Time) -> bool {
         match &self.role {
             Role::Follower(follower) => {
                 let election = self.core.timing.election;
@@ -164,7 +164,7 @@ impl Paxos {
         if matches!(self.role, Role::Leader(_)) {
             return;
         }
-        if self.core.patience.defers {
+        if self.core.backoff.defers {
             return self.follow(now, None, out);
         }
         self.leave_role(None, out);
@@ -190,7 +190,7 @@ impl Paxos {
         commit: Index,
         out: &mut Outbox,
     ) {
-        let alive = self.sticks(now);
+        let alive = self.has_live_leader(now);
         if alive {
             sometimes!(PreVoteRefused);
         }
@@ -199,29 +199,29 @@ impl Paxos {
             out.behind.push((from, commit));
         }
         // The candidate that has this replica's promise may still win, and a new promise would queue behind that one.
-        let busy = self.core.is_promising() || self.core.patience.is_bound(now, from);
+        let busy = self.core.is_promising() || self.core.backoff.is_bound(now, from);
         // A lagging candidate would have to fetch its backlog with the promise, while the group is unavailable.
         let better =
-            !self.core.stranded && self.core.may_lead() && self.core.log.has_much_after(commit);
+            !self.core.isolated && self.core.may_lead() && self.core.log.has_much_after(commit);
         let granted = !alive && !busy && !lacks && ballot > self.core.promised;
-        let granted = granted && !(better && self.core.patience.refuse_lagging());
+        let granted = granted && !(better && self.core.backoff.refuse_lagging());
         let about = if granted { ballot } else { self.core.promised };
         self.core.send_in(about, from, Content::CanvassAnswer { granted }, Lsn::ZERO, out);
         if granted {
-            self.give_way(now, from, out);
+            self.yield_to(now, from, out);
         }
     }
 
     /// Two simultaneous candidates would preempt each other, so the one with the higher id yields for a while, as
     /// followers do.
-    fn give_way(&mut self, now: Time, to: NodeId, out: &mut Outbox) {
-        let until = now + self.core.retry();
-        let stood = to < self.core.me && matches!(self.role, Role::Canvasser(_));
-        if stood {
+    fn yield_to(&mut self, now: Time, to: NodeId, out: &mut Outbox) {
+        let until = now + self.core.retry_timeout();
+        let withdraws = to < self.core.me && matches!(self.role, Role::Canvasser(_));
+        if withdraws {
             self.follow(now, None, out);
         }
         if let Role::Follower(follower) = &mut self.role
-            && (self.core.patience.give_way(to, until) || stood)
+            && (self.core.backoff.yield_to(to, until) || withdraws)
         {
             follower.deadline = Some(until);
         }
@@ -230,7 +230,7 @@ impl Paxos {
     /// Steps down because another replica has a higher ballot.
     pub(super) fn step_back(&mut self, now: Time, out: &mut Outbox) {
         self.follow(now, None, out);
-        let soon = now + self.core.retry();
+        let soon = now + self.core.retry_timeout();
         if let Role::Follower(follower) = &mut self.role {
             follower.deadline = Some(soon);
         }
@@ -257,8 +257,8 @@ impl Paxos {
     /// After a lost canvass, the replica waits for its deadline or for the winner.
     fn conclude_canvass(&mut self, now: Time, out: &mut Outbox) {
         if let Role::Canvasser(canvasser) = &self.role
-            && !self.core.patience.defers
-            && self.core.members().verdict(&canvasser.tally, Quorum::Lead) == Verdict::Won
+            && !self.core.backoff.defers
+            && self.core.members().vote_result(&canvasser.tally, Quorum::Lead) == VoteResult::Won
         {
             self.prepare(now, false, out);
         }
@@ -268,14 +268,14 @@ impl Paxos {
     pub(super) fn follow(&mut self, now: Time, leader: Option<NodeId>, out: &mut Outbox) {
         self.leave_role(leader, out);
         let deadline = Some(now + self.core.random(self.core.timing.election));
-        let (heard, asked) = (leader.map(|_| now), Asked::default());
-        self.role = Role::Follower(Follower { leader, heard, deadline, asked });
+        let (heard, reads) = (leader.map(|_| now), ReadRequests::default());
+        self.role = Role::Follower(Follower { leader, heard, deadline, reads });
     }
 
     /// Rejects the pending reads, which the next role cannot answer.
     pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         match &mut self.role {
-            Role::Follower(follower) => follower.asked.refuse(leader, out),
+            Role::Follower(follower) => follower.reads.refuse(leader, out),
             Role::Canvasser(_) | Role::Proposer(_) => {}
             Role::Leader(Leader { rounds, .. }) => rounds.refuse(leader, out),
         }

@@ -99,7 +99,7 @@ pub enum Content {
         /// All slots up to here are chosen, or accepted under this ballot.
         matched: Index,
         /// The first and last index of each accepted range after a gap.
-        beyond: Vec<(Index, Index)>,
+        after_gap: Vec<(Index, Index)>,
     },
     /// The leader's heartbeat.
     Learn {
@@ -170,10 +170,10 @@ impl Message {
                 into.put_varint(commit.0);
                 put_entries(into, entries);
             }
-            Content::Accepted { prev, matched, beyond } => {
+            Content::Accepted { prev, matched, after_gap } => {
                 into.put_varint(prev.0);
                 into.put_varint(matched.0);
-                put_stretches(into, beyond);
+                put_stretches(into, after_gap);
             }
             Content::Learn { commit, round } => {
                 into.put_varint(commit.0);
@@ -264,7 +264,7 @@ fn read_content(reader: &mut Reader, number: u8) -> Result<Content, CodecError> 
         7 => Content::Accepted {
             prev: read_index(reader)?,
             matched: read_index(reader)?,
-            beyond: read_stretches(reader)?,
+            after_gap: read_stretches(reader)?,
         },
         8 => Content::Learn { commit: read_index(reader)?, round: read_number(reader, "round")? },
         9 => Content::LearnAnswer {

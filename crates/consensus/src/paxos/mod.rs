@@ -14,7 +14,7 @@
 //! leader that announces it.
 
 mod elect;
-mod found;
+mod inherited;
 pub mod message;
 mod prepare;
 pub(crate) mod recover;
@@ -27,11 +27,11 @@ mod window;
 use crate::contract::{Input, Lead, Outbox, Status};
 use crate::entry::{Entry, Place};
 use crate::members::{Roster, Viewer};
-use crate::message::{Heard, ProtocolMessage};
+use crate::message::{Responder, ProtocolMessage};
 use crate::replica::Replica;
 use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
 use message::{Content, Message};
-use state::{Core, Part, Role};
+use state::{Core, PromisePart, Role};
 
 /// A Multi-Paxos replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -51,8 +51,8 @@ impl Paxos {
     /// Processes one input.
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
         out.dropped = None;
-        self.arm(now, out);
-        self.core.log.tell_recalled(&input, out);
+        self.arm_timer(now, out);
+        self.core.log.report_recovered_commit(&input, out);
         match input {
             Input::Timeout => self.on_timeout(now, out),
             Input::Tick => self.tick(now, out),
@@ -67,8 +67,8 @@ impl Paxos {
             Input::Lost { peer, bulk } => self.on_lost(peer, bulk, out),
             Input::Campaign => self.on_campaign(now, out),
             Input::Claim => self.on_claim(now, out),
-            Input::Reach { quorum } => self.core.stranded = !quorum,
-            Input::Defer(defers) => self.core.patience.defers = defers,
+            Input::Reach { quorum } => self.core.isolated = !quorum,
+            Input::Defer(defers) => self.core.backoff.defers = defers,
             Input::Trim { upto } => self.trim(now, upto),
             Input::Restore { place, clock, members } => {
                 self.restore(now, (place, clock), members, out);
@@ -114,7 +114,7 @@ impl Paxos {
             first: core.log.first(),
             last: core.held,
             commit: core.log.commit(),
-            confirmed: core.sound_now(),
+            confirmed: core.compute_durable_held(),
         }
     }
 
@@ -126,8 +126,8 @@ impl Paxos {
     }
 
     /// Sets the incarnation, which distinguishes this replica from earlier ones on its node.
-    pub fn set_incarnation(&mut self, life: u64) {
-        let viewer = Viewer { node: self.core.me, life };
+    pub fn set_incarnation(&mut self, incarnation: u64) {
+        let viewer = Viewer { node: self.core.me, incarnation };
         self.core.window.view_as(viewer);
         self.core.log.view_as(viewer);
     }
@@ -201,7 +201,7 @@ impl Paxos {
                 self.on_canvass_answer(now, from, ballot, granted, out);
             }
             Content::Prepare { forced: false, .. }
-                if self.sticks(now) && ballot > self.core.promised =>
+                if self.has_live_leader(now) && ballot > self.core.promised =>
             {
                 out.drop_message("a leader is alive");
             }
@@ -236,27 +236,27 @@ impl Paxos {
                 if ballot > self.core.promised =>
             {
                 self.core.promise(ballot, out);
-                self.on_own_message(now, Heard { from, at: now, non_voting }, content, out);
+                self.on_current_message(now, Responder { from, at: now, non_voting }, content, out);
             }
             _ if ballot != self.core.promised => out.drop_message("about another ballot"),
-            content => self.on_own_message(now, Heard { from, at: now, non_voting }, content, out),
+            content => self.on_current_message(now, Responder { from, at: now, non_voting }, content, out),
         }
     }
 
     /// Dispatches a message of the promised ballot.
-    fn on_own_message(&mut self, now: Time, heard: Heard, content: Content, out: &mut Outbox) {
+    fn on_current_message(&mut self, now: Time, heard: Responder, content: Content, out: &mut Outbox) {
         let from = heard.from;
         match content {
             Content::Promise { from: first, upto, last, commit, slots } => {
-                let part = Part { from: first, upto, last, commit, slots };
+                let part = PromisePart { from: first, upto, last, commit, slots };
                 self.on_promise(now, from, part, out);
             }
             Content::Accept { prev, commit, entries } => {
                 self.on_accept(now, from, prev, commit, entries, out);
             }
             Content::Commit { commit } => self.on_commit(now, from, commit, out),
-            Content::Accepted { prev, matched, beyond } => {
-                self.on_accepted(heard, prev, matched, beyond, out);
+            Content::Accepted { prev, matched, after_gap } => {
+                self.on_accepted(heard, prev, matched, after_gap, out);
             }
             Content::Learn { commit, round } => self.on_learn(now, from, commit, round, out),
             Content::LearnAnswer { held, matched, round } => {

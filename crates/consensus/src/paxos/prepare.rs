@@ -1,15 +1,15 @@
 //! Runs phase 1 once for all following slots: collects promises and adopts previously accepted entries (Lamport,
-//! "Paxos made simple", 2.2 and 3; protocols: M1-M3). `found` selects the entry for each slot.
+//! "Paxos made simple", 2.2 and 3; protocols: M1-M3). `inherited` selects the entry for each slot.
 
 use super::Paxos;
-use super::found::Found;
+use super::inherited::Inherited;
 use super::message::{Accepted, Content};
-use super::state::{Core, Leader, Part, Peer, PromiseProgress, Proposer, Role};
-use super::window::Slot;
+use super::state::{Core, Leader, PromisePart, Peer, PromiseProgress, Proposer, Role};
+use super::window::AcceptedSlot;
 use crate::contract::Outbox;
 use crate::entry::Place;
 use crate::entry::{Entry, EntryKind};
-use crate::leader::Knowledge;
+use crate::leader::ReplicaCore;
 use crate::members::Members;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
@@ -27,13 +27,13 @@ impl Paxos {
         let ballot = self.core.next_ballot();
         self.core.promise(ballot, out);
         let from = self.core.log.commit().next();
-        let said = PromiseProgress { next: from, commit: Index::ZERO, done: false };
-        let promises = self.core.peers().into_iter().map(|peer| (peer, said)).collect();
-        let (own, found) = (false, self.core.own_places());
-        self.core.patience.on_written(now);
-        let deadline = now + self.core.retry();
-        let proposer = Proposer { promises, own, found, forced, deadline };
-        proposer.ask(&self.core, |_| true, out);
+        let promise = PromiseProgress { next: from, commit: Index::ZERO, done: false };
+        let promises = self.core.peers().into_iter().map(|peer| (peer, promise)).collect();
+        let (own, inherited) = (false, self.core.own_slots());
+        self.core.backoff.on_written(now);
+        let deadline = now + self.core.retry_timeout();
+        let proposer = Proposer { promises, own, inherited, forced, deadline };
+        proposer.send_prepares(&self.core, |_| true, out);
         self.role = Role::Proposer(proposer);
     }
 
@@ -49,15 +49,15 @@ impl Paxos {
     ) {
         if ballot > self.core.promised {
             self.core.promise(ballot, out);
-            self.core.patience.on_written(now);
+            self.core.backoff.on_written(now);
             self.follow(now, None, out);
         } else if self.core.is_promising() {
             return out.drop_message("the promise of it is being written");
         }
         let core = &mut self.core;
-        if core.patience.is_new_part(from, first) {
+        if core.backoff.is_new_part(from, first) {
             let until = now + core.random(core.timing.election);
-            core.patience.give_time(until);
+            core.backoff.extend_grace(until);
             if let Role::Follower(follower) = &mut self.role {
                 follower.deadline = Some(until);
             }
@@ -72,33 +72,33 @@ impl Paxos {
         core.send(from, content, after, out);
     }
 
-    pub(super) fn on_promise(&mut self, now: Time, from: NodeId, part: Part, out: &mut Outbox) {
-        let patience = now + self.core.retry();
+    pub(super) fn on_promise(&mut self, now: Time, from: NodeId, part: PromisePart, out: &mut Outbox) {
+        let deadline = now + self.core.retry_timeout();
         let Role::Proposer(proposer) = &mut self.role else {
             return out.drop_message("no prepare is open");
         };
-        let Some(said) = proposer.promises.get_mut(&from) else { return };
-        if said.done || part.from != said.next {
+        let Some(promise) = proposer.promises.get_mut(&from) else { return };
+        if promise.done || part.from != promise.next {
             return out.drop_message("not the part that was asked for");
         }
         if let Err(why) = check_part(&part, self.core.promised) {
             return out.drop_message(why);
         }
-        said.commit = part.commit;
-        said.next = part.upto.next();
+        promise.commit = part.commit;
+        promise.next = part.upto.next();
         let done = part.upto >= part.last.max(part.commit);
-        said.done = mutant!(PromisePartForAll, done, true);
-        let PromiseProgress { next, done, .. } = *said;
+        promise.done = mutant!(PromisePartForAll, done, true);
+        let PromiseProgress { next, done, .. } = *promise;
         for Accepted { accepted, entry } in part.slots {
             match entry.index <= part.commit {
-                true => proposer.found.chosen(entry),
-                false => proposer.found.accepted(accepted, entry),
+                true => proposer.inherited.chosen(entry),
+                false => proposer.inherited.accepted(accepted, entry),
             }
         }
         if !done {
             sometimes!(PromiseInParts);
-            proposer.deadline = patience;
-            self.core.patience.give_time(patience);
+            proposer.deadline = deadline;
+            self.core.backoff.extend_grace(deadline);
             let content = Content::Prepare { from: next, forced: proposer.forced };
             return self.core.send(from, content, self.core.promise, out);
         }
@@ -111,7 +111,7 @@ impl Paxos {
         let until = match &mut self.role {
             Role::Proposer(proposer) => {
                 proposer.own = true;
-                proposer.deadline = now + core.retry() + core.patience.slack(now);
+                proposer.deadline = now + core.retry_timeout() + core.backoff.slack(now);
                 proposer.deadline
             }
             // A replica that abandoned its own election has no candidate to wait for.
@@ -119,13 +119,13 @@ impl Paxos {
                 if follower.leader.is_none() && core.promised.node != core.me =>
             {
                 // The candidate waits for others' promises, which may take as long as this one.
-                let until = now + core.random(core.timing.election) + core.patience.slack(now) / 2;
+                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
                 follower.deadline = Some(until);
                 until
             }
             _ => return,
         };
-        core.patience.on_promised(core.promised.node, until);
+        core.backoff.on_promised(core.promised.node, until);
         self.conclude_prepare(now, out);
     }
 
@@ -138,17 +138,17 @@ impl Paxos {
             proposer
                 .promises
                 .get(&id)
-                .map_or(mutant!(StrangersPromise, false, own), |said| said.done)
+                .map_or(mutant!(StrangersPromise, false, own), |promise| promise.done)
         };
         let promised = |id| if id == me { own } else { asked(id) };
         let enough = members.are_enough(Quorum::Claim, promised);
         // The accepted entries may add voters that were not asked yet.
         let from = self.core.log.commit().next();
-        let strangers = members
+        let new_voters = members
             .voters()
             .into_iter()
             .filter(|id| *id != self.core.me && !proposer.promises.contains_key(id));
-        for id in strangers.collect::<Vec<_>>() {
+        for id in new_voters.collect::<Vec<_>>() {
             proposer
                 .promises
                 .insert(id, PromiseProgress { next: from, commit: Index::ZERO, done: false });
@@ -156,9 +156,9 @@ impl Paxos {
             self.core.send(id, content, self.core.promise, out);
         }
         if own && mutant!(PromisesOfAMinority, enough, true) {
-            let (found, promises) =
-                (core::mem::take(&mut proposer.found), core::mem::take(&mut proposer.promises));
-            self.take_over(now, found, promises, out);
+            let (inherited, promises) =
+                (core::mem::take(&mut proposer.inherited), core::mem::take(&mut proposer.promises));
+            self.take_over(now, inherited, promises, out);
         }
     }
 
@@ -167,7 +167,7 @@ impl Paxos {
     fn take_over(
         &mut self,
         now: Time,
-        mut found: Found,
+        mut inherited: Inherited,
         promises: BTreeMap<NodeId, PromiseProgress>,
         out: &mut Outbox,
     ) {
@@ -175,14 +175,14 @@ impl Paxos {
         invariant!(I133, !self.core.led, "two leaders under {}", self.core.promised);
         let core = &mut self.core;
         core.led = true;
-        core.patience.on_leader();
-        let done = promises.values().filter(|said| said.done);
-        let chosen = done.map(|said| said.commit).max().unwrap_or_default();
-        core.adopt_chosen(&mut found, chosen, out);
-        let clock = core.adopt_open(&found, out);
+        core.backoff.on_leader();
+        let done = promises.values().filter(|promise| promise.done);
+        let chosen = done.map(|promise| promise.commit).max().unwrap_or_default();
+        core.adopt_chosen(&mut inherited, chosen, out);
+        let clock = core.adopt_open(&inherited, out);
         let opening = Place { ballot: core.promised, index: core.end().next() };
         let peers =
-            promises.into_iter().map(|(peer, said)| (peer, Peer::new(said, opening.index, now)));
+            promises.into_iter().map(|(peer, promise)| (peer, Peer::new(promise, opening.index, now)));
         self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), clock, now));
         self.append(now, EntryKind::Open, Bytes::new(), out);
     }
@@ -191,22 +191,22 @@ impl Paxos {
 impl Proposer {
     /// The latest membership, including the entries to be proposed.
     fn members(&self, core: &Core) -> Members {
-        let found = self.found.members(core.log.last());
-        let found = found.map(|found| core.log.roster().viewer().sees(&found));
-        found.unwrap_or_else(|| core.log.roster().newest().clone())
+        let inherited = self.inherited.members(core.log.last());
+        let inherited = inherited.map(|inherited| core.log.roster().viewer().sees(&inherited));
+        inherited.unwrap_or_else(|| core.log.roster().newest().clone())
     }
 
     /// Stops requesting slots before `next`.
     pub(super) fn go_on_from(&mut self, next: Index) {
-        let open = self.promises.values_mut().filter(|said| !said.done);
-        open.for_each(|said| said.next = said.next.max(next));
+        let open = self.promises.values_mut().filter(|promise| !promise.done);
+        open.for_each(|promise| promise.next = promise.next.max(next));
     }
 
     /// Requests the next part of each incomplete promise from the selected peers, once the local promise is durable.
-    pub(super) fn ask(&self, core: &Core, whom: impl Fn(NodeId) -> bool, out: &mut Outbox) {
+    pub(super) fn send_prepares(&self, core: &Core, selected: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let after = mutant!(PrepareBeforeSync, core.promise, Lsn::ZERO);
-        for (peer, said) in self.promises.iter().filter(|(id, said)| whom(**id) && !said.done) {
-            let content = Content::Prepare { from: said.next, forced: self.forced };
+        for (peer, promise) in self.promises.iter().filter(|(id, promise)| selected(**id) && !promise.done) {
+            let content = Content::Prepare { from: promise.next, forced: self.forced };
             core.send(*peer, content, after, out);
         }
     }
@@ -214,13 +214,13 @@ impl Proposer {
 
 impl Peer {
     /// A peer with a complete promise matches up to its commit index.
-    fn new(said: PromiseProgress, opening: Index, now: Time) -> Self {
-        let next = if said.done { said.commit.next() } else { opening };
+    fn new(promise: PromiseProgress, opening: Index, now: Time) -> Self {
+        let next = if promise.done { promise.commit.next() } else { opening };
         let mut progress = Progress::new(next, now);
-        if said.done {
-            progress.on_matched(said.commit);
+        if promise.done {
+            progress.on_matched(promise.commit);
         }
-        Self { progress, beyond: Vec::new() }
+        Self { progress, after_gap: Vec::new() }
     }
 }
 
@@ -232,8 +232,8 @@ impl Core {
         if first <= commit {
             let (entries, size) =
                 self.log.batch(first, MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX);
-            let told = |entry: Entry| Accepted { accepted: entry.ballot, entry };
-            slots.extend(entries.into_iter().map(told));
+            let to_slot = |entry: Entry| Accepted { accepted: entry.ballot, entry };
+            slots.extend(entries.into_iter().map(to_slot));
             bytes = size;
             upto = slots.last().map_or(upto, |slot| slot.entry.index);
         }
@@ -257,15 +257,15 @@ impl Core {
     }
 
     /// What was accepted here, for a proposer that asks the others.
-    fn own_places(&self) -> Found {
+    fn own_slots(&self) -> Inherited {
         let from = mutant!(OwnPlacesForgotten, self.log.commit().next(), Index(u64::MAX));
-        Found::own(self.window.from(from))
+        Inherited::own(self.window.from(from))
     }
 
     /// Adopts the entries that an acceptor knows to be chosen. They can be applied without being proposed again.
-    fn adopt_chosen(&mut self, found: &mut Found, chosen: Index, out: &mut Outbox) {
-        for entry in found.take_upto(chosen) {
-            let same = |it: &Slot| mutant!(ChosenAsItStands, it.entry.ballot == entry.ballot, true);
+    fn adopt_chosen(&mut self, inherited: &mut Inherited, chosen: Index, out: &mut Outbox) {
+        for entry in inherited.take_upto(chosen) {
+            let same = |it: &AcceptedSlot| mutant!(ChosenAsItStands, it.entry.ballot == entry.ballot, true);
             let here = self.window.get(entry.index).is_some_and(same);
             if entry.index > self.log.commit() && !here {
                 self.accept(entry, out);
@@ -279,9 +279,9 @@ impl Core {
 
     /// Proposes all remaining slots again under this ballot, with no-ops for holes and stale entries. Returns the log
     /// time of the last one.
-    fn adopt_open(&mut self, found: &Found, out: &mut Outbox) -> u64 {
+    fn adopt_open(&mut self, inherited: &Inherited, out: &mut Outbox) -> u64 {
         let (mut clock, mut index) = (self.log.clock(), self.log.commit());
-        for (place, entry) in found.proposals(self.log.last()) {
+        for (place, entry) in inherited.proposals(self.log.last()) {
             while index.next() < place {
                 index = index.next();
                 sometimes!(HoleFilled);
@@ -309,7 +309,7 @@ fn no_op(index: Index, ballot: Ballot, clock: u64) -> Entry {
 }
 
 /// Rejects a part that no correct acceptor would send, before any of it is used.
-fn check_part(part: &Part, ballot: Ballot) -> Result<(), &'static str> {
+fn check_part(part: &PromisePart, ballot: Ballot) -> Result<(), &'static str> {
     let mut before = part.from.prev();
     for Accepted { accepted, entry } in &part.slots {
         let index = entry.index;
@@ -324,8 +324,8 @@ fn check_part(part: &Part, ballot: Ballot) -> Result<(), &'static str> {
         }
         before = index;
     }
-    let told = part.commit.min(part.upto);
-    if told >= part.from && before < told {
+    let chosen_end = part.commit.min(part.upto);
+    if chosen_end >= part.from && before < chosen_end {
         return Err("what is chosen is not told");
     }
     let span = before.0 - part.from.prev().0;

@@ -2,14 +2,14 @@
 
 use super::Paxos;
 use super::state::{Core, Follower, PROMISE_VERSION, Role, promise_body};
-use super::window::{Slot, Window};
+use super::window::{AcceptedSlot, SlotWindow};
 use crate::contract::{Outbox, Setup, Stable};
 use crate::kind::ProtocolKind;
 use crate::log::Log;
 use crate::open::{OpenError, check_voters};
-use crate::patience::Patience;
+use crate::backoff::ElectionBackoff;
 use crate::trim::Trim;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;
@@ -24,16 +24,16 @@ impl Paxos {
         let promise = stable.vote.clone().map(read_promise).transpose();
         let (promised, known) = promise.map_err(OpenError::Vote)?.unzip();
         // A replica that lost its promises adopts the ballot of its checkpoint.
-        let owed = setup.non_voting
+        let promise_unwritten = setup.non_voting
             && promised < Some(stable.base.ballot)
             && stable.base.index > Index::ZERO;
-        let promised = if owed { Some(stable.base.ballot) } else { promised };
+        let promised = if promise_unwritten { Some(stable.base.ballot) } else { promised };
         check_entries(&stable, promised)?;
         let Setup { me, members, timing, retention, seed, non_voting } = setup;
         let Stable { base, base_clock, stale, entries, accepted, chosen, durable, .. } = stable;
-        let mut window = Window::behind(base.index);
+        let mut window = SlotWindow::behind(base.index);
         for (entry, accepted) in entries.into_iter().zip(accepted) {
-            window.put(Slot { entry, accepted, lsn: Lsn::ZERO });
+            window.put(AcceptedSlot { entry, accepted, lsn: Lsn::ZERO });
         }
         // Nodes with the same seed must not draw the same timeouts.
         let prng = Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
@@ -41,32 +41,32 @@ impl Paxos {
         let mut core = Core {
             me,
             non_voting,
-            stranded: false,
+            isolated: false,
             timing,
             prng,
             promised: promised.unwrap_or_default(),
             promise: Lsn::ZERO,
-            kept: promised.is_some() && !owed,
+            kept: promised.is_some() && !promise_unwritten,
             stale: stale.is_some(),
-            owed,
+            promise_unwritten,
             seen: promised.unwrap_or_default().round,
             led: false,
-            patience: Patience::default(),
+            backoff: ElectionBackoff::default(),
             durable,
             written: Lsn::ZERO,
             log: Log::recovered((base, base_clock), members, None, Vec::new()),
             window,
             held: base.index,
-            sound: base.index,
-            told: Index::ZERO,
+            durable_held: base.index,
+            pending_commit: Index::ZERO,
             trim: Trim::new(retention, base.index),
             ctx: None,
         };
         core.learn(chosen, &mut Outbox::default());
-        core.log.recall(chosen);
-        core.hold();
-        let (leader, heard, deadline, asked) = (None, None, None, Asked::default());
-        Ok(Self::new(core, Role::Follower(Follower { leader, heard, deadline, asked })))
+        core.log.recover_commit(chosen);
+        core.advance_held();
+        let (leader, heard, deadline, reads) = (None, None, None, ReadRequests::default());
+        Ok(Self::new(core, Role::Follower(Follower { leader, heard, deadline, reads })))
     }
 
     /// The ballot and promise for bootstrapping a group: the first round, which has no owner.
@@ -119,7 +119,7 @@ fn check_entries(stable: &Stable, promised: Option<Ballot>) -> Result<(), OpenEr
 }
 
 /// The last index before the first gap.
-fn dense(window: &Window, base: Index) -> Index {
+fn dense(window: &SlotWindow, base: Index) -> Index {
     let mut index = base;
     while window.get(index.next()).is_some() {
         index = index.next();

@@ -6,14 +6,14 @@ use super::message::Content;
 use super::state::{Core, Leader, Peer, Role};
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind};
-use crate::leader::Knowledge;
+use crate::leader::ReplicaCore;
 use crate::log::fitting;
-use crate::message::Heard;
-use crate::patience::confirm;
+use crate::message::Responder;
+use crate::backoff::confirm;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use alloc::vec::Vec;
 use base::limits::{MESSAGE_ENTRIES_MAX, WINDOW_SLOTS_MAX};
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
@@ -36,13 +36,13 @@ impl Replica for Paxos {
         (leader, &mut self.core)
     }
 
-    fn asked(&self) -> Option<&Asked> {
-        if let Role::Follower(follower) = &self.role { Some(&follower.asked) } else { None }
+    fn reads(&self) -> Option<&ReadRequests> {
+        if let Role::Follower(follower) = &self.role { Some(&follower.reads) } else { None }
     }
 
-    fn following(&mut self) -> Option<(NodeId, &mut Asked, &mut Core)> {
+    fn following(&mut self) -> Option<(NodeId, &mut ReadRequests, &mut Core)> {
         let Role::Follower(follower) = &mut self.role else { return None };
-        Some((follower.leader?, &mut follower.asked, &mut self.core))
+        Some((follower.leader?, &mut follower.reads, &mut self.core))
     }
 
     fn serving(&self) -> Option<NodeId> {
@@ -92,7 +92,7 @@ impl Paxos {
     /// Follows the owner of a prepared ballot that is not below the promise, and resets the election timer.
     pub(super) fn on_leader(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
         self.core.led = true;
-        self.core.patience.on_leader();
+        self.core.backoff.on_leader();
         if self.leader() != Some(from) {
             self.follow(now, Some(from), out);
         }
@@ -129,21 +129,21 @@ impl Paxos {
                 core.accept(entry, out);
             }
         }
-        core.learn_told(commit, out);
+        core.learn_commit(commit, out);
         let (matched, ballot) = (core.held, core.promised);
-        let beyond = if core.window.end() > core.held {
+        let after_gap = if core.window.end() > core.held {
             core.window.stretches(core.held, ballot)
         } else {
             Vec::new()
         };
         let after = mutant!(AcceptedBeforeSync, core.written.max(core.promise), Lsn::ZERO);
-        core.send(from, Content::Accepted { prev, matched, beyond }, after, out);
+        core.send(from, Content::Accepted { prev, matched, after_gap }, after, out);
     }
 
     /// A commit index may overtake the entries it covers.
     pub(super) fn on_commit(&mut self, now: Time, from: NodeId, commit: Index, out: &mut Outbox) {
         self.on_leader(now, from, out);
-        self.core.learn_told(commit, out);
+        self.core.learn_commit(commit, out);
     }
 
     pub(super) fn on_learn(
@@ -156,32 +156,32 @@ impl Paxos {
     ) {
         self.on_leader(now, from, out);
         let core = &mut self.core;
-        core.learn_told(commit, out);
-        let (held, matched) = (core.held, core.sound());
+        core.learn_commit(commit, out);
+        let (held, matched) = (core.held, core.durable_held());
         let (matched, after) = confirm(core.promise, core.durable, matched, out);
         core.send(from, Content::LearnAnswer { held, matched, round }, after, out);
     }
 
     pub(super) fn on_accepted(
         &mut self,
-        heard: Heard,
+        heard: Responder,
         prev: Index,
         matched: Index,
-        beyond: Vec<(Index, Index)>,
+        after_gap: Vec<(Index, Index)>,
         out: &mut Outbox,
     ) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         let (first, last) = (self.core.log.first(), self.core.end());
-        let ends = beyond.iter().map(|(_, end)| *end).max().unwrap_or_default();
+        let ends = after_gap.iter().map(|(_, end)| *end).max().unwrap_or_default();
         if matched.max(ends) > last {
             return out.drop_message("accepted beyond what was proposed");
         }
         peer.progress.hear(heard.at, heard.non_voting);
         let news = peer.progress.on_matched(matched);
-        let counts = !heard.non_voting && peer.beyond != beyond;
+        let counts = !heard.non_voting && peer.after_gap != after_gap;
         if counts {
-            peer.beyond = beyond;
+            peer.after_gap = after_gap;
         }
         if matched < prev && matched.next() >= first {
             peer.progress.on_gap(prev, matched);
@@ -198,7 +198,7 @@ impl Paxos {
 
     pub(super) fn on_learn_answer(
         &mut self,
-        heard: Heard,
+        heard: Responder,
         held: Index,
         matched: Index,
         round: u64,
@@ -223,11 +223,11 @@ impl Core {
     /// Applies the leader's commit index, which refers to the entries it proposed. A slot accepted only under a lower
     /// ballot may hold another entry (protocols: M4). An entry accepted there later, under this ballot or a higher
     /// one, is the chosen one (M2).
-    fn learn_told(&mut self, commit: Index, out: &mut Outbox) {
-        let commit = commit.max(self.told);
-        let told = mutant!(CommitOfAnyBallot, commit.min(self.held), commit.min(self.dense()));
-        self.learn(told, out);
-        self.told = if commit > self.log.commit() { commit } else { Index::ZERO };
+    fn learn_commit(&mut self, commit: Index, out: &mut Outbox) {
+        let commit = commit.max(self.pending_commit);
+        let upto = mutant!(CommitOfAnyBallot, commit.min(self.held), commit.min(self.dense()));
+        self.learn(upto, out);
+        self.pending_commit = if commit > self.log.commit() { commit } else { Index::ZERO };
     }
 
     /// The deliberate bug `CommitOfAnyBallot`: how far there is no gap.
@@ -273,11 +273,11 @@ impl Leader {
     /// A slot is chosen once a quorum has accepted it under this ballot; the leader's disk counts like any acceptor.
     /// The commit index stops at the first gap.
     pub(super) fn maybe_commit(&self, core: &mut Core, out: &mut Outbox) {
-        let sound = core.sound();
-        let own = mutant!(OwnDiskCountsEarly, sound, core.held);
-        let matched = |id| self.peers.get(&id).map_or(own, |it| it.progress.voice().matched);
+        let durable_held = core.durable_held();
+        let own = mutant!(OwnDiskCountsEarly, durable_held, core.held);
+        let matched = |id| self.peers.get(&id).map_or(own, |it| it.progress.acks().matched);
         let mut upto = core.members().reached(Quorum::Commit, matched);
-        if self.peers.values().any(|peer| !peer.beyond.is_empty()) {
+        if self.peers.values().any(|peer| !peer.after_gap.is_empty()) {
             while upto < core.held && self.is_accepted(upto.next(), own, core) {
                 sometimes!(ChosenAcrossGap);
                 upto = upto.next();
@@ -297,7 +297,7 @@ impl Leader {
             let within = |(first, last): &(Index, Index)| {
                 mutant!(GapConfirmed, *first, Index::ZERO) <= index && index <= *last
             };
-            peer.progress.voice().matched >= index || peer.beyond.iter().any(within)
+            peer.progress.acks().matched >= index || peer.after_gap.iter().any(within)
         };
         let has = |id| self.peers.get(&id).map_or(own >= index, has);
         core.members().are_enough(Quorum::Commit, has)
@@ -314,7 +314,7 @@ impl Leader {
         let last = core.end();
         for (peer, Peer { progress, .. }) in self.peers.iter_mut() {
             progress.on_trimmed(core.log.first(), core.trim.checkpoint());
-            if out.has_room(*peer) {
+            if out.has_capacity(*peer) {
                 while progress.ready() && (progress.next() <= last || progress.unsure()) {
                     send_accept(*peer, progress, core, out);
                 }
@@ -322,7 +322,7 @@ impl Leader {
                     send(*peer, prev, Vec::new(), core, out);
                 }
             }
-            if let Some(commit) = progress.commit_to_tell(core.log.commit()) {
+            if let Some(commit) = progress.commit_to_send(core.log.commit()) {
                 core.send(*peer, Content::Commit { commit }, core.promise, out);
             }
         }
@@ -336,7 +336,7 @@ fn send_accept(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Out
     invariant!(I105, tried, "{peer} is tried at {}", progress.next());
     let (entries, bytes) = core.batch(progress.next(), progress.message_bytes());
     let end = entries.last().map_or(prev, |entry| entry.index);
-    progress.told_with_entries(core.log.commit(), end);
+    progress.on_commit_piggybacked(core.log.commit(), end);
     progress.on_sent(end, bytes);
     send(peer, prev, entries, core, out);
 }

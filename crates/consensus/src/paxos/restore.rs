@@ -34,13 +34,13 @@ impl Paxos {
         if let Role::Proposer(proposer) = &mut self.role {
             // Acceptors that had evicted the missing entries can respond now.
             proposer.go_on_from(place.index.next());
-            return proposer.ask(&self.core, |_| true, out);
+            return proposer.send_prepares(&self.core, |_| true, out);
         }
         let Role::Follower(follower) = &self.role else { return };
         if let Some(leader) = follower.leader {
             let (matched, prev) = (self.core.held, self.core.held);
             let after = self.core.written.max(self.core.promise);
-            let content = Content::Accepted { prev, matched, beyond: [].into() };
+            let content = Content::Accepted { prev, matched, after_gap: [].into() };
             self.core.send(leader, content, after, out);
         }
     }
@@ -51,8 +51,8 @@ impl Core {
         self.written = self.log.skip_to(place, clock, members, out);
         self.window.skip_to(place.index);
         self.trim.on_restored(place.index);
-        self.sound = self.sound.max(place.index);
+        self.durable_held = self.durable_held.max(place.index);
         self.held = self.held.max(place.index);
-        self.hold();
+        self.advance_held();
     }
 }

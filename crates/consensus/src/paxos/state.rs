@@ -1,21 +1,21 @@
 //! Defines a replica's state: acceptor and learner state in every role, proposer state only in some.
 
-use super::found::Found;
+use super::inherited::Inherited;
 use super::message::{Accepted, Content, Message};
-use super::window::{Slot, Window};
+use super::window::{AcceptedSlot, SlotWindow};
 use crate::contract::{Outbox, Timing, Write};
 use crate::entry::{Entry, Place};
-use crate::leader::Common;
-use crate::leader::Knowledge;
+use crate::leader::CommonMessage;
+use crate::leader::ReplicaCore;
 use crate::log::Log;
-use crate::members::{Members, Named};
+use crate::members::{Members, LatestMembers};
 use crate::message::ProtocolMessage;
-use crate::patience::Patience;
+use crate::backoff::ElectionBackoff;
 use crate::progress::Progress;
 use crate::quorum::Tally;
 use crate::trim::Trim;
-use crate::waiting::Asked;
-use crate::waiting::next_ctx;
+use crate::read_index::ReadRequests;
+use crate::read_index::next_ctx;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
@@ -35,7 +35,7 @@ pub(crate) struct Core {
     /// Whether its promises are lost. If so, it makes none and counts towards no quorum.
     pub(super) non_voting: bool,
     /// Whether the node reported that no majority is reachable.
-    pub(super) stranded: bool,
+    pub(super) isolated: bool,
     pub(super) timing: Timing,
     pub(super) prng: Prng,
     /// The acceptor's promise: lower ballots are rejected. Never decreases.
@@ -47,7 +47,7 @@ pub(crate) struct Core {
     pub(super) seen: u64,
     /// Whether the owner of the promised ballot was seen to be past its prepare.
     pub(super) led: bool,
-    pub(super) patience: Patience,
+    pub(super) backoff: ElectionBackoff,
     /// Writes up to here are durable.
     pub(super) durable: Lsn,
     /// The newest write of an entry or a checkpoint.
@@ -55,18 +55,18 @@ pub(crate) struct Core {
     /// The learner's log: all of it is chosen.
     pub(super) log: Log,
     /// What the acceptor has accepted above that.
-    pub(super) window: Window,
+    pub(super) window: SlotWindow,
     /// Everything up to here is chosen or was accepted under the promised ballot.
     /// commit <= held <= end of the window.
     pub(super) held: Index,
     /// The durable part of `held`, as last computed. Never above `held`.
-    pub(super) sound: Index,
+    pub(super) durable_held: Index,
     /// A commit index announced by a leader. Zero once the local one has reached it.
-    pub(super) told: Index,
+    pub(super) pending_commit: Index,
     /// The record that starts the log at the checkpoint is still to be written.
     pub(super) stale: bool,
     /// A non-voting replica adopted its checkpoint's ballot, and has not written that promise yet.
-    pub(super) owed: bool,
+    pub(super) promise_unwritten: bool,
     pub(super) trim: Trim,
     /// The id of the last read index request.
     pub(super) ctx: Option<u64>,
@@ -89,7 +89,7 @@ pub(super) struct Follower {
     pub(super) heard: Option<Time>,
     /// The election deadline; `None` before the first step.
     pub(super) deadline: Option<Time>,
-    pub(super) asked: Asked,
+    pub(super) reads: ReadRequests,
 }
 
 /// A replica in the pre-vote phase.
@@ -110,7 +110,7 @@ pub(super) struct Proposer {
     /// Whether its own promise is on its disk.
     pub(super) own: bool,
     /// What it and they have accepted.
-    pub(super) found: Found,
+    pub(super) inherited: Inherited,
     pub(super) forced: bool,
     pub(super) deadline: Time,
 }
@@ -127,7 +127,7 @@ pub(super) struct PromiseProgress {
 }
 
 /// One part of an acceptor's promise.
-pub(super) struct Part {
+pub(super) struct PromisePart {
     pub(super) from: Index,
     pub(super) upto: Index,
     pub(super) last: Index,
@@ -143,12 +143,12 @@ pub(super) type Leader = crate::leader::Leader<Peer>;
 pub(crate) struct Peer {
     pub(super) progress: Progress,
     /// The ranges that it accepted after a gap, if they count towards quorums.
-    pub(super) beyond: Vec<(Index, Index)>,
+    pub(super) after_gap: Vec<(Index, Index)>,
 }
 
 impl From<Progress> for Peer {
     fn from(progress: Progress) -> Self {
-        Self { progress, beyond: Vec::new() }
+        Self { progress, after_gap: Vec::new() }
     }
 }
 
@@ -164,9 +164,9 @@ impl AsMut<Progress> for Peer {
     }
 }
 
-impl crate::leader::Peer for Peer {}
+impl crate::leader::PeerState for Peer {}
 
-impl Knowledge for Core {
+impl ReplicaCore for Core {
     fn me(&self) -> NodeId {
         self.me
     }
@@ -183,24 +183,24 @@ impl Knowledge for Core {
         (&mut self.trim, &mut self.log)
     }
 
-    fn next_question(&mut self, now: Time) -> u64 {
+    fn next_read_ctx(&mut self, now: Time) -> u64 {
         next_ctx(now, self.promised.round, &mut self.prng, &mut self.ctx)
     }
 
-    fn send_common(&self, to: NodeId, content: Common, out: &mut Outbox) {
+    fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox) {
         let (content, after) = match content {
-            Common::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
-            Common::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
-            Common::HandOver => (Content::TakeOver, self.promise),
+            CommonMessage::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
+            CommonMessage::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
+            CommonMessage::HandOver => (Content::TakeOver, self.promise),
         };
         self.send(to, content, after, out);
     }
 
     /// Includes memberships that are accepted but not yet chosen.
-    fn named(&self) -> Named<'_> {
+    fn named(&self) -> LatestMembers<'_> {
         let roster = self.log.roster();
-        let open = self.window.named().map(|(since, members)| Named { members, since });
-        open.unwrap_or(Named { members: roster.newest(), since: roster.since() })
+        let open = self.window.named().map(|(since, members)| LatestMembers { members, since });
+        open.unwrap_or(LatestMembers { members: roster.newest(), since: roster.since() })
     }
 
     fn newest_place(&self) -> Place {
@@ -256,7 +256,7 @@ impl Core {
         self.led = false;
         let chosen = self.log.commit();
         self.held = mutant!(HeldUnderTheNext, chosen, self.held);
-        self.sound = chosen;
+        self.durable_held = chosen;
         let written = mutant!(PaxosPromiseNotWritten, ballot, before);
         let body = promise_body(written, chosen).into();
         self.promise = out.write(Write::Vote { ballot, body });
@@ -268,8 +268,8 @@ impl Core {
     }
 
     /// Writes the records that have been pending since recovery.
-    pub(super) fn write_owed(&mut self, out: &mut Outbox) {
-        if core::mem::take(&mut self.owed) {
+    pub(super) fn write_pending(&mut self, out: &mut Outbox) {
+        if core::mem::take(&mut self.promise_unwritten) {
             let (ballot, chosen) = (self.promised, self.log.commit());
             let body = promise_body(ballot, chosen).into();
             self.promise = out.write(Write::Vote { ballot, body });
@@ -316,19 +316,19 @@ impl Core {
             self.window.accept_again(index, accepted, self.written);
         } else {
             self.written = out.write(Write::Slot { entry: entry.clone(), accepted, chosen });
-            self.window.put(Slot { entry, accepted, lsn: self.written });
+            self.window.put(AcceptedSlot { entry, accepted, lsn: self.written });
         }
         if index == self.held.next() {
             self.held = index;
             if self.window.end() > index {
-                self.hold();
+                self.advance_held();
             }
         }
     }
 
     /// Advances `held` to the next gap.
-    pub(super) fn hold(&mut self) {
-        let here = |slot: &Slot| slot.accepted == self.promised;
+    pub(super) fn advance_held(&mut self) {
+        let here = |slot: &AcceptedSlot| slot.accepted == self.promised;
         while self.window.get(self.held.next()).is_some_and(here) {
             self.held = self.held.next();
         }
@@ -337,7 +337,7 @@ impl Core {
     /// Marks the local entries up to `index` as chosen.
     pub(super) fn learn(&mut self, index: Index, out: &mut Outbox) {
         while self.log.last().index < index {
-            let Some(Slot { entry, lsn, .. }) = self.window.pop() else {
+            let Some(AcceptedSlot { entry, lsn, .. }) = self.window.pop() else {
                 invariant!(I132, false, "{index} is chosen, {} is here", self.log.last().index);
                 return;
             };
@@ -345,39 +345,39 @@ impl Core {
         }
         self.log.commit_to(index, out);
         let commit = self.log.commit();
-        self.sound = self.sound.max(commit);
+        self.durable_held = self.durable_held.max(commit);
         if self.held < commit {
             self.held = commit;
-            self.hold();
+            self.advance_held();
         }
     }
 
     /// Up to where everything is chosen or accepted under the promised ballot, and
     /// on this disk.
-    pub(super) fn sound(&mut self) -> Index {
-        let sound = self.sound_now();
-        if sound > self.log.commit() {
-            self.sound = sound;
+    pub(super) fn durable_held(&mut self) -> Index {
+        let durable_held = self.compute_durable_held();
+        if durable_held > self.log.commit() {
+            self.durable_held = durable_held;
         }
-        sound
+        durable_held
     }
 
-    /// Like `sound`, without caching the result.
-    pub(super) fn sound_now(&self) -> Index {
+    /// Like `durable_held`, without caching the result.
+    pub(super) fn compute_durable_held(&self) -> Index {
         if self.log.durable() < self.log.commit() {
             return self.log.durable();
         }
-        let durable = |slot: &Slot| slot.lsn <= self.durable;
-        let mut sound = self.sound;
-        while sound < self.held && self.window.get(sound.next()).is_some_and(durable) {
-            sound = sound.next();
+        let durable = |slot: &AcceptedSlot| slot.lsn <= self.durable;
+        let mut durable_held = self.durable_held;
+        while durable_held < self.held && self.window.get(durable_held.next()).is_some_and(durable) {
+            durable_held = durable_held.next();
         }
-        sound
+        durable_held
     }
 
     /// Draws the timeout after which a prepare is resent.
-    pub(super) fn retry(&mut self) -> Duration {
-        self.patience.draw(self.timing, &mut self.prng)
+    pub(super) fn retry_timeout(&mut self) -> Duration {
+        self.backoff.draw(self.timing, &mut self.prng)
     }
 
     /// A random duration between `least` and twice that.

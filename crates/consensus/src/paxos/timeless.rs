@@ -2,7 +2,7 @@
 
 use super::Paxos;
 use super::state::{Core, Role};
-use crate::patience::Patience;
+use crate::backoff::ElectionBackoff;
 use base::prng::Prng;
 use base::{Lsn, Time};
 
@@ -10,12 +10,12 @@ impl Paxos {
     /// Sets timestamps and deadlines to `now`, reseeds from `seed`, and renumbers LSNs relative to the durable one,
     /// which it returns.
     pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
-        (self.core.prng, self.core.patience) = (Prng::new(seed), Patience::default());
+        (self.core.prng, self.core.backoff) = (Prng::new(seed), ElectionBackoff::default());
         match &mut self.role {
             Role::Follower(follower) => {
                 follower.heard = follower.heard.map(|_| now);
                 follower.deadline = follower.deadline.map(|_| now);
-                follower.asked.timeless();
+                follower.reads.timeless();
             }
             Role::Canvasser(canvasser) => {
                 canvasser.deadline = now;
@@ -24,12 +24,12 @@ impl Paxos {
             Role::Proposer(proposer) => proposer.deadline = now,
             Role::Leader(leader) => leader.timeless(now),
         }
-        self.core.count_anew()
+        self.core.rebase_lsns()
     }
 }
 
 impl Core {
-    fn count_anew(&mut self) -> Lsn {
+    fn rebase_lsns(&mut self) -> Lsn {
         let zero = self.durable;
         let count = |lsn: Lsn| Lsn(lsn.0.saturating_sub(zero.0));
         self.durable = Lsn::ZERO;

@@ -15,7 +15,7 @@ use base::{Ballot, Index, Lsn};
 
 /// An accepted entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Slot {
+pub(super) struct AcceptedSlot {
     pub(super) entry: Entry,
     /// The accepted ballot; never below the ballot that first proposed the entry.
     pub(super) accepted: Ballot,
@@ -25,18 +25,18 @@ pub(super) struct Slot {
 
 /// An acceptor's slots above the commit index.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Window {
+pub(super) struct SlotWindow {
     /// The index before the first slot.
     before: Index,
     /// The k-th has the index `before + 1 + k`. The last one is never a hole.
-    slots: VecDeque<Option<Slot>>,
+    slots: VecDeque<Option<AcceptedSlot>>,
     bytes: usize,
     /// The memberships in these slots, in index order.
     named: Vec<(Index, Members)>,
     viewer: Viewer,
 }
 
-impl Window {
+impl SlotWindow {
     /// An empty window that starts after this index.
     pub(super) fn behind(before: Index) -> Self {
         Self { before, ..Self::default() }
@@ -45,7 +45,7 @@ impl Window {
     /// Sets the replica from whose perspective memberships are read.
     pub(super) fn view_as(&mut self, viewer: Viewer) {
         self.viewer = viewer;
-        let named = |slot: &Slot| Members::decode(&slot.entry.body).ok().map(|it| viewer.sees(&it));
+        let named = |slot: &AcceptedSlot| Members::decode(&slot.entry.body).ok().map(|it| viewer.sees(&it));
         let seen: Vec<_> =
             self.named.iter().map(|(at, _)| (*at, self.get(*at).and_then(named))).collect();
         self.named = seen.into_iter().filter_map(|(at, it)| Some((at, it?))).collect();
@@ -61,12 +61,12 @@ impl Window {
         self.bytes
     }
 
-    pub(super) fn get(&self, index: Index) -> Option<&Slot> {
+    pub(super) fn get(&self, index: Index) -> Option<&AcceptedSlot> {
         self.slots.get(self.offset(index)?)?.as_ref()
     }
 
     /// Stores the slot, replacing any at its index.
-    pub(super) fn put(&mut self, slot: Slot) {
+    pub(super) fn put(&mut self, slot: AcceptedSlot) {
         let Some(offset) = self.offset(slot.entry.index) else { return };
         self.bytes += slot.entry.cost();
         self.name(&slot.entry);
@@ -90,7 +90,7 @@ impl Window {
     }
 
     /// Removes the first slot and returns its content.
-    pub(super) fn pop(&mut self) -> Option<Slot> {
+    pub(super) fn pop(&mut self) -> Option<AcceptedSlot> {
         let slot = self.slots.pop_front()?;
         self.before = self.before.next();
         self.named.retain(|(index, _)| *index > self.before);
@@ -127,7 +127,7 @@ impl Window {
     }
 
     /// What was accepted from `from` on, in order.
-    pub(super) fn from(&self, from: Index) -> impl Iterator<Item = &Slot> {
+    pub(super) fn from(&self, from: Index) -> impl Iterator<Item = &AcceptedSlot> {
         let start = self.offset(from).unwrap_or(0).min(self.slots.len());
         self.slots.range(start..).filter_map(Option::as_ref)
     }
@@ -169,14 +169,14 @@ mod tests {
         Ballot::new(round, NodeId(1))
     }
 
-    fn slot(index: u64, round: u64) -> Slot {
+    fn slot(index: u64, round: u64) -> AcceptedSlot {
         let (kind, body) = (EntryKind::Command, Bytes::from_static(b"ten bytes."));
         let entry = Entry { index: Index(index), ballot: ballot(1), kind, clock: 0, body };
-        Slot { entry, accepted: ballot(round), lsn: Lsn::ZERO }
+        AcceptedSlot { entry, accepted: ballot(round), lsn: Lsn::ZERO }
     }
 
-    fn window(slots: &[(u64, u64)]) -> Window {
-        let mut window = Window::behind(Index(4));
+    fn window(slots: &[(u64, u64)]) -> SlotWindow {
+        let mut window = SlotWindow::behind(Index(4));
         slots.iter().for_each(|(index, round)| window.put(slot(*index, *round)));
         window
     }

@@ -7,11 +7,11 @@ use super::state::{Candidate, Core, Follower, Leader, PreCandidate, Role};
 use crate::contract::Outbox;
 use crate::entry::{EntryKind, Place};
 use crate::handover;
-use crate::leader::Knowledge;
+use crate::leader::ReplicaCore;
 use crate::progress::Progress;
-use crate::quorum::{Quorum, Tally, Verdict};
+use crate::quorum::{Quorum, Tally, VoteResult};
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use base::Ballot;
 use base::{Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
@@ -22,10 +22,10 @@ impl Raft {
     /// two ticks, so a pre-vote after that is not disruptive, and a cluster that starts together is available soon. A
     /// single voter does not wait. Also writes a pending term: a voter that restarts without that record counts as
     /// having lost promises.
-    pub(super) fn arm(&mut self, now: Time, out: &mut Outbox) {
+    pub(super) fn arm_timer(&mut self, now: Time, out: &mut Outbox) {
         let Role::Follower(follower) = &mut self.role else { return };
         if follower.deadline.is_none() {
-            self.core.write_owed(out);
+            self.core.write_pending(out);
             let alone = self.core.members().is_alone(self.core.me);
             let least = if alone { Duration::ZERO } else { self.core.timing.heartbeat * 2 };
             follower.deadline = Some(now + self.core.random(least));
@@ -53,7 +53,7 @@ impl Raft {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return self.on_patience_over(now, out) };
+        let Role::Leader(leader) = &mut self.role else { return self.on_election_timeout(now, out) };
         if handover::give_up(&mut leader.transfer, now) {
             out.lead = Some(self.lead);
         }
@@ -65,32 +65,32 @@ impl Raft {
 
     /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
     /// durable, since a new one would queue behind it. A candidate without rejections only resends its requests.
-    fn on_patience_over(&mut self, now: Time, out: &mut Outbox) {
-        let hopeless = self.core.non_voting || self.core.stranded || !self.core.may_lead();
+    fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
+        let cannot_win = self.core.non_voting || self.core.isolated || !self.core.may_lead();
         let promising = self.core.is_promising();
         match &mut self.role {
-            _ if hopeless => {}
+            _ if cannot_win => {}
             Role::CatchingUp(catching_up) if promising => {
-                catching_up.deadline = now + self.core.retry();
+                catching_up.deadline = now + self.core.retry_timeout();
                 return;
             }
             // The entries may take longer on their link than it has waited.
-            Role::CatchingUp(_) => self.core.patience.on_vain(),
+            Role::CatchingUp(_) => self.core.backoff.on_failure(),
             Role::Candidate(candidate) if promising || !candidate.tally.is_refused() => {
                 if !promising {
-                    self.core.patience.on_vain();
-                    candidate.ask(&self.core, |_| true, out);
+                    self.core.backoff.on_failure();
+                    candidate.request_votes(&self.core, |_| true, out);
                 }
-                candidate.deadline = now + self.core.retry();
+                candidate.deadline = now + self.core.retry_timeout();
                 return;
             }
             Role::Candidate(_) => {
-                self.core.patience.on_vain();
+                self.core.backoff.on_failure();
                 return self.campaign(now, false, out);
             }
             Role::PreCandidate(PreCandidate { claims, .. }) => {
                 let claims = *claims;
-                if !claims || self.core.patience.defers || !self.maybe_pull(now, out) {
+                if !claims || self.core.backoff.defers || !self.maybe_pull(now, out) {
                     self.campaign(now, claims, out);
                 }
                 return;
@@ -107,7 +107,7 @@ impl Raft {
             _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
             _ if !self.core.may_lead() => out.drop_message("it has no vote"),
             _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
-            Role::Follower(_) if self.core.patience.gives_way(now) => {
+            Role::Follower(_) if self.core.backoff.is_yielding(now) => {
                 out.drop_message("somebody else stands");
             }
             Role::Follower(_) | Role::PreCandidate(PreCandidate { claims: false, .. }) => {
@@ -156,7 +156,7 @@ impl Raft {
     /// If the link to the leader closed, forgets the leader and campaigns after a short random delay that avoids
     /// simultaneous candidates. Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
-        let gone = !up && self.core.patience.end_way(peer);
+        let gone = !up && self.core.backoff.end_grace(peer);
         match &mut self.role {
             Role::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
                 let tick = self.core.timing.heartbeat;
@@ -164,7 +164,7 @@ impl Raft {
                 follower.leader = None;
                 follower.heard = None;
                 follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
-                follower.asked.refuse(None, out);
+                follower.reads.refuse(None, out);
             }
             Role::Leader(leader) => leader.on_link(peer, up),
             _ => {}
@@ -175,9 +175,9 @@ impl Raft {
     pub(super) fn on_lost(&mut self, peer: NodeId, bulk: bool, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.on_lost(peer, bulk),
-            Role::Follower(_) if !bulk => self.ask_again(peer, out),
+            Role::Follower(_) if !bulk => self.resend_read_request(peer, out),
             Role::Candidate(candidate) if !bulk && !self.core.is_promising() => {
-                candidate.ask(&self.core, |id| id == peer, out);
+                candidate.request_votes(&self.core, |id| id == peer, out);
             }
             _ => {}
         }
@@ -197,12 +197,12 @@ impl Raft {
         }
         sometimes!(ToldToStand);
         self.leave_role(None, out);
-        self.stand(now, true, out);
+        self.become_candidate(now, true, out);
     }
 
     /// Leader stickiness: while a leader is known to be alive, no candidate is supported (dissertation, 4.2.3). A
     /// leader that loses its quorum steps down by itself.
-    pub(super) fn sticks(&self, now: Time) -> bool {
+    pub(super) fn has_live_leader(&self, now: Time) -> bool {
         match &self.role {
             Role::Follower(follower) => {
                 let election = self.core.timing.election;
@@ -219,7 +219,7 @@ impl Raft {
         if matches!(self.role, Role::Leader(_)) {
             return;
         }
-        if self.core.patience.defers {
+        if self.core.backoff.defers {
             return self.follow(now, None, out);
         }
         self.leave_role(None, out);
@@ -245,13 +245,13 @@ impl Raft {
         last: Place,
         out: &mut Outbox,
     ) {
-        let alive = self.sticks(now);
+        let alive = self.has_live_leader(now);
         if alive {
             sometimes!(PreVoteRefused);
         }
         let mine = self.core.log.last();
         // The candidate that has this replica's vote may still win, and a new vote would queue behind that one.
-        let busy = self.core.is_promising() || self.core.patience.is_bound(now, from);
+        let busy = self.core.is_promising() || self.core.backoff.is_bound(now, from);
         let granted = !alive && !busy && term > self.core.term && last >= mine;
         let term = if granted { term } else { self.core.term };
         if mutant!(PreVoteRaisesTerm, false, term > self.core.term) {
@@ -263,20 +263,20 @@ impl Raft {
         let content = Content::PreVoteAnswer { granted, last };
         self.core.send_in(term, from, content, Lsn::ZERO, out);
         if granted {
-            self.give_way(now, from, longer, out);
+            self.yield_to(now, from, longer, out);
         }
     }
 
     /// Two simultaneous candidates would both win the pre-vote and split the vote. The one with the shorter log, or
     /// else the higher id, yields for a while, as followers do.
-    fn give_way(&mut self, now: Time, to: NodeId, longer: bool, out: &mut Outbox) {
-        let until = now + self.core.retry();
-        let stood = (longer || to < self.core.me) && matches!(self.role, Role::PreCandidate(_));
-        if stood {
+    fn yield_to(&mut self, now: Time, to: NodeId, longer: bool, out: &mut Outbox) {
+        let until = now + self.core.retry_timeout();
+        let withdraws = (longer || to < self.core.me) && matches!(self.role, Role::PreCandidate(_));
+        if withdraws {
             self.follow(now, None, out);
         }
         if let Role::Follower(follower) = &mut self.role
-            && (self.core.patience.give_way(to, until) || stood)
+            && (self.core.backoff.yield_to(to, until) || withdraws)
         {
             follower.deadline = Some(until);
         }
@@ -307,19 +307,19 @@ impl Raft {
     /// Acts on the election result, if there is one. A loser waits for its deadline or for the winner, unless it can
     /// fetch the entries it lacks.
     pub(super) fn conclude(&mut self, now: Time, out: &mut Outbox) {
-        let verdict = |tally: &Tally| self.core.members().verdict(tally, Quorum::Claim);
+        let vote_result = |tally: &Tally| self.core.members().vote_result(tally, Quorum::Claim);
         match &self.role {
             Role::Candidate(Candidate { tally: votes, .. })
             | Role::PreCandidate(PreCandidate { votes: Some(votes), .. })
-                if verdict(votes) == Verdict::Won =>
+                if vote_result(votes) == VoteResult::Won =>
             {
                 self.lead(now, out);
             }
-            _ if self.core.patience.defers => {}
-            Role::PreCandidate(c) if verdict(&c.tally) == Verdict::Won => {
-                self.stand(now, false, out);
+            _ if self.core.backoff.defers => {}
+            Role::PreCandidate(c) if vote_result(&c.tally) == VoteResult::Won => {
+                self.become_candidate(now, false, out);
             }
-            Role::PreCandidate(c) if verdict(&c.tally) == Verdict::Lost => {
+            Role::PreCandidate(c) if vote_result(&c.tally) == VoteResult::Lost => {
                 self.maybe_pull(now, out);
             }
             _ => {}
@@ -328,13 +328,13 @@ impl Raft {
 
     /// `PreCandidate` -> Candidate: starts a new term and votes for itself. It counts that vote and requests others
     /// once the vote is durable. `forced` is set by a leadership transfer.
-    pub(super) fn stand(&mut self, now: Time, forced: bool, out: &mut Outbox) {
+    pub(super) fn become_candidate(&mut self, now: Time, forced: bool, out: &mut Outbox) {
         let me = self.core.me;
         self.core.promise(self.core.term + 1, Some(me), out);
-        self.core.patience.on_written(now);
-        let (tally, deadline) = (Tally::default(), now + self.core.retry());
+        self.core.backoff.on_written(now);
+        let (tally, deadline) = (Tally::default(), now + self.core.retry_timeout());
         let candidate = Candidate { tally, forced, deadline };
-        candidate.ask(&self.core, |_| true, out);
+        candidate.request_votes(&self.core, |_| true, out);
         self.role = Role::Candidate(candidate);
     }
 
@@ -344,24 +344,24 @@ impl Raft {
         let until = match &mut self.role {
             Role::Candidate(candidate) => {
                 candidate.tally.note(core.me, true);
-                candidate.deadline = now + core.retry() + core.patience.slack(now);
+                candidate.deadline = now + core.retry_timeout() + core.backoff.slack(now);
                 candidate.deadline
             }
             Role::CatchingUp(catching_up) => {
-                catching_up.deadline = now + core.retry();
+                catching_up.deadline = now + core.retry_timeout();
                 return;
             }
             // A replica that abandoned its own election has no candidate to wait for.
             Role::Follower(follower) if follower.leader.is_none() && core.vote != Some(core.me) => {
                 // The candidate waits for others' votes, which may take as long as this one.
-                let until = now + core.random(core.timing.election) + core.patience.slack(now) / 2;
+                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
                 follower.deadline = Some(until);
                 until
             }
             _ => return,
         };
         if let Some(vote) = core.vote {
-            core.patience.on_promised(vote, until);
+            core.backoff.on_promised(vote, until);
         }
         self.conclude(now, out);
     }
@@ -386,10 +386,10 @@ impl Raft {
         let granted = free && mutant!(VoteIgnoresLog, last >= mine, true);
         if granted && vote.is_none() {
             self.core.promise(term, Some(from), out);
-            self.core.patience.on_written(now);
+            self.core.backoff.on_written(now);
             self.follow(now, None, out);
         } else if newer {
-            self.core.hear_of(term);
+            self.core.observe_term(term);
             self.follow(now, None, out);
         }
         let after = if granted { self.core.after_promise() } else { Lsn::ZERO };
@@ -406,7 +406,7 @@ impl Raft {
         let Some(votes) = self.votes() else { return out.drop_message("no vote is open") };
         votes.note(from, granted);
         if !granted {
-            self.core.patience.end_way(self.core.me);
+            self.core.backoff.end_grace(self.core.me);
         }
         self.conclude(now, out);
     }
@@ -426,7 +426,7 @@ impl Raft {
         sometimes!(ElectionWon);
         invariant!(I10, self.core.led.is_none(), "two leaders in term {}", self.core.term);
         self.core.led = Some(self.core.me);
-        self.core.patience.on_leader();
+        self.core.backoff.on_leader();
         let index = self.core.log.last().index.next();
         let opening = Place { ballot: Ballot::new(self.core.term, self.core.me), index };
         let peers = self.core.peers().into_iter().map(|peer| (peer, Progress::new(index, now)));
@@ -444,15 +444,15 @@ impl Raft {
             heard: leader.map(|_| now),
             deadline,
             held: self.core.log.commit(),
-            told: Place::default(),
-            asked: Asked::default(),
+            pending_commit: Place::default(),
+            reads: ReadRequests::default(),
         });
     }
 
     /// Rejects the pending reads, which the next role cannot answer.
     pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         match &mut self.role {
-            Role::Follower(follower) => follower.asked.refuse(leader, out),
+            Role::Follower(follower) => follower.reads.refuse(leader, out),
             Role::PreCandidate(_) | Role::Candidate(_) | Role::CatchingUp(_) => {}
             Role::Leader(old) => old.rounds.refuse(leader, out),
         }
@@ -481,10 +481,10 @@ impl Raft {
 
 impl Candidate {
     /// Requests votes from the selected peers that have not responded, once the local vote is durable.
-    fn ask(&self, core: &Core, whom: impl Fn(NodeId) -> bool, out: &mut Outbox) {
+    fn request_votes(&self, core: &Core, selected: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let last = core.log.last();
         for peer in
-            core.peers().into_iter().filter(|id| whom(*id) && self.tally.said(*id).is_none())
+            core.peers().into_iter().filter(|id| selected(*id) && self.tally.vote_of(*id).is_none())
         {
             let content =
                 if self.forced { Content::VoteForced { last } } else { Content::Vote { last } };

@@ -202,7 +202,7 @@ impl Message {
         if reader.left() > FRAME_BYTES_MAX {
             return Err(invalid("length of a letter", reader.left() as u64));
         }
-        let (number, non_voting) = spoken(reader.u8()?);
+        let (number, non_voting) = split_tag(reader.u8()?);
         let term = read_number(&mut reader, "term")?;
         let content = read_content(&mut reader, number)?;
         reader.finish()?;
@@ -221,7 +221,7 @@ impl Message {
 }
 
 /// Splits a tag into the message type and the non-voting flag.
-const fn spoken(number: u8) -> (u8, bool) {
+const fn split_tag(number: u8) -> (u8, bool) {
     match number {
         NON_VOTING_APPEND_ANSWER => (6, true),
         NON_VOTING_REJECT => (7, true),

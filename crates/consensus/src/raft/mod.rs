@@ -18,11 +18,11 @@ mod restore;
 mod state;
 mod timeless;
 
-use crate::chain::Piece;
+use crate::chain::PulledEntries;
 use crate::contract::{Input, Lead, Outbox, Status};
 use crate::entry::{Entry, Place};
 use crate::members::{Roster, Viewer};
-use crate::message::{Heard, ProtocolMessage};
+use crate::message::{Responder, ProtocolMessage};
 use crate::replica::Replica;
 use base::{Ballot, Index, NodeId, Time, mutant};
 use message::{Content, Message};
@@ -47,8 +47,8 @@ impl Raft {
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
         out.dropped = None;
         self.core.log.void_stale(out);
-        self.arm(now, out);
-        self.core.log.tell_recalled(&input, out);
+        self.arm_timer(now, out);
+        self.core.log.report_recovered_commit(&input, out);
         match input {
             Input::Timeout => self.on_timeout(now, out),
             Input::Tick => self.tick(now, out),
@@ -63,8 +63,8 @@ impl Raft {
             Input::Lost { peer, bulk } => self.on_lost(peer, bulk, out),
             Input::Campaign => self.on_campaign(now, out),
             Input::Claim => self.on_claim(now, out),
-            Input::Reach { quorum } => self.core.stranded = !quorum,
-            Input::Defer(defers) => self.core.patience.defers = defers,
+            Input::Reach { quorum } => self.core.isolated = !quorum,
+            Input::Defer(defers) => self.core.backoff.defers = defers,
             Input::Trim { upto } => self.trim(now, upto),
             Input::Restore { place, clock, members } => {
                 self.restore(now, (place, clock), members, out);
@@ -121,8 +121,8 @@ impl Raft {
     }
 
     /// Sets the incarnation, which distinguishes this replica from earlier ones on its node.
-    pub fn set_incarnation(&mut self, life: u64) {
-        let viewer = Viewer { node: self.core.me, life };
+    pub fn set_incarnation(&mut self, incarnation: u64) {
+        let viewer = Viewer { node: self.core.me, incarnation };
         self.core.log.view_as(viewer);
     }
 
@@ -206,9 +206,9 @@ impl Raft {
             }
             Content::Pull { near } => return self.on_pull(now, from, term, near, out),
             Content::Pulled { prev, last, entries } => {
-                return self.on_pulled(now, from, term, Piece { prev, last, entries }, out);
+                return self.on_pulled(now, from, term, PulledEntries { prev, last, entries }, out);
             }
-            Content::Vote { .. } if self.sticks(now) => {
+            Content::Vote { .. } if self.has_live_leader(now) => {
                 return out.drop_message("a leader is alive");
             }
             _ => {}
@@ -223,10 +223,10 @@ impl Raft {
         if term > self.core.term
             && !matches!(content, Content::Vote { .. } | Content::VoteForced { .. })
         {
-            self.core.hear_of(term);
+            self.core.observe_term(term);
             self.follow(now, None, out);
         }
-        let heard = Heard { from, at: now, non_voting };
+        let heard = Responder { from, at: now, non_voting };
         match content {
             Content::VoteForced { .. } if mutant!(TransferIgnoresLog, false, true) => {
                 let last = Place { ballot: Ballot::new(term, from), ..Place::default() };

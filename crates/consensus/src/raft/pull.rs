@@ -13,7 +13,7 @@
 use super::Raft;
 use super::message::Content;
 use super::state::{CatchingUp, Core, PreCandidate, Role};
-use crate::chain::{Piece, behind_base, check_entries};
+use crate::chain::{PulledEntries, after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::{Entry, Place};
 use alloc::vec::Vec;
@@ -30,7 +30,7 @@ impl Raft {
         // The new term is written before any truncation, and durable before the first request.
         let term = self.core.term + 1;
         mutant!(PullKeepsTerm, self.core.promise(term, None, out), ());
-        self.role = Role::CatchingUp(CatchingUp { from, deadline: now + self.core.retry() });
+        self.role = Role::CatchingUp(CatchingUp { from, deadline: now + self.core.retry_timeout() });
         self.core.send_pull(from, self.core.log.last(), out);
         true
     }
@@ -48,7 +48,7 @@ impl Raft {
         if term < self.core.term {
             return self.core.send(from, Content::TermOver, Lsn::ZERO, out);
         }
-        if self.sticks(now) {
+        if self.has_live_leader(now) {
             return out.drop_message("a leader is alive");
         }
         let log = &self.core.log;
@@ -70,17 +70,17 @@ impl Raft {
         now: Time,
         from: NodeId,
         term: u64,
-        piece: Piece,
+        piece: PulledEntries,
         out: &mut Outbox,
     ) {
-        let asked = matches!(&self.role, Role::CatchingUp(catching_up) if catching_up.from == from);
-        if !asked || term != self.core.term {
+        let requested = matches!(&self.role, Role::CatchingUp(catching_up) if catching_up.from == from);
+        if !requested || term != self.core.term {
             return out.drop_message("nothing was asked for");
         }
-        let Piece { prev, last, entries } = piece;
+        let PulledEntries { prev, last, entries } = piece;
         let core = &mut self.core;
         invariant!(I120, core.led.is_none(), "pulls in term {term}, which has a leader");
-        let Some((prev, entries)) = behind_base(&core.log, prev, entries) else {
+        let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
             return out.drop_message("contradicts a checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
@@ -93,12 +93,12 @@ impl Raft {
         if let Err(why) = core.take(last, entries, out) {
             return out.drop_message(why);
         }
-        self.go_on_pulling(now, from, last, out);
+        self.continue_pulling(now, from, last, out);
     }
 
     /// Requests the entries after a checkpoint that was just restored.
-    pub(super) fn pull_behind_checkpoint(&mut self, now: Time, out: &mut Outbox) {
-        let deadline = now + self.core.retry();
+    pub(super) fn pull_after_checkpoint(&mut self, now: Time, out: &mut Outbox) {
+        let deadline = now + self.core.retry_timeout();
         let Role::CatchingUp(catching_up) = &mut self.role else { return };
         catching_up.deadline = deadline;
         let from = catching_up.from;
@@ -106,7 +106,7 @@ impl Raft {
     }
 
     /// Campaigns if the log has caught up, and requests more entries otherwise.
-    fn go_on_pulling(&mut self, now: Time, from: NodeId, last: Place, out: &mut Outbox) {
+    fn continue_pulling(&mut self, now: Time, from: NodeId, last: Place, out: &mut Outbox) {
         let mine = self.core.log.last();
         if mutant!(CatchingUpConfirms, false, true) {
             let matched = mine.index;
@@ -117,7 +117,7 @@ impl Raft {
         if mine >= last {
             return self.campaign(now, true, out);
         }
-        let deadline = now + self.core.retry();
+        let deadline = now + self.core.retry_timeout();
         if let Role::CatchingUp(catching_up) = &mut self.role {
             catching_up.deadline = deadline;
         }

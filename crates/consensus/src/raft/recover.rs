@@ -7,9 +7,9 @@ use crate::entry::Place;
 use crate::kind::ProtocolKind;
 use crate::log::Log;
 use crate::open::{OpenError, check_voters};
-use crate::patience::Patience;
+use crate::backoff::ElectionBackoff;
 use crate::trim::Trim;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;
 use base::{Ballot, Lsn, NodeId};
@@ -25,29 +25,29 @@ impl Raft {
             None => (0, None),
         };
         // A replica that lost its promises adopts the ballot of its checkpoint.
-        let owed = setup.non_voting && stable.base.ballot.round > term;
-        let (term, vote) = if owed { (stable.base.ballot.round, None) } else { (term, vote) };
+        let promise_unwritten = setup.non_voting && stable.base.ballot.round > term;
+        let (term, vote) = if promise_unwritten { (stable.base.ballot.round, None) } else { (term, vote) };
         check_entries(&stable, term)?;
         let Setup { me, members, timing, retention, seed, non_voting } = setup;
         let Stable { base, base_clock, stale, entries, chosen, durable, .. } = stable;
         let mut log = Log::recovered((base, base_clock), members, stale, entries);
-        log.recall(chosen);
+        log.recover_commit(chosen);
         // Nodes with the same seed must not draw the same timeouts.
         let prng = Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let held = log.commit();
         let core = Core {
             me,
             non_voting,
-            stranded: false,
+            isolated: false,
             timing,
             prng,
             term,
             vote,
             promised: Lsn::ZERO,
-            owed,
+            promise_unwritten,
             durable_term: term,
             led: None,
-            patience: Patience::default(),
+            backoff: ElectionBackoff::default(),
             durable,
             log,
             trim: Trim::new(retention, base.index),
@@ -57,9 +57,9 @@ impl Raft {
             leader: None,
             heard: None,
             deadline: None,
-            told: Place::default(),
+            pending_commit: Place::default(),
             held,
-            asked: Asked::default(),
+            reads: ReadRequests::default(),
         });
         Ok(Self::new(core, role))
     }

@@ -3,17 +3,17 @@
 use super::Raft;
 use super::message::Content;
 use super::state::{Core, Follower, Leader, Role};
-use crate::chain::{behind_base, check_entries};
+use crate::chain::{after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
-use crate::leader::Knowledge;
+use crate::leader::ReplicaCore;
 use crate::log::Log;
-use crate::message::Heard;
-use crate::patience::confirm;
+use crate::message::Responder;
+use crate::backoff::confirm;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
@@ -36,13 +36,13 @@ impl Replica for Raft {
         (leader, &mut self.core)
     }
 
-    fn asked(&self) -> Option<&Asked> {
-        if let Role::Follower(follower) = &self.role { Some(&follower.asked) } else { None }
+    fn reads(&self) -> Option<&ReadRequests> {
+        if let Role::Follower(follower) = &self.role { Some(&follower.reads) } else { None }
     }
 
-    fn following(&mut self) -> Option<(NodeId, &mut Asked, &mut Core)> {
+    fn following(&mut self) -> Option<(NodeId, &mut ReadRequests, &mut Core)> {
         let Role::Follower(follower) = &mut self.role else { return None };
-        Some((follower.leader?, &mut follower.asked, &mut self.core))
+        Some((follower.leader?, &mut follower.reads, &mut self.core))
     }
 
     fn serving(&self) -> Option<NodeId> {
@@ -79,7 +79,7 @@ impl Raft {
         self.core.durable = before.max(lsn);
         self.core.log.on_durable(lsn);
         let promised = self.core.promised <= self.core.durable;
-        if promised && !self.core.owed {
+        if promised && !self.core.promise_unwritten {
             self.core.durable_term = self.core.term;
         }
         match &mut self.role {
@@ -101,8 +101,8 @@ impl Raft {
             return None;
         }
         self.core.led = Some(from);
-        self.core.write_owed(out);
-        self.core.patience.on_leader();
+        self.core.write_pending(out);
+        self.core.backoff.on_leader();
         if self.leader() != Some(from) {
             self.follow(now, Some(from), out);
         }
@@ -128,7 +128,7 @@ impl Raft {
             return;
         }
         let (core, Role::Follower(follower)) = (&mut self.core, &mut self.role) else { return };
-        let Some((prev, entries)) = behind_base(&core.log, prev, entries) else {
+        let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
             return out.drop_message("contradicts a checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
@@ -153,7 +153,7 @@ impl Raft {
         follower.held = follower.held.max(matched);
         let agreed = mutant!(CommitBeyondMessage, matched, core.log.last().index);
         core.log.commit_to(commit.min(agreed), out);
-        follower.commit_what_came(&mut core.log, out);
+        follower.apply_pending_commit(&mut core.log, out);
         let written = core.log.written(matched).max(core.promised);
         let after = mutant!(AppendAckBeforeSync, written, Lsn::ZERO);
         core.send(from, Content::AppendAnswer { matched }, after, out);
@@ -162,10 +162,10 @@ impl Raft {
     /// A commit index may overtake the entries it covers.
     pub(super) fn on_commit(&mut self, now: Time, from: NodeId, place: Place, out: &mut Outbox) {
         if let Some(follower) = self.on_leader(now, from, out) {
-            follower.told = follower.told.max(place);
+            follower.pending_commit = follower.pending_commit.max(place);
         }
         if let Role::Follower(follower) = &mut self.role {
-            follower.commit_what_came(&mut self.core.log, out);
+            follower.apply_pending_commit(&mut self.core.log, out);
         }
     }
 
@@ -194,7 +194,7 @@ impl Raft {
         core.send(from, Content::HeartbeatAnswer { held, matched, round }, after, out);
     }
 
-    pub(super) fn on_append_answer(&mut self, heard: Heard, matched: Index, out: &mut Outbox) {
+    pub(super) fn on_append_answer(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(progress) = leader.peers.get_mut(&heard.from) else { return };
         if matched > self.core.log.last().index {
@@ -206,7 +206,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn on_reject(&mut self, heard: Heard, tried: Index, near: Place, out: &mut Outbox) {
+    pub(super) fn on_reject(&mut self, heard: Responder, tried: Index, near: Place, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(progress) = leader.peers.get_mut(&heard.from) else { return };
         progress.hear(heard.at, heard.non_voting);
@@ -223,7 +223,7 @@ impl Raft {
 
     pub(super) fn on_heartbeat_answer(
         &mut self,
-        heard: Heard,
+        heard: Responder,
         held: Index,
         matched: Index,
         round: u64,
@@ -248,15 +248,15 @@ impl Raft {
 impl Follower {
     /// Commits up to the announced position if the log contains it. An equal index and ballot imply an equal prefix
     /// (Raft, 5.3, log matching).
-    fn commit_what_came(&mut self, log: &mut Log, out: &mut Outbox) {
-        let told = self.told;
-        let here = log.place(told.index) == Some(told);
-        if mutant!(CommitOfAnyEntry, here, told.index <= log.last().index) {
-            self.held = self.held.max(told.index);
-            log.commit_to(told.index, out);
+    fn apply_pending_commit(&mut self, log: &mut Log, out: &mut Outbox) {
+        let pending_commit = self.pending_commit;
+        let here = log.place(pending_commit.index) == Some(pending_commit);
+        if mutant!(CommitOfAnyEntry, here, pending_commit.index <= log.last().index) {
+            self.held = self.held.max(pending_commit.index);
+            log.commit_to(pending_commit.index, out);
         }
-        if told.index <= log.commit() {
-            self.told = Place::default();
+        if pending_commit.index <= log.commit() {
+            self.pending_commit = Place::default();
         }
     }
 }
@@ -266,7 +266,7 @@ impl Leader {
     /// entry of the current term (Raft, 5.4.2, figure 8).
     fn maybe_commit(&self, core: &mut Core, out: &mut Outbox) {
         let own = mutant!(OwnDiskCountsEarly, core.log.durable(), core.log.last().index);
-        let matched = |id| self.peers.get(&id).map_or(own, |it| it.voice().matched);
+        let matched = |id| self.peers.get(&id).map_or(own, |it| it.acks().matched);
         let reached = core.members().reached(Quorum::Commit, matched);
         let Some(place) = core.log.place(reached) else { return };
         let allowed = mutant!(CommitEarlierTerm, place.ballot.round == core.term, true);
@@ -278,8 +278,8 @@ impl Leader {
     fn send_heartbeats(&self, core: &Core, out: &mut Outbox) {
         let round = self.rounds.newest();
         for (peer, progress) in self.peers.iter() {
-            let chosen = core.log.commit();
-            let commit = mutant!(HeartbeatCommitsAll, chosen.min(progress.matched()), chosen);
+            let committed = core.log.commit();
+            let commit = mutant!(HeartbeatCommitsAll, committed.min(progress.matched()), committed);
             core.send(*peer, Content::Heartbeat { commit, round }, core.promised, out);
         }
     }
@@ -288,7 +288,7 @@ impl Leader {
         let last = core.log.last().index;
         for (peer, progress) in self.peers.iter_mut() {
             progress.on_trimmed(core.log.first(), core.trim.checkpoint());
-            if out.has_room(*peer) {
+            if out.has_capacity(*peer) {
                 while progress.ready() && (progress.next() <= last || progress.unsure()) {
                     send_append(*peer, progress, core, out);
                 }
@@ -296,7 +296,7 @@ impl Leader {
                     send(*peer, prev, Vec::new(), core, out);
                 }
             }
-            let news = progress.commit_to_tell(core.log.commit());
+            let news = progress.commit_to_send(core.log.commit());
             if let Some(place) = news.and_then(|commit| core.log.place(commit)) {
                 core.send(*peer, Content::Commit { place }, core.promised, out);
             }
@@ -312,7 +312,7 @@ fn send_append(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Out
     let (entries, bytes) =
         core.log.batch(progress.next(), MESSAGE_ENTRIES_MAX, progress.message_bytes());
     let end = entries.last().map_or(prev.index, |entry| entry.index);
-    progress.told_with_entries(core.log.commit(), end);
+    progress.on_commit_piggybacked(core.log.commit(), end);
     progress.on_sent(end, bytes);
     send(peer, prev, entries, core, out);
 }

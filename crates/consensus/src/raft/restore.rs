@@ -38,7 +38,7 @@ impl Raft {
         invariant!(I29, last >= before, "{last:?} after {before:?}");
         core.trim.on_restored(place.index);
         let Role::Follower(follower) = &mut self.role else {
-            return self.pull_behind_checkpoint(now, out);
+            return self.pull_after_checkpoint(now, out);
         };
         follower.held = follower.held.max(place.index);
         if let Some(leader) = follower.leader {

@@ -3,16 +3,16 @@
 use super::message::{Content, Message};
 use crate::contract::{Outbox, Timing, Write};
 use crate::entry::Place;
-use crate::leader::Common;
-use crate::leader::Knowledge;
+use crate::leader::CommonMessage;
+use crate::leader::ReplicaCore;
 use crate::log::Log;
 use crate::message::ProtocolMessage;
-use crate::patience::Patience;
+use crate::backoff::ElectionBackoff;
 use crate::progress::Progress;
 use crate::quorum::Tally;
 use crate::trim::Trim;
-use crate::waiting::Asked;
-use crate::waiting::next_ctx;
+use crate::read_index::ReadRequests;
+use crate::read_index::next_ctx;
 use alloc::vec::Vec;
 use base::codec::Writer;
 use base::prng::Prng;
@@ -29,7 +29,7 @@ pub(crate) struct Core {
     /// Whether its promises are lost. If so, it does not vote and counts towards no quorum.
     pub(super) non_voting: bool,
     /// Whether the node reported that no majority is reachable.
-    pub(super) stranded: bool,
+    pub(super) isolated: bool,
     pub(super) timing: Timing,
     pub(super) prng: Prng,
     /// Never decreases. No entry in the log has a higher term.
@@ -40,12 +40,12 @@ pub(crate) struct Core {
     pub(super) promised: Lsn,
     /// The term came from a message or a non-voting replica's checkpoint, and is not written yet. It is written
     /// before this replica acts in it.
-    pub(super) owed: bool,
+    pub(super) promise_unwritten: bool,
     /// The newest term whose promise is durable. durable_term <= term.
     pub(super) durable_term: u64,
     /// The leader seen in `term`; there is at most one.
     pub(super) led: Option<NodeId>,
-    pub(super) patience: Patience,
+    pub(super) backoff: ElectionBackoff,
     /// Writes up to here are durable.
     pub(super) durable: Lsn,
     pub(super) log: Log,
@@ -75,8 +75,8 @@ pub(super) struct Follower {
     /// The log agrees with that of the term's leader up to here. commit <= held <= last.
     pub(super) held: Index,
     /// A commit position announced by the leader, whose entry has not arrived yet.
-    pub(super) told: Place,
-    pub(super) asked: Asked,
+    pub(super) pending_commit: Place,
+    pub(super) reads: ReadRequests,
 }
 
 /// A replica that requests votes in its term. It keeps this role until a voter rejects it, since a missing vote is
@@ -113,9 +113,9 @@ pub(super) struct CatchingUp {
 /// A leader, whose first entry is the no-op that makes it serve (Raft, 8).
 pub(super) type Leader = crate::leader::Leader<Progress>;
 
-impl crate::leader::Peer for Progress {}
+impl crate::leader::PeerState for Progress {}
 
-impl Knowledge for Core {
+impl ReplicaCore for Core {
     fn me(&self) -> NodeId {
         self.me
     }
@@ -132,15 +132,15 @@ impl Knowledge for Core {
         (&mut self.trim, &mut self.log)
     }
 
-    fn next_question(&mut self, now: Time) -> u64 {
+    fn next_read_ctx(&mut self, now: Time) -> u64 {
         next_ctx(now, self.term, &mut self.prng, &mut self.ctx)
     }
 
-    fn send_common(&self, to: NodeId, content: Common, out: &mut Outbox) {
+    fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox) {
         let (content, after) = match content {
-            Common::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
-            Common::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
-            Common::HandOver => (Content::TimeoutNow, self.promised),
+            CommonMessage::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
+            CommonMessage::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
+            CommonMessage::HandOver => (Content::TimeoutNow, self.promised),
         };
         self.send(to, content, after, out);
     }
@@ -173,9 +173,9 @@ impl Core {
 
     /// Adopts a later term without writing it. A crash may lose the term as long as nothing was done in it, and a
     /// write would delay the vote that is about to be requested.
-    pub(super) fn hear_of(&mut self, term: u64) {
+    pub(super) fn observe_term(&mut self, term: u64) {
         invariant!(I11, term > self.term, "{term} after {}", self.term);
-        (self.term, self.vote, self.led, self.owed) = (term, None, None, true);
+        (self.term, self.vote, self.led, self.promise_unwritten) = (term, None, None, true);
     }
 
     /// Writes down the term and the vote in it (Raft, figure 2: persistent state).
@@ -192,15 +192,15 @@ impl Core {
         } else {
             invariant!(I12, self.vote.is_none() || self.vote == vote, "two votes in {term}");
         }
-        (self.term, self.vote, self.owed) = (term, vote, false);
+        (self.term, self.vote, self.promise_unwritten) = (term, vote, false);
         let vote = mutant!(VoteNotWritten, vote, None);
         let ballot = Ballot::new(term, vote.unwrap_or_default());
         self.promised = out.write(Write::Vote { ballot, body: vote_body(term, vote).into() });
     }
 
     /// Persists the term if that is still pending.
-    pub(super) fn write_owed(&mut self, out: &mut Outbox) {
-        if self.owed {
+    pub(super) fn write_pending(&mut self, out: &mut Outbox) {
+        if self.promise_unwritten {
             self.promise(self.term, self.vote, out);
         }
     }
@@ -211,8 +211,8 @@ impl Core {
     }
 
     /// How long an election may take before the next one.
-    pub(super) fn retry(&mut self) -> Duration {
-        self.patience.draw(self.timing, &mut self.prng)
+    pub(super) fn retry_timeout(&mut self) -> Duration {
+        self.backoff.draw(self.timing, &mut self.prng)
     }
 
     /// A random duration between `least` and twice that.

@@ -2,7 +2,7 @@
 
 use super::Raft;
 use super::state::{Core, Role};
-use crate::patience::Patience;
+use crate::backoff::ElectionBackoff;
 use crate::quorum::Tally;
 use base::prng::Prng;
 use base::{Lsn, Time};
@@ -11,12 +11,12 @@ impl Raft {
     /// Sets timestamps and deadlines to `now`, reseeds from `seed`, and renumbers LSNs relative to the durable one,
     /// which it returns. Also sorts and deduplicates waiting reads and votes.
     pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
-        (self.core.prng, self.core.patience) = (Prng::new(seed), Patience::default());
+        (self.core.prng, self.core.backoff) = (Prng::new(seed), ElectionBackoff::default());
         match &mut self.role {
             Role::Follower(follower) => {
                 follower.heard = follower.heard.map(|_| now);
                 follower.deadline = follower.deadline.map(|_| now);
-                follower.asked.timeless();
+                follower.reads.timeless();
             }
             Role::PreCandidate(candidate) => {
                 candidate.deadline = now;
@@ -30,12 +30,12 @@ impl Raft {
             Role::CatchingUp(catching_up) => catching_up.deadline = now,
             Role::Leader(leader) => leader.timeless(now),
         }
-        self.core.count_anew()
+        self.core.rebase_lsns()
     }
 }
 
 impl Core {
-    fn count_anew(&mut self) -> Lsn {
+    fn rebase_lsns(&mut self) -> Lsn {
         let zero = self.durable;
         self.durable = Lsn::ZERO;
         self.promised = Lsn(self.promised.0.saturating_sub(zero.0));

@@ -13,12 +13,12 @@ use super::message::{Content, History};
 use super::state::{Candidate, Claimed, Core, Follower, Leader, Phase, Role};
 use crate::contract::Outbox;
 use crate::handover;
-use crate::leader::Knowledge;
-use crate::message::Heard;
+use crate::leader::ReplicaCore;
+use crate::message::Responder;
 use crate::progress::Progress;
-use crate::quorum::{Quorum, Tally, Verdict};
+use crate::quorum::{Quorum, Tally, VoteResult};
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use alloc::collections::BTreeMap;
 use base::{Ballot, Lsn, NodeId, Time, mutant, sometimes};
 use core::cmp::Reverse;
@@ -28,7 +28,7 @@ impl Zab {
     /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
     /// two ticks, so a campaign after that is not disruptive, and a cluster that starts together is available soon. A
     /// single voter does not wait.
-    pub(super) fn arm(&mut self, now: Time) {
+    pub(super) fn arm_timer(&mut self, now: Time) {
         let Role::Follower(follower) = &mut self.role else { return };
         if follower.deadline.is_none() {
             let alone = self.core.members().is_alone(self.core.me);
@@ -61,7 +61,7 @@ impl Zab {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return self.on_patience_over(now, out) };
+        let Role::Leader(leader) = &mut self.role else { return self.on_election_timeout(now, out) };
         if handover::give_up(&mut leader.transfer, now) {
             out.lead = Some(self.lead);
         }
@@ -74,23 +74,23 @@ impl Zab {
     /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
     /// durable, since a new one would queue behind it. A candidate whose epoch was not rejected only resends its
     /// requests.
-    fn on_patience_over(&mut self, now: Time, out: &mut Outbox) {
-        let hopeless = self.core.non_voting || self.core.stranded || !self.core.may_lead();
+    fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
+        let cannot_win = self.core.non_voting || self.core.isolated || !self.core.may_lead();
         let promising = self.core.is_promising();
         match &mut self.role {
-            _ if hopeless => {}
+            _ if cannot_win => {}
             Role::Candidate(Candidate { phase: phase @ Phase::Claiming { .. }, deadline })
                 if promising || !phase.is_refused() =>
             {
                 if !promising {
-                    self.core.patience.on_vain();
-                    phase.ask(&self.core, |_| true, out);
+                    self.core.backoff.on_failure();
+                    phase.request_promises(&self.core, |_| true, out);
                 }
-                *deadline = now + self.core.retry();
+                *deadline = now + self.core.retry_timeout();
                 return;
             }
             Role::Candidate(Candidate { phase: Phase::Claiming { .. }, .. }) => {
-                self.core.patience.on_vain();
+                self.core.backoff.on_failure();
                 return self.campaign(now, out);
             }
             // Its source is gone, or has promised another epoch.
@@ -103,7 +103,7 @@ impl Zab {
 
     /// The election coordinator lets this replica campaign.
     pub(super) fn on_turn(&mut self, now: Time, out: &mut Outbox) {
-        if matches!(self.role, Role::Follower(_)) && self.core.patience.gives_way(now) {
+        if matches!(self.role, Role::Follower(_)) && self.core.backoff.is_yielding(now) {
             return out.drop_message("somebody else claims");
         }
         self.on_campaign(now, out);
@@ -133,14 +133,14 @@ impl Zab {
     /// If the link to the leader closed, forgets the leader and campaigns after a short random delay that avoids
     /// simultaneous candidates. Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
-        let gone = !up && self.core.patience.end_way(peer);
+        let gone = !up && self.core.backoff.end_grace(peer);
         match &mut self.role {
             Role::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
                 let tick = self.core.timing.heartbeat;
                 let soon = now + self.core.prng.span(tick / 10, tick / 2);
                 (follower.leader, follower.heard, follower.up_to_date) = (None, None, false);
                 follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
-                follower.asked.refuse(None, out);
+                follower.reads.refuse(None, out);
             }
             // Its source is gone.
             Role::Candidate(Candidate { phase: Phase::Pulling { from, .. }, deadline })
@@ -157,14 +157,14 @@ impl Zab {
     pub(super) fn on_lost(&mut self, now: Time, peer: NodeId, bulk: bool, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.on_lost(peer, bulk),
-            Role::Follower(_) if !bulk => self.ask_again(peer, out),
+            Role::Follower(_) if !bulk => self.resend_read_request(peer, out),
             Role::Candidate(Candidate { phase: Phase::Pulling { from, .. }, .. })
                 if *from == peer =>
             {
                 self.pull_again(now, out);
             }
             Role::Candidate(candidate) if !bulk && !self.core.is_promising() => {
-                candidate.phase.ask(&self.core, |id| id == peer, out);
+                candidate.phase.request_promises(&self.core, |id| id == peer, out);
             }
             _ => {}
         }
@@ -182,7 +182,7 @@ impl Zab {
 
     /// Leader stickiness: while a leader is known to be alive, no candidate is supported. A leader that loses its
     /// quorum steps down by itself.
-    pub(super) fn sticks(&self, now: Time) -> bool {
+    pub(super) fn has_live_leader(&self, now: Time) -> bool {
         match &self.role {
             Role::Follower(follower) => {
                 let election = self.core.timing.election;
@@ -196,7 +196,7 @@ impl Zab {
     /// Follower -> Candidate: asks the peers that have no leader for their promised epochs (Z1). No promise changes,
     /// so a node that cannot win is not disruptive.
     pub(super) fn campaign(&mut self, now: Time, out: &mut Outbox) {
-        if self.core.patience.defers {
+        if self.core.backoff.defers {
             return self.follow(now, None, out);
         }
         self.leave_role(None, out);
@@ -218,16 +218,16 @@ impl Zab {
         if self.core.non_voting {
             return out.drop_message("this replica is non-voting");
         }
-        if self.sticks(now) {
+        if self.has_live_leader(now) {
             sometimes!(PreVoteRefused);
             return out.drop_message("a leader is alive");
         }
-        if self.core.is_promising() || self.core.patience.is_bound(now, from) {
+        if self.core.is_promising() || self.core.backoff.is_bound(now, from) {
             // The candidate that has this replica's promise may still win, and a new promise would queue behind that
             // one.
             return out.drop_message("another one has its promise");
         }
-        if self.core.is_far_ahead(&history) && self.core.patience.refuse_lagging() {
+        if self.core.is_far_ahead(&history) && self.core.backoff.refuse_lagging() {
             // The candidate would have to fetch its backlog first, while the group is unavailable.
             out.drop_message("its log is too old");
             return self.on_turn(now, out);
@@ -235,15 +235,15 @@ impl Zab {
         self.core.send(from, Content::CEpoch, Lsn::ZERO, out);
         // Two simultaneous candidates would split the promises. The better history goes first, then the lower id.
         // Followers always yield.
-        let until = now + self.core.retry();
-        let stood =
+        let until = now + self.core.retry_timeout();
+        let withdraws =
             matches!(&self.role, Role::Candidate(Candidate { phase: Phase::Asking { .. }, .. }))
                 && (history, Reverse(from)) > (self.core.history(), Reverse(self.core.me));
-        if stood {
+        if withdraws {
             self.follow(now, None, out);
         }
         if let Role::Follower(follower) = &mut self.role
-            && (self.core.patience.give_way(from, until) || stood)
+            && (self.core.backoff.yield_to(from, until) || withdraws)
         {
             follower.deadline = Some(until);
         }
@@ -279,16 +279,16 @@ impl Zab {
     /// Moves to the next phase if a quorum has responded.
     fn conclude(&mut self, now: Time, out: &mut Outbox) {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return };
-        let verdict = |tally: &Tally| self.core.members().verdict(tally, Quorum::Claim);
+        let vote_result = |tally: &Tally| self.core.members().vote_result(tally, Quorum::Claim);
         match phase {
             Phase::Asking { claimed: Some(claimed), .. } | Phase::Claiming { claimed, .. }
-                if verdict(&claimed.tally) == Verdict::Won =>
+                if vote_result(&claimed.tally) == VoteResult::Won =>
             {
                 let joined = core::mem::take(&mut claimed.joined);
                 self.reconcile(now, self.core.history(), joined, out);
             }
-            _ if self.core.patience.defers => {}
-            Phase::Asking { tally, highest, .. } if verdict(tally) == Verdict::Won => {
+            _ if self.core.backoff.defers => {}
+            Phase::Asking { tally, highest, .. } if vote_result(tally) == VoteResult::Won => {
                 let highest = *highest;
                 self.claim(now, highest, false, out);
             }
@@ -301,10 +301,10 @@ impl Zab {
     pub(super) fn claim(&mut self, now: Time, highest: u64, forced: bool, out: &mut Outbox) {
         let epoch = highest.max(self.core.promised.round).max(self.core.seen) + 1;
         self.core.promise(Ballot::new(epoch, self.core.me), false, out);
-        self.core.patience.on_written(now);
+        self.core.backoff.on_written(now);
         let phase = Phase::Claiming { claimed: Claimed::default(), forced };
-        phase.ask(&self.core, |_| true, out);
-        self.role = Role::Candidate(Candidate { phase, deadline: now + self.core.retry() });
+        phase.request_promises(&self.core, |_| true, out);
+        self.role = Role::Candidate(Candidate { phase, deadline: now + self.core.retry_timeout() });
     }
 
     /// The last promise is durable. A promise for its own epoch counts from now on, and the peers start writing
@@ -314,7 +314,7 @@ impl Zab {
         let until = match &mut self.role {
             Role::Candidate(Candidate { phase: Phase::Claiming { claimed, .. }, deadline }) => {
                 claimed.tally.note(core.me, true);
-                *deadline = now + core.retry() + core.patience.slack(now);
+                *deadline = now + core.retry_timeout() + core.backoff.slack(now);
                 *deadline
             }
             // A replica that abandoned its own election has no candidate to wait for.
@@ -322,13 +322,13 @@ impl Zab {
                 if follower.leader.is_none() && core.promised.node != core.me =>
             {
                 // The candidate waits for others' promises, which may take as long as this one.
-                let until = now + core.random(core.timing.election) + core.patience.slack(now) / 2;
+                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
                 follower.deadline = Some(until);
                 until
             }
             _ => return,
         };
-        core.patience.on_promised(core.promised.node, until);
+        core.backoff.on_promised(core.promised.node, until);
         self.conclude(now, out);
     }
 
@@ -351,7 +351,7 @@ impl Zab {
         if ballot == promised && !self.core.in_sync() {
             return self.core.ack_epoch(from, out);
         }
-        if self.sticks(now) && !forced {
+        if self.has_live_leader(now) && !forced {
             return out.drop_message("a leader is alive");
         }
         let twice = ballot.round == promised.round && ballot != promised;
@@ -360,12 +360,12 @@ impl Zab {
             return self.core.send(from, Content::EpochOver, Lsn::ZERO, out);
         }
         self.core.promise(ballot, twice, out);
-        self.core.patience.on_written(now);
+        self.core.backoff.on_written(now);
         self.follow(now, None, out);
         self.core.ack_epoch(from, out);
     }
 
-    pub(super) fn on_ack_epoch(&mut self, heard: Heard, history: History, out: &mut Outbox) {
+    pub(super) fn on_ack_epoch(&mut self, heard: Responder, history: History, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.join(heard, history, &self.core, out),
             Role::Candidate(Candidate {
@@ -402,7 +402,7 @@ impl Zab {
                 if ballot.round >= self.core.promised.round =>
             {
                 claimed.tally.note(from, false);
-                self.core.patience.end_way(self.core.me);
+                self.core.backoff.end_grace(self.core.me);
             }
             // It could never follow this leader; both will follow the next.
             Role::Leader(_) if later => self.follow(now, None, out),
@@ -422,7 +422,7 @@ impl Zab {
             return self.campaign(now, out);
         }
         sometimes!(ElectionWon);
-        self.core.patience.on_leader();
+        self.core.backoff.on_leader();
         self.core.accept(out);
         let core = &self.core;
         let history = core.log.last();
@@ -430,10 +430,10 @@ impl Zab {
         let peers = core.peers().into_iter().map(peer).collect();
         let mut leader = Leader::new(peers, (history, false), core.log.clock(), now);
         for (from, history) in joined {
-            leader.join(Heard { from, at: now, non_voting: false }, history, core, out);
+            leader.join(Responder { from, at: now, non_voting: false }, history, core, out);
             // The promise may be old.
             if let Some(peer) = leader.peers.get_mut(&from) {
-                peer.progress.doubt();
+                peer.progress.mark_unheard();
             }
         }
         // Peers that have not promised learn of the leader and join.
@@ -450,14 +450,14 @@ impl Zab {
             heard: leader.map(|_| now),
             deadline,
             up_to_date: false,
-            asked: Asked::default(),
+            reads: ReadRequests::default(),
         });
     }
 
     /// Rejects the pending reads, which the next role cannot answer.
     pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         match &mut self.role {
-            Role::Follower(follower) => follower.asked.refuse(leader, out),
+            Role::Follower(follower) => follower.reads.refuse(leader, out),
             Role::Candidate(_) => {}
             Role::Leader(old) => old.rounds.refuse(leader, out),
         }
@@ -471,10 +471,10 @@ impl Phase {
     }
 
     /// Requests promises from the selected peers that have not responded, once the local promise is durable.
-    fn ask(&self, core: &Core, whom: impl Fn(NodeId) -> bool, out: &mut Outbox) {
+    fn request_promises(&self, core: &Core, selected: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let Self::Claiming { claimed, forced } = self else { return };
         for peer in
-            core.peers().into_iter().filter(|id| whom(*id) && claimed.tally.said(*id).is_none())
+            core.peers().into_iter().filter(|id| selected(*id) && claimed.tally.vote_of(*id).is_none())
         {
             core.send(peer, Content::NewEpoch { forced: *forced }, core.after_promise(), out);
         }
@@ -484,7 +484,7 @@ impl Phase {
 impl Core {
     /// Whether this replica may lead, and a log with the history `other` lacks much of this one.
     fn is_far_ahead(&self, other: &History) -> bool {
-        if self.stranded || !self.may_lead() || self.history() <= *other {
+        if self.isolated || !self.may_lead() || self.history() <= *other {
             return false;
         }
         self.log.at_or_below(other.last).is_none_or(|near| self.log.has_much_after(near.index))

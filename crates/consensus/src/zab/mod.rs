@@ -21,11 +21,11 @@ mod state;
 mod synchronize;
 mod timeless;
 
-use crate::chain::Piece;
+use crate::chain::PulledEntries;
 use crate::contract::{Input, Lead, Outbox, Status};
 use crate::entry::{Entry, Place};
 use crate::members::{Roster, Viewer};
-use crate::message::{Heard, ProtocolMessage};
+use crate::message::{Responder, ProtocolMessage};
 use crate::replica::Replica;
 use base::{Ballot, Index, Lsn, NodeId, Time};
 use message::{Content, Message};
@@ -49,10 +49,10 @@ impl Zab {
     /// Processes one input.
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
         out.dropped = None;
-        self.arm(now);
+        self.arm_timer(now);
         self.core.log.void_stale(out);
-        self.core.write_owed(out);
-        self.core.log.tell_recalled(&input, out);
+        self.core.write_pending(out);
+        self.core.log.report_recovered_commit(&input, out);
         match input {
             Input::Timeout => self.on_timeout(now, out),
             Input::Tick => self.tick(now, out),
@@ -67,8 +67,8 @@ impl Zab {
             Input::Lost { peer, bulk } => self.on_lost(now, peer, bulk, out),
             Input::Campaign => self.on_campaign(now, out),
             Input::Claim => self.on_turn(now, out),
-            Input::Reach { quorum } => self.core.stranded = !quorum,
-            Input::Defer(defers) => self.core.patience.defers = defers,
+            Input::Reach { quorum } => self.core.isolated = !quorum,
+            Input::Defer(defers) => self.core.backoff.defers = defers,
             Input::Trim { upto } => self.trim(now, upto),
             Input::Restore { place, clock, members } => {
                 self.restore(now, (place, clock), members, out);
@@ -128,8 +128,8 @@ impl Zab {
     }
 
     /// Sets the incarnation, which distinguishes this replica from earlier ones on its node.
-    pub fn set_incarnation(&mut self, life: u64) {
-        let viewer = Viewer { node: self.core.me, life };
+    pub fn set_incarnation(&mut self, incarnation: u64) {
+        let viewer = Viewer { node: self.core.me, incarnation };
         self.core.log.view_as(viewer);
     }
 
@@ -192,7 +192,7 @@ impl Zab {
         if from == self.core.me {
             return out.drop_message("from this very node");
         }
-        let heard = Heard { from, at: now, non_voting };
+        let heard = Responder { from, at: now, non_voting };
         match content {
             Content::Claim { history } => return self.on_claim(now, from, history, out),
             Content::CEpoch => return self.on_cepoch(now, from, ballot, out),
@@ -213,7 +213,7 @@ impl Zab {
             Content::AckEpoch { history } => self.on_ack_epoch(heard, history, out),
             Content::Pull { near } => self.on_pull(from, near, out),
             Content::Pulled { prev, last, entries } => {
-                self.on_pulled(now, from, Piece { prev, last, entries }, out);
+                self.on_pulled(now, from, PulledEntries { prev, last, entries }, out);
             }
             Content::Diff { prev, entries } => self.on_diff(from, prev, entries, out),
             Content::NewLeader { history } => self.on_new_leader(from, history, out),
@@ -284,7 +284,7 @@ impl Zab {
         if self.leader() != Some(from) {
             self.follow(now, Some(from), out);
         }
-        self.core.patience.on_leader();
+        self.core.backoff.on_leader();
         if let Role::Follower(follower) = &mut self.role {
             follower.heard = Some(now);
             follower.deadline = Some(now + self.core.random(self.core.timing.election));

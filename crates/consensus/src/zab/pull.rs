@@ -4,7 +4,7 @@
 use super::Zab;
 use super::message::{Content, History};
 use super::state::{Candidate, Phase, Role};
-use crate::chain::{Piece, behind_base, check_entries};
+use crate::chain::{PulledEntries, after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::Place;
 use alloc::collections::BTreeMap;
@@ -33,16 +33,16 @@ impl Zab {
                 let near = self.core.log.at_or_below(best.last).unwrap_or(self.core.log.base());
                 self.role = Role::Candidate(Candidate {
                     phase: Phase::Pulling { from, goal: best, joined },
-                    deadline: now + self.core.retry() * PULL_RETRIES,
+                    deadline: now + self.core.retry_timeout() * PULL_RETRIES,
                 });
-                self.go_on_pulling(now, near, out);
+                self.continue_pulling(now, near, out);
             }
             _ => self.lead(now, joined, out),
         }
     }
 
     /// Truncates after the history if it is complete, and requests more entries otherwise.
-    fn go_on_pulling(&mut self, now: Time, near: Place, out: &mut Outbox) {
+    fn continue_pulling(&mut self, now: Time, near: Place, out: &mut Outbox) {
         let Role::Candidate(Candidate { phase: Phase::Pulling { from, goal, joined }, .. }) =
             &mut self.role
         else {
@@ -65,7 +65,7 @@ impl Zab {
     /// Resumes the fetch after a checkpoint was restored or messages may have been lost.
     pub(super) fn pull_again(&mut self, now: Time, out: &mut Outbox) {
         let near = self.core.log.last();
-        self.go_on_pulling(now, near, out);
+        self.continue_pulling(now, near, out);
     }
 
     /// Responds with the entries after the last position that both logs may share. No other node can change this log
@@ -87,8 +87,8 @@ impl Zab {
     }
 
     /// Keeps matching entries and truncates conflicting ones. Acknowledges nothing.
-    pub(super) fn on_pulled(&mut self, now: Time, from: NodeId, piece: Piece, out: &mut Outbox) {
-        let until = now + self.core.retry() * PULL_RETRIES;
+    pub(super) fn on_pulled(&mut self, now: Time, from: NodeId, piece: PulledEntries, out: &mut Outbox) {
+        let until = now + self.core.retry_timeout() * PULL_RETRIES;
         let Role::Candidate(candidate) = &mut self.role else {
             return out.drop_message("nothing was asked for");
         };
@@ -98,9 +98,9 @@ impl Zab {
         if *source != from {
             return out.drop_message("nothing was asked for");
         }
-        let Piece { prev, last, entries } = piece;
+        let PulledEntries { prev, last, entries } = piece;
         let core = &mut self.core;
-        let Some((prev, entries)) = behind_base(&core.log, prev, entries) else {
+        let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
             return out.drop_message("contradicts a checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
@@ -118,6 +118,6 @@ impl Zab {
             return out.drop_message("a history that does not go on");
         }
         core.take(entries, out);
-        self.go_on_pulling(now, end, out);
+        self.continue_pulling(now, end, out);
     }
 }

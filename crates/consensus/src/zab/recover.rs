@@ -7,9 +7,9 @@ use crate::entry::Place;
 use crate::kind::ProtocolKind;
 use crate::log::Log;
 use crate::open::{OpenError, check_voters};
-use crate::patience::Patience;
+use crate::backoff::ElectionBackoff;
 use crate::trim::Trim;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;
 use base::{Ballot, Index, Lsn, NodeId};
@@ -25,33 +25,33 @@ impl Zab {
             None => (Ballot::ZERO, Ballot::ZERO),
         };
         // A replica that lost its promises adopts the ballot of its checkpoint.
-        let owed = setup.non_voting && stable.base.ballot.round > promised.round;
-        let promised = if owed { stable.base.ballot } else { promised };
+        let promise_unwritten = setup.non_voting && stable.base.ballot.round > promised.round;
+        let promised = if promise_unwritten { stable.base.ballot } else { promised };
         check_entries(&stable, promised)?;
         let Setup { me, members, timing, retention, seed, non_voting } = setup;
         let Stable { base, base_clock, stale, entries, chosen, durable, .. } = stable;
         let mut log = Log::recovered((base, base_clock), members, stale, entries);
-        log.recall(chosen);
+        log.recover_commit(chosen);
         // Nodes with the same seed must not draw the same timeouts.
         let prng = Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let core = Core {
             me,
             non_voting,
-            stranded: false,
+            isolated: false,
             timing,
             prng,
             promised,
             accepted,
             promised_by: Lsn::ZERO,
             accepted_by: Lsn::ZERO,
-            owed,
+            promise_unwritten,
             durable_epoch: promised.round,
             seen: 0,
-            patience: Patience::default(),
+            backoff: ElectionBackoff::default(),
             durable,
             log,
             trim: Trim::new(retention, base.index),
-            told: Index::ZERO,
+            pending_commit: Index::ZERO,
             ctx: None,
         };
         let role = Role::Follower(Follower {
@@ -59,7 +59,7 @@ impl Zab {
             heard: None,
             deadline: None,
             up_to_date: false,
-            asked: Asked::default(),
+            reads: ReadRequests::default(),
         });
         Ok(Self::new(core, role))
     }

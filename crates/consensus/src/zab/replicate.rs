@@ -6,17 +6,17 @@
 
 use super::Zab;
 use super::message::Content;
-use super::state::{Core, Leader, Peer, Role, Stage};
+use super::state::{Core, Leader, Peer, Role, SyncStage};
 use super::synchronize::send_history;
-use crate::chain::{behind_base, check_entries};
+use crate::chain::{after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
-use crate::leader::Knowledge;
-use crate::message::Heard;
+use crate::leader::ReplicaCore;
+use crate::message::Responder;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
@@ -39,13 +39,13 @@ impl Replica for Zab {
         (leader, &mut self.core)
     }
 
-    fn asked(&self) -> Option<&Asked> {
-        if let Role::Follower(follower) = &self.role { Some(&follower.asked) } else { None }
+    fn reads(&self) -> Option<&ReadRequests> {
+        if let Role::Follower(follower) = &self.role { Some(&follower.reads) } else { None }
     }
 
-    fn following(&mut self) -> Option<(NodeId, &mut Asked, &mut Core)> {
+    fn following(&mut self) -> Option<(NodeId, &mut ReadRequests, &mut Core)> {
         let Role::Follower(follower) = &mut self.role else { return None };
-        Some((follower.leader?, &mut follower.asked, &mut self.core))
+        Some((follower.leader?, &mut follower.reads, &mut self.core))
     }
 
     fn serving(&self) -> Option<NodeId> {
@@ -111,7 +111,7 @@ impl Zab {
         if !core.in_sync() {
             return out.drop_message("the log is not in sync yet");
         }
-        let Some((prev, entries)) = behind_base(&core.log, prev, entries) else {
+        let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
             return out.drop_message("contradicts a checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
@@ -145,10 +145,10 @@ impl Zab {
             return out.drop_message("the log is not in sync yet");
         }
         let core = &mut self.core;
-        let commit = commit.max(core.told);
+        let commit = commit.max(core.pending_commit);
         core.log.commit_to(commit.min(core.log.last().index), out);
         // The commit index may have overtaken the entries it covers.
-        core.told = if commit > core.log.commit() { commit } else { Index::ZERO };
+        core.pending_commit = if commit > core.log.commit() { commit } else { Index::ZERO };
         if let Some(follower) = self.following() {
             follower.up_to_date = true;
         }
@@ -187,7 +187,7 @@ impl Zab {
 
     pub(super) fn on_pong(
         &mut self,
-        heard: Heard,
+        heard: Responder,
         held: Index,
         matched: Index,
         round: u64,
@@ -203,7 +203,7 @@ impl Zab {
             // As good as an acknowledgement of NEWLEADER, which may have been lost.
             peer.on_synced(heard);
         }
-        if peer.stage == Stage::Synced {
+        if peer.stage == SyncStage::Synced {
             peer.progress.on_round(round);
             peer.progress.on_held(held);
             peer.progress.on_matched(matched);
@@ -212,7 +212,7 @@ impl Zab {
         leader.end_rounds(&self.core, out);
     }
 
-    pub(super) fn on_ack(&mut self, heard: Heard, matched: Index, out: &mut Outbox) {
+    pub(super) fn on_ack(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         if matched > self.core.log.last().index {
@@ -224,7 +224,7 @@ impl Zab {
         }
     }
 
-    pub(super) fn on_reject(&mut self, heard: Heard, tried: Index, near: Place, out: &mut Outbox) {
+    pub(super) fn on_reject(&mut self, heard: Responder, tried: Index, near: Place, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         peer.progress.hear(heard.at, heard.non_voting);
@@ -265,7 +265,7 @@ impl Leader {
     }
 
     pub(super) fn send_pings(&self, core: &Core, out: &mut Outbox) {
-        let unknown = self.peers.iter().filter(|(_, peer)| peer.stage == Stage::Unknown);
+        let unknown = self.peers.iter().filter(|(_, peer)| peer.stage == SyncStage::Unknown);
         unknown.for_each(|(to, _)| core.send(*to, Content::Ping, core.promised_by, out));
     }
 
@@ -278,9 +278,9 @@ impl Leader {
     /// The heartbeat is UPTODATE once both sides have finished phase 2.
     pub(super) fn send_tick(&mut self, to: NodeId, core: &Core, out: &mut Outbox) {
         let Some(peer) = self.peers.get_mut(&to) else { return };
-        let content = if self.established && peer.stage == Stage::Synced {
+        let content = if self.established && peer.stage == SyncStage::Synced {
             let (commit, round) = (core.log.commit(), self.rounds.newest());
-            peer.progress.told = peer.progress.told.max(commit.min(peer.progress.next().prev()));
+            peer.progress.commit_sent = peer.progress.commit_sent.max(commit.min(peer.progress.next().prev()));
             Content::UpToDate { commit, round }
         } else {
             Content::Ping
@@ -292,10 +292,10 @@ impl Leader {
         for (to, peer) in self.peers.iter_mut() {
             peer.progress.on_trimmed(core.log.first(), core.trim.checkpoint());
             match peer.stage {
-                Stage::Unknown => {}
-                Stage::Syncing { .. } => send_history(*to, peer, self.opening, core, out),
-                Stage::Synced if self.established => send_proposals(*to, peer, core, out),
-                Stage::Synced => {}
+                SyncStage::Unknown => {}
+                SyncStage::Syncing { .. } => send_history(*to, peer, self.opening, core, out),
+                SyncStage::Synced if self.established => send_proposals(*to, peer, core, out),
+                SyncStage::Synced => {}
             }
         }
     }
@@ -304,7 +304,7 @@ impl Leader {
 impl Peer {
     /// The match index that counts towards quorums.
     const fn matched(&self) -> Index {
-        if self.counts { self.progress.voice().matched } else { Index::ZERO }
+        if self.counts { self.progress.acks().matched } else { Index::ZERO }
     }
 }
 
@@ -314,7 +314,7 @@ fn send_proposals(to: NodeId, peer: &mut Peer, core: &Core, out: &mut Outbox) {
     let (progress, commit) = (&mut peer.progress, core.log.commit());
     let observer = progress.is_non_voting();
     let last = if observer { commit } else { core.log.last().index };
-    if out.has_room(to) {
+    if out.has_capacity(to) {
         while progress.ready() && (progress.next() <= last || progress.unsure()) {
             send_entries(to, progress, last, core, out);
         }
@@ -322,7 +322,7 @@ fn send_proposals(to: NodeId, peer: &mut Peer, core: &Core, out: &mut Outbox) {
             send(to, observer, prev, Vec::new(), core, out);
         }
     }
-    if let Some(commit) = progress.commit_to_tell(commit) {
+    if let Some(commit) = progress.commit_to_send(commit) {
         core.send(to, Content::Commit { commit }, core.promised_by, out);
     }
 }
@@ -334,7 +334,7 @@ fn send_entries(to: NodeId, progress: &mut Progress, last: Index, core: &Core, o
     let Some(prev) = prev else { return };
     let (entries, bytes) = core.next_entries(progress, last);
     let end = entries.last().map_or(prev.index, |entry| entry.index);
-    progress.told_with_entries(core.log.commit(), end);
+    progress.on_commit_piggybacked(core.log.commit(), end);
     progress.on_sent(end, bytes);
     send(to, progress.is_non_voting(), prev, entries, core, out);
 }

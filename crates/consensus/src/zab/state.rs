@@ -3,17 +3,17 @@
 use super::message::{Content, History, Message};
 use crate::contract::{Outbox, Timing, Write};
 use crate::entry::Place;
-use crate::leader::Common;
-use crate::leader::Knowledge;
+use crate::leader::CommonMessage;
+use crate::leader::ReplicaCore;
 use crate::log::Log;
 use crate::message::ProtocolMessage;
-use crate::patience::Patience;
-use crate::pause::Pause;
+use crate::backoff::ElectionBackoff;
+use crate::probe_timer::ProbeTimer;
 use crate::progress::Progress;
 use crate::quorum::Tally;
 use crate::trim::Trim;
-use crate::waiting::Asked;
-use crate::waiting::next_ctx;
+use crate::read_index::ReadRequests;
+use crate::read_index::next_ctx;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
@@ -31,7 +31,7 @@ pub(crate) struct Core {
     /// Whether its promises are lost. If so, it ignores candidates and counts towards no quorum.
     pub(super) non_voting: bool,
     /// Whether the node reported that no majority is reachable.
-    pub(super) stranded: bool,
+    pub(super) isolated: bool,
     pub(super) timing: Timing,
     pub(super) prng: Prng,
     /// f.p (`acceptedEpoch`): earlier epochs are rejected, as are other claims for this one. The epoch never
@@ -45,18 +45,18 @@ pub(crate) struct Core {
     /// The write that holds `accepted`. All that was accepted with it was written before.
     pub(super) accepted_by: Lsn,
     /// A non-voting replica adopted its checkpoint's epoch, and has not written that promise yet.
-    pub(super) owed: bool,
+    pub(super) promise_unwritten: bool,
     /// The newest epoch whose promise is durable. `durable_epoch` <= promised.
     pub(super) durable_epoch: u64,
     /// The highest epoch seen in a rejection; the next claim is above it. It is not a promise.
     pub(super) seen: u64,
-    pub(super) patience: Patience,
+    pub(super) backoff: ElectionBackoff,
     /// Writes up to here are durable.
     pub(super) durable: Lsn,
     pub(super) log: Log,
     pub(super) trim: Trim,
     /// A commit index announced by the leader while in sync. Zero once the local one has reached it.
-    pub(super) told: Index,
+    pub(super) pending_commit: Index,
     /// The id of the last read index request.
     pub(super) ctx: Option<u64>,
 }
@@ -79,7 +79,7 @@ pub(super) struct Follower {
     pub(super) deadline: Option<Time>,
     /// Whether the leader has announced that it serves (UPTODATE).
     pub(super) up_to_date: bool,
-    pub(super) asked: Asked,
+    pub(super) reads: ReadRequests,
 }
 
 /// A prospective leader (DSN 2011, phase 1).
@@ -131,7 +131,7 @@ pub(super) type Leader = crate::leader::Leader<Peer>;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Peer {
     pub(super) progress: Progress,
-    pub(super) stage: Stage,
+    pub(super) stage: SyncStage,
     /// Whether it acknowledged this epoch's history while it was not non-voting. Only then does its log count towards
     /// quorums.
     pub(super) counts: bool,
@@ -139,13 +139,13 @@ pub(crate) struct Peer {
 
 /// A follower's synchronization stage (DSN 2011, phases 1 to 3).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Stage {
+pub(super) enum SyncStage {
     /// It has not promised this epoch, as far as is known.
     Unknown,
     /// Its log is made equal to the leader's history.
     Syncing {
         /// The retry timer of NEWLEADER, once that was sent after the history.
-        told: Option<Pause>,
+        new_leader_sent: Option<ProbeTimer>,
     },
     /// Its log is a prefix of the leader's.
     Synced,
@@ -153,7 +153,7 @@ pub(super) enum Stage {
 
 impl From<Progress> for Peer {
     fn from(progress: Progress) -> Self {
-        Self { progress, stage: Stage::Unknown, counts: false }
+        Self { progress, stage: SyncStage::Unknown, counts: false }
     }
 }
 
@@ -169,7 +169,7 @@ impl AsMut<Progress> for Peer {
     }
 }
 
-impl Knowledge for Core {
+impl ReplicaCore for Core {
     fn me(&self) -> NodeId {
         self.me
     }
@@ -186,15 +186,15 @@ impl Knowledge for Core {
         (&mut self.trim, &mut self.log)
     }
 
-    fn next_question(&mut self, now: Time) -> u64 {
+    fn next_read_ctx(&mut self, now: Time) -> u64 {
         next_ctx(now, self.promised.round, &mut self.prng, &mut self.ctx)
     }
 
-    fn send_common(&self, to: NodeId, content: Common, out: &mut Outbox) {
+    fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox) {
         let (content, after) = match content {
-            Common::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
-            Common::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
-            Common::HandOver => (Content::HandOver, self.promised_by),
+            CommonMessage::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
+            CommonMessage::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
+            CommonMessage::HandOver => (Content::HandOver, self.promised_by),
         };
         self.send(to, content, after, out);
     }
@@ -251,8 +251,8 @@ impl Core {
     }
 
     /// Writes a pending promise: a voter that restarts without this record counts as having lost promises.
-    pub(super) fn write_owed(&mut self, out: &mut Outbox) {
-        if core::mem::take(&mut self.owed) {
+    pub(super) fn write_pending(&mut self, out: &mut Outbox) {
+        if core::mem::take(&mut self.promise_unwritten) {
             self.promised_by = self.write_vote(out);
         }
     }
@@ -295,8 +295,8 @@ impl Core {
     }
 
     /// How long a claim may take before the next one.
-    pub(super) fn retry(&mut self) -> Duration {
-        self.patience.draw(self.timing, &mut self.prng)
+    pub(super) fn retry_timeout(&mut self) -> Duration {
+        self.backoff.draw(self.timing, &mut self.prng)
     }
 
     /// A random duration between `least` and twice that.

@@ -10,13 +10,13 @@
 
 use super::Zab;
 use super::message::{Content, History};
-use super::state::{Core, Leader, Peer, Role, Stage};
-use crate::chain::{behind_base, check_entries};
+use super::state::{Core, Leader, Peer, Role, SyncStage};
+use crate::chain::{after_base, check_entries};
 use crate::contract::{Outbox, Timing};
 use crate::entry::{Entry, Place};
-use crate::leader::Knowledge;
-use crate::message::Heard;
-use crate::pause::Pause;
+use crate::leader::ReplicaCore;
+use crate::message::Responder;
+use crate::probe_timer::ProbeTimer;
 use crate::quorum::Quorum;
 use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
@@ -35,7 +35,7 @@ impl Zab {
         if core.in_sync() {
             return out.drop_message("the log is in sync already");
         }
-        let Some((prev, entries)) = behind_base(&core.log, prev, entries) else {
+        let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
             return out.drop_message("contradicts a checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
@@ -74,7 +74,7 @@ impl Zab {
         core.send(from, Content::AckNewLeader { matched }, after, out);
     }
 
-    pub(super) fn on_ack_new_leader(&mut self, heard: Heard, matched: Index, out: &mut Outbox) {
+    pub(super) fn on_ack_new_leader(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         if matched > self.core.log.last().index || matched < leader.opening.index {
@@ -108,35 +108,35 @@ impl Core {
     }
 }
 
-impl crate::leader::Peer for Peer {
+impl crate::leader::PeerState for Peer {
     fn is_in_sync(&self) -> bool {
-        self.stage == Stage::Synced
+        self.stage == SyncStage::Synced
     }
 
     fn on_tick(&mut self, now: Time, timing: Timing) {
-        let there = self.progress.on_tick(now, timing);
-        if let Stage::Syncing { told: Some(pause) } = &mut self.stage
-            && there
+        let live = self.progress.on_tick(now, timing);
+        if let SyncStage::Syncing { new_leader_sent: Some(probe_timer) } = &mut self.stage
+            && live
         {
-            pause.on_tick();
+            probe_timer.on_tick();
         }
     }
 
     fn on_lost(&mut self, bulk: bool) {
         self.progress.on_lost(bulk);
-        if let Stage::Syncing { told } = &mut self.stage
+        if let SyncStage::Syncing { new_leader_sent } = &mut self.stage
             && bulk
         {
-            *told = None;
+            *new_leader_sent = None;
         }
     }
 }
 
 impl Peer {
     /// Its log is in sync with the leader's, on its disk.
-    pub(super) fn on_synced(&mut self, heard: Heard) {
+    pub(super) fn on_synced(&mut self, heard: Responder) {
         self.progress.hear(heard.at, heard.non_voting);
-        self.stage = Stage::Synced;
+        self.stage = SyncStage::Synced;
         if !self.progress.is_non_voting() {
             self.counts = true;
         }
@@ -146,23 +146,23 @@ impl Peer {
 impl Leader {
     /// Handles a follower's promise and history. If the leader's log contains the follower's last position, they
     /// match up to there; otherwise it probes the last possible match.
-    pub(super) fn join(&mut self, heard: Heard, history: History, core: &Core, out: &mut Outbox) {
+    pub(super) fn join(&mut self, heard: Responder, history: History, core: &Core, out: &mut Outbox) {
         let Some(peer) = self.peers.get_mut(&heard.from) else { return };
         peer.progress.hear(heard.at, heard.non_voting);
         let last = history.last;
         let agrees = core.log.place(last.index) == Some(last);
         match peer.stage {
-            Stage::Synced if !heard.non_voting => out.drop_message("it is in sync since"),
-            Stage::Syncing { .. } => {
+            SyncStage::Synced if !heard.non_voting => out.drop_message("it is in sync since"),
+            SyncStage::Syncing { .. } => {
                 peer.progress.on_held(if agrees { last.index } else { Index::ZERO });
             }
-            Stage::Unknown | Stage::Synced => {
+            SyncStage::Unknown | SyncStage::Synced => {
                 let near = core.log.at_or_below(last).unwrap_or(core.log.base());
                 peer.progress.start_over(near.index.next());
                 if agrees {
                     peer.progress.on_held(near.index);
                 }
-                peer.stage = Stage::Syncing { told: None };
+                peer.stage = SyncStage::Syncing { new_leader_sent: None };
             }
         }
     }
@@ -191,8 +191,8 @@ pub(super) fn send_history(
     core: &Core,
     out: &mut Outbox,
 ) {
-    let Peer { progress, stage: Stage::Syncing { told }, .. } = peer else { return };
-    if !out.has_room(to) {
+    let Peer { progress, stage: SyncStage::Syncing { new_leader_sent }, .. } = peer else { return };
+    if !out.has_capacity(to) {
         return;
     }
     while progress.ready() && (progress.next() <= history.index || progress.unsure()) {
@@ -208,9 +208,9 @@ pub(super) fn send_history(
     }
     // NEWLEADER follows the history on one connection, so its receiver has all of it unless messages were lost.
     if !progress.agrees() || progress.next() <= history.index {
-        *told = None;
-    } else if told.as_mut().is_none_or(Pause::take_over) {
-        told.get_or_insert_default();
+        *new_leader_sent = None;
+    } else if new_leader_sent.as_mut().is_none_or(ProbeTimer::take_due) {
+        new_leader_sent.get_or_insert_default();
         core.send(to, Content::NewLeader { history }, core.promised_by, out);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Zab;
 use super::state::{Core, Phase, Role};
-use crate::patience::Patience;
+use crate::backoff::ElectionBackoff;
 use base::prng::Prng;
 use base::{Lsn, Time};
 
@@ -10,12 +10,12 @@ impl Zab {
     /// Sets timestamps and deadlines to `now`, reseeds from `seed`, and renumbers LSNs relative to the durable one,
     /// which it returns. Also sorts and deduplicates waiting reads and votes.
     pub(crate) fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
-        (self.core.prng, self.core.patience) = (Prng::new(seed), Patience::default());
+        (self.core.prng, self.core.backoff) = (Prng::new(seed), ElectionBackoff::default());
         match &mut self.role {
             Role::Follower(follower) => {
                 follower.heard = follower.heard.map(|_| now);
                 follower.deadline = follower.deadline.map(|_| now);
-                follower.asked.timeless();
+                follower.reads.timeless();
             }
             Role::Candidate(candidate) => {
                 candidate.deadline = now;
@@ -30,12 +30,12 @@ impl Zab {
             }
             Role::Leader(leader) => leader.timeless(now),
         }
-        self.core.count_anew()
+        self.core.rebase_lsns()
     }
 }
 
 impl Core {
-    fn count_anew(&mut self) -> Lsn {
+    fn rebase_lsns(&mut self) -> Lsn {
         let zero = self.durable;
         let anew = |lsn: Lsn| Lsn(lsn.0.saturating_sub(zero.0));
         self.durable = Lsn::ZERO;

@@ -117,12 +117,12 @@ fn paxos(message: &paxos::message::Message) -> String {
             format!("Accept prev {prev} commit {commit} [{}]", entries.join(", "))
         }
         Content::Commit { commit } => format!("Commit {commit}"),
-        Content::Accepted { prev, matched, beyond } => {
+        Content::Accepted { prev, matched, after_gap } => {
             let stretch =
                 |(first, last): &(base::Index, base::Index)| format!(" {first} to {last}");
-            let beyond: String = beyond.iter().map(stretch).collect();
-            let and = if beyond.is_empty() { "" } else { " and" };
-            format!("Accepted prev {prev} matched {matched}{and}{beyond}")
+            let after_gap: String = after_gap.iter().map(stretch).collect();
+            let and = if after_gap.is_empty() { "" } else { " and" };
+            format!("Accepted prev {prev} matched {matched}{and}{after_gap}")
         }
         Content::Learn { commit, round } => format!("Learn commit {commit} round {round}"),
         Content::LearnAnswer { held, matched, round } => {

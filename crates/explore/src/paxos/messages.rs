@@ -55,8 +55,8 @@ pub fn unfounded(id: NodeId, disk: &Disk, chosen: Index, message: &Message) -> O
         Content::Accepted { .. } | Content::LearnAnswer { .. } if promised != *ballot => {
             Some(format!("{id} confirms something under {ballot}, and its disk has {promised}"))
         }
-        Content::Accepted { matched, beyond, .. } => {
-            let all = [(Index(1), *matched)].into_iter().chain(beyond.iter().copied());
+        Content::Accepted { matched, after_gap, .. } => {
+            let all = [(Index(1), *matched)].into_iter().chain(after_gap.iter().copied());
             missing(id, disk, chosen, *ballot, all)
         }
         Content::LearnAnswer { matched, .. } => {

@@ -38,10 +38,10 @@ fn content(content: &Content) -> String {
             format!("behind {prev} accept {}; chosen up to {commit}", entries(all))
         }
         Content::Commit { commit } => format!("chosen up to {commit}"),
-        Content::Accepted { matched, beyond, .. } => {
-            let beyond: Vec<String> =
-                beyond.iter().map(|(first, last)| format!(", and {first} to {last}")).collect();
-            format!("my disk has all up to {matched}{}", beyond.concat())
+        Content::Accepted { matched, after_gap, .. } => {
+            let after_gap: Vec<String> =
+                after_gap.iter().map(|(first, last)| format!(", and {first} to {last}")).collect();
+            format!("my disk has all up to {matched}{}", after_gap.concat())
         }
         Content::Learn { commit, round } => format!("I lead, round {round}; chosen up to {commit}"),
         Content::LearnAnswer { held, matched, round } => {

@@ -276,6 +276,6 @@ pub(crate) fn is_stale_sender(
     let shard = metadata.keyspaces().shard(group);
     let assigned = shard.and_then(|shard| shard.since(from)).map_or(0, |since| since.0);
     // Either the local metadata or the group's log may be behind.
-    let named = host.groups.get(group).map_or(0, |replica| replica.log.members().life(from));
+    let named = host.groups.get(group).map_or(0, |replica| replica.log.members().incarnation(from));
     incarnation.0 < assigned.max(named) || metadata.incarnation(from) == Some(incarnation)
 }

@@ -7,7 +7,7 @@ use crate::turn::Turn;
 use alloc::vec::Vec;
 use base::{Index, NodeId, RequestId, Time};
 use consensus::contract::{Input, Setup};
-use consensus::coordinator::{ElectionCoordinator, Heartbeat, Own};
+use consensus::coordinator::{ElectionCoordinator, Heartbeat, LocalStatus};
 
 /// The election policy of one replica. It returns inputs for the protocol and never steps it.
 #[derive(Debug)]
@@ -26,11 +26,11 @@ impl LeadershipPolicy {
     }
 
     /// What the coordinator needs to know about this replica.
-    pub(super) fn own(&self, now: Time, log: &ReplicatedLog) -> Own {
+    pub(super) fn own(&self, now: Time, log: &ReplicatedLog) -> LocalStatus {
         let protocol = log.protocol();
         let (status, heard, last) = (protocol.status(), protocol.heard(), protocol.last());
         let candidate = protocol.is_candidate(|node| self.coordinator.is_there(now, node));
-        Own { ballot: status.ballot, leader: status.leader, candidate, heard, last }
+        LocalStatus { ballot: status.ballot, leader: status.leader, candidate, heard, last }
     }
 
     pub(crate) fn heartbeat(&self, now: Time, log: &ReplicatedLog) -> Heartbeat {
@@ -57,7 +57,7 @@ impl LeadershipPolicy {
         &mut self,
         turn: &Turn<'_>,
         log: &ReplicatedLog,
-        own: &Own,
+        own: &LocalStatus,
     ) -> Option<Input> {
         // Until the first sync is measured, the disk is assumed to be slow.
         let sync = turn.stall.latency(turn.clock, log.election_timeout / 2);

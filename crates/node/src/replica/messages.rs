@@ -22,7 +22,7 @@ impl Replica {
         let Self { log, state, writes, reads, checkpoints, .. } = self;
         let applied = state.machine.applied();
         // The configuration may name another replica of the same node. This one then has no vote.
-        let named = log.members().life(from);
+        let named = log.members().incarnation(from);
         let another = base::mutant!(AnotherVotes, named != 0 && incarnation.0 != named, false);
         match message {
             PeerMessage::ProtocolMessage(message) => {

@@ -35,8 +35,8 @@ impl Copies {
         }
         let holders = members.voters().to_vec();
         // It may be on its way to other nodes when it is first seen: its first holders came all at once.
-        let oldest = holders.iter().map(|node| members.life(*node)).min().unwrap_or_default();
-        let founders = holders.iter().filter(|node| members.life(**node) == oldest);
+        let oldest = holders.iter().map(|node| members.incarnation(*node)).min().unwrap_or_default();
+        let founders = holders.iter().filter(|node| members.incarnation(**node) == oldest);
         let first = || Shard { least: founders.count(), holders: holders.clone() };
         let shard = self.shards.entry(group).or_insert_with(first);
         let before = core::mem::replace(&mut shard.holders, holders.clone());

@@ -37,8 +37,8 @@ pub(super) fn message(message: &Message) -> (Kind, u64, String) {
             (Kind::Append, format!("accept: {what}, chosen up to {}", commit.0))
         }
         Content::Commit { commit } => (Kind::Append, format!("chosen up to {}", commit.0)),
-        Content::Accepted { matched, beyond, .. } => {
-            let gap = if beyond.is_empty() { "" } else { " and more beyond a gap" };
+        Content::Accepted { matched, after_gap, .. } => {
+            let gap = if after_gap.is_empty() { "" } else { " and more beyond a gap" };
             (Kind::Append, format!("accepted: on my disk up to {}{gap}", matched.0))
         }
         Content::Learn { commit, .. } => {

@@ -10,7 +10,7 @@
 //!
 //! The entry in slot 6 is stale: the leader of b4 had asked a quorum and did not learn of it.
 
-use super::window::Slot;
+use super::window::AcceptedSlot;
 use crate::entry::{Entry, EntryKind, Place};
 use crate::members::Members;
 use alloc::collections::BTreeMap;
@@ -21,12 +21,12 @@ const CHOSEN: Ballot = Ballot::new(u64::MAX, NodeId(u64::MAX));
 
 /// For each slot, the highest accepted ballot and its entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Found(BTreeMap<Index, (Ballot, Entry)>);
+pub(super) struct Inherited(BTreeMap<Index, (Ballot, Entry)>);
 
-impl Found {
+impl Inherited {
     /// Starts with the proposer's own slots, which count like any acceptor's.
-    pub(super) fn own<'a>(slots: impl Iterator<Item = &'a Slot>) -> Self {
-        let own = |slot: &Slot| (slot.entry.index, (slot.accepted, slot.entry.clone()));
+    pub(super) fn own<'a>(slots: impl Iterator<Item = &'a AcceptedSlot>) -> Self {
+        let own = |slot: &AcceptedSlot| (slot.entry.index, (slot.accepted, slot.entry.clone()));
         Self(slots.map(own).collect())
     }
 

@@ -17,12 +17,12 @@ const SYNC_MAX: Duration = Duration::from_secs(5);
 
 /// The election backoff state of a replica without a leader.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct Patience {
+pub(crate) struct ElectionBackoff {
     /// The number of failed elections.
-    vain: u32,
+    failures: u32,
     /// When the pending promise was written, whether for this replica's own ballot or another's.
     written: Option<Time>,
-    way: Option<Way>,
+    grace: Option<GracePeriod>,
     /// How often a candidate was refused because this replica has much more of the log.
     refusals: u8,
     /// Another replica is being elected, and a higher ballot would undo that.
@@ -31,7 +31,7 @@ pub(crate) struct Patience {
 
 /// The time granted to another candidate to win.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-struct Way {
+struct GracePeriod {
     to: NodeId,
     until: Time,
     /// Whether it has this replica's promise, rather than only its pre-vote.
@@ -40,11 +40,11 @@ struct Way {
     part: Index,
 }
 
-impl Patience {
+impl ElectionBackoff {
     /// Draws an election timeout, at random so that two candidates do not collide again.
     pub(crate) fn draw(self, timing: Timing, prng: &mut Prng) -> Duration {
         let (least, most) = (timing.heartbeat * 2, timing.election.max(timing.heartbeat * 3));
-        prng.span(least, most) * (1 << self.vain)
+        prng.span(least, most) * (1 << self.failures)
     }
 
     /// The write of a promise has started.
@@ -58,13 +58,13 @@ impl Patience {
     }
 
     /// An election timed out without a leader.
-    pub(crate) fn on_vain(&mut self) {
-        self.vain = (self.vain + 1).min(DOUBLINGS_MAX);
+    pub(crate) fn on_failure(&mut self) {
+        self.failures = (self.failures + 1).min(DOUBLINGS_MAX);
     }
 
     /// A leader is known. The election is over, so a vote that is still being written no longer extends it.
     pub(crate) const fn on_leader(&mut self) {
-        (self.vain, self.written, self.way, self.refusals) = (0, None, None, 0);
+        (self.failures, self.written, self.grace, self.refusals) = (0, None, None, 0);
     }
 
     /// Counts the refusal of a candidate that lacks much of this log. Returns false if there were too many: this
@@ -76,46 +76,46 @@ impl Patience {
 
     /// Yields to `to`, which got this replica's pre-vote, by not campaigning before `until`. Yields only once,
     /// because the others may not hear `to`. Returns whether it yielded.
-    pub(crate) fn give_way(&mut self, to: NodeId, until: Time) -> bool {
-        let news = self.way.is_none_or(|way| way.to != to);
+    pub(crate) fn yield_to(&mut self, to: NodeId, until: Time) -> bool {
+        let news = self.grace.is_none_or(|grace| grace.to != to);
         if news {
-            self.way = Some(Way { to, until, promised: false, part: Index::ZERO });
+            self.grace = Some(GracePeriod { to, until, promised: false, part: Index::ZERO });
         }
         news
     }
 
     /// A promise to `to` is durable. If the others' promises are too, the result will be known soon.
     pub(crate) const fn on_promised(&mut self, to: NodeId, until: Time) {
-        self.way = Some(Way { to, until, promised: true, part: Index::ZERO });
+        self.grace = Some(GracePeriod { to, until, promised: true, part: Index::ZERO });
     }
 
     /// Whether `to` requests a new part of the promise, so that its election is progressing and gets more time. A
     /// candidate that repeats a request may never receive that part.
     pub(crate) fn is_new_part(&mut self, to: NodeId, part: Index) -> bool {
-        let way = self.way.as_mut().filter(|way| way.promised && way.to == to && way.part < part);
-        mutant!(PartsGiveNoTime, way.map(|way| way.part = part).is_some(), false)
+        let grace = self.grace.as_mut().filter(|grace| grace.promised && grace.to == to && grace.part < part);
+        mutant!(PartsGiveNoTime, grace.map(|grace| grace.part = part).is_some(), false)
     }
 
     /// Extends the grace period.
-    pub(crate) const fn give_time(&mut self, until: Time) {
-        if let Some(way) = &mut self.way {
-            way.until = until;
+    pub(crate) const fn extend_grace(&mut self, until: Time) {
+        if let Some(grace) = &mut self.grace {
+            grace.until = until;
         }
     }
 
     /// Ends the grace period of `to`: this replica was rejected, or the link to `to` closed.
-    pub(crate) fn end_way(&mut self, to: NodeId) -> bool {
-        self.way.take_if(|way| way.to == to).is_some()
+    pub(crate) fn end_grace(&mut self, to: NodeId) -> bool {
+        self.grace.take_if(|grace| grace.to == to).is_some()
     }
 
     /// Whether a candidate's grace period is running.
-    pub(crate) fn gives_way(self, now: Time) -> bool {
-        self.way.is_some_and(|way| now < way.until)
+    pub(crate) fn is_yielding(self, now: Time) -> bool {
+        self.grace.is_some_and(|grace| now < grace.until)
     }
 
     /// Whether to deny `from` a pre-vote, because another candidate has a promise and still has time to win.
     pub(crate) fn is_bound(self, now: Time, from: NodeId) -> bool {
-        self.way.is_some_and(|way| way.promised && way.to != from && now < way.until)
+        self.grace.is_some_and(|grace| grace.promised && grace.to != from && now < grace.until)
     }
 }
 

@@ -12,25 +12,25 @@ const LONGEST: u8 = 64;
 
 /// Counts the heartbeats spent waiting for a response.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Pause {
+pub(crate) struct ProbeTimer {
     ticks: u8,
     length: u8,
 }
 
-impl Default for Pause {
+impl Default for ProbeTimer {
     fn default() -> Self {
         Self { ticks: 0, length: FIRST }
     }
 }
 
-impl Pause {
+impl ProbeTimer {
     /// Counts a heartbeat. The previous one was answered, but the awaited response is still missing.
     pub(crate) const fn on_tick(&mut self) {
         self.ticks = self.ticks.saturating_add(1);
     }
 
     /// Returns whether a probe is due, and if so starts the next interval.
-    pub(crate) fn take_over(&mut self) -> bool {
+    pub(crate) fn take_due(&mut self) -> bool {
         let over = self.ticks >= self.length;
         if over {
             *self = Self { ticks: 0, length: LONGEST.min(self.length * 2) };
@@ -45,11 +45,11 @@ mod tests {
 
     #[test]
     fn pauses_grow_up_to_a_bound() {
-        let mut pause = Pause::default();
+        let mut probe_timer = ProbeTimer::default();
         let mut next = || {
             (1_u32..).find(|_| {
-                pause.on_tick();
-                pause.take_over()
+                probe_timer.on_tick();
+                probe_timer.take_due()
             })
         };
         let pauses: Vec<_> = (0..7).filter_map(|_| next()).collect();

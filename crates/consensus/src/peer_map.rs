@@ -10,18 +10,18 @@ use core::cmp::Reverse;
 
 /// One value per peer, sorted by node id.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Others<T>(Vec<(NodeId, T)>);
+pub(crate) struct PeerMap<T>(Vec<(NodeId, T)>);
 
-impl<T> FromIterator<(NodeId, T)> for Others<T> {
+impl<T> FromIterator<(NodeId, T)> for PeerMap<T> {
     /// The ids must be in ascending order.
     fn from_iter<I: IntoIterator<Item = (NodeId, T)>>(others: I) -> Self {
         Self(others.into_iter().collect())
     }
 }
 
-impl<T> Others<T> {
+impl<T> PeerMap<T> {
     /// Removes the peers that are not in `ids` (ascending) and adds the missing ones.
-    pub(crate) fn meet(&mut self, ids: &[NodeId], new: impl Fn() -> T) {
+    pub(crate) fn sync_peers(&mut self, ids: &[NodeId], new: impl Fn() -> T) {
         self.0.retain(|(id, _)| ids.contains(id));
         for id in ids {
             if let Err(place) = self.0.binary_search_by_key(id, |(known, _)| *known) {
@@ -60,7 +60,7 @@ impl<T> Others<T> {
 }
 
 /// Queries on replication progress.
-impl<T: AsRef<Progress>> Others<T> {
+impl<T: AsRef<Progress>> PeerMap<T> {
     /// The peers that responded within an election timeout.
     fn heard(&self, now: Time, timing: Timing) -> impl Iterator<Item = (NodeId, &T)> {
         let heard = move |known: &T| now.since(known.as_ref().heard) < timing.election;
@@ -83,7 +83,7 @@ impl<T: AsRef<Progress>> Others<T> {
     }
 
     /// The lowest match index.
-    pub(crate) fn had_by_all(&self) -> Index {
+    pub(crate) fn min_matched(&self) -> Index {
         let matched = self.values().map(|known| known.as_ref().matched());
         matched.min().unwrap_or(Index(u64::MAX))
     }
@@ -116,6 +116,6 @@ impl<T: AsRef<Progress>> Others<T> {
     /// The state that decides whether a peer may become a voter.
     pub(crate) fn fitness(&self, id: NodeId, now: Time, timing: Timing) -> Option<Fitness> {
         let progress = self.get(&id)?.as_ref();
-        Some(Fitness { there: progress.is_there(now, timing), matched: progress.matched() })
+        Some(Fitness { live: progress.is_live(now, timing), matched: progress.matched() })
     }
 }

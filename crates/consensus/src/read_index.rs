@@ -7,7 +7,7 @@
 
 use crate::contract::{Answer, Outbox, Refusal};
 use crate::members::Members;
-use crate::others::Others;
+use crate::peer_map::PeerMap;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
 use alloc::collections::VecDeque;
@@ -19,11 +19,11 @@ use core::time::Duration;
 
 /// The minimum interval between overlapping rounds or requests. It exceeds the round trip of a fast network, so that
 /// reads share rounds there.
-const APART: Duration = Duration::from_millis(1);
+const INTERVAL_MIN: Duration = Duration::from_millis(1);
 
 /// On a slow network the interval is the age of the oldest batch divided by this. That keeps both the number of
 /// batches in flight and the batching delay small.
-const SHARE: u32 = 16;
+const INTERVAL_DIVISOR: u32 = 16;
 
 /// A request is resent after this many ticks without a response, with exponential backoff. Only networks that lose
 /// single messages need this: `Input::Lost` reports connection losses, and slow links respond sooner.
@@ -31,16 +31,16 @@ const TICKS_SILENT: u32 = 16;
 
 /// The origin of a read that waits for a read index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) enum Reader {
+pub(crate) enum ReadOrigin {
     /// A read of this node.
-    Own(RequestId),
+    Local(RequestId),
     /// A follower, and the id of its request.
     Peer(NodeId, u64),
 }
 
 /// Reads that wait for the same response.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Batch<N, R> {
+struct ReadBatch<N, R> {
     name: N,
     began: Time,
     readers: Vec<R>,
@@ -48,19 +48,19 @@ struct Batch<N, R> {
 
 /// The batches in flight, and the reads waiting for the next one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Batches<N, R> {
+struct ReadBatches<N, R> {
     /// In the order in which they began.
-    running: VecDeque<Batch<N, R>>,
+    running: VecDeque<ReadBatch<N, R>>,
     waiting: Vec<R>,
 }
 
-impl<N, R> Default for Batches<N, R> {
+impl<N, R> Default for ReadBatches<N, R> {
     fn default() -> Self {
         Self { running: VecDeque::new(), waiting: Vec::new() }
     }
 }
 
-impl<N, R: Ord> Batches<N, R> {
+impl<N, R: Ord> ReadBatches<N, R> {
     fn is_full(&self) -> bool {
         let running: usize = self.running.iter().map(|batch| batch.readers.len()).sum();
         running + self.waiting.len() >= READS_WAITING_MAX
@@ -73,14 +73,14 @@ impl<N, R: Ord> Batches<N, R> {
             (Some(oldest), Some(newest)) => (oldest.began, newest.began),
             _ => return Some(Time::ZERO),
         };
-        Some(newest + APART.max(newest.since(oldest) / SHARE))
+        Some(newest + INTERVAL_MIN.max(newest.since(oldest) / INTERVAL_DIVISOR))
     }
 
     /// Starts the next batch if it is due. Calls `name` only then.
     fn begin(&mut self, now: Time, name: impl FnOnce() -> N) -> Option<&N> {
         self.due().filter(|due| *due <= now)?;
         let (name, readers) = (name(), core::mem::take(&mut self.waiting));
-        self.running.push_back(Batch { name, began: now, readers });
+        self.running.push_back(ReadBatch { name, began: now, readers });
         self.running.back().map(|batch| &batch.name)
     }
 
@@ -107,7 +107,7 @@ impl<N, R: Ord> Batches<N, R> {
 pub(crate) struct Rounds {
     number: u64,
     /// Keyed by round number and read index.
-    batches: Batches<(u64, Index), Reader>,
+    batches: ReadBatches<(u64, Index), ReadOrigin>,
 }
 
 impl Rounds {
@@ -132,7 +132,7 @@ impl Rounds {
     }
 
     /// Queues a read for the next round, or rejects it if too many are waiting.
-    pub(crate) fn wait(&mut self, reader: Reader, out: &mut Outbox) {
+    pub(crate) fn wait(&mut self, reader: ReadOrigin, out: &mut Outbox) {
         if self.batches.is_full() {
             return refuse(reader, Refusal::Busy, out);
         }
@@ -153,14 +153,14 @@ impl Rounds {
     pub(crate) fn end_answered<T: AsRef<Progress>>(
         &mut self,
         members: &Members,
-        followers: &Others<T>,
-        mut answer: impl FnMut(Reader, Index),
+        followers: &PeerMap<T>,
+        mut answer: impl FnMut(ReadOrigin, Index),
     ) {
         if self.batches.running.is_empty() {
             return;
         }
         let own = self.number;
-        let answered = |id| followers.get(&id).map_or(own, |it| it.as_ref().voice().round);
+        let answered = |id| followers.get(&id).map_or(own, |it| it.as_ref().acks().round);
         let reached = members.reached(Quorum::Commit, answered);
         while let Some((index, readers)) = self.end(reached) {
             readers.into_iter().for_each(|reader| answer(reader, index));
@@ -169,7 +169,7 @@ impl Rounds {
 
     /// Completes the oldest round if it is at most `reached`, the newest one that a quorum confirmed. Returns its
     /// read index and reads.
-    fn end(&mut self, reached: u64) -> Option<(Index, Vec<Reader>)> {
+    fn end(&mut self, reached: u64) -> Option<(Index, Vec<ReadOrigin>)> {
         let own = self.number;
         invariant!(I27, reached <= own, "round {reached} of {own}");
         let (number, index) = self.batches.running.front()?.name;
@@ -186,13 +186,13 @@ impl Rounds {
 
 /// A follower's read index requests to its leader.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct Asked {
-    batches: Batches<u64, RequestId>,
+pub(crate) struct ReadRequests {
+    batches: ReadBatches<u64, RequestId>,
     /// Ticks spent waiting since the last response.
     silent: u32,
 }
 
-impl Asked {
+impl ReadRequests {
     /// When the next request may be sent, if reads are waiting.
     pub(crate) fn due(&self) -> Option<Time> {
         self.batches.due()
@@ -206,7 +206,7 @@ impl Asked {
     /// Queues a local read for the next request, or rejects it if too many are waiting.
     pub(crate) fn wait(&mut self, id: RequestId, out: &mut Outbox) {
         if self.batches.is_full() {
-            return refuse(Reader::Own(id), Refusal::Busy, out);
+            return refuse(ReadOrigin::Local(id), Refusal::Busy, out);
         }
         self.batches.waiting.push(id);
     }
@@ -243,7 +243,7 @@ impl Asked {
     /// Rejects all reads because the leader is gone.
     pub(crate) fn refuse(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         let why = Refusal::NotLeader(leader);
-        self.batches.drain().for_each(|id| refuse(Reader::Own(id), why, out));
+        self.batches.drain().for_each(|id| refuse(ReadOrigin::Local(id), why, out));
     }
 }
 
@@ -254,8 +254,8 @@ pub(crate) fn needs_no_round(members: &Members, me: NodeId, follower: Option<Nod
 }
 
 /// A follower gets no error: it retries, or learns of the next leader.
-pub(crate) fn refuse(reader: Reader, why: Refusal, out: &mut Outbox) {
-    if let Reader::Own(id) = reader {
+pub(crate) fn refuse(reader: ReadOrigin, why: Refusal, out: &mut Outbox) {
+    if let ReadOrigin::Local(id) = reader {
         out.answers.push(Answer::Error { id, why });
     }
 }

@@ -11,22 +11,22 @@ use bytes::Bytes;
 
 const VERSION: u8 = 1;
 /// Adds the metadata version and the members' incarnations.
-const VERSION_BY_DIRECTORY: u8 = 2;
+const VERSION_WITH_METADATA: u8 = 2;
 
 impl Members {
     /// Encodes the body of a membership entry.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut body = Vec::new();
-        let plain = self.lives.is_empty() && self.by == 0;
-        body.put_u8(if plain { VERSION } else { VERSION_BY_DIRECTORY });
+        let plain = self.incarnations.is_empty() && self.by == 0;
+        body.put_u8(if plain { VERSION } else { VERSION_WITH_METADATA });
         put_ids(&mut body, self.voters.ids());
         put_ids(&mut body, self.next.iter().flat_map(Voters::ids));
         put_ids(&mut body, self.learners.iter().copied());
         if !plain {
             body.put_varint(self.by);
-            put_ids(&mut body, self.lives.iter().map(|(id, _)| *id));
-            self.lives.iter().for_each(|(_, life)| body.put_varint(*life));
+            put_ids(&mut body, self.incarnations.iter().map(|(id, _)| *id));
+            self.incarnations.iter().for_each(|(_, incarnation)| body.put_varint(*incarnation));
         }
         body.into()
     }
@@ -35,7 +35,7 @@ impl Members {
     pub fn decode(body: &Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(body.clone());
         let version = reader.u8()?;
-        if ![VERSION, VERSION_BY_DIRECTORY].contains(&version) {
+        if ![VERSION, VERSION_WITH_METADATA].contains(&version) {
             return Err(invalid("version of members", u64::from(version)));
         }
         let [voters, next, learners] = [
@@ -50,17 +50,17 @@ impl Members {
                 (by, read_ids(&mut reader, VOTERS_MAX + VOTERS_MAX + LEARNERS_MAX)?)
             }
         };
-        let life = |id: NodeId| Ok((id, read_number(&mut reader, "life of a member")?));
-        let lives = named.into_iter().map(life).collect::<Result<Vec<_>, _>>()?;
+        let incarnation = |id: NodeId| Ok((id, read_number(&mut reader, "life of a member")?));
+        let incarnations = named.into_iter().map(incarnation).collect::<Result<Vec<_>, _>>()?;
         reader.finish()?;
-        if version != VERSION && lives.is_empty() && by == 0 {
+        if version != VERSION && incarnations.is_empty() && by == 0 {
             return Err(invalid("version of members", u64::from(version)));
         }
         if voters.is_empty() || learners.iter().any(|it| voters.contains(it) || next.contains(it)) {
             return Err(invalid("members", voters.len() as u64));
         }
         let next = (!next.is_empty()).then(|| Voters::majority(next));
-        Ok(Self { voters: Voters::majority(voters), next, learners, lives, by })
+        Ok(Self { voters: Voters::majority(voters), next, learners, incarnations, by })
     }
 }
 

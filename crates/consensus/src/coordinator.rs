@@ -1,14 +1,12 @@
-//! Who should claim a ballot, and when: one clock and one order for all replicas
-//! of a group, in place of chance (ballot leader election, after Omni-Paxos, 5).
+//! Decides which replica campaigns and when, by a schedule that all replicas share instead of random timeouts (ballot
+//! leader election, after Omni-Paxos, 5).
 //!
-//! Each replica tells the others at every tick whom it follows, how long that
-//! leader has been silent, and whether it reaches a majority. From that follows
-//! who claims. Nothing here decides who leads: votes do. A wrong word costs an
-//! election, and never safety; so nobody is believed about ballots, and none is
-//! taken over from hearsay.
+//! At every tick each replica reports which leader it follows, how long that leader has been silent, and whether it
+//! reaches a majority. These reports determine the next candidate; only votes determine the leader. A wrong report
+//! can cost an election but never safety, because no replica adopts a ballot from a report.
 //!
 //! ```text
-//!   leader's last word          all know that nobody hears it
+//!   last leader contact         all know that it is silent
 //!        |--------- election timeout ---------|-- half a tick --|- two ticks -|
 //!                                                         first claims    the next
 //! ```
@@ -26,10 +24,10 @@ use core::time::Duration;
 /// is under way, on disks that may be twice as slow as this one.
 const ELECTION_SYNCS_MAX: u32 = 8;
 
-/// What one replica tells another at every tick.
+/// The status that replicas exchange at every tick.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heartbeat {
-    /// The ballot in force at the sender.
+    /// The sender's current ballot.
     pub ballot: Ballot,
     /// Whether the sender leads.
     pub leads: bool,
@@ -43,24 +41,24 @@ pub struct Heartbeat {
     pub last: Place,
 }
 
-/// What a replica knows of itself.
+/// The local replica's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Own {
-    /// The ballot in force.
+pub struct LocalStatus {
+    /// The current ballot.
     pub ballot: Ballot,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
     /// Whether this replica is a candidate that can still win.
     pub candidate: bool,
-    /// When that leader was heard.
+    /// The time of the last contact with that leader.
     pub heard: Option<Time>,
     /// Where the log ends.
     pub last: Place,
 }
 
-/// What a replica was told by another, last.
+/// The latest heartbeat from a peer.
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct PeerReport {
     from: NodeId,
     at: Time,
     /// When its ballot was first heard of.
@@ -70,38 +68,38 @@ struct Told {
     heartbeat: Heartbeat,
 }
 
-/// The trigger of one replica.
+/// Schedules the campaigns of one replica.
 #[derive(Clone, Debug)]
 pub struct ElectionCoordinator {
     me: NodeId,
     members: Members,
     timing: Timing,
-    told: Vec<Told>,
-    /// Until when it is not known yet who is there.
-    young: Option<Time>,
-    /// Since when no leader is known.
-    without: Option<Time>,
-    /// Whether a majority is reached, as was said last.
+    reports: Vec<PeerReport>,
+    /// The end of the startup period, in which reachability is still unknown.
+    startup_until: Option<Time>,
+    /// The time since which no leader is known.
+    leaderless_since: Option<Time>,
+    /// The last reported value of whether a majority is reachable.
     reach: bool,
     /// Whether this replica defers to a candidate.
     defers: bool,
-    /// When to ask again whether to claim, if nothing is heard before that.
+    /// When to check again whether to campaign.
     due: Option<Time>,
-    /// No claim before this.
+    /// The earliest time of the next campaign.
     after: Time,
 }
 
 impl ElectionCoordinator {
-    /// The trigger of `me`, one of these members.
+    /// Creates the coordinator for the member `me`.
     #[must_use]
     pub const fn new(me: NodeId, members: Members, timing: Timing) -> Self {
         Self {
             me,
             members,
             timing,
-            told: Vec::new(),
-            young: None,
-            without: None,
+            reports: Vec::new(),
+            startup_until: None,
+            leaderless_since: None,
             reach: true,
             defers: false,
             due: None,
@@ -109,61 +107,61 @@ impl ElectionCoordinator {
         }
     }
 
-    /// These take part from now on. Says whether that is news.
+    /// Updates the membership and returns whether it changed.
     pub fn on_members(&mut self, members: &Members) -> bool {
-        let news = self.members != *members;
-        if news {
+        let changed = self.members != *members;
+        if changed {
             self.members = members.clone();
-            self.told.retain(|told| members.votes(told.from));
+            self.reports.retain(|report| members.votes(report.from));
         }
-        news
+        changed
     }
 
-    /// A voter's heartbeat came over a link that works both ways, or does not. Says
-    /// whether the leader that was followed does not lead any more.
+    /// Records a voter's heartbeat and whether its link works both ways. Returns whether the current leader has
+    /// stepped down.
     pub fn on_heartbeat(
         &mut self,
         now: Time,
         from: NodeId,
         both_ways: bool,
         heartbeat: Heartbeat,
-        own: &Own,
+        own: &LocalStatus,
     ) -> bool {
-        let told = Told { from, at: now, ballot_since: now, both_ways, heartbeat };
-        match self.told.iter_mut().find(|known| known.from == from) {
+        let report = PeerReport { from, at: now, ballot_since: now, both_ways, heartbeat };
+        match self.reports.iter_mut().find(|known| known.from == from) {
             Some(known) if known.heartbeat.ballot == heartbeat.ballot => {
-                *known = Told { ballot_since: known.ballot_since, ..told };
+                *known = PeerReport { ballot_since: known.ballot_since, ..report };
             }
-            Some(known) => *known = told,
-            None => self.told.push(told),
+            Some(known) => *known = report,
+            None => self.reports.push(report),
         }
-        let abdicated = own.leader == Some(from) && !heartbeat.leads;
-        abdicated && heartbeat.ballot.round >= own.ballot.round
+        let stepped_down = own.leader == Some(from) && !heartbeat.leads;
+        stepped_down && heartbeat.ballot.round >= own.ballot.round
     }
 
-    /// What the others are to be told now.
+    /// Builds the heartbeat to send now.
     #[must_use]
-    pub fn heartbeat(&self, now: Time, own: &Own) -> Heartbeat {
+    pub fn heartbeat(&self, now: Time, own: &LocalStatus) -> Heartbeat {
         let leads = own.leader == Some(self.me);
         let silence = own.leader.and(own.heard).map(|heard| now.since(heard));
-        let Own { ballot, candidate, last, .. } = *own;
+        let LocalStatus { ballot, candidate, last, .. } = *own;
         Heartbeat { ballot, leads, candidate, quorum: self.reaches(now), silence, last }
     }
 
-    /// A tick: says whether a majority is reached, if that is news.
-    pub fn tick(&mut self, now: Time, own: &Own) -> Option<bool> {
-        let young = *self.young.get_or_insert(now + self.timing.election);
+    /// Handles a tick. Returns whether a majority is reachable, if that has changed.
+    pub fn tick(&mut self, now: Time, own: &LocalStatus) -> Option<bool> {
+        let startup_until = *self.startup_until.get_or_insert(now + self.timing.election);
         if own.leader.is_some() {
-            self.without = None;
+            self.leaderless_since = None;
         } else {
-            self.without.get_or_insert(now);
+            self.leaderless_since.get_or_insert(now);
         }
         self.plan(now, own);
-        // Who has never heard a heartbeat speaks to nodes that have none.
-        let reach = self.reaches(now) || now < young || self.told.is_empty();
-        let news = reach != self.reach;
+        // If no heartbeat has ever arrived, assume that the peers do not send any.
+        let reach = self.reaches(now) || now < startup_until || self.reports.is_empty();
+        let changed = reach != self.reach;
         self.reach = reach;
-        news.then_some(reach)
+        changed.then_some(reach)
     }
 
     /// Decides whether this replica leaves the election to another one; returns `Some` if that has changed.
@@ -172,94 +170,93 @@ impl ElectionCoordinator {
     /// A candidate asks for no vote before its own is durable. On a slow disk that takes longer than the timers of
     /// the others, who would overtake it and then be overtaken in turn. A replica with a fast disk hardly waits:
     /// its own election is over sooner.
-    pub fn update_deferral(&mut self, now: Time, own: &Own, sync: Duration) -> Option<bool> {
-        let may_win = |Told { heartbeat, ballot_since, .. }: &Told| {
+    pub fn update_deferral(&mut self, now: Time, own: &LocalStatus, sync: Duration) -> Option<bool> {
+        let may_win = |PeerReport { heartbeat, ballot_since, .. }: &PeerReport| {
             let current = heartbeat.quorum && heartbeat.ballot.round >= own.ballot.round;
             heartbeat.candidate && current && now.since(*ballot_since) < sync * ELECTION_SYNCS_MAX
         };
-        let defers = base::mutant!(CandidateOvertaken, self.there(now).any(may_win), false);
+        let defers = base::mutant!(CandidateOvertaken, self.reachable_peers(now).any(may_win), false);
         (core::mem::replace(&mut self.defers, defers) != defers).then_some(defers)
     }
 
-    /// When to ask whether to claim.
+    /// When to call [`Self::claims`] next.
     #[must_use]
     pub const fn deadline(&self) -> Option<Time> {
         self.due
     }
 
-    /// Whether it is time to claim: no leader was heard for an election timeout
-    /// here, nor by anybody who is there, a majority is, and it is this node's turn.
-    pub fn claims(&mut self, now: Time, own: &Own) -> bool {
+    /// Whether to campaign now: neither this replica nor a reachable peer has heard from a leader for an election
+    /// timeout, a majority is reachable, and it is this node's turn.
+    pub fn claims(&mut self, now: Time, own: &LocalStatus) -> bool {
         if self.due.is_none_or(|due| now < due) {
             return false;
         }
-        // What was planned may not be so any more: a leader was heard since.
+        // The schedule is stale if a leader has made contact since.
         self.plan(now, own);
-        if self.due.take_if(|due| *due <= now).is_none() || self.content(now) {
+        if self.due.take_if(|due| *due <= now).is_none() || self.any_peer_has_leader(now) {
             return false;
         }
         if self.defers || own.candidate {
             return false;
         }
         sometimes!(Claimed);
-        self.after = now + self.timing.heartbeat * 3 + self.turn(now, own);
+        self.after = now + self.timing.heartbeat * 3 + self.campaign_delay(now, own);
         true
     }
 
-    /// Sets when it is this node's turn, as far as is known now.
-    fn plan(&mut self, now: Time, own: &Own) {
+    /// Schedules this node's turn to campaign.
+    fn plan(&mut self, now: Time, own: &LocalStatus) {
         let silent = match (own.leader, own.heard) {
             (Some(leader), _) if leader == self.me => None,
             (Some(_), Some(heard)) => Some(heard + self.timing.election),
-            _ => self.without.map(|since| since + self.timing.heartbeat),
+            _ => self.leaderless_since.map(|since| since + self.timing.heartbeat),
         };
         let open = silent.filter(|_| !self.members.is_alone(self.me) && self.reaches(now));
         let tick = self.timing.heartbeat;
-        let due = open.map(|silent| (silent + tick / 2 + self.turn(now, own)).max(self.after));
-        // What is further away will be planned anew before.
+        let due = open.map(|silent| (silent + tick / 2 + self.campaign_delay(now, own)).max(self.after));
+        // A later deadline is recomputed at the next tick.
         self.due = due.filter(|due| *due <= now + tick);
     }
 
-    /// How long this node lets others go first who are there and have more: whoever
-    /// has the longest log needs nothing.
-    fn turn(&self, now: Time, own: &Own) -> Duration {
+    /// The delay that lets reachable peers with longer logs campaign first: the longest log needs no catch-up.
+    fn campaign_delay(&self, now: Time, own: &LocalStatus) -> Duration {
         let mine = (own.last, Reverse(self.me));
-        let before = self.there(now).filter(|told| {
-            let unhappy = !self.is_content(now, told);
-            told.heartbeat.quorum && unhappy && (told.heartbeat.last, Reverse(told.from)) > mine
+        let before = self.reachable_peers(now).filter(|report| {
+            let leaderless = !self.peer_has_leader(now, report);
+            report.heartbeat.quorum && leaderless && (report.heartbeat.last, Reverse(report.from)) > mine
         });
         self.timing.heartbeat * 2 * u32::try_from(before.count()).unwrap_or(0)
     }
 
-    /// Whether somebody who is there hears a leader.
-    fn content(&self, now: Time) -> bool {
-        self.there(now).any(|told| self.is_content(now, told))
+    /// Whether any reachable peer is in contact with a leader.
+    fn any_peer_has_leader(&self, now: Time) -> bool {
+        self.reachable_peers(now).any(|report| self.peer_has_leader(now, report))
     }
 
-    /// How long a leader was silent goes on to be counted here.
-    fn is_content(&self, now: Time, told: &Told) -> bool {
-        let silence = told.heartbeat.silence.map(|silence| silence + now.since(told.at));
-        told.heartbeat.leads || silence.is_some_and(|silence| silence < self.timing.election)
+    /// Adds the age of the heartbeat to the silence it reports.
+    fn peer_has_leader(&self, now: Time, report: &PeerReport) -> bool {
+        let silence = report.heartbeat.silence.map(|silence| silence + now.since(report.at));
+        report.heartbeat.leads || silence.is_some_and(|silence| silence < self.timing.election)
     }
 
     fn reaches(&self, now: Time) -> bool {
         self.members.are_enough(Quorum::Lead, |id| id == self.me || self.is_there(now, id))
     }
 
-    /// Whether another replica was heard lately, and hears this node.
+    /// Whether there was recent two-way contact with `node`.
     #[must_use]
     pub fn is_there(&self, now: Time, node: NodeId) -> bool {
-        self.there(now).any(|told| told.from == node)
+        self.reachable_peers(now).any(|report| report.from == node)
     }
 
-    /// Who was heard lately, and hears this node.
-    fn there(&self, now: Time) -> impl Iterator<Item = &Told> {
+    /// The peers with recent two-way contact.
+    fn reachable_peers(&self, now: Time) -> impl Iterator<Item = &PeerReport> {
         let lately = lately(self.timing);
-        self.told.iter().filter(move |told| told.both_ways && now.since(told.at) < lately)
+        self.reports.iter().filter(move |report| report.both_ways && now.since(report.at) < lately)
     }
 }
 
-/// How long a heartbeat is good for.
+/// How long a heartbeat stays valid.
 #[must_use]
 pub fn lately(timing: Timing) -> Duration {
     timing.election / 2
@@ -286,9 +283,9 @@ mod tests {
         Place { ballot: Ballot::new(1, NodeId(3)), index: Index(index) }
     }
 
-    fn own(heard: u64, last: u64) -> Own {
+    fn own(heard: u64, last: u64) -> LocalStatus {
         let ballot = Ballot::new(1, NodeId(3));
-        Own {
+        LocalStatus {
             ballot,
             candidate: false,
             leader: Some(NodeId(3)),
@@ -309,12 +306,12 @@ mod tests {
     }
 
     /// When of the ticks from `from` on this node claims, if the other tells so much.
-    fn claimed(me: u64, own: &Own, told: impl Fn(u64) -> Option<(bool, Heartbeat)>) -> Option<u64> {
+    fn claimed(me: u64, own: &LocalStatus, report: impl Fn(u64) -> Option<(bool, Heartbeat)>) -> Option<u64> {
         let mut coordinator = ElectionCoordinator::new(NodeId(me), three(), TIMING);
         let other = NodeId(3 - me);
         for tick in 0..40 {
             let ms = tick * 100;
-            if let Some((both, heartbeat)) = told(ms) {
+            if let Some((both, heartbeat)) = report(ms) {
                 coordinator.on_heartbeat(at(ms), other, both, heartbeat, own);
             }
             coordinator.tick(at(ms), own);
@@ -330,10 +327,10 @@ mod tests {
     #[test]
     fn whoever_has_the_longest_log_claims_half_a_tick_after_the_silence_and_the_other_two_ticks_later()
      {
-        let told = |last| move |ms: u64| Some((true, heartbeat(ms, last)));
-        assert_eq!(claimed(1, &own(0, 7), told(7)), Some(1_050), "the lower number first");
-        assert_eq!(claimed(2, &own(0, 7), told(7)), Some(1_250));
-        assert_eq!(claimed(2, &own(0, 8), told(7)), Some(1_050), "the longer log first");
+        let report = |last| move |ms: u64| Some((true, heartbeat(ms, last)));
+        assert_eq!(claimed(1, &own(0, 7), report(7)), Some(1_050), "the lower number first");
+        assert_eq!(claimed(2, &own(0, 7), report(7)), Some(1_250));
+        assert_eq!(claimed(2, &own(0, 8), report(7)), Some(1_050), "the longer log first");
     }
 
     #[test]

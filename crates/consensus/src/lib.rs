@@ -1,7 +1,7 @@
-//! The replicas of a group agree on one log.
+//! Implements Raft, Multi-Paxos and Zab, by which the replicas of a group agree on one log.
 //!
-//! Entries are bytes here: no protocol can peek into a command, and none can
-//! touch a disk. Everything enters by `step` and leaves by the outbox.
+//! Entries are opaque bytes, and no protocol performs I/O. All input goes through `step`, all output through the
+//! outbox.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;
@@ -19,9 +19,9 @@ pub mod log;
 pub mod members;
 pub mod message;
 mod open;
-mod others;
-mod patience;
-mod pause;
+mod peer_map;
+mod backoff;
+mod probe_timer;
 pub mod paxos;
 pub mod progress;
 pub mod protocol;
@@ -29,5 +29,5 @@ pub mod quorum;
 pub mod raft;
 mod replica;
 mod trim;
-mod waiting;
+mod read_index;
 pub mod zab;

@@ -1,8 +1,8 @@
-//! How far one follower is, and how much may be on its way to it.
+//! Tracks replication progress and flow control for one follower.
 
 use crate::contract::Timing;
 use crate::handover::Lag;
-use crate::pause::Pause;
+use crate::probe_timer::ProbeTimer;
 use alloc::collections::VecDeque;
 use base::limits::{
     HELD_PIECE_BYTES_MAX, HELD_UNSYNCED_BYTES_MAX, INFLIGHT_BYTES_MAX, INFLIGHT_MESSAGES_MAX,
@@ -10,72 +10,70 @@ use base::limits::{
 };
 use base::{Index, Time, invariant, mutant, sometimes};
 
-/// A leader's knowledge of one follower.
+/// A leader's replication state for one follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Progress {
     /// The follower has the leader's log on its disk up to here. matched < next.
     matched: Index,
     /// The first entry of the next message.
     next: Index,
-    mode: Mode,
-    /// The commit index that the messages so far have told it.
-    pub told: Index,
-    /// When it was heard last.
+    mode: ReplicationMode,
+    /// The commit index sent to the follower so far.
+    pub commit_sent: Index,
+    /// The time of its last response.
     pub heard: Time,
-    voice: Voice,
-    /// Whether its promises are lost: then what it says is no part of its voice.
+    acks: QuorumAcks,
+    /// Whether it has lost its promises. If so, its responses do not update `acks`.
     non_voting: bool,
-    /// Whether it was not heard yet, or not since its connection went.
+    /// Whether it has not responded yet, or not since its connection closed.
     unheard: bool,
-    /// When it is asked whether it has what it was sent.
-    pause: Pause,
-    /// The end for which it was asked then, and how many of these questions it has not refused.
-    asked: (Index, u8),
-    /// The same, of questions that left before the last probe: the answers may still be on their way.
-    asked_before: (Index, u8),
+    /// Schedules probes for lost messages.
+    probe_timer: ProbeTimer,
+    /// The index that those probes named, and how many of them were not rejected.
+    loss_probes: (Index, u8),
+    /// The same for probes sent before `ReplicationMode::Probe` was last entered. Their responses may still be in flight.
+    earlier_loss_probes: (Index, u8),
     lag: Lag,
 }
 
-/// What of a follower counts in quorums: what it said while it could keep promises.
+/// The follower's acknowledgements that count towards quorums, excluding those sent while non-voting.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Voice {
+pub struct QuorumAcks {
     /// It has the leader's log on its disk up to here.
     pub matched: Index,
-    /// When it was heard last.
+    /// The time of its last response.
     pub heard: Time,
     /// The newest leadership round that it answered.
     pub round: u64,
 }
 
-/// How messages go out. Their connection keeps them in order and loses none while it lives, so
-/// nothing is sent again because it takes long. It is when the connection was replaced, or when
-/// the follower lacks what comes before a message.
+/// The replication mode. A live connection is ordered and lossless, so delay alone never causes a resend. Entries are
+/// resent when the connection was replaced or the follower lacks their predecessor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-enum Mode {
-    /// Where the logs part is unknown: one message, then wait for its answer.
+enum ReplicationMode {
+    /// The point of divergence is unknown: send one message and wait for its response.
     Probe {
         /// The last index of the message that is on its way, if one is.
         sent: Option<Index>,
     },
-    /// The logs agree up to `next`: messages follow each other without waiting.
-    Replicate(Window),
-    /// The follower needs what is below the leader's log, which begins at
-    /// `next`: no message helps until a checkpoint was put in force there.
+    /// The logs match up to `next`: messages are pipelined.
+    Replicate(Inflights),
+    /// The follower needs entries below the leader's log, which starts at `next`. It must restore a checkpoint first.
     Behind {
-        /// The leader's newest checkpoint when this was found out: what the
-        /// follower is given is not older, and the log goes on from there.
+        /// The leader's newest checkpoint on entering this mode. The follower gets that or a newer one, so the log is
+        /// kept from there.
         pin: Index,
     },
 }
 
-/// What was sent and is not on the follower's disk, as far as is known.
+/// The entries that were sent but are not known to be durable on the follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Window {
-    /// Messages on their way: the last index of each and its bytes.
+struct Inflights {
+    /// The last index and size of each message in flight.
     messages: VecDeque<(Index, usize)>,
     bytes: usize,
-    /// What the follower holds in memory, in pieces of some messages. A disk that hangs keeps
-    /// nothing from its clients that is in its memory, so that has a larger bound.
+    /// Entries in the follower's memory, in batches of several messages. They have a larger limit, because a follower
+    /// with a hung disk can still serve them to its clients.
     held: VecDeque<(Index, usize)>,
     held_bytes: usize,
 }
@@ -93,40 +91,37 @@ impl AsMut<Self> for Progress {
 }
 
 impl Progress {
-    /// A follower of which nothing is known but that the leader's log ends
-    /// before `next`: it is tried there first.
+    /// Creates the state for an unknown follower. Probing starts at `next`, just past the end of the leader's log.
     #[must_use]
     pub fn new(next: Index, now: Time) -> Self {
-        let (mode, matched) = (Mode::Probe { sent: None }, Index::ZERO);
-        let voice = Voice { matched, heard: now, round: 0 };
+        let (mode, matched) = (ReplicationMode::Probe { sent: None }, Index::ZERO);
+        let acks = QuorumAcks { matched, heard: now, round: 0 };
         Self {
             matched,
             next,
             mode,
-            told: Index::ZERO,
+            commit_sent: Index::ZERO,
             heard: now,
-            voice,
+            acks,
             non_voting: false,
             unheard: true,
-            pause: Pause::default(),
-            asked: (Index::ZERO, 0),
-            asked_before: (Index::ZERO, 0),
+            probe_timer: ProbeTimer::default(),
+            loss_probes: (Index::ZERO, 0),
+            earlier_loss_probes: (Index::ZERO, 0),
             lag: Lag::NONE,
         }
     }
 
-    /// How long it takes until it has what the leader has.
     pub(crate) const fn lag(&self) -> Lag {
         self.lag
     }
 
-    /// The end of a turn; the leader's log goes up to `last`.
-    pub(crate) fn look(&mut self, now: Time, last: Index) {
-        self.lag.look(now, last, self.matched);
+    /// Samples the lag at the end of a turn. The leader's log ends at `last`.
+    pub(crate) fn sample_lag(&mut self, now: Time, last: Index) {
+        self.lag.sample(now, last, self.matched);
     }
 
-    /// An answer of the follower came, from a non-voting replica or not. One that
-    /// becomes non-voting has lost its disk: what was known of that holds no more.
+    /// Records a response. A follower that becomes non-voting has lost its disk, so its progress is reset.
     pub fn hear(&mut self, now: Time, non_voting: bool) {
         let non_voting = mutant!(NonVotingCounts, non_voting, false);
         if non_voting && !self.non_voting {
@@ -136,30 +131,30 @@ impl Progress {
         self.non_voting = non_voting;
         (self.heard, self.unheard) = (now, false);
         if !non_voting {
-            self.voice.heard = now;
+            self.acks.heard = now;
         }
     }
 
-    /// What was heard of the follower may be old.
-    pub const fn doubt(&mut self) {
+    /// Marks the last contact as possibly outdated.
+    pub const fn mark_unheard(&mut self) {
         self.unheard = true;
     }
 
-    /// Whether the follower is there, as far as that can be known, and keeps promises.
+    /// Whether the follower responded recently and is not non-voting.
     #[must_use]
-    pub fn is_there(&self, now: Time, timing: Timing) -> bool {
+    pub fn is_live(&self, now: Time, timing: Timing) -> bool {
         !self.unheard && self.may_lead(now, timing)
     }
 
-    /// The same of one that need not have answered yet, since this leader began.
+    /// Like `is_live`, but the follower need not have responded to this leader yet.
     pub(crate) fn may_lead(&self, now: Time, timing: Timing) -> bool {
         !self.non_voting && now.since(self.heard) < timing.election
     }
 
-    /// What counts in quorums.
+    /// The acknowledgements that count towards quorums.
     #[must_use]
-    pub const fn voice(&self) -> Voice {
-        self.voice
+    pub const fn acks(&self) -> QuorumAcks {
+        self.acks
     }
 
     /// Whether the follower was non-voting when it was heard last.
@@ -184,13 +179,13 @@ impl Progress {
     #[must_use]
     pub fn ready(&self) -> bool {
         match &self.mode {
-            Mode::Probe { sent } => sent.is_none(),
-            Mode::Replicate(window) => {
+            ReplicationMode::Probe { sent } => sent.is_none(),
+            ReplicationMode::Replicate(window) => {
                 window.messages.len() < INFLIGHT_MESSAGES_MAX
                     && window.bytes < INFLIGHT_BYTES_MAX
                     && window.held_bytes < HELD_UNSYNCED_BYTES_MAX
             }
-            Mode::Behind { .. } => false,
+            ReplicationMode::Behind { .. } => false,
         }
     }
 
@@ -199,104 +194,103 @@ impl Progress {
     #[must_use]
     pub const fn message_bytes(&self) -> usize {
         match self.mode {
-            Mode::Probe { .. } => PROBE_BYTES_MAX,
-            Mode::Replicate(_) | Mode::Behind { .. } => PROTOCOL_MESSAGE_BYTES_MAX,
+            ReplicationMode::Probe { .. } => PROBE_BYTES_MAX,
+            ReplicationMode::Replicate(_) | ReplicationMode::Behind { .. } => PROTOCOL_MESSAGE_BYTES_MAX,
         }
     }
 
-    /// Whether it is unknown that the logs agree before `next`, and nothing on
-    /// its way will tell.
+    /// Whether a probe is needed: the logs are not known to match before `next`, and none is in flight.
     #[must_use]
     pub fn unsure(&self) -> bool {
-        matches!(self.mode, Mode::Probe { sent: None }) && self.matched < self.next.prev()
+        matches!(self.mode, ReplicationMode::Probe { sent: None }) && self.matched < self.next.prev()
     }
 
     /// Whether it is known that the logs agree before `next`.
     #[must_use]
     pub fn agrees(&self) -> bool {
         match &self.mode {
-            Mode::Probe { sent } => sent.is_none() && self.matched == self.next.prev(),
-            Mode::Replicate(_) => true,
-            Mode::Behind { .. } => false,
+            ReplicationMode::Probe { sent } => sent.is_none() && self.matched == self.next.prev(),
+            ReplicationMode::Replicate(_) => true,
+            ReplicationMode::Behind { .. } => false,
         }
     }
 
-    /// Up to where the commit index is news for the follower, if `commit` is what is chosen.
-    /// It leaves over another connection than entries: it waits for none of them.
-    pub fn commit_to_tell(&mut self, commit: Index) -> Option<Index> {
+    /// The commit index to send, if it is new to the follower. It uses a different connection than entries, so it
+    /// does not wait for them.
+    pub fn commit_to_send(&mut self, commit: Index) -> Option<Index> {
         let commit = commit.min(self.next.prev());
-        let news = self.agrees() && commit > self.told;
+        let news = self.agrees() && commit > self.commit_sent;
         news.then(|| {
-            self.told = commit;
+            self.commit_sent = commit;
             commit
         })
     }
 
-    /// The next entries leave, up to `last`, and say what is chosen. That counts as told if it
-    /// does not have to wait behind others.
-    pub fn told_with_entries(&mut self, commit: Index, last: Index) {
-        let late = matches!(&self.mode, Mode::Replicate(it) if it.bytes > PROMPT_BYTES_MAX);
+    /// Records that entries up to `last` carry the commit index. That counts as sent unless they queue behind other
+    /// entries.
+    pub fn on_commit_piggybacked(&mut self, commit: Index, last: Index) {
+        let late = matches!(&self.mode, ReplicationMode::Replicate(it) if it.bytes > PROMPT_BYTES_MAX);
         if !late {
-            self.told = self.told.max(commit.min(last));
+            self.commit_sent = self.commit_sent.max(commit.min(last));
         }
     }
 
     /// A message left that ends at `last` with `bytes` of entries.
     pub fn on_sent(&mut self, last: Index, bytes: usize) {
         match &mut self.mode {
-            Mode::Probe { sent } => *sent = Some(last),
-            Mode::Replicate(window) => {
+            ReplicationMode::Probe { sent } => *sent = Some(last),
+            ReplicationMode::Replicate(window) => {
                 window.messages.push_back((last, bytes));
                 window.bytes += bytes;
                 self.next = last.next();
             }
-            Mode::Behind { .. } => {}
+            ReplicationMode::Behind { .. } => {}
         }
         self.check();
     }
 
-    /// The end of what was sent, if some of it was not answered for long. A message without
-    /// entries that names it goes behind all of that: it is refused if anything was lost.
+    /// The last index sent, if a response is long overdue. The caller sends an empty append at that index, which the
+    /// follower rejects if anything was lost.
     pub fn to_verify(&mut self) -> Option<Index> {
-        let end = self.unanswered().filter(|_| self.pause.take_over())?;
+        let end = self.unanswered().filter(|_| self.probe_timer.take_due())?;
         let again = mutant!(LateTakenForLost, false, true);
         if again {
             self.probe(self.matched.next());
         }
-        let (before, times) = self.asked;
-        self.asked = (end, if before == end { times.saturating_add(1) } else { 1 });
+        let (before, times) = self.loss_probes;
+        self.loss_probes = (end, if before == end { times.saturating_add(1) } else { 1 });
         mutant!(SilentLossNotMissed, Some(end).filter(|_| !again), None)
     }
 
     /// The end of what was sent, unless all of it was answered.
     fn unanswered(&self) -> Option<Index> {
         match &self.mode {
-            Mode::Probe { sent } => *sent,
-            Mode::Replicate(_) => Some(self.next.prev()).filter(|end| self.matched < *end),
-            Mode::Behind { .. } => None,
+            ReplicationMode::Probe { sent } => *sent,
+            ReplicationMode::Replicate(_) => Some(self.next.prev()).filter(|end| self.matched < *end),
+            ReplicationMode::Behind { .. } => None,
         }
     }
 
     /// The follower answered this round of leadership.
     pub fn on_round(&mut self, round: u64) {
         if !self.non_voting {
-            self.voice.round = self.voice.round.max(round);
+            self.acks.round = self.acks.round.max(round);
         }
     }
 
-    /// The follower has the log on disk up to `matched`. Says whether that is
-    /// news for a quorum.
+    /// Records that the follower's log is durable up to `matched`. Returns whether the index that counts for quorums
+    /// advanced.
     pub fn on_matched(&mut self, matched: Index) -> bool {
-        let news = !self.non_voting && matched > self.voice.matched;
+        let news = !self.non_voting && matched > self.acks.matched;
         if news {
-            self.voice.matched = matched;
+            self.acks.matched = matched;
         }
         if matched > self.matched {
             self.matched = matched;
-            self.pause = Pause::default();
+            self.probe_timer = ProbeTimer::default();
         }
         self.on_agreed(matched);
-        if let Mode::Replicate(window) = &mut self.mode {
+        if let ReplicationMode::Replicate(window) = &mut self.mode {
             window.free(self.matched);
         }
         self.next = self.next.max(self.matched.next());
@@ -311,7 +305,7 @@ impl Progress {
             // It may have lost another disk: that costs messages and nothing else.
             self.start_over(held.next());
         }
-        if let Mode::Replicate(window) = &mut self.mode {
+        if let ReplicationMode::Replicate(window) = &mut self.mode {
             window.arrived(held);
         } else {
             self.on_agreed(held);
@@ -319,28 +313,28 @@ impl Progress {
         self.check();
     }
 
-    /// The logs agree up to `index`. If they do before `next`, a message that is on its way will be
-    /// taken, and all that follows goes behind it.
+    /// The logs match up to `index`. If that reaches the entry before `next`, the probe in flight will succeed, so
+    /// pipelining can start.
     fn on_agreed(&mut self, index: Index) {
         let sent = match self.mode {
-            Mode::Probe { sent } => sent.unwrap_or_default(),
-            Mode::Behind { .. } => Index::ZERO,
-            Mode::Replicate(_) => return,
+            ReplicationMode::Probe { sent } => sent.unwrap_or_default(),
+            ReplicationMode::Behind { .. } => Index::ZERO,
+            ReplicationMode::Replicate(_) => return,
         };
         if index >= self.next.prev() {
             self.replicate(index.max(sent).next());
         }
-        if let Mode::Replicate(window) = &mut self.mode
+        if let ReplicationMode::Replicate(window) = &mut self.mode
             && index < sent
         {
             window.messages.push_back((sent, 0));
         }
     }
 
-    /// The follower does not have the leader's entry at `tried`; the logs may
-    /// agree up to `agree`. Says whether this was news.
+    /// The follower lacks the leader's entry at `tried`; the logs may match up to `agree`. Returns false for a stale
+    /// rejection.
     pub fn on_reject(&mut self, tried: Index, agree: Index) -> bool {
-        let news = self.is_news(tried);
+        let news = self.is_current_rejection(tried);
         if news {
             self.probe(agree.next().min(tried));
         }
@@ -348,57 +342,55 @@ impl Progress {
         news
     }
 
-    /// The follower has taken a message behind `tried`, and lacks what is before that
-    /// from behind `matched` on: that was lost, for messages arrive in their order.
+    /// The follower accepted entries after `tried` but has a gap after `matched`. Messages arrive in order, so those
+    /// entries were lost.
     pub fn on_gap(&mut self, tried: Index, matched: Index) {
-        if self.is_news(tried) {
+        if self.is_current_rejection(tried) {
             self.probe(matched.next());
         }
         self.check();
     }
 
-    /// The follower does not have the leader's entry at `tried`, and the logs
-    /// cannot agree anywhere in the leader's, which begins at `first`; its
-    /// newest checkpoint is at `newest`. Says whether this was news.
+    /// The follower lacks the entry at `tried` and cannot match anywhere in the leader's log, which starts at
+    /// `first`. `newest` is the leader's newest checkpoint. Returns false for a stale rejection.
     pub fn on_behind(&mut self, tried: Index, first: Index, newest: Index) -> bool {
-        let news = self.is_news(tried) && self.matched < first.prev();
+        let news = self.is_current_rejection(tried) && self.matched < first.prev();
         if news {
             self.next = first;
-            self.mode = Mode::Behind { pin: newest };
+            self.mode = ReplicationMode::Behind { pin: newest };
         }
         self.check();
         news
     }
 
-    /// Whether a reject of `tried` answers something that was asked.
-    fn is_news(&mut self, tried: Index) -> bool {
-        if take_answer(&mut self.asked_before, tried) {
+    /// Whether a rejection of `tried` refers to an outstanding message.
+    fn is_current_rejection(&mut self, tried: Index) -> bool {
+        if take_answer(&mut self.earlier_loss_probes, tried) {
             // What was sent since may end there as well, and is answered after this.
             return false;
         }
-        take_answer(&mut self.asked, tried);
-        // Who denies what it confirmed is not asked again and again.
+        take_answer(&mut self.loss_probes, tried);
+        // Ignore a rejection of acknowledged entries, which would cause endless probing.
         tried > self.matched
             && match &self.mode {
                 // Answers to what left before the probe may still be on their way.
-                Mode::Probe { sent } => tried == self.next.prev() || Some(tried) == *sent,
+                ReplicationMode::Probe { sent } => tried == self.next.prev() || Some(tried) == *sent,
                 // So may those to what left before these messages.
-                Mode::Replicate(window) => {
+                ReplicationMode::Replicate(window) => {
                     let sent = || window.messages.iter().any(|(last, _)| *last == tried);
                     tried == self.next.prev() || sent()
                 }
-                Mode::Behind { .. } => false,
+                ReplicationMode::Behind { .. } => false,
             }
     }
 
-    /// The leader's log begins at `first` now, its newest checkpoint is at
-    /// `newest`. Whether a follower that would need earlier entries really lacks
-    /// them is for it to say: it is tried at the beginning of the log.
+    /// The leader's log now starts at `first`, and its newest checkpoint is at `newest`. A follower that seems to
+    /// need earlier entries may have them, so it is probed at the start of the log.
     pub fn on_trimmed(&mut self, first: Index, newest: Index) {
         if self.next < first {
             match &mut self.mode {
-                Mode::Probe { .. } | Mode::Replicate(_) => self.probe(first),
-                Mode::Behind { pin } => {
+                ReplicationMode::Probe { .. } | ReplicationMode::Replicate(_) => self.probe(first),
+                ReplicationMode::Behind { pin } => {
                     self.next = first;
                     *pin = if *pin < first.prev() { newest } else { *pin };
                 }
@@ -407,53 +399,49 @@ impl Progress {
         self.check();
     }
 
-    /// The index that the log must go on from while this follower is given a
-    /// checkpoint; nothing if it needs none.
+    /// The index from which the log must be kept while this follower receives a checkpoint, if it needs one.
     #[must_use]
     pub const fn pin(&self) -> Option<Index> {
         match self.mode {
-            Mode::Behind { pin } => Some(pin),
-            Mode::Probe { .. } | Mode::Replicate(_) => None,
+            ReplicationMode::Behind { pin } => Some(pin),
+            ReplicationMode::Probe { .. } | ReplicationMode::Replicate(_) => None,
         }
     }
 
-    /// The connection to the follower opened or closed. What is lost with it is told by
-    /// [`Progress::on_lost`].
+    /// The connection to the follower opened or closed. [`Progress::on_lost`] handles lost messages.
     pub const fn on_link(&mut self, up: bool) {
         self.unheard |= !up;
     }
 
-    /// What was on its way over one of the connections to the follower may be lost: that of
-    /// entries, if it is `bulk`. How much of them has arrived is for the follower to say: it is
-    /// asked for the end of what was sent.
+    /// Messages in flight may be lost; entries if `bulk`. A probe at the last index sent finds out how many arrived.
     pub fn on_lost(&mut self, bulk: bool) {
         if !bulk {
-            self.told = Index::ZERO;
+            self.commit_sent = Index::ZERO;
         } else if mutant!(LostEntriesNotMissed, self.unanswered().is_some(), false) {
             self.probe(self.next);
-            self.asked_before = (Index::ZERO, 0);
+            self.earlier_loss_probes = (Index::ZERO, 0);
         }
     }
 
-    /// A heartbeat leaves. Says whether the follower is there, so that an answer to something
-    /// else might have come as well.
+    /// Called when a heartbeat is sent. Returns whether the follower is responsive, so that other responses could
+    /// have arrived too.
     pub fn on_tick(&mut self, now: Time, timing: Timing) -> bool {
-        let there = now.since(self.heard) < timing.heartbeat * 2;
-        if there && self.unanswered().is_some() {
-            self.pause.on_tick();
+        let live = now.since(self.heard) < timing.heartbeat * 2;
+        if live && self.unanswered().is_some() {
+            self.probe_timer.on_tick();
         }
-        there
+        live
     }
 
-    /// As if it had just been heard.
+    /// Resets all timestamps to `now`. See `Protocol::timeless`.
     pub const fn timeless(&mut self, now: Time) {
         self.heard = now;
-        self.voice.heard = now;
+        self.acks.heard = now;
         self.lag = Lag::NONE;
     }
 
-    /// Nothing is known any more of what the follower has: it is tried at `next`. What
-    /// it said while it could keep promises still counts.
+    /// Resets the match index and probes at `next`. Acknowledgements from before the follower became non-voting still
+    /// count.
     pub fn start_over(&mut self, next: Index) {
         self.matched = Index::ZERO;
         self.probe(next);
@@ -461,25 +449,25 @@ impl Progress {
 
     fn probe(&mut self, next: Index) {
         self.next = next.max(self.matched.next());
-        self.mode = Mode::Probe { sent: None };
-        self.told = Index::ZERO;
-        (self.pause, self.asked_before) = (Pause::default(), core::mem::take(&mut self.asked));
+        self.mode = ReplicationMode::Probe { sent: None };
+        self.commit_sent = Index::ZERO;
+        (self.probe_timer, self.earlier_loss_probes) = (ProbeTimer::default(), core::mem::take(&mut self.loss_probes));
     }
 
     fn replicate(&mut self, next: Index) {
         self.next = next;
-        self.mode = Mode::Replicate(Window::default());
+        self.mode = ReplicationMode::Replicate(Inflights::default());
     }
 
     fn check(&self) {
         invariant!(I20, self.matched < self.next, "{} and {}", self.matched, self.next);
-        if let Mode::Replicate(window) = &self.mode {
+        if let ReplicationMode::Replicate(window) = &self.mode {
             invariant!(I21, window.messages.len() <= INFLIGHT_MESSAGES_MAX);
         }
     }
 }
 
-impl Window {
+impl Inflights {
     /// The follower has everything up to `matched` on its disk.
     fn free(&mut self, matched: Index) {
         self.arrived(matched);
@@ -499,9 +487,9 @@ impl Window {
     }
 }
 
-/// Whether one of so many questions for an end was for `tried`; that one is answered now.
-fn take_answer(asked: &mut (Index, u8), tried: Index) -> bool {
-    let (end, times) = asked;
+/// Consumes one outstanding probe for `tried`, and returns whether there was one.
+fn take_answer(loss_probes: &mut (Index, u8), tried: Index) -> bool {
+    let (end, times) = loss_probes;
     let is_one = *end == tried && *times > 0;
     *times -= u8::from(is_one);
     is_one
@@ -522,7 +510,7 @@ mod tests {
     use core::time::Duration;
 
     fn probing(progress: &Progress) -> bool {
-        matches!(progress.mode, Mode::Probe { .. })
+        matches!(progress.mode, ReplicationMode::Probe { .. })
     }
 
     fn replicating() -> Progress {
@@ -665,16 +653,16 @@ mod tests {
     #[test]
     fn a_commit_is_told_once_and_not_behind_many_entries() {
         let mut progress = replicating();
-        assert_eq!(progress.commit_to_tell(Index(9)), Some(Index(4)), "no more than was sent");
-        assert_eq!(progress.commit_to_tell(Index(9)), None);
-        progress.told_with_entries(Index(5), Index(6));
+        assert_eq!(progress.commit_to_send(Index(9)), Some(Index(4)), "no more than was sent");
+        assert_eq!(progress.commit_to_send(Index(9)), None);
+        progress.on_commit_piggybacked(Index(5), Index(6));
         progress.on_sent(Index(6), PROMPT_BYTES_MAX + 1);
-        assert_eq!(progress.commit_to_tell(Index(5)), None, "it went with the entries");
-        progress.told_with_entries(Index(6), Index(7));
+        assert_eq!(progress.commit_to_send(Index(5)), None, "it went with the entries");
+        progress.on_commit_piggybacked(Index(6), Index(7));
         progress.on_sent(Index(7), 1);
-        assert_eq!(progress.commit_to_tell(Index(6)), Some(Index(6)));
+        assert_eq!(progress.commit_to_send(Index(6)), Some(Index(6)));
         progress.on_lost(false);
-        assert_eq!(progress.commit_to_tell(Index(6)), Some(Index(6)), "it may be lost");
+        assert_eq!(progress.commit_to_send(Index(6)), Some(Index(6)), "it may be lost");
     }
 
     #[test]
@@ -750,8 +738,8 @@ mod tests {
         progress.on_sent(Index(9), 1);
         assert!(!progress.on_matched(Index(9)));
         progress.on_round(4);
-        let voice = progress.voice();
-        assert_eq!((voice.matched, voice.round, voice.heard), (Index(4), 3, Time::ZERO));
+        let acks = progress.acks();
+        assert_eq!((acks.matched, acks.round, acks.heard), (Index(4), 3, Time::ZERO));
         assert_eq!(
             (progress.matched(), progress.heard, progress.next()),
             (Index(9), Time(7), Index(10))
@@ -760,7 +748,7 @@ mod tests {
         assert_eq!((progress.matched(), progress.next()), (Index(0), Index(3)), "lost again");
         progress.hear(Time(8), false);
         assert!(progress.on_matched(Index(9)), "a voter again");
-        assert_eq!((progress.voice().matched, progress.voice().heard), (Index(9), Time(8)));
+        assert_eq!((progress.acks().matched, progress.acks().heard), (Index(9), Time(8)));
     }
 
     fn behind() -> Progress {

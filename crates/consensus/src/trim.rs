@@ -1,25 +1,25 @@
-//! How much of the log stays in memory once a checkpoint holds it, in every protocol.
+//! Decides which log entries to evict from memory after a checkpoint, for all protocols.
 
 use crate::contract::{Retention, Timing};
 use crate::log::Log;
-use crate::others::Others;
+use crate::peer_map::PeerMap;
 use crate::progress::Progress;
 use base::{Index, Time, mutant, sometimes};
 
-/// What may go from the log in memory.
+/// The eviction state of the in-memory log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Trim {
     limits: Retention,
     /// The index of the newest checkpoint on this disk.
     checkpoint: Index,
-    /// Up to where the log is superfluous, unless somebody needs it.
-    spare: Index,
+    /// Entries up to here may be evicted unless a follower needs them.
+    evictable: Index,
 }
 
 impl Trim {
-    /// The log begins behind `base`, where a checkpoint stands.
+    /// `base` is the index of the checkpoint at which the log starts.
     pub(crate) const fn new(limits: Retention, base: Index) -> Self {
-        Self { limits, checkpoint: base, spare: base }
+        Self { limits, checkpoint: base, evictable: base }
     }
 
     /// The index of the newest checkpoint on this disk.
@@ -27,44 +27,44 @@ impl Trim {
         self.checkpoint
     }
 
-    /// Another node's checkpoint was taken over.
+    /// A checkpoint from another node was restored.
     pub(crate) fn on_restored(&mut self, index: Index) {
         self.checkpoint = self.checkpoint.max(index);
     }
 
-    /// A checkpoint at `upto` is on this disk. While a follower is given one, the log goes on from
-    /// there, unless that takes too much. Only a leader knows `followers`.
+    /// Records a local checkpoint at `upto`. While a follower receives a checkpoint, the entries after it are kept,
+    /// up to a size limit. Only a leader has `followers`.
     pub(crate) fn on_checkpoint<T: AsRef<Progress>>(
         &mut self,
         (now, timing): (Time, Timing),
         upto: Index,
-        followers: Option<&Others<T>>,
+        followers: Option<&PeerMap<T>>,
         log: &mut Log,
     ) {
         self.checkpoint = self.checkpoint.max(upto.min(log.commit()));
         let covered = mutant!(TrimBeyondCheckpoint, self.checkpoint, log.commit());
-        self.spare = log.spare(covered, self.limits);
+        self.evictable = log.evictable(covered, self.limits);
         if let Some(pin) = followers.and_then(|all| all.pin(now, timing))
-            && log.bytes(pin, self.spare) > self.limits.pinned_bytes
+            && log.bytes(pin, self.evictable) > self.limits.pinned_bytes
         {
             sometimes!(PinAbandoned);
-            log.forget(self.spare);
+            log.forget(self.evictable);
         }
         self.forget((now, timing), followers, log);
     }
 
-    /// Forgets what nobody needs any more, and what is likely not to be needed if it takes too much.
-    /// In a step that commits nothing: what was committed before is applied.
+    /// Evicts unneeded entries and, above the size limit, those that are probably unneeded. Call it only in a step
+    /// that commits nothing, so that all committed entries are applied.
     pub(crate) fn forget<T: AsRef<Progress>>(
         &self,
         (now, timing): (Time, Timing),
-        followers: Option<&Others<T>>,
+        followers: Option<&PeerMap<T>>,
         log: &mut Log,
     ) {
-        let had = followers.map_or(log.commit(), Others::had_by_all);
-        let spare = self.spare.max(log.beyond(self.limits.held_bytes).min(had));
+        let had = followers.map_or(log.commit(), PeerMap::min_matched);
+        let evictable = self.evictable.max(log.evictable_over(self.limits.held_bytes).min(had));
         let pin = followers.and_then(|all| all.pin(now, timing));
-        if log.forget(pin.map_or(spare, |pin| pin.min(spare))) {
+        if log.forget(pin.map_or(evictable, |pin| pin.min(evictable))) {
             sometimes!(LogForgotten);
         }
     }

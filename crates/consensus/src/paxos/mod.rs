@@ -1,22 +1,20 @@
-//! Multi-Paxos (Lamport, "The part-time parliament" and "Paxos made simple"): the
-//! state and the one match. What each input means is in the file that is named
-//! after the job.
+//! Implements Multi-Paxos (Lamport, "The part-time parliament" and "Paxos made simple"). This file dispatches inputs
+//! to the handlers in the submodules.
 //!
-//! Every replica is an acceptor and a learner; one at a time is the proposer, who
-//! leads. It prepares its ballot once, for all places that follow.
+//! Every replica is an acceptor and a learner. One at a time is the proposer, or leader. It prepares its ballot once
+//! for all following slots.
 //!
 //! ```text
 //!   Follower --deadline--> Canvasser --majority--> Proposer --promises--> Leader
 //!      ^------ a leader is heard, or a higher ballot is, or no quorum is heard ----|
 //! ```
 //!
-//! An acceptor takes each place for itself: it need not have the one before, and a
-//! place may be accepted anew under a higher ballot, with another entry even. So
-//! what is chosen at a place is known there only by who has accepted it under the
-//! ballot of whoever says that it is chosen.
+//! An acceptor accepts each slot independently: the previous one may be empty, and a higher ballot may overwrite a
+//! slot, even with another entry. A commit index therefore applies only to slots accepted under the ballot of the
+//! leader that announces it.
 
 mod elect;
-mod found;
+mod inherited;
 pub mod message;
 mod prepare;
 pub(crate) mod recover;
@@ -29,18 +27,18 @@ mod window;
 use crate::contract::{Input, Lead, Outbox, Status};
 use crate::entry::{Entry, Place};
 use crate::members::{Roster, Viewer};
-use crate::message::{Heard, ProtocolMessage};
+use crate::message::{Responder, ProtocolMessage};
 use crate::replica::Replica;
 use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
 use message::{Content, Message};
-use state::{Core, Part, Role};
+use state::{Core, PromisePart, Role};
 
-/// One replica that speaks Multi-Paxos.
+/// A Multi-Paxos replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Paxos {
     core: Core,
     role: Role,
-    /// What the outside was told last.
+    /// The value last reported in the outbox.
     lead: Lead,
 }
 
@@ -50,11 +48,11 @@ impl Paxos {
         Self { core, role, lead }
     }
 
-    /// The only way in.
+    /// Processes one input.
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
         out.dropped = None;
-        self.arm(now, out);
-        self.core.log.tell_recalled(&input, out);
+        self.arm_timer(now, out);
+        self.core.log.report_recovered_commit(&input, out);
         match input {
             Input::Timeout => self.on_timeout(now, out),
             Input::Tick => self.tick(now, out),
@@ -69,8 +67,8 @@ impl Paxos {
             Input::Lost { peer, bulk } => self.on_lost(peer, bulk, out),
             Input::Campaign => self.on_campaign(now, out),
             Input::Claim => self.on_claim(now, out),
-            Input::Reach { quorum } => self.core.stranded = !quorum,
-            Input::Defer(defers) => self.core.patience.defers = defers,
+            Input::Reach { quorum } => self.core.isolated = !quorum,
+            Input::Defer(defers) => self.core.backoff.defers = defers,
             Input::Trim { upto } => self.trim(now, upto),
             Input::Restore { place, clock, members } => {
                 self.restore(now, (place, clock), members, out);
@@ -78,7 +76,7 @@ impl Paxos {
             Input::Change { id, change } => self.change(now, id, change, out),
             Input::Transfer { to } => self.transfer(now, to, out),
             Input::RegainVote => self.regain_vote(out),
-            // A promise names its ballot, and that of the leader is written down.
+            // A promise includes its ballot, and the promise to the leader is already written.
             Input::PersistVote => {}
             Input::Flush => self.flush(now, out),
         }
@@ -89,9 +87,8 @@ impl Paxos {
         }
     }
 
-    /// When to step with a timeout: a leader gives up without its quorum, or a
-    /// transfer that came to nothing; any other stands. Before the first step at
-    /// once, to learn the time.
+    /// When to step with a timeout: a leader's check-quorum or transfer deadline, otherwise the election deadline.
+    /// Due immediately before the first step, which supplies the time.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         match &self.role {
@@ -102,7 +99,7 @@ impl Paxos {
         }
     }
 
-    /// What people and tests may see.
+    /// The state exposed to operators and tests.
     #[must_use]
     pub fn status(&self) -> Status {
         let core = &self.core;
@@ -117,43 +114,43 @@ impl Paxos {
             first: core.log.first(),
             last: core.held,
             commit: core.log.commit(),
-            confirmed: core.sound_now(),
+            confirmed: core.compute_durable_held(),
         }
     }
 
-    /// Whether a checkpoint at `place` would bring this replica forward: all of it is
-    /// chosen, so it contradicts nothing.
+    /// Whether a checkpoint at `place` would advance this replica. It holds only chosen entries, so it cannot
+    /// conflict.
     #[must_use]
     pub fn takes(&self, place: Place) -> bool {
         self.has_promised() && place.index > self.core.log.commit()
     }
 
-    /// Since when it takes part: what its node was before is somebody else.
-    pub fn set_incarnation(&mut self, life: u64) {
-        let viewer = Viewer { node: self.core.me, life };
+    /// Sets the incarnation, which distinguishes this replica from earlier ones on its node.
+    pub fn set_incarnation(&mut self, incarnation: u64) {
+        let viewer = Viewer { node: self.core.me, incarnation };
         self.core.window.view_as(viewer);
         self.core.log.view_as(viewer);
     }
 
-    /// Who takes part, by what stands in the log.
+    /// The membership history in the log.
     #[must_use]
     pub const fn roster(&self) -> &Roster {
         self.core.log.roster()
     }
 
-    /// Up to where what is chosen is in the log on this disk.
+    /// The index up to which committed entries are in the durable log.
     #[must_use]
     pub const fn durable(&self) -> Index {
         self.core.log.durable()
     }
 
-    /// Whether some promise is on disk: what was chosen under a later ballot says
-    /// nothing about those that this replica made.
+    /// Whether any promise is durable. Entries chosen under a later ballot imply nothing about this replica's
+    /// promises.
     const fn has_promised(&self) -> bool {
         self.core.kept
     }
 
-    /// When the leader that is followed was heard, if one is.
+    /// The time of the last contact with the current leader, if there is one.
     #[must_use]
     pub const fn heard(&self) -> Option<Time> {
         match &self.role {
@@ -162,8 +159,8 @@ impl Paxos {
         }
     }
 
-    /// How far this replica has come. Whoever has come farthest needs least to lead,
-    /// whatever the ballots: any of them may.
+    /// The end of the log, for ranking candidates. Any replica may lead, so the ballot is omitted: the longest log
+    /// needs the least catch-up.
     #[must_use]
     pub const fn last(&self) -> Place {
         Place { ballot: Ballot::ZERO, index: self.core.held }
@@ -183,14 +180,13 @@ impl Paxos {
         }
     }
 
-    /// The one match over messages. The rules about ballots come first, so that every
-    /// handler below sees its own ballot only.
+    /// Dispatches a message. The ballot rules come first, so that handlers see only the current ballot.
     fn on_message(&mut self, now: Time, from: NodeId, message: Message, out: &mut Outbox) {
         let Message { ballot, non_voting, content } = message;
         if from == self.core.me {
             return out.drop_message("from this very node");
         }
-        // A canvass is a question, and its yes an echo.
+        // The ballot of a canvass is hypothetical, and a grant only echoes it.
         if !matches!(content, Content::Canvass { .. } | Content::CanvassAnswer { granted: true }) {
             self.core.seen = self.core.seen.max(ballot.round);
         }
@@ -205,7 +201,7 @@ impl Paxos {
                 self.on_canvass_answer(now, from, ballot, granted, out);
             }
             Content::Prepare { forced: false, .. }
-                if self.sticks(now) && ballot > self.core.promised =>
+                if self.has_live_leader(now) && ballot > self.core.promised =>
             {
                 out.drop_message("a leader is alive");
             }
@@ -240,27 +236,27 @@ impl Paxos {
                 if ballot > self.core.promised =>
             {
                 self.core.promise(ballot, out);
-                self.on_own_message(now, Heard { from, at: now, non_voting }, content, out);
+                self.on_current_message(now, Responder { from, at: now, non_voting }, content, out);
             }
             _ if ballot != self.core.promised => out.drop_message("about another ballot"),
-            content => self.on_own_message(now, Heard { from, at: now, non_voting }, content, out),
+            content => self.on_current_message(now, Responder { from, at: now, non_voting }, content, out),
         }
     }
 
-    /// About the promised ballot.
-    fn on_own_message(&mut self, now: Time, heard: Heard, content: Content, out: &mut Outbox) {
+    /// Dispatches a message of the promised ballot.
+    fn on_current_message(&mut self, now: Time, heard: Responder, content: Content, out: &mut Outbox) {
         let from = heard.from;
         match content {
             Content::Promise { from: first, upto, last, commit, slots } => {
-                let part = Part { from: first, upto, last, commit, slots };
+                let part = PromisePart { from: first, upto, last, commit, slots };
                 self.on_promise(now, from, part, out);
             }
             Content::Accept { prev, commit, entries } => {
                 self.on_accept(now, from, prev, commit, entries, out);
             }
             Content::Commit { commit } => self.on_commit(now, from, commit, out),
-            Content::Accepted { prev, matched, beyond } => {
-                self.on_accepted(heard, prev, matched, beyond, out);
+            Content::Accepted { prev, matched, after_gap } => {
+                self.on_accepted(heard, prev, matched, after_gap, out);
             }
             Content::Learn { commit, round } => self.on_learn(now, from, commit, round, out),
             Content::LearnAnswer { held, matched, round } => {
@@ -274,8 +270,8 @@ impl Paxos {
         }
     }
 
-    /// Somebody has promised a higher ballot, and will not serve this one again. Who
-    /// proposes waits a while for the owner of that one, and then takes a higher.
+    /// An acceptor has promised a higher ballot and will not accept this one again. The proposer gives that ballot's
+    /// owner time to win before it tries a higher one.
     fn on_nack(&mut self, now: Time, promised: Ballot, out: &mut Outbox) {
         let proposes = matches!(self.role, Role::Proposer(_) | Role::Leader(_));
         if !proposes || promised <= self.core.promised {

@@ -1,5 +1,5 @@
-//! Who leads: pre-votes, votes, and the four changes of role (Raft, 5.2 and
-//! 5.4.1; dissertation, 9.6; pre-vote and check-quorum are always on).
+//! Handles pre-votes, votes and the four role changes (Raft, 5.2 and 5.4.1; dissertation, 9.6). Pre-vote and
+//! check-quorum are always on.
 
 use super::Raft;
 use super::message::Content;
@@ -7,26 +7,25 @@ use super::state::{Candidate, Core, Follower, Leader, PreCandidate, Role};
 use crate::contract::Outbox;
 use crate::entry::{EntryKind, Place};
 use crate::handover;
-use crate::leader::Knowledge;
+use crate::leader::ReplicaCore;
 use crate::progress::Progress;
-use crate::quorum::{Quorum, Tally, Verdict};
+use crate::quorum::{Quorum, Tally, VoteResult};
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use base::Ballot;
 use base::{Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 use core::time::Duration;
 
 impl Raft {
-    /// The first step of a life learns the time. If a leader is alive it is
-    /// heard within a tick or two; to ask for pre-votes after that disturbs
-    /// nobody, and a cluster that starts together serves soon. A single voter
-    /// waits for nobody. Whoever starts without a record of its term when it is non-voting
-    /// no more has lost promises.
-    pub(super) fn arm(&mut self, now: Time, out: &mut Outbox) {
+    /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
+    /// two ticks, so a pre-vote after that is not disruptive, and a cluster that starts together is available soon. A
+    /// single voter does not wait. Also writes a pending term: a voter that restarts without that record counts as
+    /// having lost promises.
+    pub(super) fn arm_timer(&mut self, now: Time, out: &mut Outbox) {
         let Role::Follower(follower) = &mut self.role else { return };
         if follower.deadline.is_none() {
-            self.core.write_owed(out);
+            self.core.write_pending(out);
             let alone = self.core.members().is_alone(self.core.me);
             let least = if alone { Duration::ZERO } else { self.core.timing.heartbeat * 2 };
             follower.deadline = Some(now + self.core.random(least));
@@ -42,8 +41,8 @@ impl Raft {
         }
     }
 
-    /// A leader of a lower ballot is alive, so its followers have ignored this candidate. The answer to it ends
-    /// its leadership: they are asked again soon.
+    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
+    /// step down, so the candidate retries soon.
     pub(super) fn on_old_leader(&mut self, now: Time) {
         if let Role::Candidate(Candidate { deadline, .. }) = &mut self.role {
             *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
@@ -54,7 +53,7 @@ impl Raft {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return self.on_patience_over(now, out) };
+        let Role::Leader(leader) = &mut self.role else { return self.on_election_timeout(now, out) };
         if handover::give_up(&mut leader.transfer, now) {
             out.lead = Some(self.lead);
         }
@@ -64,37 +63,36 @@ impl Raft {
         }
     }
 
-    /// Who does not lead has waited long enough. Whoever cannot win does not ask, and nobody
-    /// does whose last promise is not on disk yet: another one would stand behind it. A candidate
-    /// whom nobody has refused stays one, and only asks again.
-    fn on_patience_over(&mut self, now: Time, out: &mut Outbox) {
+    /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
+    /// durable, since a new one would queue behind it. A candidate without rejections only resends its requests.
+    fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
         let promising = self.core.is_promising();
         // The quorum may be back before the vote is on disk, and a new attempt would cost another sync.
-        let stranded = self.core.stranded && !promising;
-        let hopeless = self.core.non_voting || stranded || !self.core.may_lead();
+        let isolated = self.core.isolated && !promising;
+        let cannot_win = self.core.non_voting || isolated || !self.core.may_lead();
         match &mut self.role {
-            _ if hopeless => {}
+            _ if cannot_win => {}
             Role::CatchingUp(catching_up) if promising => {
-                catching_up.deadline = now + self.core.retry();
+                catching_up.deadline = now + self.core.retry_timeout();
                 return;
             }
             // The entries may take longer on their link than it has waited.
-            Role::CatchingUp(_) => self.core.patience.on_vain(),
+            Role::CatchingUp(_) => self.core.backoff.on_failure(),
             Role::Candidate(candidate) if promising || !candidate.tally.is_refused() => {
                 if !promising {
-                    self.core.patience.on_vain();
-                    candidate.ask(&self.core, |_| true, out);
+                    self.core.backoff.on_failure();
+                    candidate.request_votes(&self.core, |_| true, out);
                 }
-                candidate.deadline = now + self.core.retry();
+                candidate.deadline = now + self.core.retry_timeout();
                 return;
             }
             Role::Candidate(_) => {
-                self.core.patience.on_vain();
+                self.core.backoff.on_failure();
                 return self.campaign(now, false, out);
             }
             Role::PreCandidate(PreCandidate { claims, .. }) => {
                 let claims = *claims;
-                if !claims || self.core.patience.defers || !self.maybe_pull(now, out) {
+                if !claims || self.core.backoff.defers || !self.maybe_pull(now, out) {
                     self.campaign(now, claims, out);
                 }
                 return;
@@ -105,14 +103,13 @@ impl Raft {
         self.follow(now, None, out);
     }
 
-    /// The trigger lets this replica claim. One that stands already, or fetches
-    /// what it lacks, goes on with that.
+    /// The election coordinator lets this replica campaign. An election or catch-up in progress continues.
     pub(super) fn on_claim(&mut self, now: Time, out: &mut Outbox) {
         match &self.role {
             _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
             _ if !self.core.may_lead() => out.drop_message("it has no vote"),
             _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
-            Role::Follower(_) if self.core.patience.gives_way(now) => {
+            Role::Follower(_) if self.core.backoff.is_yielding(now) => {
                 out.drop_message("somebody else stands");
             }
             Role::Follower(_) | Role::PreCandidate(PreCandidate { claims: false, .. }) => {
@@ -126,7 +123,7 @@ impl Raft {
         }
     }
 
-    /// A non-voting replica never stands: who wins counts its own vote.
+    /// A non-voting replica never campaigns, because a winner counts its own vote.
     pub(super) fn on_campaign(&mut self, now: Time, out: &mut Outbox) {
         if self.core.non_voting {
             return out.drop_message("this replica is non-voting");
@@ -140,10 +137,9 @@ impl Raft {
         self.campaign(now, false, out);
     }
 
-    /// Of all lost promises one is left that could be broken: a vote in this very
-    /// term. It is given to the leader of the term, who has won it, and to nobody else.
-    /// That is a second lock: whoever else stands in this term lacks the leader's
-    /// opening entry, which a whole replica has, and would be refused for that.
+    /// The only lost promise that could still be broken is a vote in the current term, so this votes for the term's
+    /// leader, which has already won. It is a second safeguard: a repaired replica has the leader's first entry and
+    /// would reject any other candidate of the term for lacking it.
     pub(super) fn persist_vote(&mut self, out: &mut Outbox) {
         let led = self.core.led.filter(|_| self.core.non_voting && self.core.vote.is_none());
         if led.is_some() {
@@ -151,8 +147,7 @@ impl Raft {
         }
     }
 
-    /// An ordinary voter from now on. The node knows that no promise was lost, or
-    /// that all are kept again.
+    /// Becomes an ordinary voter. The node has established that no promise was lost, or that all are restored.
     pub(super) const fn regain_vote(&mut self, out: &mut Outbox) {
         if !self.core.non_voting {
             return out.drop_message("this replica votes already");
@@ -160,11 +155,10 @@ impl Raft {
         self.core.non_voting = false;
     }
 
-    /// The link to the leader is closed: it is forgotten, and after a short
-    /// random wait, so that not all stand at once, this node asks for votes.
-    /// Only a hint: a leader that is heard again is followed again.
+    /// If the link to the leader closed, forgets the leader and campaigns after a short random delay that avoids
+    /// simultaneous candidates. Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
-        let gone = !up && self.core.patience.end_way(peer);
+        let gone = !up && self.core.backoff.end_grace(peer);
         match &mut self.role {
             Role::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
                 let tick = self.core.timing.heartbeat;
@@ -172,27 +166,27 @@ impl Raft {
                 follower.leader = None;
                 follower.heard = None;
                 follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
-                follower.asked.refuse(None, out);
+                follower.reads.refuse(None, out);
             }
             Role::Leader(leader) => leader.on_link(peer, up),
             _ => {}
         }
     }
 
-    /// What was on its way to the peer may be lost.
+    /// Messages in flight to the peer may be lost.
     pub(super) fn on_lost(&mut self, peer: NodeId, bulk: bool, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.on_lost(peer, bulk),
-            Role::Follower(_) if !bulk => self.ask_again(peer, out),
+            Role::Follower(_) if !bulk => self.resend_read_request(peer, out),
             Role::Candidate(candidate) if !bulk && !self.core.is_promising() => {
-                candidate.ask(&self.core, |id| id == peer, out);
+                candidate.request_votes(&self.core, |id| id == peer, out);
             }
             _ => {}
         }
     }
 
-    /// The leader hands over: no pre-vote, and votes that stickiness does not
-    /// refuse. Everything else is an election like any other.
+    /// Handles a leadership transfer: an ordinary election, except that it skips the pre-vote and overrides leader
+    /// stickiness.
     pub(super) fn on_timeout_now(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
         if self.on_leader(now, from, out).is_none() {
             return;
@@ -205,13 +199,12 @@ impl Raft {
         }
         sometimes!(ToldToStand);
         self.leave_role(None, out);
-        self.stand(now, true, out);
+        self.become_candidate(now, true, out);
     }
 
-    /// Whether a leader is known to be alive, so that nobody else is helped to
-    /// replace it (dissertation, 4.2.3). A leader without its quorum steps down
-    /// by its own deadline.
-    pub(super) fn sticks(&self, now: Time) -> bool {
+    /// Leader stickiness: while a leader is known to be alive, no candidate is supported (dissertation, 4.2.3). A
+    /// leader that loses its quorum steps down by itself.
+    pub(super) fn has_live_leader(&self, now: Time) -> bool {
         match &self.role {
             Role::Follower(follower) => {
                 let election = self.core.timing.election;
@@ -222,14 +215,13 @@ impl Raft {
         }
     }
 
-    /// Follower -> `PreCandidate`: asks whether an election could be won. The
-    /// term stays, so a node that cannot win disturbs nobody. One that `claims`
-    /// may fetch what its log lacks.
+    /// Follower -> `PreCandidate`: asks whether an election could be won. The term is unchanged, so a node that
+    /// cannot win is not disruptive. With `claims`, it may fetch missing entries.
     pub(super) fn campaign(&mut self, now: Time, claims: bool, out: &mut Outbox) {
         if matches!(self.role, Role::Leader(_)) {
             return;
         }
-        if self.core.patience.defers {
+        if self.core.backoff.defers {
             return self.follow(now, None, out);
         }
         self.leave_role(None, out);
@@ -255,39 +247,38 @@ impl Raft {
         last: Place,
         out: &mut Outbox,
     ) {
-        let alive = self.sticks(now);
+        let alive = self.has_live_leader(now);
         if alive {
             sometimes!(PreVoteRefused);
         }
         let mine = self.core.log.last();
-        // Whom it has promised something may win by that, and another vote would wait for it.
-        let busy = self.core.is_promising() || self.core.patience.is_bound(now, from);
+        // The candidate that has this replica's vote may still win, and a new vote would queue behind that one.
+        let busy = self.core.is_promising() || self.core.backoff.is_bound(now, from);
         let granted = !alive && !busy && term > self.core.term && last >= mine;
         let term = if granted { term } else { self.core.term };
         if mutant!(PreVoteRaisesTerm, false, term > self.core.term) {
             self.core.promise(term, None, out);
         }
-        // Where a leader is alive, or is being elected, nobody is to fetch anything.
+        // While a leader is alive or being elected, the candidate must not pull entries.
         let longer = last > mine;
         let last = if alive || busy { Place::default() } else { mine };
         let content = Content::PreVoteAnswer { granted, last };
         self.core.send_in(term, from, content, Lsn::ZERO, out);
         if granted {
-            self.give_way(now, from, longer, out);
+            self.yield_to(now, from, longer, out);
         }
     }
 
-    /// Two who ask at the same moment would both win the question and split the
-    /// vote: the one with the shorter log, or else the greater id, waits for the other a while,
-    /// like everybody who does not stand yet.
-    fn give_way(&mut self, now: Time, to: NodeId, longer: bool, out: &mut Outbox) {
-        let until = now + self.core.retry();
-        let stood = (longer || to < self.core.me) && matches!(self.role, Role::PreCandidate(_));
-        if stood {
+    /// Two simultaneous candidates would both win the pre-vote and split the vote. The one with the shorter log, or
+    /// else the higher id, yields for a while, as followers do.
+    fn yield_to(&mut self, now: Time, to: NodeId, longer: bool, out: &mut Outbox) {
+        let until = now + self.core.retry_timeout();
+        let withdraws = (longer || to < self.core.me) && matches!(self.role, Role::PreCandidate(_));
+        if withdraws {
             self.follow(now, None, out);
         }
         if let Role::Follower(follower) = &mut self.role
-            && (self.core.patience.give_way(to, until) || stood)
+            && (self.core.backoff.yield_to(to, until) || withdraws)
         {
             follower.deadline = Some(until);
         }
@@ -315,72 +306,70 @@ impl Raft {
         self.conclude(now, out);
     }
 
-    /// An election may have been decided. One that is lost waits for its
-    /// deadline, or for the winner, unless what it lacks can be fetched.
+    /// Acts on the election result, if there is one. A loser waits for its deadline or for the winner, unless it can
+    /// fetch the entries it lacks.
     pub(super) fn conclude(&mut self, now: Time, out: &mut Outbox) {
-        let verdict = |tally: &Tally| self.core.members().verdict(tally, Quorum::Claim);
+        let vote_result = |tally: &Tally| self.core.members().vote_result(tally, Quorum::Claim);
         match &self.role {
             Role::Candidate(Candidate { tally: votes, .. })
             | Role::PreCandidate(PreCandidate { votes: Some(votes), .. })
-                if verdict(votes) == Verdict::Won =>
+                if vote_result(votes) == VoteResult::Won =>
             {
                 self.lead(now, out);
             }
-            _ if self.core.patience.defers => {}
-            Role::PreCandidate(c) if verdict(&c.tally) == Verdict::Won => {
-                self.stand(now, false, out);
+            _ if self.core.backoff.defers => {}
+            Role::PreCandidate(c) if vote_result(&c.tally) == VoteResult::Won => {
+                self.become_candidate(now, false, out);
             }
-            Role::PreCandidate(c) if verdict(&c.tally) == Verdict::Lost => {
+            Role::PreCandidate(c) if vote_result(&c.tally) == VoteResult::Lost => {
                 self.maybe_pull(now, out);
             }
             _ => {}
         }
     }
 
-    /// `PreCandidate` -> Candidate: a new term and the own vote in it. The vote
-    /// is counted, and asked for, once it is on disk. `forced` by a leader that
-    /// hands over.
-    pub(super) fn stand(&mut self, now: Time, forced: bool, out: &mut Outbox) {
+    /// `PreCandidate` -> Candidate: starts a new term and votes for itself. It counts that vote and requests others
+    /// once the vote is durable. `forced` is set by a leadership transfer.
+    pub(super) fn become_candidate(&mut self, now: Time, forced: bool, out: &mut Outbox) {
         let me = self.core.me;
         self.core.promise(self.core.term + 1, Some(me), out);
-        self.core.patience.on_written(now);
-        let (tally, deadline) = (Tally::default(), now + self.core.retry());
+        self.core.backoff.on_written(now);
+        let (tally, deadline) = (Tally::default(), now + self.core.retry_timeout());
         let candidate = Candidate { tally, forced, deadline };
-        candidate.ask(&self.core, |_| true, out);
+        candidate.request_votes(&self.core, |_| true, out);
         self.role = Role::Candidate(candidate);
     }
 
-    /// The last promise is on disk. If it is the own vote, that counts, and from now on the others
-    /// write theirs.
+    /// The last promise is durable. A vote for itself counts from now on, and the peers start writing theirs.
     pub(super) fn on_promised(&mut self, now: Time, out: &mut Outbox) {
         let core = &mut self.core;
         let until = match &mut self.role {
             Role::Candidate(candidate) => {
                 candidate.tally.note(core.me, true);
-                candidate.deadline = now + core.retry() + core.patience.slack(now);
+                candidate.deadline = now + core.retry_timeout() + core.backoff.slack(now);
                 candidate.deadline
             }
             Role::CatchingUp(catching_up) => {
-                catching_up.deadline = now + core.retry();
+                catching_up.deadline = now + core.retry_timeout();
                 return;
             }
-            // Who has given up its own election waits for nobody.
+            // A replica that abandoned its own election has no candidate to wait for.
             Role::Follower(follower) if follower.leader.is_none() && core.vote != Some(core.me) => {
                 // The candidate waits for others' votes, which may take as long as this one.
-                let until = now + core.random(core.timing.election) + core.patience.slack(now) / 2;
+                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
                 follower.deadline = Some(until);
                 until
             }
             _ => return,
         };
         if let Some(vote) = core.vote {
-            core.patience.on_promised(vote, until);
+            core.backoff.on_promised(vote, until);
         }
         self.conclude(now, out);
     }
 
-    /// One vote per term, first come first served, and only for a log that
-    /// misses nothing of one's own (Raft, 5.2 and 5.4.1). On disk before it is said.
+    /// Grants one vote per term, first come first served, and only to a log at least as up to date as this one (Raft,
+    /// 5.2 and 5.4.1). The vote is durable before it is sent.
     pub(super) fn on_vote(
         &mut self,
         now: Time,
@@ -399,10 +388,10 @@ impl Raft {
         let granted = free && mutant!(VoteIgnoresLog, last >= mine, true);
         if granted && vote.is_none() {
             self.core.promise(term, Some(from), out);
-            self.core.patience.on_written(now);
+            self.core.backoff.on_written(now);
             self.follow(now, None, out);
         } else if newer {
-            self.core.hear_of(term);
+            self.core.observe_term(term);
             self.follow(now, None, out);
         }
         let after = if granted { self.core.after_promise() } else { Lsn::ZERO };
@@ -419,12 +408,12 @@ impl Raft {
         let Some(votes) = self.votes() else { return out.drop_message("no vote is open") };
         votes.note(from, granted);
         if !granted {
-            self.core.patience.end_way(self.core.me);
+            self.core.backoff.end_grace(self.core.me);
         }
         self.conclude(now, out);
     }
 
-    /// The answers to whoever has asked for votes in this term.
+    /// The tally, if this replica has requested votes in this term.
     const fn votes(&mut self) -> Option<&mut Tally> {
         match &mut self.role {
             Role::Candidate(candidate) => Some(&mut candidate.tally),
@@ -433,13 +422,13 @@ impl Raft {
         }
     }
 
-    /// Candidate -> Leader. Its first entry has its own term: only with that
-    /// can what it inherited be committed (Raft, 5.4.2 and 8).
+    /// Candidate -> Leader. Appends an entry of its own term, which it needs to commit inherited entries (Raft, 5.4.2
+    /// and 8).
     fn lead(&mut self, now: Time, out: &mut Outbox) {
         sometimes!(ElectionWon);
         invariant!(I10, self.core.led.is_none(), "two leaders in term {}", self.core.term);
         self.core.led = Some(self.core.me);
-        self.core.patience.on_leader();
+        self.core.backoff.on_leader();
         let index = self.core.log.last().index.next();
         let opening = Place { ballot: Ballot::new(self.core.term, self.core.me), index };
         let peers = self.core.peers().into_iter().map(|peer| (peer, Progress::new(index, now)));
@@ -457,23 +446,23 @@ impl Raft {
             heard: leader.map(|_| now),
             deadline,
             held: self.core.log.commit(),
-            told: Place::default(),
-            asked: Asked::default(),
+            pending_commit: Place::default(),
+            reads: ReadRequests::default(),
         });
     }
 
-    /// Nobody waits for an answer that the next role cannot give.
+    /// Rejects the pending reads, which the next role cannot answer.
     pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         match &mut self.role {
-            Role::Follower(follower) => follower.asked.refuse(leader, out),
+            Role::Follower(follower) => follower.reads.refuse(leader, out),
             Role::PreCandidate(_) | Role::Candidate(_) | Role::CatchingUp(_) => {}
             Role::Leader(old) => old.rounds.refuse(leader, out),
         }
     }
 
-    /// A message of a term that is over is answered with the term that is not
-    /// (Raft, 5.1), so that a node left behind, or ahead, is never stuck. Not before a promise
-    /// in it is on disk: until then the leader that hands over is needed.
+    /// Responds to a message of an old term with the current term (Raft, 5.1), so that no node stays stuck behind or
+    /// ahead. Drops it while a promise is pending, because a leader that is transferring leadership is needed until
+    /// then.
     pub(super) fn on_old_term(&self, from: NodeId, content: &Content, out: &mut Outbox) {
         if self.core.is_promising() {
             return out.drop_message("from a term that will be over");
@@ -493,12 +482,11 @@ impl Raft {
 }
 
 impl Candidate {
-    /// Asks those for their vote of whom this holds and who have not answered, once the own one
-    /// is on disk.
-    fn ask(&self, core: &Core, whom: impl Fn(NodeId) -> bool, out: &mut Outbox) {
+    /// Requests votes from the selected peers that have not responded, once the local vote is durable.
+    fn request_votes(&self, core: &Core, selected: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let last = core.log.last();
         for peer in
-            core.peers().into_iter().filter(|id| whom(*id) && self.tally.said(*id).is_none())
+            core.peers().into_iter().filter(|id| selected(*id) && self.tally.vote_of(*id).is_none())
         {
             let content =
                 if self.forced { Content::VoteForced { last } } else { Content::Vote { last } };

@@ -1,20 +1,19 @@
-//! From the leader's log to the others', and what is committed by it (Raft,
-//! 5.3 and 5.4.2).
+//! Replicates the leader's log and advances the commit index (Raft, 5.3 and 5.4.2).
 
 use super::Raft;
 use super::message::Content;
 use super::state::{Core, Follower, Leader, Role};
-use crate::chain::{behind_base, check_entries};
+use crate::chain::{after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
-use crate::leader::Knowledge;
+use crate::leader::ReplicaCore;
 use crate::log::Log;
-use crate::message::Heard;
-use crate::patience::confirm;
+use crate::message::Responder;
+use crate::backoff::confirm;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
@@ -37,13 +36,13 @@ impl Replica for Raft {
         (leader, &mut self.core)
     }
 
-    fn asked(&self) -> Option<&Asked> {
-        if let Role::Follower(follower) = &self.role { Some(&follower.asked) } else { None }
+    fn reads(&self) -> Option<&ReadRequests> {
+        if let Role::Follower(follower) = &self.role { Some(&follower.reads) } else { None }
     }
 
-    fn following(&mut self) -> Option<(NodeId, &mut Asked, &mut Core)> {
+    fn following(&mut self) -> Option<(NodeId, &mut ReadRequests, &mut Core)> {
         let Role::Follower(follower) = &mut self.role else { return None };
-        Some((follower.leader?, &mut follower.asked, &mut self.core))
+        Some((follower.leader?, &mut follower.reads, &mut self.core))
     }
 
     fn serving(&self) -> Option<NodeId> {
@@ -80,7 +79,7 @@ impl Raft {
         self.core.durable = before.max(lsn);
         self.core.log.on_durable(lsn);
         let promised = self.core.promised <= self.core.durable;
-        if promised && !self.core.owed {
+        if promised && !self.core.promise_unwritten {
             self.core.durable_term = self.core.term;
         }
         match &mut self.role {
@@ -90,7 +89,7 @@ impl Raft {
         }
     }
 
-    /// The leader of this term spoke: it is followed, and nobody stands for a while.
+    /// Follows the leader of this term and resets the election timer.
     pub(super) fn on_leader(
         &mut self,
         now: Time,
@@ -102,8 +101,8 @@ impl Raft {
             return None;
         }
         self.core.led = Some(from);
-        self.core.write_owed(out);
-        self.core.patience.on_leader();
+        self.core.write_pending(out);
+        self.core.backoff.on_leader();
         if self.leader() != Some(from) {
             self.follow(now, Some(from), out);
         }
@@ -113,11 +112,9 @@ impl Raft {
         Some(follower)
     }
 
-    /// What agrees is kept, whatever follows it; the log is cut only where an
-    /// entry really differs, for a late message may know less than the log does
-    /// (Raft, figure 2, `AppendEntries` 3 and 4). The answer vouches for entries
-    /// on disk, so it waits for the write of these, however old that is.
-    /// What is below this log is chosen, so the leader's is the same.
+    /// Truncates only at a conflicting entry, because a delayed message may be shorter than the log (Raft, figure 2,
+    /// `AppendEntries` 3 and 4). The response asserts durability, so it waits for the write of these entries, even an
+    /// earlier one. Entries below the base are committed, so they match the leader's.
     pub(super) fn on_append(
         &mut self,
         now: Time,
@@ -131,7 +128,7 @@ impl Raft {
             return;
         }
         let (core, Role::Follower(follower)) = (&mut self.core, &mut self.role) else { return };
-        let Some((prev, entries)) = behind_base(&core.log, prev, entries) else {
+        let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
             return out.drop_message("contradicts a checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
@@ -156,23 +153,23 @@ impl Raft {
         follower.held = follower.held.max(matched);
         let agreed = mutant!(CommitBeyondMessage, matched, core.log.last().index);
         core.log.commit_to(commit.min(agreed), out);
-        follower.commit_what_came(&mut core.log, out);
+        follower.apply_pending_commit(&mut core.log, out);
         let written = core.log.written(matched).max(core.promised);
         let after = mutant!(AppendAckBeforeSync, written, Lsn::ZERO);
         core.send(from, Content::AppendAnswer { matched }, after, out);
     }
 
-    /// This may overtake the entries that it is about.
+    /// A commit index may overtake the entries it covers.
     pub(super) fn on_commit(&mut self, now: Time, from: NodeId, place: Place, out: &mut Outbox) {
         if let Some(follower) = self.on_leader(now, from, out) {
-            follower.told = follower.told.max(place);
+            follower.pending_commit = follower.pending_commit.max(place);
         }
         if let Role::Follower(follower) = &mut self.role {
-            follower.commit_what_came(&mut self.core.log, out);
+            follower.apply_pending_commit(&mut self.core.log, out);
         }
     }
 
-    /// The leader never names a commit that this node did not confirm to have.
+    /// A heartbeat's commit index never exceeds what this node has acknowledged.
     pub(super) fn on_heartbeat(
         &mut self,
         now: Time,
@@ -185,7 +182,7 @@ impl Raft {
             return;
         }
         let (core, Role::Follower(follower)) = (&mut self.core, &mut self.role) else { return };
-        // What a non-voting replica confirmed in an earlier life is on no disk any more.
+        // A non-voting replica has lost entries that it acknowledged before its restart.
         let commit = if core.non_voting { commit.min(follower.held) } else { commit };
         if commit <= core.log.last().index {
             follower.held = follower.held.max(commit);
@@ -197,7 +194,7 @@ impl Raft {
         core.send(from, Content::HeartbeatAnswer { held, matched, round }, after, out);
     }
 
-    pub(super) fn on_append_answer(&mut self, heard: Heard, matched: Index, out: &mut Outbox) {
+    pub(super) fn on_append_answer(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(progress) = leader.peers.get_mut(&heard.from) else { return };
         if matched > self.core.log.last().index {
@@ -209,7 +206,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn on_reject(&mut self, heard: Heard, tried: Index, near: Place, out: &mut Outbox) {
+    pub(super) fn on_reject(&mut self, heard: Responder, tried: Index, near: Place, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(progress) = leader.peers.get_mut(&heard.from) else { return };
         progress.hear(heard.at, heard.non_voting);
@@ -226,7 +223,7 @@ impl Raft {
 
     pub(super) fn on_heartbeat_answer(
         &mut self,
-        heard: Heard,
+        heard: Responder,
         held: Index,
         matched: Index,
         round: u64,
@@ -249,28 +246,27 @@ impl Raft {
 }
 
 impl Follower {
-    /// Commits what the leader said is chosen, if it is here: an entry with the same index and
-    /// ballot, so everything before it is the same too (Raft, 5.3, log matching).
-    fn commit_what_came(&mut self, log: &mut Log, out: &mut Outbox) {
-        let told = self.told;
-        let here = log.place(told.index) == Some(told);
-        if mutant!(CommitOfAnyEntry, here, told.index <= log.last().index) {
-            self.held = self.held.max(told.index);
-            log.commit_to(told.index, out);
+    /// Commits up to the announced position if the log contains it. An equal index and ballot imply an equal prefix
+    /// (Raft, 5.3, log matching).
+    fn apply_pending_commit(&mut self, log: &mut Log, out: &mut Outbox) {
+        let pending_commit = self.pending_commit;
+        let here = log.place(pending_commit.index) == Some(pending_commit);
+        if mutant!(CommitOfAnyEntry, here, pending_commit.index <= log.last().index) {
+            self.held = self.held.max(pending_commit.index);
+            log.commit_to(pending_commit.index, out);
         }
-        if told.index <= log.commit() {
-            self.told = Place::default();
+        if pending_commit.index <= log.commit() {
+            self.pending_commit = Place::default();
         }
     }
 }
 
 impl Leader {
-    /// Commits what a majority has on disk, the leader's own disk being one
-    /// vote like the others; only through an entry of its own term (Raft,
-    /// 5.4.2, figure 8).
+    /// Commits what is durable on a majority, with the leader's disk counting like any other, but only through an
+    /// entry of the current term (Raft, 5.4.2, figure 8).
     fn maybe_commit(&self, core: &mut Core, out: &mut Outbox) {
         let own = mutant!(OwnDiskCountsEarly, core.log.durable(), core.log.last().index);
-        let matched = |id| self.peers.get(&id).map_or(own, |it| it.voice().matched);
+        let matched = |id| self.peers.get(&id).map_or(own, |it| it.acks().matched);
         let reached = core.members().reached(Quorum::Commit, matched);
         let Some(place) = core.log.place(reached) else { return };
         let allowed = mutant!(CommitEarlierTerm, place.ballot.round == core.term, true);
@@ -282,8 +278,8 @@ impl Leader {
     fn send_heartbeats(&self, core: &Core, out: &mut Outbox) {
         let round = self.rounds.newest();
         for (peer, progress) in self.peers.iter() {
-            let chosen = core.log.commit();
-            let commit = mutant!(HeartbeatCommitsAll, chosen.min(progress.matched()), chosen);
+            let committed = core.log.commit();
+            let commit = mutant!(HeartbeatCommitsAll, committed.min(progress.matched()), committed);
             core.send(*peer, Content::Heartbeat { commit, round }, core.promised, out);
         }
     }
@@ -292,7 +288,7 @@ impl Leader {
         let last = core.log.last().index;
         for (peer, progress) in self.peers.iter_mut() {
             progress.on_trimmed(core.log.first(), core.trim.checkpoint());
-            if out.has_room(*peer) {
+            if out.has_capacity(*peer) {
                 while progress.ready() && (progress.next() <= last || progress.unsure()) {
                     send_append(*peer, progress, core, out);
                 }
@@ -300,7 +296,7 @@ impl Leader {
                     send(*peer, prev, Vec::new(), core, out);
                 }
             }
-            let news = progress.commit_to_tell(core.log.commit());
+            let news = progress.commit_to_send(core.log.commit());
             if let Some(place) = news.and_then(|commit| core.log.place(commit)) {
                 core.send(*peer, Content::Commit { place }, core.promised, out);
             }
@@ -308,8 +304,7 @@ impl Leader {
     }
 }
 
-/// One message to one follower: the next entries, or none if the question is whether it
-/// has what is before them.
+/// Sends one message to a follower: the next entries, or an empty probe.
 fn send_append(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Outbox) {
     let prev = core.log.place(progress.next().prev());
     invariant!(I105, prev.is_some(), "{peer} is tried at {}", progress.next());
@@ -317,13 +312,13 @@ fn send_append(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Out
     let (entries, bytes) =
         core.log.batch(progress.next(), MESSAGE_ENTRIES_MAX, progress.message_bytes());
     let end = entries.last().map_or(prev.index, |entry| entry.index);
-    progress.told_with_entries(core.log.commit(), end);
+    progress.on_commit_piggybacked(core.log.commit(), end);
     progress.on_sent(end, bytes);
     send(peer, prev, entries, core, out);
 }
 
 fn send(peer: NodeId, prev: Place, entries: Vec<Entry>, core: &Core, out: &mut Outbox) {
-    // Without entries it is a question, and says nothing of what is chosen.
+    // An empty message is a probe and carries no commit index.
     let commit = if entries.is_empty() { Index::ZERO } else { core.log.commit() };
     core.send(peer, Content::Append { prev, commit, entries }, core.promised, out);
 }

@@ -1,35 +1,34 @@
-//! Who leads the next epoch, and with which history (DSN 2011, phase 1).
+//! Determines the leader of the next epoch and its initial history (DSN 2011, phase 1).
 //!
-//! Anybody may be a prospective leader, however old its log is: it takes over the best
-//! history of a quorum, the one that was accepted in the latest epoch and of these the
-//! longest. `ZooKeeper` elects whoever has that already; here it is fetched, as the
-//! paper says (`pull`).
+//! Any replica may be a prospective leader, however old its log. It adopts the best history of a quorum: the longest
+//! of those accepted in the latest epoch. `ZooKeeper` elects the node that already has that history; this code
+//! fetches it, as in the paper (`pull`).
 //!
-//! Why an epoch has one leader. It leads who has the promise of a quorum for
-//! (epoch, owner), each durable before it was said. Two quorums share a replica, and
-//! that promised an epoch to one owner only: a claim with an equal epoch is refused.
+//! An epoch has at most one leader. A leader needs a quorum of promises for (epoch, owner), each durable before it is
+//! sent. Two quorums share a replica, and a replica promises an epoch to one owner only: it rejects another claim for
+//! the same epoch.
 
 use super::Zab;
 use super::message::{Content, History};
 use super::state::{Candidate, Claimed, Core, Follower, Leader, Phase, Role};
 use crate::contract::Outbox;
 use crate::handover;
-use crate::leader::Knowledge;
-use crate::message::Heard;
+use crate::leader::ReplicaCore;
+use crate::message::Responder;
 use crate::progress::Progress;
-use crate::quorum::{Quorum, Tally, Verdict};
+use crate::quorum::{Quorum, Tally, VoteResult};
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use alloc::collections::BTreeMap;
 use base::{Ballot, Lsn, NodeId, Time, mutant, sometimes};
 use core::cmp::Reverse;
 use core::time::Duration;
 
 impl Zab {
-    /// The first step of a life learns the time. If a leader is alive it is heard
-    /// within a tick or two; a claim after that disturbs nobody, and a cluster that
-    /// starts together serves soon. A single voter waits for nobody.
-    pub(super) fn arm(&mut self, now: Time) {
+    /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
+    /// two ticks, so a campaign after that is not disruptive, and a cluster that starts together is available soon. A
+    /// single voter does not wait.
+    pub(super) fn arm_timer(&mut self, now: Time) {
         let Role::Follower(follower) = &mut self.role else { return };
         if follower.deadline.is_none() {
             let alone = self.core.members().is_alone(self.core.me);
@@ -48,8 +47,8 @@ impl Zab {
         }
     }
 
-    /// A leader of a lower ballot is alive, so its followers have ignored this candidate. The answer to it ends
-    /// its leadership: they are asked again soon.
+    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
+    /// step down, so the candidate retries soon.
     pub(super) fn on_old_leader(&mut self, now: Time) {
         if let Role::Candidate(Candidate { deadline, phase: Phase::Claiming { .. } }) =
             &mut self.role
@@ -62,7 +61,7 @@ impl Zab {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return self.on_patience_over(now, out) };
+        let Role::Leader(leader) = &mut self.role else { return self.on_election_timeout(now, out) };
         if handover::give_up(&mut leader.transfer, now) {
             out.lead = Some(self.lead);
         }
@@ -72,28 +71,28 @@ impl Zab {
         }
     }
 
-    /// Who does not lead has waited long enough. Whoever cannot win does not ask, and nobody
-    /// does whose last promise is not on disk yet: another one would stand behind it. Who has
-    /// an epoch that nobody has refused only asks again.
-    fn on_patience_over(&mut self, now: Time, out: &mut Outbox) {
+    /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
+    /// durable, since a new one would queue behind it. A candidate whose epoch was not rejected only resends its
+    /// requests.
+    fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
         let promising = self.core.is_promising();
         // The quorum may be back before the vote is on disk, and a new attempt would cost another sync.
-        let stranded = self.core.stranded && !promising;
-        let hopeless = self.core.non_voting || stranded || !self.core.may_lead();
+        let isolated = self.core.isolated && !promising;
+        let cannot_win = self.core.non_voting || isolated || !self.core.may_lead();
         match &mut self.role {
-            _ if hopeless => {}
+            _ if cannot_win => {}
             Role::Candidate(Candidate { phase: phase @ Phase::Claiming { .. }, deadline })
                 if promising || !phase.is_refused() =>
             {
                 if !promising {
-                    self.core.patience.on_vain();
-                    phase.ask(&self.core, |_| true, out);
+                    self.core.backoff.on_failure();
+                    phase.request_promises(&self.core, |_| true, out);
                 }
-                *deadline = now + self.core.retry();
+                *deadline = now + self.core.retry_timeout();
                 return;
             }
             Role::Candidate(Candidate { phase: Phase::Claiming { .. }, .. }) => {
-                self.core.patience.on_vain();
+                self.core.backoff.on_failure();
                 return self.campaign(now, out);
             }
             // Its source is gone, or has promised another epoch.
@@ -104,15 +103,15 @@ impl Zab {
         self.follow(now, None, out);
     }
 
-    /// The trigger lets this replica claim.
+    /// The election coordinator lets this replica campaign.
     pub(super) fn on_turn(&mut self, now: Time, out: &mut Outbox) {
-        if matches!(self.role, Role::Follower(_)) && self.core.patience.gives_way(now) {
+        if matches!(self.role, Role::Follower(_)) && self.core.backoff.is_yielding(now) {
             return out.drop_message("somebody else claims");
         }
         self.on_campaign(now, out);
     }
 
-    /// A non-voting replica never leads: who leads counts its own promise.
+    /// A non-voting replica never campaigns, because a leader counts its own promise.
     pub(super) fn on_campaign(&mut self, now: Time, out: &mut Outbox) {
         match &self.role {
             _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
@@ -125,7 +124,7 @@ impl Zab {
         }
     }
 
-    /// An ordinary voter from now on. The node knows that no promise was lost.
+    /// Becomes an ordinary voter. The node has established that no promise was lost.
     pub(super) const fn regain_vote(&mut self, out: &mut Outbox) {
         if !self.core.non_voting {
             return out.drop_message("this replica votes already");
@@ -133,18 +132,17 @@ impl Zab {
         self.core.non_voting = false;
     }
 
-    /// The link to the leader is closed: it is forgotten, and after a short random
-    /// wait, so that not all claim at once, this node does. Only a hint: a leader that
-    /// is heard again is followed again.
+    /// If the link to the leader closed, forgets the leader and campaigns after a short random delay that avoids
+    /// simultaneous candidates. Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
-        let gone = !up && self.core.patience.end_way(peer);
+        let gone = !up && self.core.backoff.end_grace(peer);
         match &mut self.role {
             Role::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
                 let tick = self.core.timing.heartbeat;
                 let soon = now + self.core.prng.span(tick / 10, tick / 2);
                 (follower.leader, follower.heard, follower.up_to_date) = (None, None, false);
                 follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
-                follower.asked.refuse(None, out);
+                follower.reads.refuse(None, out);
             }
             // Its source is gone.
             Role::Candidate(Candidate { phase: Phase::Pulling { from, .. }, deadline })
@@ -157,25 +155,24 @@ impl Zab {
         }
     }
 
-    /// What was on its way to the peer may be lost.
+    /// Messages in flight to the peer may be lost.
     pub(super) fn on_lost(&mut self, now: Time, peer: NodeId, bulk: bool, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.on_lost(peer, bulk),
-            Role::Follower(_) if !bulk => self.ask_again(peer, out),
+            Role::Follower(_) if !bulk => self.resend_read_request(peer, out),
             Role::Candidate(Candidate { phase: Phase::Pulling { from, .. }, .. })
                 if *from == peer =>
             {
                 self.pull_again(now, out);
             }
             Role::Candidate(candidate) if !bulk && !self.core.is_promising() => {
-                candidate.phase.ask(&self.core, |id| id == peer, out);
+                candidate.phase.request_promises(&self.core, |id| id == peer, out);
             }
             _ => {}
         }
     }
 
-    /// The leader hands over: the others are asked for their promise though it lives.
-    /// Everything else is a claim like any other.
+    /// Handles a leadership transfer: an ordinary claim of a new epoch, except that it overrides leader stickiness.
     pub(super) fn on_hand_over(&mut self, now: Time, out: &mut Outbox) {
         if self.core.non_voting || !self.core.in_sync() {
             return out.drop_message("this replica is non-voting, or not in sync");
@@ -185,9 +182,9 @@ impl Zab {
         self.claim(now, self.core.promised.round, true, out);
     }
 
-    /// Whether a leader is known to be alive, so that nobody else is helped to replace
-    /// it. A leader without its quorum steps down by its own deadline.
-    pub(super) fn sticks(&self, now: Time) -> bool {
+    /// Leader stickiness: while a leader is known to be alive, no candidate is supported. A leader that loses its
+    /// quorum steps down by itself.
+    pub(super) fn has_live_leader(&self, now: Time) -> bool {
         match &self.role {
             Role::Follower(follower) => {
                 let election = self.core.timing.election;
@@ -198,10 +195,10 @@ impl Zab {
         }
     }
 
-    /// Follower -> Prospect: asks who hears no leader either, and what they promised
-    /// (Z1). No promise changes, so a node that cannot win disturbs nobody.
+    /// Follower -> Candidate: asks the peers that have no leader for their promised epochs (Z1). No promise changes,
+    /// so a node that cannot win is not disruptive.
     pub(super) fn campaign(&mut self, now: Time, out: &mut Outbox) {
-        if self.core.patience.defers {
+        if self.core.backoff.defers {
             return self.follow(now, None, out);
         }
         self.leave_role(None, out);
@@ -218,36 +215,37 @@ impl Zab {
         self.conclude(now, out);
     }
 
-    /// Whoever hears a leader does not answer.
+    /// A replica with a live leader does not respond.
     pub(super) fn on_claim(&mut self, now: Time, from: NodeId, history: History, out: &mut Outbox) {
         if self.core.non_voting {
             return out.drop_message("this replica is non-voting");
         }
-        if self.sticks(now) {
+        if self.has_live_leader(now) {
             sometimes!(PreVoteRefused);
             return out.drop_message("a leader is alive");
         }
-        if self.core.is_promising() || self.core.patience.is_bound(now, from) {
-            // Whom it has promised something may win by that, and another promise would wait for it.
+        if self.core.is_promising() || self.core.backoff.is_bound(now, from) {
+            // The candidate that has this replica's promise may still win, and a new promise would queue behind that
+            // one.
             return out.drop_message("another one has its promise");
         }
-        if self.core.is_far_ahead(&history) && self.core.patience.refuse_lagging() {
-            // To lead, it would have to fetch all of that first, and nobody would serve meanwhile.
+        if self.core.is_far_ahead(&history) && self.core.backoff.refuse_lagging() {
+            // The candidate would have to fetch its backlog first, while the group is unavailable.
             out.drop_message("its log is too old");
             return self.on_turn(now, out);
         }
         self.core.send(from, Content::CEpoch, Lsn::ZERO, out);
-        // Two who ask at the same moment would split the promises: whoever has more
-        // goes first, then the lower number; and before everybody who does not ask yet.
-        let until = now + self.core.retry();
-        let stood =
+        // Two simultaneous candidates would split the promises. The better history goes first, then the lower id.
+        // Followers always yield.
+        let until = now + self.core.retry_timeout();
+        let withdraws =
             matches!(&self.role, Role::Candidate(Candidate { phase: Phase::Asking { .. }, .. }))
                 && (history, Reverse(from)) > (self.core.history(), Reverse(self.core.me));
-        if stood {
+        if withdraws {
             self.follow(now, None, out);
         }
         if let Role::Follower(follower) = &mut self.role
-            && (self.core.patience.give_way(from, until) || stood)
+            && (self.core.backoff.yield_to(from, until) || withdraws)
         {
             follower.deadline = Some(until);
         }
@@ -270,7 +268,7 @@ impl Zab {
         self.conclude(now, out);
     }
 
-    /// The answers to whoever has asked for promises of its epoch.
+    /// The responses, if this replica has requested promises for its epoch.
     const fn claimed(&mut self) -> Option<&mut Claimed> {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return None };
         match phase {
@@ -280,19 +278,19 @@ impl Zab {
         }
     }
 
-    /// A quorum may have answered.
+    /// Moves to the next phase if a quorum has responded.
     fn conclude(&mut self, now: Time, out: &mut Outbox) {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return };
-        let verdict = |tally: &Tally| self.core.members().verdict(tally, Quorum::Claim);
+        let vote_result = |tally: &Tally| self.core.members().vote_result(tally, Quorum::Claim);
         match phase {
             Phase::Asking { claimed: Some(claimed), .. } | Phase::Claiming { claimed, .. }
-                if verdict(&claimed.tally) == Verdict::Won =>
+                if vote_result(&claimed.tally) == VoteResult::Won =>
             {
                 let joined = core::mem::take(&mut claimed.joined);
                 self.reconcile(now, self.core.history(), joined, out);
             }
-            _ if self.core.patience.defers => {}
-            Phase::Asking { tally, highest, .. } if verdict(tally) == Verdict::Won => {
+            _ if self.core.backoff.defers => {}
+            Phase::Asking { tally, highest, .. } if vote_result(tally) == VoteResult::Won => {
                 let highest = *highest;
                 self.claim(now, highest, false, out);
             }
@@ -300,44 +298,43 @@ impl Zab {
         }
     }
 
-    /// Asking -> Claiming: an epoch above all that a quorum has promised (Z1). The own
-    /// promise is on disk before it is asked for, and counts when it is. `forced` by
-    /// a leader that hands over.
+    /// Asking -> Claiming: picks an epoch above all that a quorum has promised (Z1). It counts its own promise and
+    /// requests others once that is durable. `forced` is set by a leadership transfer.
     pub(super) fn claim(&mut self, now: Time, highest: u64, forced: bool, out: &mut Outbox) {
         let epoch = highest.max(self.core.promised.round).max(self.core.seen) + 1;
         self.core.promise(Ballot::new(epoch, self.core.me), false, out);
-        self.core.patience.on_written(now);
+        self.core.backoff.on_written(now);
         let phase = Phase::Claiming { claimed: Claimed::default(), forced };
-        phase.ask(&self.core, |_| true, out);
-        self.role = Role::Candidate(Candidate { phase, deadline: now + self.core.retry() });
+        phase.request_promises(&self.core, |_| true, out);
+        self.role = Role::Candidate(Candidate { phase, deadline: now + self.core.retry_timeout() });
     }
 
-    /// The last promise is on disk. If it is that of its own epoch, it counts, and from now on the
-    /// others write theirs.
+    /// The last promise is durable. A promise for its own epoch counts from now on, and the peers start writing
+    /// theirs.
     pub(super) fn on_promised(&mut self, now: Time, out: &mut Outbox) {
         let core = &mut self.core;
         let until = match &mut self.role {
             Role::Candidate(Candidate { phase: Phase::Claiming { claimed, .. }, deadline }) => {
                 claimed.tally.note(core.me, true);
-                *deadline = now + core.retry() + core.patience.slack(now);
+                *deadline = now + core.retry_timeout() + core.backoff.slack(now);
                 *deadline
             }
-            // Who has given up its own election waits for nobody.
+            // A replica that abandoned its own election has no candidate to wait for.
             Role::Follower(follower)
                 if follower.leader.is_none() && core.promised.node != core.me =>
             {
                 // The candidate waits for others' promises, which may take as long as this one.
-                let until = now + core.random(core.timing.election) + core.patience.slack(now) / 2;
+                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
                 follower.deadline = Some(until);
                 until
             }
             _ => return,
         };
-        core.patience.on_promised(core.promised.node, until);
+        core.backoff.on_promised(core.promised.node, until);
         self.conclude(now, out);
     }
 
-    /// One promise per epoch, first come first served (Z2). On disk before it is said.
+    /// Grants one promise per epoch, first come first served (Z2). The promise is durable before it is sent.
     pub(super) fn on_new_epoch(
         &mut self,
         now: Time,
@@ -356,7 +353,7 @@ impl Zab {
         if ballot == promised && !self.core.in_sync() {
             return self.core.ack_epoch(from, out);
         }
-        if self.sticks(now) && !forced {
+        if self.has_live_leader(now) && !forced {
             return out.drop_message("a leader is alive");
         }
         let twice = ballot.round == promised.round && ballot != promised;
@@ -365,12 +362,12 @@ impl Zab {
             return self.core.send(from, Content::EpochOver, Lsn::ZERO, out);
         }
         self.core.promise(ballot, twice, out);
-        self.core.patience.on_written(now);
+        self.core.backoff.on_written(now);
         self.follow(now, None, out);
         self.core.ack_epoch(from, out);
     }
 
-    pub(super) fn on_ack_epoch(&mut self, heard: Heard, history: History, out: &mut Outbox) {
+    pub(super) fn on_ack_epoch(&mut self, heard: Responder, history: History, out: &mut Outbox) {
         match &mut self.role {
             Role::Leader(leader) => leader.join(heard, history, &self.core, out),
             Role::Candidate(Candidate {
@@ -389,7 +386,7 @@ impl Zab {
         }
     }
 
-    /// The epoch of a message was over at its receiver, which names its own.
+    /// A peer rejected a message's epoch and reported its own.
     pub(super) fn on_epoch_over(
         &mut self,
         now: Time,
@@ -407,7 +404,7 @@ impl Zab {
                 if ballot.round >= self.core.promised.round =>
             {
                 claimed.tally.note(from, false);
-                self.core.patience.end_way(self.core.me);
+                self.core.backoff.end_grace(self.core.me);
             }
             // It could never follow this leader; both will follow the next.
             Role::Leader(_) if later => self.follow(now, None, out),
@@ -415,11 +412,11 @@ impl Zab {
         }
     }
 
-    /// Prospect -> Leader: the log is the history of the epoch, and accepted in it. It
-    /// serves when a quorum has accepted it as well.
+    /// Candidate -> Leader: accepts its log as the epoch's initial history. It serves once a quorum has accepted that
+    /// too.
     ///
-    /// The history may name other members than those who promised: then these are asked,
-    /// and their histories looked at, in an epoch of its own.
+    /// The history may contain a membership in which the promises are no quorum. The replica then campaigns among
+    /// those members in a new epoch.
     pub(super) fn lead(&mut self, now: Time, joined: BTreeMap<NodeId, History>, out: &mut Outbox) {
         let promised = |id| id == self.core.me || joined.contains_key(&id);
         if !self.core.members().are_enough(Quorum::Claim, promised) {
@@ -427,7 +424,7 @@ impl Zab {
             return self.campaign(now, out);
         }
         sometimes!(ElectionWon);
-        self.core.patience.on_leader();
+        self.core.backoff.on_leader();
         self.core.accept(out);
         let core = &self.core;
         let history = core.log.last();
@@ -435,13 +432,13 @@ impl Zab {
         let peers = core.peers().into_iter().map(peer).collect();
         let mut leader = Leader::new(peers, (history, false), core.log.clock(), now);
         for (from, history) in joined {
-            leader.join(Heard { from, at: now, non_voting: false }, history, core, out);
-            // That was said a while ago.
+            leader.join(Responder { from, at: now, non_voting: false }, history, core, out);
+            // The promise may be old.
             if let Some(peer) = leader.peers.get_mut(&from) {
-                peer.progress.doubt();
+                peer.progress.mark_unheard();
             }
         }
-        // Whoever has not promised hears that there is a leader, and joins.
+        // Peers that have not promised learn of the leader and join.
         leader.send_pings(core, out);
         self.role = Role::Leader(leader);
     }
@@ -455,14 +452,14 @@ impl Zab {
             heard: leader.map(|_| now),
             deadline,
             up_to_date: false,
-            asked: Asked::default(),
+            reads: ReadRequests::default(),
         });
     }
 
-    /// Nobody waits for an answer that the next role cannot give.
+    /// Rejects the pending reads, which the next role cannot answer.
     pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         match &mut self.role {
-            Role::Follower(follower) => follower.asked.refuse(leader, out),
+            Role::Follower(follower) => follower.reads.refuse(leader, out),
             Role::Candidate(_) => {}
             Role::Leader(old) => old.rounds.refuse(leader, out),
         }
@@ -470,17 +467,16 @@ impl Zab {
 }
 
 impl Phase {
-    /// Whether somebody serves another one in the epoch that is claimed, or a later one.
+    /// Whether a peer has promised the claimed epoch, or a later one, to another node.
     const fn is_refused(&self) -> bool {
         matches!(self, Self::Claiming { claimed, .. } if claimed.tally.is_refused())
     }
 
-    /// Asks those for their promise of whom this holds and who have not answered, once the own
-    /// one is on disk.
-    fn ask(&self, core: &Core, whom: impl Fn(NodeId) -> bool, out: &mut Outbox) {
+    /// Requests promises from the selected peers that have not responded, once the local promise is durable.
+    fn request_promises(&self, core: &Core, selected: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let Self::Claiming { claimed, forced } = self else { return };
         for peer in
-            core.peers().into_iter().filter(|id| whom(*id) && claimed.tally.said(*id).is_none())
+            core.peers().into_iter().filter(|id| selected(*id) && claimed.tally.vote_of(*id).is_none())
         {
             core.send(peer, Content::NewEpoch { forced: *forced }, core.after_promise(), out);
         }
@@ -490,19 +486,18 @@ impl Phase {
 impl Core {
     /// Whether this replica may lead, and a log with the history `other` lacks much of this one.
     fn is_far_ahead(&self, other: &History) -> bool {
-        if self.stranded || !self.may_lead() || self.history() <= *other {
+        if self.isolated || !self.may_lead() || self.history() <= *other {
             return false;
         }
         self.log.at_or_below(other.last).is_none_or(|near| self.log.has_much_after(near.index))
     }
 
-    /// Promises this epoch to `to`, and says with which log. That was written before
-    /// the promise was.
+    /// Sends the promise to `to`, with the local history, which was written before the promise.
     pub(super) fn ack_epoch(&self, to: NodeId, out: &mut Outbox) {
         self.send(to, Content::AckEpoch { history: self.history() }, self.after_history(), out);
     }
 
-    /// What says which log was there when the epoch was promised must not overtake either.
+    /// The write that a report of the history waits for. It covers both the promise and the log.
     pub(super) fn after_history(&self) -> Lsn {
         self.after_promise().max(self.log.written(self.log.last().index))
     }

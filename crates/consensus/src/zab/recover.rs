@@ -1,4 +1,4 @@
-//! From what the disk gave back to a replica that may take part again.
+//! Rebuilds a replica from its persistent state.
 
 use super::Zab;
 use super::state::{Core, Follower, Role, VOTE_VERSION, vote_body};
@@ -7,52 +7,51 @@ use crate::entry::Place;
 use crate::kind::ProtocolKind;
 use crate::log::Log;
 use crate::open::{OpenError, check_voters};
-use crate::patience::Patience;
+use crate::backoff::ElectionBackoff;
 use crate::trim::Trim;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;
 use base::{Ballot, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 impl Zab {
-    /// A follower that knows no leader. What the log on the disk says to be committed
-    /// is. That log is the only truth: of an election that was under way nothing is kept
-    /// but the promise.
+    /// Opens the replica as a follower without a leader, with the commit index recorded in the log. Of an election in
+    /// progress, only the promise survives.
     pub fn open(setup: Setup, stable: Stable) -> Result<Self, OpenError> {
         check_voters(ProtocolKind::Zab, &setup)?;
         let (promised, accepted) = match stable.vote.clone() {
             Some(body) => read_vote(body).map_err(OpenError::Vote)?,
             None => (Ballot::ZERO, Ballot::ZERO),
         };
-        // Who has lost its promises knows of those that its checkpoint was made under.
-        let owed = setup.non_voting && stable.base.ballot.round > promised.round;
-        let promised = if owed { stable.base.ballot } else { promised };
+        // A replica that lost its promises adopts the ballot of its checkpoint.
+        let promise_unwritten = setup.non_voting && stable.base.ballot.round > promised.round;
+        let promised = if promise_unwritten { stable.base.ballot } else { promised };
         check_entries(&stable, promised)?;
         let Setup { me, members, timing, retention, seed, non_voting } = setup;
         let Stable { base, base_clock, stale, entries, chosen, durable, .. } = stable;
         let mut log = Log::recovered((base, base_clock), members, stale, entries);
-        log.recall(chosen);
-        // Nodes that were given one seed must not wait for the same times.
+        log.recover_commit(chosen);
+        // Nodes with the same seed must not draw the same timeouts.
         let prng = Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let core = Core {
             me,
             non_voting,
-            stranded: false,
+            isolated: false,
             timing,
             prng,
             promised,
             accepted,
             promised_by: Lsn::ZERO,
             accepted_by: Lsn::ZERO,
-            owed,
+            promise_unwritten,
             durable_epoch: promised.round,
             seen: 0,
-            patience: Patience::default(),
+            backoff: ElectionBackoff::default(),
             durable,
             log,
             trim: Trim::new(retention, base.index),
-            told: Index::ZERO,
+            pending_commit: Index::ZERO,
             ctx: None,
         };
         let role = Role::Follower(Follower {
@@ -60,13 +59,13 @@ impl Zab {
             heard: None,
             deadline: None,
             up_to_date: false,
-            asked: Asked::default(),
+            reads: ReadRequests::default(),
         });
         Ok(Self::new(core, role))
     }
 
-    /// The ballot of a state with which a new group begins, and the promise of a
-    /// replica that has it: it is accepted in the first epoch, which nobody leads.
+    /// The ballot and promise for bootstrapping a group: the state is accepted in the first epoch, which has no
+    /// leader.
     pub(crate) fn founding() -> (Ballot, Bytes) {
         let ballot = Ballot::new(FOUNDING_EPOCH, NodeId::ZERO);
         (ballot, vote_body(ballot, ballot).into())
@@ -79,7 +78,7 @@ impl Zab {
     }
 }
 
-/// Every epoch in which somebody leads is a later one.
+/// Every leader has a later epoch.
 const FOUNDING_EPOCH: u64 = 1;
 
 /// f.p and f.a, as a vote record holds them.
@@ -99,8 +98,8 @@ pub fn read_vote(body: Bytes) -> Result<(Ballot, Ballot), CodecError> {
     Ok((promised, accepted))
 }
 
-/// Dense from the base, no ballot and no clock goes back, no epoch beyond the promised
-/// one; and nothing is there if all of it is void.
+/// Checks that entries are contiguous from the base, ballots and clocks never decrease, no epoch exceeds the promised
+/// one, and a stale log is empty.
 fn check_entries(stable: &Stable, promised: Ballot) -> Result<(), OpenError> {
     let (mut before, mut clock) = (stable.base, stable.base_clock);
     for entry in &stable.entries {

@@ -1,23 +1,22 @@
-//! What the leader of an epoch proposes, in its order, and what is committed by it
-//! (DSN 2011, phase 3).
+//! Broadcasts the leader's proposals in order and commits them (DSN 2011, phase 3).
 //!
-//! Every follower that gets a proposal is in sync: its log is a prefix of the leader's.
-//! So it only ever appends, and whatever index the leader calls committed is right for
-//! what it has: primary order needs no check of epochs at commit, as Raft's does.
+//! Only followers in sync get proposals, and their logs are prefixes of the leader's. They therefore only append, and
+//! the leader's commit index is always valid for their entries. Unlike Raft, primary order needs no epoch check at
+//! commit.
 
 use super::Zab;
 use super::message::Content;
-use super::state::{Core, Leader, Peer, Role, Stage};
+use super::state::{Core, Leader, Peer, Role, SyncStage};
 use super::synchronize::send_history;
-use crate::chain::{behind_base, check_entries};
+use crate::chain::{after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
-use crate::leader::Knowledge;
-use crate::message::Heard;
+use crate::leader::ReplicaCore;
+use crate::message::Responder;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
 use crate::replica::Replica;
-use crate::waiting::Asked;
+use crate::read_index::ReadRequests;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
@@ -40,13 +39,13 @@ impl Replica for Zab {
         (leader, &mut self.core)
     }
 
-    fn asked(&self) -> Option<&Asked> {
-        if let Role::Follower(follower) = &self.role { Some(&follower.asked) } else { None }
+    fn reads(&self) -> Option<&ReadRequests> {
+        if let Role::Follower(follower) = &self.role { Some(&follower.reads) } else { None }
     }
 
-    fn following(&mut self) -> Option<(NodeId, &mut Asked, &mut Core)> {
+    fn following(&mut self) -> Option<(NodeId, &mut ReadRequests, &mut Core)> {
         let Role::Follower(follower) = &mut self.role else { return None };
-        Some((follower.leader?, &mut follower.asked, &mut self.core))
+        Some((follower.leader?, &mut follower.reads, &mut self.core))
     }
 
     fn serving(&self) -> Option<NodeId> {
@@ -98,9 +97,8 @@ impl Zab {
         }
     }
 
-    /// Z5. The answer vouches for entries on disk, so it waits for the write of these,
-    /// however old that is. What is below this log is committed, so the leader's is
-    /// the same.
+    /// Z5. The response asserts durability, so it waits for the write of these entries, even an earlier one. Entries
+    /// below the base are committed, so they match the leader's.
     pub(super) fn on_proposal(
         &mut self,
         from: NodeId,
@@ -113,7 +111,7 @@ impl Zab {
         if !core.in_sync() {
             return out.drop_message("the log is not in sync yet");
         }
-        let Some((prev, entries)) = behind_base(&core.log, prev, entries) else {
+        let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
             return out.drop_message("contradicts a checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
@@ -141,16 +139,16 @@ impl Zab {
         core.send(from, Content::Ack { matched }, after, out);
     }
 
-    /// Only a leader that serves says so (COMMIT), to who is in sync.
+    /// Only an established leader sends COMMIT, and only to followers in sync.
     pub(super) fn on_commit(&mut self, commit: Index, out: &mut Outbox) {
         if !self.core.in_sync() {
             return out.drop_message("the log is not in sync yet");
         }
         let core = &mut self.core;
-        let commit = commit.max(core.told);
+        let commit = commit.max(core.pending_commit);
         core.log.commit_to(commit.min(core.log.last().index), out);
-        // It may have overtaken the entries that it is about.
-        core.told = if commit > core.log.commit() { commit } else { Index::ZERO };
+        // The commit index may have overtaken the entries it covers.
+        core.pending_commit = if commit > core.log.commit() { commit } else { Index::ZERO };
         if let Some(follower) = self.following() {
             follower.up_to_date = true;
         }
@@ -170,8 +168,8 @@ impl Zab {
         self.on_ping(from, round, out);
     }
 
-    /// Who is not in sync says again which log it has: the leader may not know it. That it is
-    /// there must not wait for its disk, or a new leader would give up.
+    /// A follower that is not in sync resends its history, which the leader may not have. It signals liveness without
+    /// waiting for its disk, or a new leader would step down.
     pub(super) fn on_ping(&self, from: NodeId, round: u64, out: &mut Outbox) {
         let core = &self.core;
         let synced = mutant!(ZabPongUnsynced, core.in_sync(), true);
@@ -189,7 +187,7 @@ impl Zab {
 
     pub(super) fn on_pong(
         &mut self,
-        heard: Heard,
+        heard: Responder,
         held: Index,
         matched: Index,
         round: u64,
@@ -205,7 +203,7 @@ impl Zab {
             // As good as an acknowledgement of NEWLEADER, which may have been lost.
             peer.on_synced(heard);
         }
-        if peer.stage == Stage::Synced {
+        if peer.stage == SyncStage::Synced {
             peer.progress.on_round(round);
             peer.progress.on_held(held);
             peer.progress.on_matched(matched);
@@ -214,7 +212,7 @@ impl Zab {
         leader.end_rounds(&self.core, out);
     }
 
-    pub(super) fn on_ack(&mut self, heard: Heard, matched: Index, out: &mut Outbox) {
+    pub(super) fn on_ack(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         if matched > self.core.log.last().index {
@@ -226,7 +224,7 @@ impl Zab {
         }
     }
 
-    pub(super) fn on_reject(&mut self, heard: Heard, tried: Index, near: Place, out: &mut Outbox) {
+    pub(super) fn on_reject(&mut self, heard: Responder, tried: Index, near: Place, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         peer.progress.hear(heard.at, heard.non_voting);
@@ -245,9 +243,8 @@ impl Zab {
 }
 
 impl Leader {
-    /// Commits what a majority has on disk in this epoch, the leader's own disk being
-    /// one vote like the others; first all that was inherited, and not before a
-    /// majority has accepted that (Z4).
+    /// Commits what is durable on a majority in this epoch, with the leader's disk counting like any other. The
+    /// inherited history is committed first, once a majority has accepted it (Z4).
     pub(super) fn maybe_commit(&mut self, core: &mut Core, out: &mut Outbox) {
         let own = if core.accepted_here() { core.log.durable() } else { Index::ZERO };
         let matched = |id| self.peers.get(&id).map_or(own, Peer::matched);
@@ -268,7 +265,7 @@ impl Leader {
     }
 
     pub(super) fn send_pings(&self, core: &Core, out: &mut Outbox) {
-        let unknown = self.peers.iter().filter(|(_, peer)| peer.stage == Stage::Unknown);
+        let unknown = self.peers.iter().filter(|(_, peer)| peer.stage == SyncStage::Unknown);
         unknown.for_each(|(to, _)| core.send(*to, Content::Ping, core.promised_by, out));
     }
 
@@ -278,12 +275,12 @@ impl Leader {
         }
     }
 
-    /// Past phase 2 on both sides a tick says UPTODATE.
+    /// The heartbeat is UPTODATE once both sides have finished phase 2.
     pub(super) fn send_tick(&mut self, to: NodeId, core: &Core, out: &mut Outbox) {
         let Some(peer) = self.peers.get_mut(&to) else { return };
-        let content = if self.established && peer.stage == Stage::Synced {
+        let content = if self.established && peer.stage == SyncStage::Synced {
             let (commit, round) = (core.log.commit(), self.rounds.newest());
-            peer.progress.told = peer.progress.told.max(commit.min(peer.progress.next().prev()));
+            peer.progress.commit_sent = peer.progress.commit_sent.max(commit.min(peer.progress.next().prev()));
             Content::UpToDate { commit, round }
         } else {
             Content::Ping
@@ -295,30 +292,29 @@ impl Leader {
         for (to, peer) in self.peers.iter_mut() {
             peer.progress.on_trimmed(core.log.first(), core.trim.checkpoint());
             match peer.stage {
-                Stage::Unknown => {}
-                Stage::Syncing { .. } => send_history(*to, peer, self.opening, core, out),
-                Stage::Synced if self.established => send_proposals(*to, peer, core, out),
-                Stage::Synced => {}
+                SyncStage::Unknown => {}
+                SyncStage::Syncing { .. } => send_history(*to, peer, self.opening, core, out),
+                SyncStage::Synced if self.established => send_proposals(*to, peer, core, out),
+                SyncStage::Synced => {}
             }
         }
     }
 }
 
 impl Peer {
-    /// Up to where it counts that it has the log.
+    /// The match index that counts towards quorums.
     const fn matched(&self) -> Index {
-        if self.counts { self.progress.voice().matched } else { Index::ZERO }
+        if self.counts { self.progress.acks().matched } else { Index::ZERO }
     }
 }
 
-/// The entries that a follower lacks, in order; for an observer those that are
-/// committed. What it has may have been committed since: it must not wait for the
-/// next tick to say so to its clients.
+/// Sends the entries that a follower lacks; to an observer, only committed ones. Also sends a new commit index, so
+/// that the follower's clients need not wait for the next tick.
 fn send_proposals(to: NodeId, peer: &mut Peer, core: &Core, out: &mut Outbox) {
     let (progress, commit) = (&mut peer.progress, core.log.commit());
     let observer = progress.is_non_voting();
     let last = if observer { commit } else { core.log.last().index };
-    if out.has_room(to) {
+    if out.has_capacity(to) {
         while progress.ready() && (progress.next() <= last || progress.unsure()) {
             send_entries(to, progress, last, core, out);
         }
@@ -326,19 +322,19 @@ fn send_proposals(to: NodeId, peer: &mut Peer, core: &Core, out: &mut Outbox) {
             send(to, observer, prev, Vec::new(), core, out);
         }
     }
-    if let Some(commit) = progress.commit_to_tell(commit) {
+    if let Some(commit) = progress.commit_to_send(commit) {
         core.send(to, Content::Commit { commit }, core.promised_by, out);
     }
 }
 
-/// One message: the next entries, or none if the question is what it has.
+/// Sends one message: the next entries, or an empty probe.
 fn send_entries(to: NodeId, progress: &mut Progress, last: Index, core: &Core, out: &mut Outbox) {
     let prev = core.log.place(progress.next().prev());
     invariant!(I105, prev.is_some(), "{to} is tried at {}", progress.next());
     let Some(prev) = prev else { return };
     let (entries, bytes) = core.next_entries(progress, last);
     let end = entries.last().map_or(prev.index, |entry| entry.index);
-    progress.told_with_entries(core.log.commit(), end);
+    progress.on_commit_piggybacked(core.log.commit(), end);
     progress.on_sent(end, bytes);
     send(to, progress.is_non_voting(), prev, entries, core, out);
 }
@@ -361,7 +357,7 @@ fn send(
 }
 
 impl Core {
-    /// What the next message to a follower has, of the log up to `last`.
+    /// The entries for the next message to a follower, up to `last`.
     pub(super) fn next_entries(&self, progress: &Progress, last: Index) -> (Vec<Entry>, usize) {
         let left = (last.0 + 1).saturating_sub(progress.next().0);
         let count = usize::try_from(left).unwrap_or(usize::MAX).min(MESSAGE_ENTRIES_MAX);

@@ -1,32 +1,29 @@
-//! From the history of a new leader to that of its followers (DSN 2011, phase 2).
+//! Synchronizes followers with a new leader's history (DSN 2011, phase 2).
 //!
-//! A follower's log is made equal to the history with which the epoch begins: what it
-//! lacks is sent (DIFF), what it has beyond it is cut (TRUNC), and where the leader's
-//! log does not reach back a checkpoint takes its place (SNAP). Then it is accepted:
-//! one write of f.a, made after all of that. A log is one order of writes, so whoever
-//! finds f.a finds the log too; the answer leaves when that write is durable. (What
-//! `ZooKeeper` got wrong in -3911, -4643, -4646 and -4785 has no place to stand.)
+//! The leader sends missing entries (DIFF), the follower truncates extra ones (TRUNC), and a checkpoint replaces
+//! entries that the leader has evicted (SNAP). The follower then accepts the history with one write of f.a. Writes
+//! are totally ordered, so if f.a survives a crash the entries do too. The response is sent once that write is
+//! durable. This rules out the `ZooKeeper` bugs -3911, -4643, -4646 and -4785.
 //!
-//! Why a crash in between does no harm. Until f.a is written the log is what it was, or
-//! a prefix of the new history that reaches at least to where both agree. Whatever was
-//! committed is in both. So it is as good a log of its old epoch as it was.
+//! A crash in between is harmless. Until f.a is written, the log is either unchanged or a prefix of the new history
+//! that includes their common prefix. Every committed entry is in both, so the log remains valid for its old epoch.
 
 use super::Zab;
 use super::message::{Content, History};
-use super::state::{Core, Leader, Peer, Role, Stage};
-use crate::chain::{behind_base, check_entries};
+use super::state::{Core, Leader, Peer, Role, SyncStage};
+use crate::chain::{after_base, check_entries};
 use crate::contract::{Outbox, Timing};
 use crate::entry::{Entry, Place};
-use crate::leader::Knowledge;
-use crate::message::Heard;
-use crate::pause::Pause;
+use crate::leader::ReplicaCore;
+use crate::message::Responder;
+use crate::probe_timer::ProbeTimer;
 use crate::quorum::Quorum;
 use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
 impl Zab {
-    /// Entries of the leader's history. They are confirmed for the flow of messages;
-    /// what counts is that the history was accepted.
+    /// Appends entries of the leader's history. The acknowledgement is only for flow control; quorums count
+    /// acceptance of the history.
     pub(super) fn on_diff(
         &mut self,
         from: NodeId,
@@ -38,7 +35,7 @@ impl Zab {
         if core.in_sync() {
             return out.drop_message("the log is in sync already");
         }
-        let Some((prev, entries)) = behind_base(&core.log, prev, entries) else {
+        let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
             return out.drop_message("contradicts a checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
@@ -54,8 +51,7 @@ impl Zab {
         core.send(from, Content::Ack { matched }, after, out);
     }
 
-    /// Z3: the log equals the leader's history, which ends here, then f.a says so, then
-    /// the leader is told.
+    /// Z3: makes the log equal to the leader's history, then writes f.a, then acknowledges.
     pub(super) fn on_new_leader(&mut self, from: NodeId, history: Place, out: &mut Outbox) {
         let core = &mut self.core;
         if core.in_sync() && core.accepted_by > core.durable {
@@ -78,7 +74,7 @@ impl Zab {
         core.send(from, Content::AckNewLeader { matched }, after, out);
     }
 
-    pub(super) fn on_ack_new_leader(&mut self, heard: Heard, matched: Index, out: &mut Outbox) {
+    pub(super) fn on_ack_new_leader(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         if matched > self.core.log.last().index || matched < leader.opening.index {
@@ -87,7 +83,7 @@ impl Zab {
         peer.on_synced(heard);
         peer.progress.on_matched(matched);
         if leader.established {
-            // A late follower: everybody else has heard it.
+            // This follower is late; the others already got UPTODATE.
             leader.send_tick(heard.from, &self.core, out);
         }
         leader.maybe_commit(&mut self.core, out);
@@ -95,8 +91,7 @@ impl Zab {
 }
 
 impl Core {
-    /// Entries of another log, which was checked to follow on this one: what agrees is
-    /// kept, and the log is cut only where an entry really differs.
+    /// Appends validated entries from another log, truncating only at a conflicting entry.
     pub(super) fn take(&mut self, entries: Vec<Entry>, out: &mut Outbox) {
         for entry in entries {
             let known = self.log.place(entry.index).is_some_and(|it| it.ballot == entry.ballot);
@@ -106,42 +101,42 @@ impl Core {
         }
     }
 
-    /// The last place where the logs can still agree is named.
+    /// Responds with the last position at which the logs can still match.
     pub(super) fn reject(&self, from: NodeId, prev: Place, out: &mut Outbox) {
         let near = self.log.at_or_below(prev).unwrap_or(self.log.base());
         self.send(from, Content::Reject { tried: prev.index, near }, Lsn::ZERO, out);
     }
 }
 
-impl crate::leader::Peer for Peer {
+impl crate::leader::PeerState for Peer {
     fn is_in_sync(&self) -> bool {
-        self.stage == Stage::Synced
+        self.stage == SyncStage::Synced
     }
 
     fn on_tick(&mut self, now: Time, timing: Timing) {
-        let there = self.progress.on_tick(now, timing);
-        if let Stage::Syncing { told: Some(pause) } = &mut self.stage
-            && there
+        let live = self.progress.on_tick(now, timing);
+        if let SyncStage::Syncing { new_leader_sent: Some(probe_timer) } = &mut self.stage
+            && live
         {
-            pause.on_tick();
+            probe_timer.on_tick();
         }
     }
 
     fn on_lost(&mut self, bulk: bool) {
         self.progress.on_lost(bulk);
-        if let Stage::Syncing { told } = &mut self.stage
+        if let SyncStage::Syncing { new_leader_sent } = &mut self.stage
             && bulk
         {
-            *told = None;
+            *new_leader_sent = None;
         }
     }
 }
 
 impl Peer {
     /// Its log is in sync with the leader's, on its disk.
-    pub(super) fn on_synced(&mut self, heard: Heard) {
+    pub(super) fn on_synced(&mut self, heard: Responder) {
         self.progress.hear(heard.at, heard.non_voting);
-        self.stage = Stage::Synced;
+        self.stage = SyncStage::Synced;
         if !self.progress.is_non_voting() {
             self.counts = true;
         }
@@ -149,25 +144,25 @@ impl Peer {
 }
 
 impl Leader {
-    /// A follower has promised this epoch, and says which log it has. Where the two
-    /// agree is known if the leader's has that place; else it is tried where they can.
-    pub(super) fn join(&mut self, heard: Heard, history: History, core: &Core, out: &mut Outbox) {
+    /// Handles a follower's promise and history. If the leader's log contains the follower's last position, they
+    /// match up to there; otherwise it probes the last possible match.
+    pub(super) fn join(&mut self, heard: Responder, history: History, core: &Core, out: &mut Outbox) {
         let Some(peer) = self.peers.get_mut(&heard.from) else { return };
         peer.progress.hear(heard.at, heard.non_voting);
         let last = history.last;
         let agrees = core.log.place(last.index) == Some(last);
         match peer.stage {
-            Stage::Synced if !heard.non_voting => out.drop_message("it is in sync since"),
-            Stage::Syncing { .. } => {
+            SyncStage::Synced if !heard.non_voting => out.drop_message("it is in sync since"),
+            SyncStage::Syncing { .. } => {
                 peer.progress.on_held(if agrees { last.index } else { Index::ZERO });
             }
-            Stage::Unknown | Stage::Synced => {
+            SyncStage::Unknown | SyncStage::Synced => {
                 let near = core.log.at_or_below(last).unwrap_or(core.log.base());
                 peer.progress.start_over(near.index.next());
                 if agrees {
                     peer.progress.on_held(near.index);
                 }
-                peer.stage = Stage::Syncing { told: None };
+                peer.stage = SyncStage::Syncing { new_leader_sent: None };
             }
         }
     }
@@ -179,7 +174,7 @@ impl Leader {
         mutant!(ZabServesUnaccepted, core.members().are_enough(Quorum::Commit, has), true)
     }
 
-    /// What is to be committed first: all that was inherited, as a whole.
+    /// Starts serving. The first commit must cover the whole inherited history.
     pub(super) fn establish(&mut self, reached: Index) {
         let whole = reached >= self.opening.index;
         invariant!(I142, mutant!(ZabServesUnaccepted, whole, true), "{reached}");
@@ -188,7 +183,7 @@ impl Leader {
     }
 }
 
-/// What a follower lacks of the history, then that this was all.
+/// Sends the part of the history that a follower lacks, then NEWLEADER.
 pub(super) fn send_history(
     to: NodeId,
     peer: &mut Peer,
@@ -196,8 +191,8 @@ pub(super) fn send_history(
     core: &Core,
     out: &mut Outbox,
 ) {
-    let Peer { progress, stage: Stage::Syncing { told }, .. } = peer else { return };
-    if !out.has_room(to) {
+    let Peer { progress, stage: SyncStage::Syncing { new_leader_sent }, .. } = peer else { return };
+    if !out.has_capacity(to) {
         return;
     }
     while progress.ready() && (progress.next() <= history.index || progress.unsure()) {
@@ -211,11 +206,11 @@ pub(super) fn send_history(
     if let Some(prev) = progress.to_verify().and_then(|end| core.log.place(end)) {
         core.send(to, Content::Diff { prev, entries: Vec::new() }, core.promised_by, out);
     }
-    // It travels behind the history: whoever gets it has all of that, or lacks what was lost.
+    // NEWLEADER follows the history on one connection, so its receiver has all of it unless messages were lost.
     if !progress.agrees() || progress.next() <= history.index {
-        *told = None;
-    } else if told.as_mut().is_none_or(Pause::take_over) {
-        told.get_or_insert_default();
+        *new_leader_sent = None;
+    } else if new_leader_sent.as_mut().is_none_or(ProbeTimer::take_due) {
+        new_leader_sent.get_or_insert_default();
         core.send(to, Content::NewLeader { history }, core.promised_by, out);
     }
 }

@@ -54,8 +54,8 @@ pub fn check_durability(id: NodeId, disk: &DurableState, chosen: Index, message:
         Content::Accepted { .. } | Content::LearnAnswer { .. } if promised != *ballot => {
             Some(format!("{id} confirms something under {ballot}, and its disk has {promised}"))
         }
-        Content::Accepted { matched, beyond, .. } => {
-            let all = [(Index(1), *matched)].into_iter().chain(beyond.iter().copied());
+        Content::Accepted { matched, after_gap, .. } => {
+            let all = [(Index(1), *matched)].into_iter().chain(after_gap.iter().copied());
             missing(id, disk, chosen, *ballot, all)
         }
         Content::LearnAnswer { matched, .. } => {

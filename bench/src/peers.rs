@@ -116,7 +116,13 @@ pub(crate) fn prepare(options: &Options) -> Result<Place, String> {
 }
 
 /// All loads on one fresh cluster, which is gone afterwards.
-fn one(place: &Place, options: &Options, make: Make, program: &Path, tables: &mut [&mut Figures]) -> Outcome {
+fn one(
+    place: &Place,
+    options: &Options,
+    make: Make,
+    program: &Path,
+    tables: &mut [&mut Figures],
+) -> Outcome {
     let dir = place.dir.join("run");
     let cluster = Cluster::start(make, program, &dir)?;
     cluster.wait_until_it_serves(&place.trimaran)?;

@@ -141,7 +141,9 @@ fn play(root: &Path, page: &Path, shown: &[Example], logs: &Path) -> Outcome {
     match ended {
         Some(status) if status.success() => Ok(()),
         Some(status) => Err(failure_message(&name, last, &format!("it ended with {status}"), part)),
-        None => Err(failure_message(&name, last, &format!("no end after {} s", LIMIT.as_secs()), part)),
+        None => {
+            Err(failure_message(&name, last, &format!("no end after {} s", LIMIT.as_secs()), part))
+        }
     }
 }
 

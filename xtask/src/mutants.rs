@@ -6,9 +6,9 @@ mod targeted;
 use crate::Outcome;
 use crate::killed::{self, Killed};
 use built::{NAMED, TestBinaries};
-use targeted::TargetedMutant;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
+use targeted::TargetedMutant;
 
 /// The simulator test, with one run for each mutant that it detects.
 const WORLDS: &str = "crates/sim/tests/mutants.rs";
@@ -22,9 +22,11 @@ pub(crate) fn run(words: &[&str]) -> Outcome {
     let names: Vec<&str> = words.iter().copied().filter(|word| *word != "--write").collect();
     killed::begin()?;
     Killed::read()?.know(&names)?;
-    let targeted = targeted::MUTANTS.iter().filter(|mutant| names.is_empty() || names.contains(&mutant.name));
-    let tests =
-        TestBinaries::build([WORLDS, STATES].into_iter().chain(targeted.clone().map(|mutant| mutant.test)))?;
+    let targeted =
+        targeted::MUTANTS.iter().filter(|mutant| names.is_empty() || names.contains(&mutant.name));
+    let tests = TestBinaries::build(
+        [WORLDS, STATES].into_iter().chain(targeted.clone().map(|mutant| mutant.test)),
+    )?;
     let hunted = hunt(&tests, &names, targeted);
     let killed = Killed::read()?;
     if words.contains(&"--write") {

@@ -138,10 +138,8 @@ impl World {
         while self.asked < end {
             for _ in 0..together.min(end - self.asked) {
                 self.asked += 1;
-                let event = Event::Request {
-                    id: RequestId(self.asked),
-                    request: ask(self.asked).into(),
-                };
+                let event =
+                    Event::Request { id: RequestId(self.asked), request: ask(self.asked).into() };
                 self.mail[at].push(event);
             }
             while self.answered < self.asked {
@@ -182,10 +180,8 @@ impl World {
         for change in changes {
             self.asked += 1;
             let request = Request::new(root.clone(), KEYSPACE, Body::ChangeUsers(change));
-            self.mail[at].push(Event::Request {
-                id: RequestId(self.asked),
-                request: request.into(),
-            });
+            self.mail[at]
+                .push(Event::Request { id: RequestId(self.asked), request: request.into() });
             while self.answered < self.asked {
                 self.round();
             }

@@ -7,7 +7,7 @@
 
 use api::etcd::claim::{Claim, Won};
 use api::etcd::error::{Code, Status};
-use api::etcd::kv::Ask;
+use api::etcd::kv::KvRequest;
 use api::etcd::recipe::{Next, Outcome};
 use api::etcd::wire::v3lockpb::LockRequest;
 use api::etcd::{election, lock};
@@ -51,7 +51,7 @@ fn view(revision: u64, own: Option<KeyValue>, before: Option<KeyValue>) -> Outco
 
 fn command(next: Next<Won>) -> Command {
     match next {
-        Next::Ask(Ask::Write(command)) => command,
+        Next::Send(KvRequest::Write(command)) => command,
         other => panic!("{other:?}"),
     }
 }
@@ -98,7 +98,7 @@ fn waiting(lease: i64) -> Claim {
         claim.step(Outcome::Reply(Reply { revision: Revision(8), result }), true);
     }
     let looks = claim.step(placed(9, None, kv("job/1", 5)), true);
-    assert!(matches!(looks, Next::Ask(Ask::Read { query: Query::Txn(_), .. })), "{looks:?}");
+    assert!(matches!(looks, Next::Send(KvRequest::Read { query: Query::Txn(_), .. })), "{looks:?}");
     let next = claim.step(view(10, Some(kv("job/2a", 9)), Some(kv("job/1", 5))), true);
     let both = ["job/1", "job/2a"].map(|key| KeyRange::One(key.into()));
     assert_eq!(watched(next), (both.into(), 11));
@@ -118,7 +118,7 @@ fn who_finds_nobody_before_him_is_first_at_once() {
 #[test]
 fn who_waits_looks_again_when_one_before_him_goes() {
     let mut claim = waiting(LEASE);
-    assert!(matches!(claim.step(Outcome::Lost, true), Next::Ask(Ask::Read { .. })));
+    assert!(matches!(claim.step(Outcome::Lost, true), Next::Send(KvRequest::Read { .. })));
     let next = claim.step(view(12, Some(kv("job/2a", 9)), Some(kv("job/7", 3))), true);
     assert_eq!(watched(next).1, 13, "there was another one");
     claim.step(Outcome::Lost, true);
@@ -169,7 +169,7 @@ fn a_lost_leader_is_not_the_end_and_a_lost_cluster_is() {
     let mut tries = 1;
     let end = loop {
         match claim.step(Outcome::Error(RequestError::TimedOut), true) {
-            again @ Next::Ask(_) => assert_eq!(again, first),
+            again @ Next::Send(_) => assert_eq!(again, first),
             end => break end,
         }
         tries += 1;
@@ -193,7 +193,7 @@ fn refusals_have_etcds_words_and_name_the_way_out() {
 fn a_member_that_cannot_watch_a_shard_looks_now_and_then() {
     let mut claim = waiting(LEASE);
     assert_eq!(claim.step(Outcome::Error(RequestError::Elsewhere), true), Next::Pause);
-    assert!(matches!(claim.step(Outcome::Lost, true), Next::Ask(Ask::Read { .. })));
+    assert!(matches!(claim.step(Outcome::Lost, true), Next::Send(KvRequest::Read { .. })));
 }
 
 #[test]

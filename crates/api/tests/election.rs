@@ -8,7 +8,7 @@
 use api::etcd::election;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::etcd::kv::Ask;
+use api::etcd::kv::KvRequest;
 use api::etcd::observer::Observer;
 use api::etcd::recipe::{Next, Outcome};
 use api::etcd::wire::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
@@ -49,7 +49,9 @@ fn happened(all: &[(KeyValue, bool)]) -> Outcome {
 
 /// At which revision it asks who leads.
 fn looks(next: Next<Infallible>) -> Option<u64> {
-    let Next::Ask(Ask::Read { query: Query::Txn(txn), .. }) = next else { panic!("{next:?}") };
+    let Next::Send(KvRequest::Read { query: Query::Txn(txn), .. }) = next else {
+        panic!("{next:?}")
+    };
     let TxnOp::Range(range) = &txn.success[0] else { panic!("{txn:?}") };
     range.revision.map(|revision| revision.0)
 }

@@ -6,7 +6,7 @@ use ::kv::command::{
     SortTarget, Txn, TxnOp,
 };
 use api::etcd::error::Status;
-use api::etcd::kv::{self, Ask, TXN_DEPTH_MAX};
+use api::etcd::kv::{self, KvRequest, TXN_DEPTH_MAX};
 use api::etcd::wire::etcdserverpb::compare::TargetUnion;
 use api::etcd::wire::etcdserverpb::request_op::Request;
 use api::etcd::wire::etcdserverpb::{
@@ -52,23 +52,23 @@ fn query_of(key: &'static str) -> RangeQuery {
     RangeQuery::of(one(key))
 }
 
-fn written(ask: Result<Ask, Status>) -> Command {
+fn written(ask: Result<KvRequest, Status>) -> Command {
     match ask {
-        Ok(Ask::Write(command)) => command,
+        Ok(KvRequest::Write(command)) => command,
         other => panic!("not a write: {other:?}"),
     }
 }
 
-fn read_txn(ask: Result<Ask, Status>) -> (Txn, Level) {
+fn read_txn(ask: Result<KvRequest, Status>) -> (Txn, Level) {
     match ask {
-        Ok(Ask::Read { query: Query::Txn(txn), level }) => (txn, level),
+        Ok(KvRequest::Read { query: Query::Txn(txn), level }) => (txn, level),
         other => panic!("not a transaction that reads: {other:?}"),
     }
 }
 
 #[test]
 fn a_range_is_linearizable_unless_it_says_otherwise() {
-    let ask = |level| Ask::Read { query: Query::Range(query_of("k")), level };
+    let ask = |level| KvRequest::Read { query: Query::Range(query_of("k")), level };
     assert_eq!(kv::range(range_of("k")), Ok(ask(Level::Linearizable)));
     let serializable = RangeRequest { serializable: true, ..range_of("k") };
     assert_eq!(kv::range(serializable), Ok(ask(Level::Serializable)));
@@ -97,7 +97,7 @@ fn a_range_carries_every_field() {
         create: (3, 4),
         ..RangeQuery::of(KeyRange::Span { start: bytes("k"), end: bytes("z") })
     };
-    let ask = Ask::Read { query: Query::Range(query), level: Level::Linearizable };
+    let ask = KvRequest::Read { query: Query::Range(query), level: Level::Linearizable };
     assert_eq!(kv::range(request), Ok(ask));
 }
 
@@ -110,7 +110,7 @@ fn any_bound_of_a_range_makes_it_sort_before_it_cuts() {
         |range| range.max_create_revision = 1,
     ];
     let sort = |request| match kv::range(request) {
-        Ok(Ask::Read { query: Query::Range(query), .. }) => query.sort,
+        Ok(KvRequest::Read { query: Query::Range(query), .. }) => query.sort,
         other => panic!("not a range: {other:?}"),
     };
     let by_version = RangeRequest { sort_target: 1, ..range_of("k") };
@@ -308,7 +308,7 @@ fn an_operation_without_content_and_a_key_that_is_empty_are_refused_in_both_bran
 fn compared(compare: Compare) -> Result<::kv::command::Compare, Status> {
     let compare = Compare { key: bytes("k"), ..compare };
     match kv::txn(TxnRequest { compare: vec![compare], ..Default::default() })? {
-        Ask::Read { query: Query::Txn(mut txn), .. } => Ok(txn.compare.remove(0)),
+        KvRequest::Read { query: Query::Txn(mut txn), .. } => Ok(txn.compare.remove(0)),
         other => panic!("not a read: {other:?}"),
     }
 }

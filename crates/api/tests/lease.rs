@@ -3,7 +3,7 @@
 
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::etcd::kv::Ask;
+use api::etcd::kv::KvRequest;
 use api::etcd::lease;
 use api::etcd::wire::etcdserverpb::{
     LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
@@ -23,7 +23,7 @@ fn reply(result: Result<OpReply, KvError>) -> Reply {
 
 fn asked(ttl: i64, id: i64) -> Result<LeaseGrant, Status> {
     match lease::grant(LeaseGrantRequest { ttl, id }, FLOOR_S)? {
-        Ask::Write(Command::LeaseGrant(grant)) => Ok(grant),
+        KvRequest::Write(Command::LeaseGrant(grant)) => Ok(grant),
         other => panic!("{other:?}"),
     }
 }
@@ -64,7 +64,7 @@ fn a_grant_is_answered_with_what_was_given() {
 #[test]
 fn a_revocation_is_answered_at_its_revision() {
     let ask = lease::revoke(LeaseRevokeRequest { id: -4 });
-    assert_eq!(ask, Ask::Write(Command::LeaseRevoke { id: -4 }));
+    assert_eq!(ask, KvRequest::Write(Command::LeaseRevoke { id: -4 }));
     let response = lease::revoked(reply(Ok(OpReply::LeaseRevoke)), HEADER).unwrap();
     assert_eq!(response.header.unwrap().revision, 11);
 }

@@ -4,7 +4,7 @@
 use api::etcd::alarm::{self, AlarmOperation};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::etcd::kv::Ask;
+use api::etcd::kv::KvRequest;
 use api::etcd::wire::etcdserverpb::{AlarmRequest, AlarmResponse, CompactionRequest};
 use api::etcd::{answer, kv as words};
 use base::{ClusterId, NodeId, Revision};
@@ -75,7 +75,7 @@ fn a_compaction_names_its_revision_and_whether_to_wait() {
     for (revision, physical) in [(0, false), (7, true), (i64::MAX, false)] {
         let ask = words::compact(CompactionRequest { revision, physical }).unwrap();
         let revision = Revision(revision as u64);
-        assert_eq!(ask, Ask::Write(Command::Compact(Compact { revision, physical })));
+        assert_eq!(ask, KvRequest::Write(Command::Compact(Compact { revision, physical })));
     }
 }
 

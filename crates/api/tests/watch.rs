@@ -1,10 +1,10 @@
 //! One Watch stream: every rule of etcd's that this machine owns.
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
+use api::etcd::encoded_events::EncodedEvents;
 use api::etcd::error::Status;
 use api::etcd::fragment::PART_BYTES_MAX;
 use api::etcd::header::Header;
-use api::etcd::encoded_events::EncodedEvents;
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream};
 use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use api::etcd::wire::etcdserverpb::{

@@ -73,10 +73,10 @@ pub const STRETCHES_MAX: usize = 32;
 pub const READS_WAITING_MAX: usize = 65_536;
 
 /// Requests in flight in one lane.
-pub const ASKS_MAX: usize = 65_536;
+pub const REQUESTS_MAX: usize = 65_536;
 
 /// Request bytes in flight in one lane.
-pub const ASK_BYTES_MAX: usize = 256 << 20;
+pub const REQUEST_BYTES_IN_FLIGHT_MAX: usize = 256 << 20;
 
 /// Pairs of a range that are returned at once. The client's connection reads a larger range in parts.
 pub const RANGE_PAIRS_AT_ONCE: usize = 128;

@@ -2,9 +2,9 @@
 
 mod claim;
 mod keyspace;
+mod maintenance;
 mod snapshot;
 mod tls;
-mod maintenance;
 mod users;
 
 pub(crate) use claim::{ElectArgs, LockArgs};
@@ -12,14 +12,14 @@ use clap::{Args, Parser, Subcommand};
 pub(crate) use keyspace::{
     EventsArgs, KeyspaceCreateArgs, KeyspaceRmArgs, KeyspaceVerb, NodeVerb, ShardVerb,
 };
-pub(crate) use snapshot::{RestoreArgs, SnapshotVerb};
-use std::ffi::OsString;
-pub(crate) use tls::TlsArgs;
 pub(crate) use maintenance::{
     AlarmVerb, BenchArgs, BenchVerb, CheckPerfArgs, CheckVerb, ClusterStatusArgs, CompactionArgs,
     DefragArgs, DoctorArgs, EndpointArgs, EndpointVerb, Ignored, KeepAliveArgs, LeaseVerb,
     MemberAddArgs, MemberUpdateArgs, MemberVerb, MoveLeaderArgs, TimeToLiveArgs,
 };
+pub(crate) use snapshot::{RestoreArgs, SnapshotVerb};
+use std::ffi::OsString;
+pub(crate) use tls::TlsArgs;
 pub(crate) use users::{
     AuthVerb, GrantPermissionArgs, RevokePermissionArgs, RoleVerb, UserAddArgs, UserGetArgs,
     UserVerb,

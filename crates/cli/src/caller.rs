@@ -37,15 +37,19 @@ impl ClientContext {
         environment: &dyn Environment,
     ) -> Result<Self, Failure> {
         refuse_not_yet(environment)?;
-        let resolve_option =
-            |flag: &Option<String>, name| resolve_option(flag.as_deref(), name, "ETCDCTL_", environment);
+        let resolve_option = |flag: &Option<String>, name| {
+            resolve_option(flag.as_deref(), name, "ETCDCTL_", environment)
+        };
         let endpoints = (!args.endpoints.is_empty()).then(|| args.endpoints.join(","));
         let endpoints =
             resolve_option(&endpoints, "endpoints").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
         let defaults = Timeouts::default();
         let timeouts = Timeouts {
             dial: wait(resolve_option(&args.dial_timeout, "dial-timeout"), defaults.dial)?,
-            command: wait(resolve_option(&args.command_timeout, "command-timeout"), defaults.command)?,
+            command: wait(
+                resolve_option(&args.command_timeout, "command-timeout"),
+                defaults.command,
+            )?,
         };
         let hex = args.hex.then(|| "true".to_owned());
         let hex = resolve_option(&hex, "hex").is_some_and(|value| value == "true");
@@ -54,7 +58,8 @@ impl ClientContext {
         let endpoints: Vec<String> = endpoints.split(',').map(str::to_owned).collect();
         let transport = transport::resolve(&args.tls, environment)?;
         let client = Client::connect_with(&endpoints, timeouts, transport.clone())?;
-        let user = user(resolve_option(&args.user, "user"), resolve_option(&args.password, "password"))?;
+        let user =
+            user(resolve_option(&args.user, "user"), resolve_option(&args.password, "password"))?;
         let client = as_user(client, user.as_ref());
         let keyspace = resolve_option(&args.keyspace, "keyspace");
         let client = match &keyspace {

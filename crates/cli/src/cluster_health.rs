@@ -1,14 +1,14 @@
 //! Derives a cluster's health and remaining fault tolerance from the status of its members.
 
-mod node;
 mod keyspace;
+mod node;
 
 use crate::cluster_status::ClusterStatus;
 use crate::server::urls::is_loopback;
+pub(crate) use keyspace::{HealthState, KeyspaceHealth};
+use keyspace::{default, served};
 pub(crate) use node::NodeHealth;
 use node::leader;
-pub(crate) use keyspace::{KeyspaceHealth, HealthState};
-use keyspace::{default, served};
 use std::collections::BTreeMap;
 
 /// The health of a cluster.
@@ -40,7 +40,8 @@ impl ClusterHealth {
             cluster_status.keyspaces.iter().map(|keyspace| served(keyspace, cluster_status, &nodes))
         });
         keyspaces.extend(others);
-        let mut problems: Vec<String> = keyspaces.iter().flat_map(KeyspaceHealth::problems).collect();
+        let mut problems: Vec<String> =
+            keyspaces.iter().flat_map(KeyspaceHealth::problems).collect();
         problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
         problems.extend(errors(&nodes));
         if cluster_status.is_none() {
@@ -61,7 +62,8 @@ impl ClusterHealth {
     pub(crate) fn exposure(&self) -> Option<String> {
         let plain = |url: &String| url.starts_with("http://") && !is_loopback(url);
         let there = self.nodes.iter().filter(|node| node.status.is_some());
-        let plain = there.filter(|node| node.member.client_urls.iter().any(plain)).map(NodeHealth::name);
+        let plain =
+            there.filter(|node| node.member.client_urls.iter().any(plain)).map(NodeHealth::name);
         let names = plain.collect::<Vec<String>>().join(", ");
         let what = if self.has_users? {
             format!("clients of {names} send passwords and data without TLS")
@@ -86,7 +88,9 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
     let misrouting_hint = nodes.iter().find_map(NodeHealth::misrouting_hint);
     Some(match (state, silent.as_slice()) {
         (HealthState::Healthy, _) => return None,
-        (HealthState::Unknown | HealthState::Degraded, []) if misrouting_hint.is_some() => return misrouting_hint,
+        (HealthState::Unknown | HealthState::Degraded, []) if misrouting_hint.is_some() => {
+            return misrouting_hint;
+        }
         (HealthState::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
         (HealthState::NoLeader | HealthState::Unknown, _) => "trimaran status --wait".into(),
         (HealthState::Degraded, [one, ..]) => format!(
@@ -216,7 +220,10 @@ mod tests {
     fn a_shard_that_moves_is_judged_by_those_who_have_it() {
         let mut cluster_status = planned(&[1, 4, 5]);
         cluster_status.add(vec![led(2, &[1, 2, 3], &[1, 2, 3])], Some(1));
-        assert_eq!(judged(nodes(5, 5), Some(cluster_status)), (HealthState::Healthy, 1, Vec::new()));
+        assert_eq!(
+            judged(nodes(5, 5), Some(cluster_status)),
+            (HealthState::Healthy, 1, Vec::new())
+        );
         // Who was let in and has not started has no vote yet.
         let mut joining = nodes(5, 3);
         joining[3..].iter_mut().for_each(|node| node.member.name.clear());
@@ -350,6 +357,9 @@ mod tests {
             status.errors = vec!["memberID:3 alarm:NOSPACE".into()];
         }
         let (state, _, problems) = judged(nodes, Some(cluster_status(&[1])));
-        assert_eq!((state, problems), (HealthState::Degraded, vec!["n1, n2: n3 alarm:NOSPACE".into()]));
+        assert_eq!(
+            (state, problems),
+            (HealthState::Degraded, vec!["n1, n2: n3 alarm:NOSPACE".into()])
+        );
     }
 }

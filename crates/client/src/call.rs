@@ -1,10 +1,10 @@
 //! Retries calls and fails over between members, without applying a write twice.
 
 use crate::client::Client;
+use crate::connection::{CallMetadata, MemberConnection};
 use crate::error::{self, Error, never_sent, try_elsewhere};
-use crate::connection::{MemberConnection, CallMetadata};
-use crate::shard_map::KeyRoute;
 use crate::pool::MemberSlot;
+use crate::shard_map::KeyRoute;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,11 @@ impl Client {
     }
 
     /// Like `read`, but tries the leader in `route` first.
-    pub(crate) async fn read_at<T, F>(&self, route: KeyRoute, call: impl Fn(MemberConnection) -> F) -> Result<T, Error>
+    pub(crate) async fn read_at<T, F>(
+        &self,
+        route: KeyRoute,
+        call: impl Fn(MemberConnection) -> F,
+    ) -> Result<T, Error>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
@@ -85,12 +89,22 @@ impl Client {
         let (mut tried, mut last_error) = (Vec::new(), None);
         for target in self.targets(first) {
             let slot = &target.slot;
-            match attempt((slot, &self.context.metadata), self.attempt_deadline(&target, deadline), call).await {
+            match attempt(
+                (slot, &self.context.metadata),
+                self.attempt_deadline(&target, deadline),
+                call,
+            )
+            .await
+            {
                 AttemptResult::Done(response) => return Ok(RoundResult::Done(response)),
                 AttemptResult::NotSent(why) => tried.push(format!("{}: {why}", slot.name)),
-                AttemptResult::Failed(status) if !try_elsewhere(&status) => return Err(status.into()),
+                AttemptResult::Failed(status) if !try_elsewhere(&status) => {
+                    return Err(status.into());
+                }
                 AttemptResult::Failed(status) => last_error = Some(status.message().to_owned()),
-                AttemptResult::Silent => last_error = Some(format!("{} does not answer", slot.name)),
+                AttemptResult::Silent => {
+                    last_error = Some(format!("{} does not answer", slot.name))
+                }
             }
             self.avoid(&target);
         }
@@ -110,9 +124,12 @@ impl Client {
         let (mut tried, mut last_error) = (Vec::new(), None);
         for target in self.targets(None) {
             let endpoint = target.slot.name.clone();
-            let text = match attempt((&target.slot, &self.context.metadata), deadline, &call).await {
+            let text = match attempt((&target.slot, &self.context.metadata), deadline, &call).await
+            {
                 AttemptResult::Done(response) => return Ok(response),
-                AttemptResult::Failed(status) if error::is_rejection(&status) => return Err(status.into()),
+                AttemptResult::Failed(status) if error::is_rejection(&status) => {
+                    return Err(status.into());
+                }
                 AttemptResult::NotSent(why) => {
                     tried.push(format!("{endpoint}: {why}"));
                     self.avoid(&target);
@@ -183,7 +200,13 @@ impl Client {
             let mut tried = Vec::new();
             for target in self.targets(first.take()) {
                 let endpoint = target.slot.name.clone();
-                match attempt((&target.slot, metadata), self.attempt_deadline(&target, deadline), call).await {
+                match attempt(
+                    (&target.slot, metadata),
+                    self.attempt_deadline(&target, deadline),
+                    call,
+                )
+                .await
+                {
                     AttemptResult::Done(response) => return Ok(response),
                     AttemptResult::NotSent(why) => tried.push(format!("{endpoint}: {why}")),
                     // The rejection of a retry says nothing about the earlier attempt.
@@ -199,8 +222,12 @@ impl Client {
                     AttemptResult::Failed(status) if error::is_leaderless(&status) => {
                         last_error = Some(status.into())
                     }
-                    AttemptResult::Failed(status) => sent = Some((endpoint, status.message().to_owned())),
-                    AttemptResult::Silent => sent = Some((endpoint, "no answer in time".to_owned())),
+                    AttemptResult::Failed(status) => {
+                        sent = Some((endpoint, status.message().to_owned()))
+                    }
+                    AttemptResult::Silent => {
+                        sent = Some((endpoint, "no answer in time".to_owned()))
+                    }
                 }
                 self.avoid(&target);
             }
@@ -278,7 +305,8 @@ where
             match call(metadata.on(channel.clone())).await {
                 // The request was not applied.
                 Err(status)
-                    if pause < AUTH_BACKOFF * 16 && metadata.log_in_again(&channel, &status).await =>
+                    if pause < AUTH_BACKOFF * 16
+                        && metadata.log_in_again(&channel, &status).await =>
                 {
                     sleep(pause).await;
                     pause *= 2;

@@ -50,7 +50,9 @@ impl Session {
             let found = self.client.range(before.clone()).await?;
             let Some(last) = found.kvs.into_iter().next() else { break };
             let seen = found.header.map_or(0, |header| header.revision);
-            self.client.wait_for_change(last.key, seen, |change| change == EventType::Delete).await?;
+            self.client
+                .wait_for_change(last.key, seen, |change| change == EventType::Delete)
+                .await?;
         }
         // This session's key may have been deleted during the wait.
         let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
@@ -130,8 +132,11 @@ impl Client {
         wanted: impl Fn(EventType) -> bool,
     ) -> Result<(), Error> {
         let start_revision = seen + 1;
-        self.wait_for_event(WatchCreateRequest { key, start_revision, ..Default::default() }, wanted)
-            .await
+        self.wait_for_event(
+            WatchCreateRequest { key, start_revision, ..Default::default() },
+            wanted,
+        )
+        .await
     }
 
     /// Waits for a put under `prefix` after revision `seen`. Also returns if that history is compacted.

@@ -1,11 +1,11 @@
 //! Constructs and configures a [`Client`].
 
+use crate::connection::CallMetadata;
 use crate::connector::Transport;
 use crate::error::Error;
-use crate::connection::CallMetadata;
 use crate::login::Login;
-use crate::shard_map::ShardMapCache;
 use crate::pool::Endpoints;
+use crate::shard_map::ShardMapCache;
 use crate::timeouts::Timeouts;
 use crate::writers::Writers;
 use std::sync::Arc;
@@ -61,7 +61,11 @@ impl Client {
     #[must_use]
     pub fn as_user(&self, name: &str, password: &str) -> Self {
         let metadata = self.context.metadata.user(Login::new(name.to_owned(), password.to_owned()));
-        let context = KeyspaceContext { name: self.context.name.clone(), metadata, ..KeyspaceContext::default() };
+        let context = KeyspaceContext {
+            name: self.context.name.clone(),
+            metadata,
+            ..KeyspaceContext::default()
+        };
         Self { context: Arc::new(context), ..self.clone() }
     }
 

@@ -61,18 +61,18 @@ impl Client {
     /// Returns the recent events of the responding member.
     pub async fn events(&self) -> Result<Vec<Event>, Error> {
         let response: RecentEventsResponse = self
-            .read(
-                |connection| async move { EventsClient::new(connection).recent(RecentEventsRequest {}).await },
-            )
+            .read(|connection| async move {
+                EventsClient::new(connection).recent(RecentEventsRequest {}).await
+            })
             .await?;
         Ok(response.events)
     }
 
     /// Lists the keyspaces other than `default`, and what the responding member holds of them.
     pub async fn keyspaces(&self) -> Result<KeyspacesResponse, Error> {
-        self.read(
-            |connection| async move { KeyspacesClient::new(connection).list(ListKeyspacesRequest {}).await },
-        )
+        self.read(|connection| async move {
+            KeyspacesClient::new(connection).list(ListKeyspacesRequest {}).await
+        })
         .await
     }
 }

@@ -1,8 +1,8 @@
 //! Calls of the KV service.
 
 use crate::client::Client;
-use crate::error::Error;
 use crate::connection::MemberConnection;
+use crate::error::Error;
 use crate::stub::kv_client::KvClient;
 use api::etcd::wire::etcdserverpb::request_op::Request as Op;
 use api::etcd::wire::etcdserverpb::{

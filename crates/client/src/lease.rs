@@ -51,7 +51,8 @@ impl Client {
     pub async fn lease_keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
         self.read(|channel| async move {
             let requests = tokio_stream::once(LeaseKeepAliveRequest { id });
-            let mut responses = LeaseClient::new(channel).lease_keep_alive(requests).await?.into_inner();
+            let mut responses =
+                LeaseClient::new(channel).lease_keep_alive(requests).await?.into_inner();
             let response = responses.message().await?;
             let lost = || Status::unavailable("the stream ended without an answer");
             response.map(Response::new).ok_or_else(lost)

@@ -6,35 +6,35 @@
 //! only if they were certainly not applied. A write without a response in time ends with [`Error::UnknownOutcome`],
 //! which is never folded into "failed".
 
-mod extensions;
 mod call;
-mod client;
 mod claim;
+mod client;
+mod connection;
 mod connector;
 mod endpoint;
 mod error;
+mod extensions;
 mod kv;
 mod lease;
-mod connection;
 mod login;
-mod shard_map;
+mod maintenance;
 mod member;
-mod sequence;
 mod pool;
+mod routing;
+mod sequence;
 mod session;
+mod shard_map;
 mod snapshot;
 mod stub;
 mod timeouts;
-mod maintenance;
 mod users;
 mod watch;
-mod routing;
 mod writers;
 
 pub use api::etcd::wire::{authpb, etcdserverpb as wire, mvccpb};
 pub use api::own::{KEYSPACE, wire as own};
-pub use client::Client;
 pub use claim::{Claim, Leaders};
+pub use client::Client;
 pub use connector::Transport;
 pub use error::Error;
 pub use session::Session;

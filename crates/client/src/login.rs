@@ -62,7 +62,9 @@ impl Login {
         let state = match response {
             Ok(response) => {
                 let token = response.into_inner().token;
-                LoginState::Token(token.parse().map_err(|_| Status::internal("the token is no text"))?)
+                LoginState::Token(
+                    token.parse().map_err(|_| Status::internal("the token is no text"))?,
+                )
             }
             Err(status) if status.message().ends_with("authentication is not enabled") => {
                 LoginState::Unneeded
@@ -78,8 +80,10 @@ impl Login {
         const STALE: [&str; 3] =
             ["invalid auth token", "user name is empty", "revision of auth store is old"];
         // Authentication was enabled since then, and the certificate is not this user's.
-        let unneeded =
-            matches!(*self.state.lock().unwrap_or_else(PoisonError::into_inner), LoginState::Unneeded);
+        let unneeded = matches!(
+            *self.state.lock().unwrap_or_else(PoisonError::into_inner),
+            LoginState::Unneeded
+        );
         STALE.iter().any(|text| status.message().ends_with(text))
             || unneeded && status.code() == Code::PermissionDenied
     }

@@ -2,8 +2,8 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::shard_map::{LeaderMap, KeyRoute};
 use crate::pool::MemberSlot;
+use crate::shard_map::{KeyRoute, LeaderMap};
 use crate::stub::cluster_client::ClusterClient;
 use crate::stub::maintenance_client::MaintenanceClient;
 use api::etcd::wire::etcdserverpb::{MemberListRequest, StatusRequest};
@@ -44,7 +44,8 @@ impl Client {
 
     async fn fetch_map(&self) -> Result<Arc<LeaderMap>, Error> {
         let request = MemberListRequest { linearizable: false };
-        let list = |connection| async move { ClusterClient::new(connection).member_list(request).await };
+        let list =
+            |connection| async move { ClusterClient::new(connection).member_list(request).await };
         let members = self.read(list).await?.members;
         let reach = |id: u64| {
             let member = members.iter().find(|member| member.id == id)?;

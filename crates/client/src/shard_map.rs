@@ -56,7 +56,8 @@ impl ShardMapCache {
     pub(crate) fn lookup(&self) -> (Option<Arc<LeaderMap>>, bool) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.calls = known.calls.saturating_add(1);
-        let old = known.requested_at.is_none_or(|requested_at| requested_at.elapsed() > REFRESH_INTERVAL);
+        let old =
+            known.requested_at.is_none_or(|requested_at| requested_at.elapsed() > REFRESH_INTERVAL);
         let needs_refresh = known.calls >= CALLS_BEFORE_FETCH && old;
         if needs_refresh {
             known.requested_at = Some(Instant::now());

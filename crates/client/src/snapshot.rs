@@ -51,7 +51,8 @@ impl Client {
             request.metadata_mut().insert(PARTIAL, MetadataValue::from_static("yes"));
         }
         self.context.metadata.log_in(&channel).await?;
-        let responses = MaintenanceClient::new(self.context.metadata.on(channel)).snapshot(request).await?;
+        let responses =
+            MaintenanceClient::new(self.context.metadata.on(channel)).snapshot(request).await?;
         Ok(Snapshot { responses: responses.into_inner(), verifier: ChecksumVerifier::default() })
     }
 }

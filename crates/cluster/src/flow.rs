@@ -83,7 +83,10 @@ impl FlowNetwork {
 
     fn edges_from(&self, at: usize) -> impl Iterator<Item = Edge> {
         let edges = self.from.get(at).map(Vec::as_slice).unwrap_or_default();
-        edges.iter().filter_map(|edge| self.edges.get(*edge).copied()).filter(|edge| edge.capacity > 0)
+        edges
+            .iter()
+            .filter_map(|edge| self.edges.get(*edge).copied())
+            .filter(|edge| edge.capacity > 0)
     }
 
     /// The cost of the cheapest path to each vertex (Bellman-Ford with a queue).

@@ -18,9 +18,9 @@
 //! sets small. When three nodes fail at once, it is then unlikely that any shard loses all its replicas (Cidon et
 //! al., "Copysets", 2013).
 
+mod capacity;
 mod domains;
 mod lead;
-mod capacity;
 mod spread;
 
 use crate::place::{Excess, Node, Placed, WEIGHT_MAX};

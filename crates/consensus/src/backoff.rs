@@ -92,7 +92,10 @@ impl ElectionBackoff {
     /// Whether `to` requests a new part of the promise, so that its election is progressing and gets more time. A
     /// candidate that repeats a request may never receive that part.
     pub(crate) fn is_new_part(&mut self, to: NodeId, part: Index) -> bool {
-        let grace = self.grace.as_mut().filter(|grace| grace.promised && grace.to == to && grace.part < part);
+        let grace = self
+            .grace
+            .as_mut()
+            .filter(|grace| grace.promised && grace.to == to && grace.part < part);
         mutant!(PartsGiveNoTime, grace.map(|grace| grace.part = part).is_some(), false)
     }
 

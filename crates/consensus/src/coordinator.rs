@@ -170,12 +170,18 @@ impl ElectionCoordinator {
     /// A candidate asks for no vote before its own is durable. On a slow disk that takes longer than the timers of
     /// the others, who would overtake it and then be overtaken in turn. A replica with a fast disk hardly waits:
     /// its own election is over sooner.
-    pub fn update_deferral(&mut self, now: Time, own: &LocalStatus, sync: Duration) -> Option<bool> {
+    pub fn update_deferral(
+        &mut self,
+        now: Time,
+        own: &LocalStatus,
+        sync: Duration,
+    ) -> Option<bool> {
         let may_win = |PeerReport { heartbeat, ballot_since, .. }: &PeerReport| {
             let current = heartbeat.quorum && heartbeat.ballot.round >= own.ballot.round;
             heartbeat.candidate && current && now.since(*ballot_since) < sync * ELECTION_SYNCS_MAX
         };
-        let defers = base::mutant!(CandidateOvertaken, self.reachable_peers(now).any(may_win), false);
+        let defers =
+            base::mutant!(CandidateOvertaken, self.reachable_peers(now).any(may_win), false);
         (core::mem::replace(&mut self.defers, defers) != defers).then_some(defers)
     }
 
@@ -213,7 +219,8 @@ impl ElectionCoordinator {
         };
         let open = silent.filter(|_| !self.members.is_alone(self.me) && self.reaches(now));
         let tick = self.timing.heartbeat;
-        let due = open.map(|silent| (silent + tick / 2 + self.campaign_delay(now, own)).max(self.after));
+        let due =
+            open.map(|silent| (silent + tick / 2 + self.campaign_delay(now, own)).max(self.after));
         // A later deadline is recomputed at the next tick.
         self.due = due.filter(|due| *due <= now + tick);
     }
@@ -223,7 +230,9 @@ impl ElectionCoordinator {
         let mine = (own.last, Reverse(self.me));
         let before = self.reachable_peers(now).filter(|report| {
             let leaderless = !self.peer_has_leader(now, report);
-            report.heartbeat.quorum && leaderless && (report.heartbeat.last, Reverse(report.from)) > mine
+            report.heartbeat.quorum
+                && leaderless
+                && (report.heartbeat.last, Reverse(report.from)) > mine
         });
         self.timing.heartbeat * 2 * u32::try_from(before.count()).unwrap_or(0)
     }
@@ -306,7 +315,11 @@ mod tests {
     }
 
     /// When of the ticks from `from` on this node claims, if the other tells so much.
-    fn claimed(me: u64, own: &LocalStatus, report: impl Fn(u64) -> Option<(bool, Heartbeat)>) -> Option<u64> {
+    fn claimed(
+        me: u64,
+        own: &LocalStatus,
+        report: impl Fn(u64) -> Option<(bool, Heartbeat)>,
+    ) -> Option<u64> {
         let mut coordinator = ElectionCoordinator::new(NodeId(me), three(), TIMING);
         let other = NodeId(3 - me);
         for tick in 0..40 {

@@ -10,8 +10,8 @@ use crate::members::{Change, ChangeError, Fitness, Members};
 use crate::peer_map::PeerMap;
 use crate::progress::Progress;
 use crate::quorum::{Quorum, Tally};
-use crate::trim::Trim;
 use crate::read_index::{ReadOrigin, Rounds, needs_no_round};
+use crate::trim::Trim;
 use alloc::vec::Vec;
 use base::limits::UNCOMMITTED_BYTES_MAX;
 use base::time::earliest;
@@ -306,6 +306,8 @@ impl<P: PeerState> Leader<P> {
 fn answer(reader: ReadOrigin, index: Index, core: &impl ReplicaCore, out: &mut Outbox) {
     match reader {
         ReadOrigin::Local(id) => out.answers.push(Answer::ReadAt { id, index }),
-        ReadOrigin::Peer(peer, ctx) => core.send_common(peer, CommonMessage::ReadAnswer { ctx, index }, out),
+        ReadOrigin::Peer(peer, ctx) => {
+            core.send_common(peer, CommonMessage::ReadAnswer { ctx, index }, out)
+        }
     }
 }

@@ -6,6 +6,7 @@
 
 extern crate alloc;
 
+mod backoff;
 mod chain;
 pub mod contract;
 pub mod coordinator;
@@ -19,15 +20,14 @@ pub mod log;
 pub mod members;
 pub mod message;
 mod open;
-mod peer_map;
-mod backoff;
-mod probe_timer;
 pub mod paxos;
+mod peer_map;
+mod probe_timer;
 pub mod progress;
 pub mod protocol;
 pub mod quorum;
 pub mod raft;
+mod read_index;
 mod replica;
 mod trim;
-mod read_index;
 pub mod zab;

@@ -327,7 +327,11 @@ impl Log {
         }
         self.uncommitted_bytes -= self.bytes(self.commit, index);
         self.commit = index;
-        invariant!(I13, out.commit.is_none_or(|reported| reported < index), "{index} was told before");
+        invariant!(
+            I13,
+            out.commit.is_none_or(|reported| reported < index),
+            "{index} was told before"
+        );
         out.commit = Some(index);
         true
     }

@@ -10,9 +10,9 @@
 //! committed or not.
 
 mod change;
+mod encode;
 mod roster;
 mod set;
-mod encode;
 
 pub use change::{Change, ChangeError};
 pub(crate) use change::{Due, Fitness, LatestMembers};

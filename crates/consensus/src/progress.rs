@@ -195,14 +195,17 @@ impl Progress {
     pub const fn message_bytes(&self) -> usize {
         match self.mode {
             ReplicationMode::Probe { .. } => PROBE_BYTES_MAX,
-            ReplicationMode::Replicate(_) | ReplicationMode::Behind { .. } => PROTOCOL_MESSAGE_BYTES_MAX,
+            ReplicationMode::Replicate(_) | ReplicationMode::Behind { .. } => {
+                PROTOCOL_MESSAGE_BYTES_MAX
+            }
         }
     }
 
     /// Whether a probe is needed: the logs are not known to match before `next`, and none is in flight.
     #[must_use]
     pub fn unsure(&self) -> bool {
-        matches!(self.mode, ReplicationMode::Probe { sent: None }) && self.matched < self.next.prev()
+        matches!(self.mode, ReplicationMode::Probe { sent: None })
+            && self.matched < self.next.prev()
     }
 
     /// Whether it is known that the logs agree before `next`.
@@ -229,7 +232,8 @@ impl Progress {
     /// Records that entries up to `last` carry the commit index. That counts as sent unless they queue behind other
     /// entries.
     pub fn on_commit_piggybacked(&mut self, commit: Index, last: Index) {
-        let late = matches!(&self.mode, ReplicationMode::Replicate(it) if it.bytes > PROMPT_BYTES_MAX);
+        let late =
+            matches!(&self.mode, ReplicationMode::Replicate(it) if it.bytes > PROMPT_BYTES_MAX);
         if !late {
             self.commit_sent = self.commit_sent.max(commit.min(last));
         }
@@ -266,7 +270,9 @@ impl Progress {
     fn unanswered(&self) -> Option<Index> {
         match &self.mode {
             ReplicationMode::Probe { sent } => *sent,
-            ReplicationMode::Replicate(_) => Some(self.next.prev()).filter(|end| self.matched < *end),
+            ReplicationMode::Replicate(_) => {
+                Some(self.next.prev()).filter(|end| self.matched < *end)
+            }
             ReplicationMode::Behind { .. } => None,
         }
     }
@@ -374,7 +380,9 @@ impl Progress {
         tried > self.matched
             && match &self.mode {
                 // Answers to what left before the probe may still be on their way.
-                ReplicationMode::Probe { sent } => tried == self.next.prev() || Some(tried) == *sent,
+                ReplicationMode::Probe { sent } => {
+                    tried == self.next.prev() || Some(tried) == *sent
+                }
                 // So may those to what left before these messages.
                 ReplicationMode::Replicate(window) => {
                     let sent = || window.messages.iter().any(|(last, _)| *last == tried);
@@ -451,7 +459,8 @@ impl Progress {
         self.next = next.max(self.matched.next());
         self.mode = ReplicationMode::Probe { sent: None };
         self.commit_sent = Index::ZERO;
-        (self.probe_timer, self.earlier_loss_probes) = (ProbeTimer::default(), core::mem::take(&mut self.loss_probes));
+        (self.probe_timer, self.earlier_loss_probes) =
+            (ProbeTimer::default(), core::mem::take(&mut self.loss_probes));
     }
 
     fn replicate(&mut self, next: Index) {

@@ -226,7 +226,8 @@ impl Voters {
             voters.iter().filter(|(other, _)| other >= value).map(|(_, weight)| weight).sum()
         };
         let least = self.least(what);
-        let enough = voters.iter().map(|(value, _)| value).filter(|value| weight_at_least(value) >= least);
+        let enough =
+            voters.iter().map(|(value, _)| value).filter(|value| weight_at_least(value) >= least);
         enough.max().copied().unwrap_or_default()
     }
 }
@@ -371,7 +372,8 @@ mod tests {
     #[test]
     fn a_voter_counts_once() {
         let voters = Voters::majority(ids(3));
-        let vote_result = |tally: &Tally| Members::new(voters.clone()).vote_result(tally, Quorum::Claim);
+        let vote_result =
+            |tally: &Tally| Members::new(voters.clone()).vote_result(tally, Quorum::Claim);
         let mut tally = Tally::default();
         tally.note(NodeId(1), true);
         tally.note(NodeId(1), true);
@@ -386,7 +388,8 @@ mod tests {
     #[test]
     fn lost_when_a_majority_is_out_of_reach() {
         let voters = Voters::majority(ids(5));
-        let vote_result = |tally: &Tally| Members::new(voters.clone()).vote_result(tally, Quorum::Claim);
+        let vote_result =
+            |tally: &Tally| Members::new(voters.clone()).vote_result(tally, Quorum::Claim);
         let mut tally = Tally::default();
         tally.note(NodeId(1), true);
         tally.note(NodeId(2), false);

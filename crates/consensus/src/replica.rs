@@ -4,10 +4,10 @@
 use crate::contract::{Answer, Outbox, Refusal};
 use crate::entry::{EntryKind, Place};
 use crate::handover;
-use crate::leader::{CommonMessage, ReplicaCore, Leader, PeerState};
+use crate::leader::{CommonMessage, Leader, PeerState, ReplicaCore};
 use crate::members::{Change, ChangeError, Due};
 use crate::message::Responder;
-use crate::read_index::{ReadRequests, ReadOrigin};
+use crate::read_index::{ReadOrigin, ReadRequests};
 use alloc::vec::Vec;
 use base::limits::ENTRY_BYTES_MAX;
 use base::{Index, NodeId, RequestId, Time, mutant};

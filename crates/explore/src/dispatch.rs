@@ -1,8 +1,8 @@
 //! Dispatches operations on messages to the module of their protocol.
 
+use crate::class::MessageClass;
 use crate::disk::DurableState;
 use crate::net::SentMessage;
-use crate::class::MessageClass;
 use crate::{paxos, raft, zab};
 use base::Index;
 use consensus::message::ProtocolMessage;
@@ -21,7 +21,9 @@ pub const fn class(message: &ProtocolMessage) -> MessageClass {
 #[must_use]
 pub fn grant_pre_vote(question: &ProtocolMessage, named: u64) -> ProtocolMessage {
     match question {
-        ProtocolMessage::Raft(message) => ProtocolMessage::Raft(raft::messages::grant_pre_vote(message)),
+        ProtocolMessage::Raft(message) => {
+            ProtocolMessage::Raft(raft::messages::grant_pre_vote(message))
+        }
         ProtocolMessage::Paxos(message) => {
             ProtocolMessage::Paxos(paxos::messages::grant_pre_vote(message))
         }
@@ -35,8 +37,12 @@ pub fn grant_pre_vote(question: &ProtocolMessage, named: u64) -> ProtocolMessage
 pub fn check_durability(sent: &SentMessage, disk: &DurableState, chosen: Index) -> Option<String> {
     let SentMessage { from, to, message } = sent;
     match message {
-        ProtocolMessage::Raft(message) => raft::messages::check_durability(*from, disk, *to, message),
-        ProtocolMessage::Paxos(message) => paxos::messages::check_durability(*from, disk, chosen, message),
+        ProtocolMessage::Raft(message) => {
+            raft::messages::check_durability(*from, disk, *to, message)
+        }
+        ProtocolMessage::Paxos(message) => {
+            paxos::messages::check_durability(*from, disk, chosen, message)
+        }
         ProtocolMessage::Zab(message) => zab::messages::check_durability(*from, disk, message),
     }
 }

@@ -10,20 +10,20 @@
 //! memoized (`kernel`).
 
 pub mod action;
+pub mod class;
 pub mod disk;
+pub mod dispatch;
 pub mod ghost;
 pub mod intern;
 pub mod kernel;
 pub mod net;
 pub mod node;
-pub mod class;
 pub mod paxos;
 pub mod quorums;
 pub mod raft;
 pub mod rules;
 pub mod scope;
 pub mod search;
-pub mod dispatch;
 pub mod trace;
 pub mod words;
 pub mod worlds;

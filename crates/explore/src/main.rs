@@ -3,7 +3,7 @@
 use consensus::protocol::ProtocolKind;
 use explore::rules::{self, RULES};
 use explore::scope::Scope;
-use explore::search::{SearchReport, Search};
+use explore::search::{Search, SearchReport};
 use explore::{trace, worlds};
 use std::io::Write as _;
 use std::process::ExitCode;

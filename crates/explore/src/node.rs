@@ -1,12 +1,12 @@
 //! Models one node: a replica of `consensus`, its disk, and the writes and messages that wait for a sync.
 
 use crate::action::Action;
+use crate::class::MessageClass;
 use crate::disk::DurableState;
 use crate::intern::Interner;
 use crate::net::SentMessage;
-use crate::class::MessageClass;
 use crate::scope::Scope;
-use crate::{raft, dispatch};
+use crate::{dispatch, raft};
 use base::{Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::{Answer, Input, Outbox, Parcel, Retention, Setup, Stable, Timing, Write};
@@ -97,7 +97,12 @@ impl ModelNode {
     }
 
     /// Applies an action and finishes the turn.
-    pub fn act(&mut self, action: &Action, scope: &Scope, messages: &mut Interner<SentMessage>) -> TurnEffects {
+    pub fn act(
+        &mut self,
+        action: &Action,
+        scope: &Scope,
+        messages: &mut Interner<SentMessage>,
+    ) -> TurnEffects {
         let mut turn = TurnEffects::default();
         self.begin(action, scope, messages, &mut turn);
         self.feed(NOW, Input::Flush, scope, messages, &mut turn);
@@ -228,7 +233,12 @@ impl ModelNode {
         }
     }
 
-    fn send(&self, sent: SentMessage, messages: &mut Interner<SentMessage>, turn: &mut TurnEffects) {
+    fn send(
+        &self,
+        sent: SentMessage,
+        messages: &mut Interner<SentMessage>,
+        turn: &mut TurnEffects,
+    ) {
         let committed = self.replica.status().commit;
         let fault = dispatch::check_durability(&sent, &self.disk, committed);
         turn.fault = turn.fault.take().or(fault);
@@ -236,7 +246,13 @@ impl ModelNode {
     }
 
     /// Syncs the writes one by one and sends each message as soon as its write is durable. Then notifies the replica.
-    fn sync(&mut self, count: u8, scope: &Scope, messages: &mut Interner<SentMessage>, turn: &mut TurnEffects) {
+    fn sync(
+        &mut self,
+        count: u8,
+        scope: &Scope,
+        messages: &mut Interner<SentMessage>,
+        turn: &mut TurnEffects,
+    ) {
         for _ in 0..usize::from(count).min(self.pending.len()) {
             let write = self.pending.remove(0);
             self.disk.put(&write);

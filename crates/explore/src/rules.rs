@@ -1,11 +1,11 @@
 //! Checks the safety properties that all protocols share, and dispatches to those of each protocol.
 
+use crate::class::MessageClass;
 use crate::disk::DurableState;
 use crate::ghost::Ghost;
 use crate::net::SentMessage;
 use crate::node::{ModelNode, TurnEffects};
-use crate::class::MessageClass;
-use crate::{paxos, raft, dispatch, zab};
+use crate::{dispatch, paxos, raft, zab};
 use base::{Ballot, Index, NodeId};
 use consensus::contract::{Answer, Write};
 use consensus::entry::Entry;
@@ -34,7 +34,12 @@ pub const fn of(kind: ProtocolKind) -> &'static [&'static str] {
 
 /// What must be true of one step of one node, whatever the others do.
 #[must_use]
-pub fn of_step(before: &ModelNode, after: &ModelNode, asked: Option<&SentMessage>, turn: &TurnEffects) -> Option<String> {
+pub fn of_step(
+    before: &ModelNode,
+    after: &ModelNode,
+    asked: Option<&SentMessage>,
+    turn: &TurnEffects,
+) -> Option<String> {
     led(before, after).or_else(|| questioned(after.id, asked, turn))
 }
 
@@ -46,7 +51,8 @@ fn led(before: &ModelNode, after: &ModelNode) -> Option<String> {
     if !before.leads() || old.ballot != new.ballot {
         let vote = after.disk.vote.as_ref().map(|(ballot, _)| *ballot);
         let counted = vote == Some(new.ballot);
-        let describe = || format!("{} leads {}, its own vote not on its disk", after.id, new.ballot);
+        let describe =
+            || format!("{} leads {}, its own vote not on its disk", after.id, new.ballot);
         return (!counted).then(describe);
     }
     let kept = before.log().filter(|entry| entry.index >= new.first);
@@ -72,9 +78,9 @@ pub fn contradicted<'a>(
         ProtocolMessage::Paxos(_) => |a: &SentMessage, b: &SentMessage| {
             propose_two(paxos::rules::proposed(a), paxos::rules::proposed(b))
         },
-        ProtocolMessage::Zab(_) => {
-            |a: &SentMessage, b: &SentMessage| propose_two(zab::rules::proposed(a), zab::rules::proposed(b))
-        }
+        ProtocolMessage::Zab(_) => |a: &SentMessage, b: &SentMessage| {
+            propose_two(zab::rules::proposed(a), zab::rules::proposed(b))
+        },
     };
     let other = others.find(|other| contradict(sent, other))?;
     let (from, to) = (sent.from, sent.to);

@@ -7,7 +7,7 @@ use crate::action::Action;
 use crate::ghost::Ghost;
 use crate::intern::{Interner, Map, Set};
 use crate::kernel::{Kernel, Transition};
-use crate::net::{SentMessage, MessageSet};
+use crate::net::{MessageSet, SentMessage};
 use crate::node::ModelNode;
 use crate::rules;
 use crate::scope::Scope;
@@ -183,7 +183,12 @@ impl<'a> Search<'a> {
         needed(outcomes)
     }
 
-    fn outcomes(&mut self, state: GlobalState, step: Move, beside: bool) -> (Move, Rc<Transition>, bool) {
+    fn outcomes(
+        &mut self,
+        state: GlobalState,
+        step: Move,
+        beside: bool,
+    ) -> (Move, Rc<Transition>, bool) {
         let node = state.nodes.get(step.at).copied().unwrap_or_default();
         (step, self.kernel.outcome(node, step.action, self.scope), beside)
     }
@@ -246,7 +251,10 @@ impl<'a> Search<'a> {
 
     /// Delivers every message that causes a response but no state change: those responses may as well be in the
     /// network already.
-    fn saturate(&mut self, mut state: GlobalState) -> Result<(GlobalState, Vec<Move>), (String, Move)> {
+    fn saturate(
+        &mut self,
+        mut state: GlobalState,
+    ) -> Result<(GlobalState, Vec<Move>), (String, Move)> {
         let mut saturated = Vec::new();
         loop {
             let before = state.net;

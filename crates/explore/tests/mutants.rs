@@ -7,7 +7,7 @@
 
 use base::mutant::Mutant;
 use explore::scope::Scope;
-use explore::search::{SearchReport, Search};
+use explore::search::{Search, SearchReport};
 use explore::{trace, worlds};
 use std::io::Write;
 

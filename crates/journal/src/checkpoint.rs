@@ -15,6 +15,8 @@ pub use chunk::{
 };
 pub use contents::{Chunk, Contents};
 pub(crate) use find::group_of;
-pub use find::{CheckpointError, Found, FileDefect, find, forget, leftovers, list, list_all, remove};
+pub use find::{
+    CheckpointError, FileDefect, Found, find, forget, leftovers, list, list_all, remove,
+};
 pub use manifest::{manifest_name, write_manifest};
 pub use slot::Slot;

@@ -19,7 +19,7 @@ pub struct DiskView<'a> {
 
 impl core::fmt::Debug for DiskView<'_> {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Onlooker").field("changed", &self.changed.len()).finish_non_exhaustive()
+        f.debug_struct("DiskView").field("changed", &self.changed.len()).finish_non_exhaustive()
     }
 }
 

@@ -6,7 +6,6 @@
 
 extern crate alloc;
 
-mod lost_tail;
 mod buffer;
 pub mod checkpoint;
 mod cut;
@@ -17,6 +16,7 @@ mod floor;
 pub mod history;
 pub mod identity;
 pub mod lost;
+mod lost_tail;
 mod maintenance;
 pub mod memory;
 mod options;
@@ -26,5 +26,5 @@ pub mod reserved;
 pub mod segment;
 mod segment_index;
 pub mod slot;
-mod window;
 pub mod wal;
+mod window;

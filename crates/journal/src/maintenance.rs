@@ -103,7 +103,8 @@ impl Maintenance {
         let to = name(options, number);
         if let Some(spare) = self.spare.take_if(|spare| spare.size >= needed) {
             sometimes!(SegmentReused);
-            self.task = Some(MaintenanceTask::Prepare { size: spare.size, next, spare: Some(spare) });
+            self.task =
+                Some(MaintenanceTask::Prepare { size: spare.size, next, spare: Some(spare) });
             return DiskOp::Rename { from: name(options, spare.number), to };
         }
         let size = needed.max(options.segment_bytes);
@@ -114,7 +115,9 @@ impl Maintenance {
     /// Completes the current task.
     pub(crate) fn end(&mut self, options: &Options, segment_index: &mut SegmentIndex) {
         match self.task.take() {
-            Some(MaintenanceTask::Prepare { size, .. }) => (self.next, self.disk_full) = (Some(size), false),
+            Some(MaintenanceTask::Prepare { size, .. }) => {
+                (self.next, self.disk_full) = (Some(size), false)
+            }
             Some(MaintenanceTask::Raise(floor)) => {
                 sometimes!(SegmentRetired);
                 let below = segment_index.raise(floor);
@@ -132,7 +135,9 @@ impl Maintenance {
                 (self.next, self.spare, self.disk_full) = (next, spare, true);
             }
             Some(MaintenanceTask::Raise(_)) => {}
-            Some(MaintenanceTask::Remove) | None => base::invariant!(I39, false, "nothing needed room"),
+            Some(MaintenanceTask::Remove) | None => {
+                base::invariant!(I39, false, "nothing needed room")
+            }
         }
     }
 

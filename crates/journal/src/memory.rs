@@ -18,8 +18,8 @@ use base::GroupId;
 use base::prng::Prng;
 use bytes::Bytes;
 use content::FileContent;
-pub use effect::{SectorFate, SECTOR_BYTES};
 use effect::{Files, align, apply, keep, names};
+pub use effect::{SECTOR_BYTES, SectorFate};
 pub use pieces::LogExtent;
 use torn_write::TornWrite;
 
@@ -182,8 +182,9 @@ impl MemoryDisk {
             if modes.last().is_none_or(|(last, _)| *last != op) {
                 modes.push((op, TornWrite::draw(prng)));
             }
-            let fate =
-                modes.last().map_or(SectorFate::Lost, |(_, torn_write)| torn_write.fate(sector, prng));
+            let fate = modes
+                .last()
+                .map_or(SectorFate::Lost, |(_, torn_write)| torn_write.fate(sector, prng));
             if let Some(Some((has, lacks))) = sectors.get_mut(op) {
                 *if fate == SectorFate::Kept { has } else { lacks } += 1;
             }

@@ -4,18 +4,18 @@
 //! missing at or below it is corruption: recovery reports it and changes nothing. Invalid data above it was never
 //! known to be durable: it is a torn write and is erased before the log resumes.
 
-use crate::lost_tail::{MissingRecords, find_missing};
 use crate::cut::cut;
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::files::{LogEnd, SegmentFile, list_and_sync};
-use crate::floor::{self, Floor, DecodedFloor};
+use crate::floor::{self, DecodedFloor, Floor};
 use crate::history::{GroupRecovered, History};
+use crate::lost_tail::{MissingRecords, find_missing};
 use crate::maintenance::Maintenance;
 use crate::options::Options;
 use crate::record::{Found, Owner, decode};
 use crate::segment::{self, FoundHead, HEAD_BYTES, Head, RetiredSegment};
-use crate::window::WindowReader;
 use crate::wal::{InitialState, Segment, Wal, Watermark};
+use crate::window::WindowReader;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
@@ -180,7 +180,8 @@ pub fn recover(
     }
     match end {
         Some(end) => {
-            let retired = |file: SegmentFile| RetiredSegment { number: file.number, size: file.size };
+            let retired =
+                |file: SegmentFile| RetiredSegment { number: file.number, size: file.size };
             let below = below.into_iter().map(retired).collect();
             let next = later.iter().find(|file| file.number == end.segment.number + 1);
             let maintenance = Maintenance::new(options, next.map(|file| file.size), below);
@@ -198,7 +199,9 @@ fn read_floor(content: &Bytes, options: &Options) -> Result<Floor, RecoverError>
             check_owner(&file, &owner, lane, options)?;
             Ok(floor)
         }
-        DecodedFloor::Newer { what, got } => Err(RecoverError::Newer { file, offset: 0, what, got }),
+        DecodedFloor::Newer { what, got } => {
+            Err(RecoverError::Newer { file, offset: 0, what, got })
+        }
         DecodedFloor::Bad(why) => Err(RecoverError::Floor { file, why }),
     }
 }
@@ -331,6 +334,7 @@ fn recovered(
     // The replayed records are durable, but no watermark on disk may record that yet.
     let due = (last_data > recorded).then_some(Time::ZERO);
     let watermark = Watermark { last_data, recorded, due };
-    let wal = Wal::new(*options, InitialState { segment, segment_index, maintenance, tail, watermark });
+    let wal =
+        Wal::new(*options, InitialState { segment, segment_index, maintenance, tail, watermark });
     Recovered { wal, groups, report }
 }

@@ -57,7 +57,8 @@ impl SegmentIndex {
     pub(crate) fn new(floor: Floor) -> Self {
         let of = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.released);
         let released = floor.groups.iter().map(of).collect();
-        let incarnation = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.incarnation);
+        let incarnation =
+            |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.incarnation);
         let incarnations = floor.groups.iter().map(incarnation).collect();
         let (segments, releasing, deleted) = Default::default();
         Self { floor, segments, released, releasing, incarnations, deleted, settled: false }
@@ -158,7 +159,8 @@ impl SegmentIndex {
     /// Adopts a floor that has become durable, and returns the segments below it.
     pub(crate) fn raise(&mut self, floor: Floor) -> Vec<RetiredSegment> {
         let below = |live: &&LiveSegment| live.head.number < floor.number;
-        let retired = |live: &LiveSegment| RetiredSegment { number: live.head.number, size: live.head.size };
+        let retired =
+            |live: &LiveSegment| RetiredSegment { number: live.head.number, size: live.head.size };
         let gone = self.segments.iter().filter(below).map(retired).collect();
         self.segments.retain(|live| live.head.number >= floor.number);
         (self.floor, self.settled) = (floor, false);

@@ -4,7 +4,7 @@
 //! `durable` field of a record and the head of a segment attest to that. Slow work on other files runs separately as
 //! maintenance, one task at a time.
 
-use crate::buffer::{WriteBatch, Buffer, Tail};
+use crate::buffer::{Buffer, Tail, WriteBatch};
 use crate::disk::{DiskDone, DiskError, DiskOp};
 use crate::maintenance::Maintenance;
 pub use crate::options::Options;

@@ -12,8 +12,9 @@ use base::prng::Prng;
 use base::{Ballot, ChunkId, ClusterId, GroupId, Incarnation, Index, NodeId};
 use bytes::Bytes;
 use journal::checkpoint::{
-    CHUNK_HEAD_BYTES, CheckpointError, Chunk, ChunkError, Contents, Found, Slot, FileDefect, chunk_name,
-    find, forget, leftovers, manifest_name, open_chunk, read_chunk, write_chunk, write_manifest,
+    CHUNK_HEAD_BYTES, CheckpointError, Chunk, ChunkError, Contents, FileDefect, Found, Slot,
+    chunk_name, find, forget, leftovers, manifest_name, open_chunk, read_chunk, write_chunk,
+    write_manifest,
 };
 use journal::disk::{Disk, DiskDone, DiskOp};
 use journal::memory::MemoryDisk;

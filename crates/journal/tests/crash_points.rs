@@ -23,7 +23,7 @@ use journal::checkpoint::{
 };
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::history::GroupRecovered;
-use journal::memory::{SectorFate, MemoryDisk, OpId, SECTOR_BYTES};
+use journal::memory::{MemoryDisk, OpId, SECTOR_BYTES, SectorFate};
 use journal::record::Record;
 use journal::recover::{Recovered, recover};
 use journal::wal::{Options, Wal};

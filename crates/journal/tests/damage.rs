@@ -76,7 +76,8 @@ fn stretches(disk: &mut MemoryDisk) -> Vec<Stretch> {
 fn a_flipped_bit_at_or_below_the_witness_is_named() {
     choose_mutant();
     let (mut disk, _) = idle_log();
-    let witness = recover(&mut disk.clone(), &options(), &BTreeMap::new()).unwrap().report.watermark;
+    let witness =
+        recover(&mut disk.clone(), &options(), &BTreeMap::new()).unwrap().report.watermark;
     let stretches = stretches(&mut disk);
     assert_eq!((witness, stretches.last().unwrap().lsn), (Lsn(24), Lsn(25)));
     let mut prng = Prng::new(1);

@@ -439,7 +439,7 @@ pub enum RequestError {
     /// Nothing was done: permissions were revoked after the caller was authorised.
     RightsChanged,
     /// Nothing was done: authentication is enabled, and the caller is not authenticated.
-    Nobody,
+    Unauthenticated,
     /// Nothing was done: the caller lacks permission.
     Denied,
     /// Nothing was done: the caller's token is no longer valid.

@@ -14,7 +14,7 @@ use crate::hash::digest;
 use crate::range;
 use crate::run;
 use crate::scan::{self, Scan};
-use crate::sequence::{Sequences, SequenceCheck};
+use crate::sequence::{SequenceCheck, Sequences};
 use crate::state::State;
 use crate::store::Store;
 use crate::watch::{self, ChangesPage, Compacted, WatchFilter};

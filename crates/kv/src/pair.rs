@@ -406,7 +406,10 @@ mod tests {
     fn a_deletion_says_of_what_and_when() {
         let pair = Pair::deletion(b"k", Revision(9), 300);
         assert!(pair.is_deleted());
-        assert_eq!((pair.key(), pair.modified(), pair.sub_revision()), (&b"k"[..], Revision(9), 300));
+        assert_eq!(
+            (pair.key(), pair.modified(), pair.sub_revision()),
+            (&b"k"[..], Revision(9), 300)
+        );
         assert_eq!(pair.digest(), digest_of(&pair.fields(), true));
     }
 

@@ -31,7 +31,10 @@ impl<'a> RevisionDraft<'a> {
     /// Writes a key and returns the previous pair.
     pub(crate) fn put(&mut self, put: &Put) -> Option<Pair> {
         let revision = self.revision();
-        let change = self.state.store.put(&put.key, |old, sub_revision| pair(put, old, revision, sub_revision));
+        let change = self
+            .state
+            .store
+            .put(&put.key, |old, sub_revision| pair(put, old, revision, sub_revision));
         let previous = change.previous.clone();
         let lease = (previous.as_ref().map_or(0, Pair::lease), change.kv.lease());
         self.state.leases.move_key(&put.key, lease.0, lease.1);

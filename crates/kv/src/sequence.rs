@@ -110,7 +110,9 @@ impl Sequences {
             return SequenceCheck::New;
         }
         if sequence > last_write || sequence == 0 {
-            return SequenceCheck::Error(KvError::SequenceGap { expected: last_write.saturating_add(1) });
+            return SequenceCheck::Error(KvError::SequenceGap {
+                expected: last_write.saturating_add(1),
+            });
         }
         match last.filter(|_| sequence == last_write).and_then(|last| last.reply.as_deref()) {
             Some(reply) => SequenceCheck::Duplicate(reply.clone()),
@@ -265,7 +267,10 @@ mod tests {
             sequences.record((7, sequence), Index(sequence), &reply(sequence));
         }
         assert_eq!(sequences.check_sequence((7, 3)), SequenceCheck::Duplicate(reply(3)));
-        assert_eq!(sequences.check_sequence((7, 2)), SequenceCheck::Error(KvError::SequenceOld { last: 3 }));
+        assert_eq!(
+            sequences.check_sequence((7, 2)),
+            SequenceCheck::Error(KvError::SequenceOld { last: 3 })
+        );
         assert_eq!(sequences.check_sequence((7, 5)), gap(4));
         assert_eq!(sequences.check_sequence((8, 1)), SequenceCheck::New, "another client");
         sequences.validate();
@@ -281,7 +286,11 @@ mod tests {
         sequences.validate();
         assert_eq!(sequences.check_sequence((2, 1)), SequenceCheck::New, "forgotten");
         assert_eq!(sequences.check_sequence((2, 2)), gap(1), "it must not go on as if nothing was");
-        assert_eq!(sequences.check_sequence((1, 2)), SequenceCheck::Duplicate(reply(1)), "it spoke again");
+        assert_eq!(
+            sequences.check_sequence((1, 2)),
+            SequenceCheck::Duplicate(reply(1)),
+            "it spoke again"
+        );
         assert_eq!(sequences.check_sequence((3, 1)), SequenceCheck::Duplicate(reply(3)));
     }
 
@@ -291,7 +300,10 @@ mod tests {
         let ended = vec![0; SEQUENCE_REPLY_BYTES_MAX as usize];
         let large = Reply { result: Ok(OpReply::LeaseExpire { ended }), ..reply(1) };
         sequences.record((1, 1), Index(1), &large);
-        assert_eq!(sequences.check_sequence((1, 1)), SequenceCheck::Error(KvError::SequenceOld { last: 1 }));
+        assert_eq!(
+            sequences.check_sequence((1, 1)),
+            SequenceCheck::Error(KvError::SequenceOld { last: 1 })
+        );
         assert!(sequences.bytes_held() < 1000);
         sequences.validate();
     }

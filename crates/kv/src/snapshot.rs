@@ -11,13 +11,13 @@
 //! Derived data is not stored: the keys attached to each lease, the changes of each revision, digests and byte
 //! counts. The totals in the head detect a missing or substituted chunk.
 
-mod prefetch;
 mod chunk;
 mod error;
 mod fields;
 mod frozen;
 mod head;
 mod last_write;
+mod prefetch;
 pub mod reply;
 mod restore;
 mod version;

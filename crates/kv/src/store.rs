@@ -31,10 +31,10 @@ use crate::tree::{self, Tree};
 use alloc::vec::Vec;
 use base::Revision;
 use core::mem::size_of;
-pub(crate) use kept::{Contradiction, KeptVersion, RestoredVersion, RestoredPair, VersionCursor};
+pub(crate) use kept::{Contradiction, KeptVersion, RestoredPair, RestoredVersion, VersionCursor};
 use key_versions::{KeyVersions, Older};
-pub use page::{RangePage, REVISION_EMPTY};
-use record::{RevisionRecord, Sums, Contribution};
+pub use page::{REVISION_EMPTY, RangePage};
+use record::{Contribution, RevisionRecord, Sums};
 use sweep::Sweep;
 
 const _: () = assert!(
@@ -44,7 +44,8 @@ const _: () = assert!(
 const _: () = assert!(size_of::<KeyVersions>() == 64, "a line of the cache");
 const _: () = assert!(size_of::<Older>() < size_of::<KeyVersions>(), "an older version takes less");
 const _: () = assert!(
-    size_of::<RevisionRecord>() + size_of::<Change>() + size_of::<[usize; 2]>() <= cost::CHANGE as usize,
+    size_of::<RevisionRecord>() + size_of::<Change>() + size_of::<[usize; 2]>()
+        <= cost::CHANGE as usize,
     "the cost covers a change"
 );
 

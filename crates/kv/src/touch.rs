@@ -110,7 +110,7 @@ impl Command {
 impl Command {
     /// Whether its answer may be as large as the keyspace.
     #[must_use]
-    pub fn answers_much(&self) -> bool {
+    pub fn has_large_response(&self) -> bool {
         match self {
             Self::DeleteRange(delete) => delete.want_previous && !delete.range.is_one(),
             Self::Txn(txn) => is_txn_unbounded(txn),
@@ -122,7 +122,7 @@ impl Command {
 impl Query {
     /// Whether its answer may be as large as the keyspace.
     #[must_use]
-    pub fn answers_much(&self) -> bool {
+    pub fn has_large_response(&self) -> bool {
         match self {
             Self::Range(query) => is_range_unbounded(query),
             Self::Txn(txn) => is_txn_unbounded(txn),

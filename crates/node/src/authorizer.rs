@@ -16,7 +16,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time, mutant};
 use core::time::Duration;
-use service::request::{ALL_LEASES, Access, LeaseAsk, LeaseStatus, Query, fingerprint_keys};
+use service::request::{ALL_LEASES, Access, LeaseQuery, LeaseStatus, Query, fingerprint_keys};
 
 /// A node trusts an unconfirmed copy of the users for this long. Watches end within a second after that.
 const RIGHTS_AGE_MAX: Duration = Duration::from_secs(4);
@@ -50,7 +50,10 @@ impl Authorizer {
             None if !users.enabled() => users.revision(),
             None => {
                 let granted = self.rights.of_request(users, &request)?;
-                if request.is_weak() && request.target_keyspace().is_some() && !knows_rights(host, now) {
+                if request.is_weak()
+                    && request.target_keyspace().is_some()
+                    && !knows_rights(host, now)
+                {
                     return Err(RequestError::RightsUnconfirmed);
                 }
                 if !granted.leases.is_empty() {
@@ -138,7 +141,7 @@ fn check_next_lease(
         return Ok(());
     };
     host.requests.admit(now, id, GroupId::METADATA, size_of::<Request>())?;
-    let lookup = LeaseAsk { id: lease, renew: false };
+    let lookup = LeaseQuery { id: lease, renew: false };
     let query = match lease {
         ALL_LEASES => Query::LeaseKeys(lookup, LeaseStatus::default()),
         _ => Query::Lease(lookup),

@@ -5,17 +5,17 @@
 //! is padded to a multiple of 512 bytes and ends with the SHA-256 of all preceding bytes, so that etcd's tools can
 //! save it too.
 
+mod archive;
 mod error;
 mod head;
 mod layout;
 mod read;
-mod archive;
 mod write;
 
+pub use archive::{ShardOf, end, read_end, shards};
 pub use error::BackupError;
 pub use head::Head;
 pub use read::{Found, Reading, Totals};
-pub use archive::{ShardOf, end, read_end, shards};
 pub use write::Writing;
 
 #[cfg(test)]

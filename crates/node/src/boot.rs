@@ -39,7 +39,7 @@ use journal::identity::{self, Identity};
 use journal::record::Owner;
 use journal::recover::Recovered;
 use journal::wal::Wal;
-pub(crate) use log::{OpenedLog, LogOpener};
+pub(crate) use log::{LogOpener, OpenedLog};
 
 /// The name of the file that identifies a data directory's node. It exists from the first start on.
 pub const IDENTITY_FILE: &str = journal::identity::FILE;
@@ -169,7 +169,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     }
     // These shards were deleted, were moved away, or are being created.
     recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));
-    let parts = LaneParts { owner, non_voting, healing, wal: recovered.wal, stables, retained_votes };
+    let parts =
+        LaneParts { owner, non_voting, healing, wal: recovered.wal, stables, retained_votes };
     let lane = assemble(parts, &mut states, bootstrap, options, now)?;
     let incarnation = owner.incarnation;
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report })

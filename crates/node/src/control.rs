@@ -189,8 +189,13 @@ impl ControlPlane {
         duty: impl FnOnce(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>),
     ) {
         let Some(metadata) = host.metadata() else { return };
-        let view =
-            PlannerView { now, host, metadata, shards: &self.shards, leaving: self.leaving.is_some() };
+        let view = PlannerView {
+            now,
+            host,
+            metadata,
+            shards: &self.shards,
+            leaving: self.leaving.is_some(),
+        };
         let mut steps = Vec::new();
         duty(&mut self.planner, &view, &mut steps);
         steps.into_iter().for_each(|step| run_step(host, now, step, out));

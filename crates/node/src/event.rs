@@ -16,7 +16,7 @@ use consensus::members::Members;
 use core::time::Duration;
 use journal::disk::{DiskDone, DiskError, DiskOp};
 pub use service::request::{
-    Answer, Command, Filter, KeyRange, LeaseAsk, Need, Query, WatchChanges,
+    Answer, Command, Filter, KeyRange, LeaseQuery, Need, Query, WatchChanges,
 };
 pub use service::state::Summary;
 

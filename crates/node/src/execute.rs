@@ -181,18 +181,18 @@ pub(crate) fn move_leader(
 /// The status of this node and its replica of `default`. `damage` describes data that is being repaired.
 pub(crate) fn status(host: &ReplicaHost, now: Time, damage: Option<&str>) -> Execution {
     let replica = host.groups.get(GroupId::DEFAULT).ok_or(RequestError::NoSuchKeyspace)?;
-    let (asks, ask_bytes) = host.requests.pending();
+    let (asks, request_bytes) = host.requests.pending();
     let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
     let status = replica.status();
     Ok(Some(Response::Status(Box::new(Status {
-        no_room: host.space.is_short(),
+        disk_full: host.space.is_short(),
         full_disks: blocking_full_disks(host, replica),
         disk_wait: host.stall.wait(now),
         lagging: host.connectivity.lagging.len(),
         disk_stalled: host.stall.stalled(now),
         stalled_disks: host.stall.blocking(host.own.me, replica.log.members()),
         healing: damage.map(Box::from),
-        queues: Queues { asks, ask_bytes, log_bytes, messages, ..status.queues },
+        queues: Queues { asks, request_bytes, log_bytes, messages, ..status.queues },
         ..status
     }))))
 }

@@ -268,7 +268,10 @@ mod tests {
         let mut fetch = Fetch::new(NodeId(1), offer, at(0));
         assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::from([offer.id]))));
         let plain = contents.encode();
-        assert_eq!(fetch.on_part(at(0), offer.id, &plain), FetchedPart::ChunkSearch(contents.clone()));
+        assert_eq!(
+            fetch.on_part(at(0), offer.id, &plain),
+            FetchedPart::ChunkSearch(contents.clone())
+        );
         fetch.on_lacking(contents.chunks);
         assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::clone(&ids))));
         (fetch, plain, ids)

@@ -110,7 +110,11 @@ impl Groups {
     }
 
     /// Calls `work` on each selected replica.
-    pub(crate) fn for_each_selected(&mut self, selection: Selection, mut work: impl FnMut(&mut Replica)) {
+    pub(crate) fn for_each_selected(
+        &mut self,
+        selection: Selection,
+        mut work: impl FnMut(&mut Replica),
+    ) {
         match selection {
             Selection::Awake => self.touch_all(),
             Selection::Due(now) => {

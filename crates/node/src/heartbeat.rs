@@ -45,8 +45,8 @@ pub(crate) fn put_heartbeats(
     for (group, activity, heartbeat) in groups {
         let follows = flag(heartbeat.silence.is_some(), FOLLOWS);
         frame.put_varint(group.0);
-        let activity =
-            flag(*activity == Activity::Idle, IDLE) | flag(*activity == Activity::Quiescent, QUIESCENT);
+        let activity = flag(*activity == Activity::Idle, IDLE)
+            | flag(*activity == Activity::Quiescent, QUIESCENT);
         let role = flag(heartbeat.leads, LEADS) | flag(heartbeat.candidate, CANDIDATE);
         frame.put_u8(role | flag(heartbeat.quorum, QUORUM) | follows | activity);
         put_ballot(frame, heartbeat.ballot);

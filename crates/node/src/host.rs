@@ -7,7 +7,7 @@ use crate::factory::Factory;
 use crate::groups::{Groups, Selection};
 use crate::keyspace::Keyspace;
 use crate::loads::Loads;
-use crate::metadata::{Metadata, LocalNode};
+use crate::metadata::{LocalNode, Metadata};
 use crate::outgoing::Outgoing;
 use crate::peers::{self, Peers};
 use crate::replica::Replica;

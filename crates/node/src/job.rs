@@ -15,7 +15,7 @@ mod transfer;
 
 pub(crate) use checkpoint::Checkpoint;
 pub(crate) use install::Install;
-pub(crate) use outcome::{Outcome, StoredCheckpoint, InstallError, FailedWrite};
+pub(crate) use outcome::{FailedWrite, InstallError, Outcome, StoredCheckpoint};
 pub(crate) use plan::{PlanScope, Planning};
 pub(crate) use state_restore::{StateRestore, StateRestoreError};
 pub(crate) use transfer::{ChunkSearch, Load, Save};

@@ -1,6 +1,6 @@
 //! Dispatches to a group's state machine: the cluster metadata or a service.
 
-use crate::metadata::{Change, Metadata, LocalNode};
+use crate::metadata::{Change, LocalNode, Metadata};
 use crate::request::StateQuery;
 use crate::response::{RequestError, Response};
 use crate::snapshot::Source;

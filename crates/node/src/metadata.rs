@@ -1,13 +1,13 @@
 //! The state machine of the metadata group (group 0): members, shard placement and users.
 
-mod membership;
 mod change;
 mod chunk;
-mod keyspaces;
-mod removed;
-mod keyspace_changes;
-mod tombstones;
 mod codec;
+mod keyspace_changes;
+mod keyspaces;
+mod membership;
+mod removed;
+mod tombstones;
 
 use crate::bootstrap::Bootstrap;
 use crate::response::{Member, RequestError, Response};
@@ -18,9 +18,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, Index, NodeId};
 pub(crate) use change::Change;
+pub(crate) use codec::{put_strings, take_strings};
 use journal::record::Owner;
 pub(crate) use keyspaces::Keyspaces;
-pub(crate) use codec::{put_strings, take_strings};
 
 /// The cluster metadata, as far as this node has applied it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

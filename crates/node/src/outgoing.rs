@@ -66,9 +66,9 @@ impl Outgoing {
             | PeerMessage::IncarnationAnswer { .. }
             | PeerMessage::Heartbeat { .. }
             | PeerMessage::Stamp(_) => Class::Urgent,
-            PeerMessage::PositionQuery { .. } | PeerMessage::PositionAnswer(_) | PeerMessage::Lost { .. } => {
-                Class::Urgent
-            }
+            PeerMessage::PositionQuery { .. }
+            | PeerMessage::PositionAnswer(_)
+            | PeerMessage::Lost { .. } => Class::Urgent,
             PeerMessage::MemberAddress { .. }
             | PeerMessage::VerifyRemoval { .. }
             | PeerMessage::RemovalNotice { .. } => Class::Urgent,

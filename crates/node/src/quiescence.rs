@@ -102,9 +102,9 @@ impl Quiescence {
         position: IdlePosition,
         heartbeat_ttl: Duration,
     ) -> bool {
-        self.others
-            .iter()
-            .any(|(id, at, heard)| (*id, *at) == (from, position) && now.since(*heard) < heartbeat_ttl)
+        self.others.iter().any(|(id, at, heard)| {
+            (*id, *at) == (from, position) && now.since(*heard) < heartbeat_ttl
+        })
     }
 
     /// Quiesces at the end of the turn, unless work arrives first.

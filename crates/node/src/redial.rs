@@ -26,11 +26,11 @@ pub(crate) struct Redial {
     heartbeat: Duration,
     /// How long a heartbeat stays valid.
     heartbeat_ttl: Duration,
-    peers: BTreeMap<NodeId, PeerConnections>,
+    peers: BTreeMap<NodeId, RedialState>,
 }
 
 #[derive(Clone, Debug)]
-struct PeerConnections {
+struct RedialState {
     /// Whether its last heartbeat said that it hears this node.
     hears: bool,
     /// When its connections were opened or replaced.
@@ -49,7 +49,7 @@ enum RedialStage {
     Greeted(Time),
 }
 
-impl PeerConnections {
+impl RedialState {
     const fn new(now: Time) -> Self {
         Self { hears: true, since: now, patience: PATIENCE_MIN, stage: RedialStage::Open }
     }
@@ -64,11 +64,7 @@ impl PeerConnections {
         if heard && mutant!(DeafPeerNotDialled, self.hears, true) {
             self.patience = PATIENCE_MIN;
             let before = core::mem::replace(&mut self.stage, RedialStage::Open);
-            let kept = mutant!(
-                LivingConnectionReplaced,
-                Connections::Keep,
-                Connections::Replace
-            );
+            let kept = mutant!(LivingConnectionReplaced, Connections::Keep, Connections::Replace);
             return (before != RedialStage::Open).then_some(kept);
         }
         match self.stage {
@@ -94,12 +90,12 @@ impl Redial {
 
     /// A peer's heartbeat came, and says whether it hears this node.
     pub(crate) fn on_heartbeat(&mut self, now: Time, peer: NodeId, hears: bool) {
-        self.peers.entry(peer).or_insert(PeerConnections::new(now)).hears = hears;
+        self.peers.entry(peer).or_insert(RedialState::new(now)).hears = hears;
     }
 
     /// The connections to a peer are new.
     pub(crate) fn on_opened(&mut self, now: Time, peer: NodeId) -> Option<Connections> {
-        let peer = self.peers.entry(peer).or_insert(PeerConnections::new(now));
+        let peer = self.peers.entry(peer).or_insert(RedialState::new(now));
         peer.since = now;
         let before = core::mem::replace(&mut peer.stage, RedialStage::Open);
         (before != RedialStage::Open).then_some(Connections::Keep)
@@ -124,7 +120,7 @@ impl Redial {
         let (mut wanted, mut there) = (Vec::new(), Vec::with_capacity(known.len()));
         for (id, heard) in peers {
             there.push(id);
-            let peer = known.entry(id).or_insert(PeerConnections::new(now));
+            let peer = known.entry(id).or_insert(RedialState::new(now));
             let connections = peer.tick(now, heard, (*heartbeat, *heartbeat_ttl));
             wanted.extend(connections.map(|connections| (id, connections)));
         }

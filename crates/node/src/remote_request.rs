@@ -162,7 +162,7 @@ const ERRORS: [RequestError; 22] = [
     RequestError::LeaseIdTaken,
     RequestError::OutcomeLost,
     RequestError::RightsChanged,
-    RequestError::Nobody,
+    RequestError::Unauthenticated,
     RequestError::Denied,
     RequestError::TokenInvalid,
     RequestError::RightsUnconfirmed,
@@ -186,7 +186,7 @@ mod tests {
         Alarm, AlarmKind, Command, KeyRange, LeaseStatus, OpReply, Put, RangeQuery, Reply, Txn,
         TxnOp,
     };
-    use service::request::{LeaseAsk, Query};
+    use service::request::{LeaseQuery, Query};
 
     fn range() -> RangeQuery {
         RangeQuery { limit: 7, keys_only: true, ..RangeQuery::of(KeyRange::From("a".into())) }
@@ -203,9 +203,9 @@ mod tests {
             ..Request::new(caller.clone(), KeyspaceId(5), body)
         };
         let read = |query| new(Body::Read(query));
-        let lease = |renew| StateQuery::Service(Query::Lease(LeaseAsk { id: -7, renew }));
+        let lease = |renew| StateQuery::Service(Query::Lease(LeaseQuery { id: -7, renew }));
         let keys = StateQuery::Service(Query::LeaseKeys(
-            LeaseAsk { id: 8, renew: false },
+            LeaseQuery { id: 8, renew: false },
             LeaseStatus::default(),
         ));
         let write = new(Body::Write(Command::Put(put).into()));

@@ -18,7 +18,7 @@ mod write_path;
 
 use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response, Status};
 use crate::fetch::Fetch;
-use crate::job::{Job, StoredCheckpoint, InstallError};
+use crate::job::{InstallError, Job, StoredCheckpoint};
 use crate::machine::Machine;
 use crate::quiescence::Quiescence;
 use crate::reads::ReadOrigin;
@@ -27,7 +27,7 @@ use crate::retained_vote::RetainedVote;
 use crate::snapshot::Snapshot;
 use crate::turn::Turn;
 use crate::watches::Watches;
-use crate::writes::{WriteOutcome, WriteOrigin};
+use crate::writes::{WriteOrigin, WriteOutcome};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -299,7 +299,9 @@ impl Replica {
     pub(crate) fn expire(&mut self, turn: &mut Turn<'_>, expired: &BTreeSet<RequestId>) {
         self.reads.expire_snapshots(turn, &self.log, &self.state, expired);
         self.reads.forget(expired);
-        self.state.volatile.forget(|origin| matches!(origin, ReadOrigin::Client(id) if expired.contains(id)));
+        self.state
+            .volatile
+            .forget(|origin| matches!(origin, ReadOrigin::Client(id) if expired.contains(id)));
         self.leadership.transfers.retain(|(id, _)| !expired.contains(id));
         let failed = self.writes.forget(expired);
         for id in expired {
@@ -404,7 +406,7 @@ impl Replica {
             state: state.machine.service().map_or_else(Default::default, State::summary),
             quota: state.limits.quota,
             learner: log.members().learns(log.me),
-            no_room: false,
+            disk_full: false,
             full_disks: Vec::new(),
             disk_wait: Duration::ZERO,
             lagging: 0,

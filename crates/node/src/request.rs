@@ -197,11 +197,11 @@ impl Request {
     /// Whether the response is built in one piece and may be as large as the keyspace. A plain range of `default` is
     /// read in pages where possible.
     #[must_use]
-    pub fn answers_much(&self) -> bool {
+    pub fn has_large_response(&self) -> bool {
         match &self.body {
-            Body::Write(command) => command.answers_much(),
+            Body::Write(command) => command.has_large_response(),
             Body::Read(StateQuery::Service(query)) => {
-                query.answers_much(self.keyspace == KeyspaceId::DEFAULT)
+                query.has_large_response(self.keyspace == KeyspaceId::DEFAULT)
             }
             _ => false,
         }

@@ -3,7 +3,7 @@
 use crate::response::{RequestError, Response};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use base::limits::{ASK_BYTES_MAX, ASKS_MAX};
+use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
 use base::{GroupId, RequestId, Time};
 use core::time::Duration;
 
@@ -75,7 +75,7 @@ impl Requests {
         group: GroupId,
         bytes: usize,
     ) -> Result<(), RequestError> {
-        if self.held.len() >= ASKS_MAX || self.bytes + bytes > ASK_BYTES_MAX {
+        if self.held.len() >= REQUESTS_MAX || self.bytes + bytes > REQUEST_BYTES_IN_FLIGHT_MAX {
             return Err(RequestError::TooManyRequests);
         }
         self.bytes += bytes;
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn too_much_is_refused_and_room_comes_back() {
         let mut requests = Requests::new(SECOND);
-        let half = ASK_BYTES_MAX / 2 + 1;
+        let half = REQUEST_BYTES_IN_FLIGHT_MAX / 2 + 1;
         let mut admit = |id, bytes| requests.admit(Time::ZERO, RequestId(id), GroupId(1), bytes);
         assert_eq!(admit(1, half), Ok(()));
         assert_eq!(admit(2, half), Err(RequestError::TooManyRequests));

@@ -123,7 +123,7 @@ pub struct Status {
     /// Whether it gets the log and has no vote.
     pub learner: bool,
     /// This node's disk is full.
-    pub no_room: bool,
+    pub disk_full: bool,
     /// Members whose disks are full, if they are so many that writes which need space are refused.
     pub full_disks: Vec<NodeId>,
     /// How long the operation of the log that is under way has lasted.
@@ -174,10 +174,10 @@ pub struct ShardStatus {
 /// The lengths of a lane's queues.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Queues {
-    /// Pending requests, at most [`base::limits::ASKS_MAX`].
+    /// Pending requests, at most [`base::limits::REQUESTS_MAX`].
     pub asks: usize,
-    /// Their bytes, of at most [`base::limits::ASK_BYTES_MAX`].
-    pub ask_bytes: usize,
+    /// Their bytes, of at most [`base::limits::REQUEST_BYTES_IN_FLIGHT_MAX`].
+    pub request_bytes: usize,
     /// Writes for which no leader is known.
     pub writes_parked: usize,
     /// Forwarded writes whose log position the leader has not reported yet.

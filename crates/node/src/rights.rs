@@ -109,7 +109,8 @@ impl Rights {
         each: impl FnOnce(&mut dyn FnMut(Need)),
     ) -> Result<Granted, RequestError> {
         let mut granted = Granted { revision: users.revision(), leases: Vec::new() };
-        let mut who = if users.enabled() { self.who(users, caller, keyspace)? } else { Principal::Root };
+        let mut who =
+            if users.enabled() { self.who(users, caller, keyspace)? } else { Principal::Root };
         let (mut refused, mut any) = (None, false);
         each(&mut |need| {
             any = true;
@@ -118,7 +119,9 @@ impl Rights {
                 (_, Principal::Root) => true,
                 (_, Principal::Nobody) | (Need::Root, _) => false,
                 (Need::User, _) => true,
-                (Need::Keys(range, access), Principal::User(rights)) => rights.allows(&range, access),
+                (Need::Keys(range, access), Principal::User(rights)) => {
+                    rights.allows(&range, access)
+                }
                 (Need::Lease(id, access), _) => {
                     granted.leases.push((id, access));
                     true
@@ -126,12 +129,13 @@ impl Rights {
             };
             if !allowed {
                 let nobody = matches!(who, Principal::Nobody);
-                refused = Some(if nobody { RequestError::Nobody } else { RequestError::Denied });
+                refused =
+                    Some(if nobody { RequestError::Unauthenticated } else { RequestError::Denied });
             }
         });
         if !any && keyspace != KeyspaceId::DEFAULT && matches!(who, Principal::Nobody) {
             // An empty transaction needs no permission, but would reveal whether the keyspace exists.
-            refused = Some(RequestError::Nobody);
+            refused = Some(RequestError::Unauthenticated);
         }
         refused.map_or(Ok(granted), Err)
     }

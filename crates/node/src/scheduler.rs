@@ -4,7 +4,7 @@ use crate::control::ControlPlane;
 use crate::event::{Action, Class, Note};
 use crate::failure_detector::send_heartbeats;
 use crate::host::ReplicaHost;
-use crate::job::{Job, Outcome, FailedWrite};
+use crate::job::{FailedWrite, Job, Outcome};
 use crate::replica::Replica;
 use crate::wire::PeerMessage;
 use alloc::collections::VecDeque;

@@ -175,7 +175,7 @@ impl WatchTable {
         for (key, watch) in watches.by_ref().take(count) {
             self.checking = Some((revision, *key));
             let why = match &watch.request {
-                None => Some(RequestError::Nobody),
+                None => Some(RequestError::Unauthenticated),
                 Some(_) if !confirmed => Some(RequestError::RightsUnconfirmed),
                 Some(open) => authorizer.authorize_watch(users, open).err(),
             };

@@ -14,7 +14,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::limits::WATCH_BATCH_REVISIONS_MAX;
 use base::{Revision, Time, WatchKey, sometimes};
-use cohorts::{CohortId, Cohorts, CohortBatch};
+use cohorts::{CohortBatch, CohortId, Cohorts};
 use limiter::RateLimiter;
 use service::request::Filter;
 use service::state::{self, Compacted, State};
@@ -177,7 +177,9 @@ impl Watches {
                 *work = work.saturating_sub(read_cost(next, from));
                 if changes.is_empty() {
                     if let Some((moved, to)) = self.cohorts.advance(cohort, next, self.seen) {
-                        moved.iter().for_each(|key| self.set_position(*key, WatchPosition::InCohort(to)));
+                        moved
+                            .iter()
+                            .for_each(|key| self.set_position(*key, WatchPosition::InCohort(to)));
                     }
                 } else {
                     let full = next <= state.revision();

@@ -329,7 +329,9 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_STAMP => PeerMessage::Stamp(take_stamp(body)?),
         KIND_POSITION_QUERY => PeerMessage::PositionQuery { ctx: body.u64()? },
         KIND_POSITION_ANSWER => PeerMessage::PositionAnswer(take_position(body)?),
-        KIND_MEMBER_ADDRESS => PeerMessage::MemberAddress { node: NodeId(body.u64()?), urls: take_strings(body)? },
+        KIND_MEMBER_ADDRESS => {
+            PeerMessage::MemberAddress { node: NodeId(body.u64()?), urls: take_strings(body)? }
+        }
         KIND_VERIFY_REMOVAL => PeerMessage::VerifyRemoval { nonce: body.u64()? },
         // Older versions send no nonce.
         KIND_REMOVAL_NOTICE if body.left() == 0 => PeerMessage::RemovalNotice { nonce: 0 },
@@ -338,7 +340,9 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             let (call_id, process) = (take_call_id(body)?, body.u64()?);
             PeerMessage::RemoteRequest { call_id, process, body: body.rest() }
         }
-        KIND_REMOTE_ANSWER => PeerMessage::RemoteAnswer { call_id: take_call_id(body)?, body: body.rest() },
+        KIND_REMOTE_ANSWER => {
+            PeerMessage::RemoteAnswer { call_id: take_call_id(body)?, body: body.rest() }
+        }
         KIND_LOST => {
             PeerMessage::Lost { class: Class::decode(body.u8()?).unwrap_or(Class::Urgent) }
         }
@@ -354,7 +358,7 @@ mod tests {
     use consensus::coordinator::Heartbeat;
     use consensus::entry::Place;
     use kv::command::LeaseStatus;
-    use service::request::LeaseAsk;
+    use service::request::LeaseQuery;
 
     fn frame() -> (Vec<u8>, Vec<GroupMessage>) {
         let envelope = |message| GroupMessage {
@@ -389,7 +393,10 @@ mod tests {
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::AtRisk }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::LearnerBehind }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::Fixed }),
-            envelope(PeerMessage::MemberAddress { node: NodeId(4), urls: vec!["http://d:2380".into()] }),
+            envelope(PeerMessage::MemberAddress {
+                node: NodeId(4),
+                urls: vec!["http://d:2380".into()],
+            }),
             envelope(PeerMessage::VerifyRemoval { nonce: 7 }),
             envelope(PeerMessage::RemovalNotice { nonce: 7 }),
             envelope(PeerMessage::Lost { class: Class::Checkpoints }),
@@ -402,7 +409,7 @@ mod tests {
             envelope(PeerMessage::LeaderQuery {
                 call_id,
                 checked: 3,
-                query: Box::new(Query::Lease(LeaseAsk { id: -7, renew: true })),
+                query: Box::new(Query::Lease(LeaseQuery { id: -7, renew: true })),
             }),
             envelope(PeerMessage::LeaderAnswer {
                 call_id,
@@ -417,9 +424,16 @@ mod tests {
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),
             envelope(PeerMessage::IncarnationQuery),
-            envelope(PeerMessage::IncarnationAnswer { asked: Incarnation(1), known: Some(Incarnation(2)) }),
+            envelope(PeerMessage::IncarnationAnswer {
+                asked: Incarnation(1),
+                known: Some(Incarnation(2)),
+            }),
             envelope(PeerMessage::IncarnationAnswer { asked: Incarnation(1), known: None }),
-            envelope(PeerMessage::Heartbeat { hears: true, disk: DiskHealth::default(), groups: vec![] }),
+            envelope(PeerMessage::Heartbeat {
+                hears: true,
+                disk: DiskHealth::default(),
+                groups: vec![],
+            }),
             envelope(PeerMessage::Heartbeat { hears: true, disk: full, groups: vec![] }),
             envelope(PeerMessage::Heartbeat { hears: true, disk: stalled, groups: vec![] }),
             envelope(PeerMessage::Heartbeat {

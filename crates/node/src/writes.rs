@@ -357,7 +357,8 @@ impl Writes {
             let gone = gone(it);
             if gone {
                 sometimes!(OutcomeUnknown);
-                let lost = WriteOutcome { owner: it.owner, result: Err(RequestError::LeaderChanged) };
+                let lost =
+                    WriteOutcome { owner: it.owner, result: Err(RequestError::LeaderChanged) };
                 let again = (it.owner, it.body.clone());
                 mutant!(DoubtTriedAgain, outcomes.push(lost), parked.push_back(again));
             }
@@ -380,7 +381,8 @@ impl Writes {
 
     /// Drops the writes of these requests. Returns those that were never proposed.
     pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
-        let gone = |owner: &WriteOrigin| matches!(owner, WriteOrigin::Client(id) if requests.contains(id));
+        let gone =
+            |owner: &WriteOrigin| matches!(owner, WriteOrigin::Client(id) if requests.contains(id));
         let mut never = BTreeSet::new();
         let mut keeps = |owner: &WriteOrigin| match owner {
             WriteOrigin::Client(id) if requests.contains(id) => !never.insert(*id),
@@ -435,7 +437,10 @@ mod tests {
             applied(&mut writes, 5, BALLOT),
             [
                 WriteOutcome { owner: CLIENT, result: Ok(None) },
-                WriteOutcome { owner: WriteOrigin::Housekeeping, result: Err(RequestError::LeaderChanged) },
+                WriteOutcome {
+                    owner: WriteOrigin::Housekeeping,
+                    result: Err(RequestError::LeaderChanged)
+                },
             ]
         );
         assert_eq!(applied(&mut writes, 5, BALLOT), []);
@@ -497,7 +502,10 @@ mod tests {
         let outcomes = begin(&mut writes, 2, &[b"put", b"else", b""]);
         assert_eq!(
             outcomes,
-            [WriteOutcome { owner: WriteOrigin::Housekeeping, result: Err(RequestError::LeaderChanged) }]
+            [WriteOutcome {
+                owner: WriteOrigin::Housekeeping,
+                result: Err(RequestError::LeaderChanged)
+            }]
         );
         assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
         let late = writes.on_forwarded(LEADER, id, Some((Index(9), BALLOT)), Index(5), LEAD);
@@ -507,18 +515,19 @@ mod tests {
     #[test]
     fn what_the_log_may_hold_is_in_doubt_until_its_leader_says_more() {
         let lost = [WriteOutcome { owner: CLIENT, result: Err(RequestError::LeaderChanged) }];
-        let outcomes = |base, bodies: &[&'static [u8]], end: fn(&mut Writes, &mut Vec<WriteOutcome>)| {
-            let mut writes = Writes::new(1);
-            let id = writes.forward(CLIENT, LED, BODY, Index(3));
-            assert_eq!(begin(&mut writes, base, bodies), []);
-            assert_eq!((writes.deadline(), writes.any_parked()), (Some(Time(5)), false));
-            let mut outcomes = Vec::new();
-            end(&mut writes, &mut outcomes);
-            let late = writes.on_forwarded(LEADER, id, None, Index(0), LEAD);
-            assert_eq!(late.is_none(), !outcomes.is_empty());
-            assert!(!writes.any_parked());
-            outcomes
-        };
+        let outcomes =
+            |base, bodies: &[&'static [u8]], end: fn(&mut Writes, &mut Vec<WriteOutcome>)| {
+                let mut writes = Writes::new(1);
+                let id = writes.forward(CLIENT, LED, BODY, Index(3));
+                assert_eq!(begin(&mut writes, base, bodies), []);
+                assert_eq!((writes.deadline(), writes.any_parked()), (Some(Time(5)), false));
+                let mut outcomes = Vec::new();
+                end(&mut writes, &mut outcomes);
+                let late = writes.on_forwarded(LEADER, id, None, Index(0), LEAD);
+                assert_eq!(late.is_none(), !outcomes.is_empty());
+                assert!(!writes.any_parked());
+                outcomes
+            };
         let same: &[&[u8]] = &[b"put", b""];
         assert_eq!(
             outcomes(3, same, |writes, outcomes| writes.on_timeout(FOUR, |_| false, outcomes)),

@@ -20,7 +20,7 @@ use node::backup::{BackupError, Found, Reading, Writing};
 use node::boot::{BootError, BootOptions, boot};
 use node::bootstrap::QuorumSpec;
 use node::event::{
-    Answer, Body, Caller, Event, Filter, LeaseAsk, Level, Query, Request, RequestError, Response,
+    Answer, Body, Caller, Event, Filter, LeaseQuery, Level, Query, Request, RequestError, Response,
     StateQuery, WatchChanges, WatchEvent, WatchOpen,
 };
 use node::import::{ImportError, ImportOptions, Imported, Importer};
@@ -217,7 +217,7 @@ struct LeaseLeft {
 }
 
 fn lease(cluster: &mut Cluster, at: usize) -> LeaseLeft {
-    let ask = LeaseAsk { id: 77, renew: false };
+    let ask = LeaseQuery { id: 77, renew: false };
     match cluster.answer(at, about(KEYSPACE, Body::Read(StateQuery::Service(Query::Lease(ask))))) {
         Response::Service(Answer::Lease { status, keys }) => {
             LeaseLeft { ttl_s: status.ttl_s, remaining_ms: status.remaining_ms, keys }

@@ -16,7 +16,7 @@ use kv::command::{Command, KeyRange, LeaseGrant, OpReply, Put, Query, RangeQuery
 use node::backup::{Found, Reading, Writing, shards};
 use node::boot::BootOptions;
 use node::bootstrap::QuorumSpec;
-use node::event::{self, Answer, Body, LeaseAsk, Level, Response, StateQuery};
+use node::event::{self, Answer, Body, LeaseQuery, Level, Response, StateQuery};
 use node::import::{ImportError, ImportOptions, Importer};
 use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 
@@ -163,7 +163,7 @@ fn every_keyspace_comes_back_with_its_shards_history_and_leases() {
         let before = Some(Revision(modified - 1));
         assert_eq!(get(&mut new, 0, key, before), get(&mut old, 0, key, before), "{key}");
     }
-    let ask = LeaseAsk { id: lease, renew: false };
+    let ask = LeaseQuery { id: lease, renew: false };
     let lease = new.answer(
         1,
         about(

@@ -72,7 +72,7 @@ fn where_too_few_disks_have_space_all_tell_their_clients() {
 
 /// A node that has no vote yet has others do what its clients ask.
 #[test]
-fn an_remote_request_that_comes_twice_is_done_once() {
+fn a_remote_request_that_comes_twice_is_done_once() {
     let mut cluster = Cluster::new();
     let before = revision(&cluster.put(0, "k", "before"));
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };

@@ -24,7 +24,7 @@ use kv::command::{
 use kv::watch::WatchFilter;
 use node::bootstrap::MemberSpec;
 use node::event::{
-    self, Answer, Body, Caller, Event, Filter, LeaseAsk, Level, MemberChange, Request,
+    self, Answer, Body, Caller, Event, Filter, LeaseQuery, Level, MemberChange, Request,
     RequestError, Response, StateQuery, WatchEvent, WatchOpen,
 };
 use node::keyspace::{
@@ -233,7 +233,7 @@ fn put_on(key: &str, lease: i64) -> Request {
 fn lease(id: i64, renew: bool) -> Request {
     about(
         KeyspaceId::named(ORDERS),
-        Body::Read(StateQuery::Service(event::Query::Lease(LeaseAsk { id, renew }))),
+        Body::Read(StateQuery::Service(event::Query::Lease(LeaseQuery { id, renew }))),
     )
 }
 

@@ -13,7 +13,7 @@ use base::Time;
 use bytes::Bytes;
 use harness::{Cluster, KEYSPACE, about};
 use kv::command::{Command, KvError, LeaseGrant, LeaseStatus, OpReply, Put, Reply};
-use node::event::{Answer, Body, LeaseAsk, Query, Request, Response, StateQuery};
+use node::event::{Answer, Body, LeaseQuery, Query, Request, Response, StateQuery};
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ fn hang(cluster: &mut Cluster, at: usize, lease: i64) {
 
 fn ask(cluster: &mut Cluster, at: usize, id: i64, renew: bool) -> (LeaseStatus, Vec<Bytes>) {
     let lease =
-        about(KEYSPACE, Body::Read(StateQuery::Service(Query::Lease(LeaseAsk { id, renew }))));
+        about(KEYSPACE, Body::Read(StateQuery::Service(Query::Lease(LeaseQuery { id, renew }))));
     match cluster.answer(at, lease) {
         Response::Service(Answer::Lease { status, keys }) => (status, keys),
         other => panic!("no answer about the lease: {other:?}"),

@@ -15,7 +15,7 @@ use harness::{Cluster, KEYSPACE, about, get, plain, put, revision};
 use kv::command::{Command, LeaseGrant, OpReply, Reply};
 use node::boot::BootOptions;
 use node::event::{
-    Answer, Body, Class, Event, LeaseAsk, Level, MemberChange, Query, RequestError, Response,
+    Answer, Body, Class, Event, LeaseQuery, Level, MemberChange, Query, RequestError, Response,
     StateQuery,
 };
 use std::time::Duration;
@@ -114,7 +114,7 @@ fn a_question_about_a_lease_is_answered_however_late() {
     let asked = cluster.now;
     let ask = about(
         KEYSPACE,
-        Body::Read(StateQuery::Service(Query::Lease(LeaseAsk { id: 7, renew: true }))),
+        Body::Read(StateQuery::Service(Query::Lease(LeaseQuery { id: 7, renew: true }))),
     );
     let answer = cluster.answer(at, ask);
     assert!(
@@ -126,7 +126,7 @@ fn a_question_about_a_lease_is_answered_however_late() {
 
 /// A node without a vote has others do what its clients ask.
 #[test]
-fn an_remote_request_that_is_late_is_no_remote_request_for_another_one() {
+fn a_remote_request_that_is_late_is_no_remote_request_for_another_one() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "before"));
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };

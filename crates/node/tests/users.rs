@@ -89,7 +89,10 @@ fn everybody_may_do_what_their_roles_permit_and_nothing_else() {
             assert!(is_done(&cluster.answer(at, of(&ann, get("a1", level)))));
             let denied = cluster.answer(at, of(&ann, get("b1", level)));
             assert_eq!(denied, Response::Error(RequestError::Denied));
-            assert_eq!(cluster.answer(at, get("a1", level)), Response::Error(RequestError::Nobody));
+            assert_eq!(
+                cluster.answer(at, get("a1", level)),
+                Response::Error(RequestError::Unauthenticated)
+            );
         }
         let denied = cluster.answer(at, of(&ann, put("b1", "y")));
         assert_eq!(denied, Response::Error(RequestError::Denied));
@@ -195,7 +198,7 @@ fn what_reads_a_node_s_own_state_ends_within_five_seconds() {
     };
     cluster.run(|cluster| cluster.watched.len() == 4);
     assert_eq!([1, 2, 3].map(|key| ended(&cluster, key)), [None; 3]);
-    assert_eq!(ended(&cluster, 4), Some(RequestError::Nobody));
+    assert_eq!(ended(&cluster, 4), Some(RequestError::Unauthenticated));
     assert!(is_done(&cluster.answer(behind, of(&ann, get("a1", Level::Serializable)))));
     cluster.cut = Some(behind);
     change(&mut cluster, other, revoke());
@@ -326,5 +329,5 @@ fn users_survive_a_start() {
     let query = Body::Read(StateQuery::Users(UsersQuery::User("ann".into())));
     let answer = cluster.answer(0, of(&user("ann"), about(KEYSPACE, query)));
     assert_eq!(answer, Response::Users(Ok(UsersAnswer::Names(vec!["a".into()]))));
-    assert_eq!(cluster.answer(1, put("a1", "x")), Response::Error(RequestError::Nobody));
+    assert_eq!(cluster.answer(1, put("a1", "x")), Response::Error(RequestError::Unauthenticated));
 }

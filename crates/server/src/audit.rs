@@ -113,7 +113,8 @@ impl Audit {
     }
 
     /// Describes a request to open a watch.
-    pub(crate) fn record_watch(self: &Arc<Self>,
+    pub(crate) fn record_watch(
+        self: &Arc<Self>,
         open: &WatchOpen,
         from: Option<IpAddr>,
     ) -> Option<PendingAudit> {
@@ -121,7 +122,8 @@ impl Audit {
         self.begin((&open.caller, from), watch, |need| open.filter.each_need(need))
     }
 
-    fn begin(self: &Arc<Self>,
+    fn begin(
+        self: &Arc<Self>,
         (caller, from): (&Caller, Option<IpAddr>),
         (operation, kind): (String, OperationKind),
         each: impl FnOnce(&mut dyn FnMut(Need)),
@@ -136,7 +138,7 @@ impl Audit {
         each(&mut |need| match need {
             Need::Keys(range, _) => {
                 let prefix = &self.policy.prefix;
-matches_prefix |= range.start().starts_with(prefix) || range.contains(prefix);
+                matches_prefix |= range.start().starts_with(prefix) || range.contains(prefix);
                 if keys.len() < KEYS_MAX {
                     keys.push(format_range(&range));
                 }
@@ -145,7 +147,8 @@ matches_prefix |= range.start().starts_with(prefix) || range.contains(prefix);
             _ => {}
         });
         let users = &self.policy.users;
-        let matches_user = users.is_empty() || user.as_ref().is_some_and(|user| users.contains(user));
+        let matches_user =
+            users.is_empty() || user.as_ref().is_some_and(|user| users.contains(user));
         let wanted = match kind {
             _ if is_for_root => true,
             OperationKind::Administration => true,
@@ -153,13 +156,14 @@ matches_prefix |= range.start().starts_with(prefix) || range.contains(prefix);
             OperationKind::Write => self.policy.writes && matches_prefix && matches_user,
         };
         let record = Some(Box::new(AuditRecord { user, from, operation, keys, wanted }));
-Some(PendingAudit { audit: Arc::clone(self), record })
+        Some(PendingAudit { audit: Arc::clone(self), record })
     }
 
     /// Logs a login attempt.
     pub(crate) fn login(&self, user: &str, from: IpAddr, result: Result<(), &str>) {
         let (user, operation) = (Some(truncate(user.as_bytes())), "login".to_owned());
-        let record = AuditRecord { user, from: Some(from), operation, keys: Vec::new(), wanted: true };
+        let record =
+            AuditRecord { user, from: Some(from), operation, keys: Vec::new(), wanted: true };
         self.end(record, result);
     }
 
@@ -218,7 +222,9 @@ fn operation(body: &Body) -> (String, OperationKind) {
     match body {
         Body::Write(command) => (command.name().to_owned(), OperationKind::Write),
         Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), OperationKind::Read),
-        Body::Read(StateQuery::Snapshot { .. }) => ("Snapshot".to_owned(), OperationKind::Administration),
+        Body::Read(StateQuery::Snapshot { .. }) => {
+            ("Snapshot".to_owned(), OperationKind::Administration)
+        }
         Body::Read(_) | Body::Status | Body::Shards => ("Status".to_owned(), OperationKind::Read),
         Body::ChangeUsers(change) => (describe_users_change(change), OperationKind::Administration),
         Body::ChangeMembers(change) => (format!("{change:?}"), OperationKind::Administration),
@@ -385,11 +391,18 @@ mod tests {
             let (caller, keyspace) = (Caller::Anonymous, KeyspaceId::DEFAULT);
             let filter = Filter::Etcd(filter);
             let open = WatchOpen { caller, keyspace, filter, from: None, credit: 1 };
-            let record = audit.record_watch(&open, None).and_then(|mut it| it.record.take()).expect("a client asks");
+            let record = audit
+                .record_watch(&open, None)
+                .and_then(|mut it| it.record.take())
+                .expect("a client asks");
             (record.keys, record.wanted)
         };
         assert_eq!(record(KeyRange::One("a1".into())), (vec!["a1".to_owned()], true));
-        assert_eq!(record(KeyRange::One("b1".into())), (vec!["b1".to_owned()], false), "it does not begin so");
+        assert_eq!(
+            record(KeyRange::One("b1".into())),
+            (vec!["b1".to_owned()], false),
+            "it does not begin so"
+        );
         assert!(record(KeyRange::From("0".into())).1, "the range covers the prefix");
     }
 
@@ -398,10 +411,14 @@ mod tests {
         let (lines, written) = sync_channel(3);
         let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all: Counter::default() });
         let audit = Arc::new(Audit { policy: AuditConfig::default(), lines, lost });
-        let request = Request::new(Caller::Anonymous, KeyspaceId::DEFAULT, Body::MoveLeader(base::NodeId(1)));
+        let request =
+            Request::new(Caller::Anonymous, KeyspaceId::DEFAULT, Body::MoveLeader(base::NodeId(1)));
         drop(audit.record(&request));
         audit.record(&request).unwrap().end(Ok(()));
         let written: Vec<String> = written.try_iter().collect();
-        assert!(matches!(&written[..], [a, b] if a.contains("unknown") && b.contains("\"ok\"")), "{written:?}");
+        assert!(
+            matches!(&written[..], [a, b] if a.contains("unknown") && b.contains("\"ok\"")),
+            "{written:?}"
+        );
     }
 }

@@ -116,7 +116,8 @@ impl Authenticator {
     fn of_token(&self, now: u64, token: &HeaderValue) -> Result<Caller, Status> {
         let text = token.as_bytes();
         let text = text.strip_prefix(b"Bearer ").unwrap_or(text);
-        if let Some(caller) = self.state().tokens.get(text).and_then(|token| self.reuse_token(token, now))
+        if let Some(caller) =
+            self.state().tokens.get(text).and_then(|token| self.reuse_token(token, now))
         {
             return Ok(caller);
         }
@@ -137,7 +138,8 @@ impl Authenticator {
         }
         // The key may have been replaced meanwhile.
         if state.tokens.len() < TOKENS_MAX && state.identity == verified_with {
-            let token = VerifiedToken { name, revision, expires_ms: self.extended(expires_ms, now).into() };
+            let token =
+                VerifiedToken { name, revision, expires_ms: self.extended(expires_ms, now).into() };
             state.tokens.insert(Bytes::copy_from_slice(text), token);
         }
         Ok(caller)
@@ -285,7 +287,8 @@ mod tests {
     use super::*;
 
     fn authenticator(cluster: u64, ttl: Duration) -> Authenticator {
-        let authenticator = Authenticator::new(ClusterId(cluster), &TokenKind::Simple(ttl)).expect("no files");
+        let authenticator =
+            Authenticator::new(ClusterId(cluster), &TokenKind::Simple(ttl)).expect("no files");
         authenticator.set(Identity { enabled: true, secret: "secret".into() });
         authenticator
     }

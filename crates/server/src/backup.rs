@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::config::ServerConfig;
-use crate::directory::{staging_path, remove_unfinished};
+use crate::directory::{remove_unfinished, staging_path};
 use crate::disk::RealDisk;
 use crate::error::ServerError;
 use base::{ClusterId, KeyspaceId};

@@ -50,9 +50,13 @@ impl RealDisk {
                 }
                 Err(why) => Err(why),
             },
-            DiskOp::Create { file, size } => self.create_atomically(file, |new| write_zeros(new, *size)),
+            DiskOp::Create { file, size } => {
+                self.create_atomically(file, |new| write_zeros(new, *size))
+            }
             DiskOp::Write { file, offset, parts } => self.write(file, *offset, parts),
-            DiskOp::Replace { file, content } => self.create_atomically(file, |mut new| new.write_all(content)),
+            DiskOp::Replace { file, content } => {
+                self.create_atomically(file, |mut new| new.write_all(content))
+            }
             DiskOp::Remove { files } => {
                 files.iter().for_each(|file| self.close(file));
                 self.directory.remove(files).map(|()| DiskDone::Synced)

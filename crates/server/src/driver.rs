@@ -4,13 +4,13 @@
 use crate::authenticator::Authenticator;
 use crate::clock;
 use crate::error::ServerError;
+use crate::event_batch::LastBatch;
 use crate::event_loop::{EventLoop, Execution, LoopControl};
 use crate::item::{InboxItem, WatchPayload, WatchUpdate};
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
-use crate::event_batch::LastBatch;
 use crate::peer::PeerConnections;
-use crate::replies::{Responder, LaneResponse, Replies};
+use crate::replies::{LaneResponse, Replies, Responder};
 use base::{GroupId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
 use node::event::{Action, Event, Note, Response, WatchChanges, WatchEvent};

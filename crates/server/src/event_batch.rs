@@ -35,7 +35,9 @@ impl LastBatch {
     /// The shared batch for these changes.
     pub(crate) fn of(&mut self, batches: Arc<[Changes]>) -> Arc<EventBatch> {
         match &self.0 {
-            Some(event_batch) if Arc::ptr_eq(&event_batch.batches, &batches) => Arc::clone(event_batch),
+            Some(event_batch) if Arc::ptr_eq(&event_batch.batches, &batches) => {
+                Arc::clone(event_batch)
+            }
             _ => Arc::clone(self.0.insert(Arc::new(EventBatch::new(batches)))),
         }
     }

@@ -61,7 +61,12 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             let text = if from == to {
                 format!("{group} is to be led by {leader}: {}", describe_reason(*why))
             } else {
-                format!("{group} goes from {} to {}: {}", list(from), list(to), describe_reason(*why))
+                format!(
+                    "{group} goes from {} to {}: {}",
+                    list(from),
+                    list(to),
+                    describe_reason(*why)
+                )
             };
             ("assigned", text)
         }

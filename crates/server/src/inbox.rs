@@ -7,7 +7,7 @@ use crate::bounds::INBOX_FRAME_BYTES_MAX;
 use crate::error::ServerError;
 use crate::event_loop::{EventLoop, Execution};
 use crate::item::InboxItem;
-use base::limits::{ASK_BYTES_MAX, ASKS_MAX};
+use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
 use base::{NodeId, Time};
 use bytes::Bytes;
 use node::event::{Class, Event};
@@ -83,7 +83,7 @@ impl InboxState {
     fn admit(&mut self, item: &InboxItem) -> Result<(), Full> {
         let bytes = if let InboxItem::Request { bytes, .. } = item { *bytes } else { 0 };
         let bytes_after = self.request_bytes.saturating_add(bytes);
-        if self.requests >= ASKS_MAX || bytes_after > ASK_BYTES_MAX {
+        if self.requests >= REQUESTS_MAX || bytes_after > REQUEST_BYTES_IN_FLIGHT_MAX {
             return Err(Full);
         }
         self.requests += 1;
@@ -101,7 +101,12 @@ impl InboxState {
 impl Inbox {
     pub(crate) fn new() -> Self {
         let frame_capacity = [(); Class::COUNT].map(|()| Semaphore::new(INBOX_FRAME_BYTES_MAX));
-        Self { queue: Mutex::default(), waker: Condvar::new(), frame_capacity, event_loop: Mutex::default() }
+        Self {
+            queue: Mutex::default(),
+            waker: Condvar::new(),
+            frame_capacity,
+            event_loop: Mutex::default(),
+        }
     }
 
     /// Queues an item that needs no limit because earlier work bounds it: the end of an operation, link, request or
@@ -206,7 +211,7 @@ pub(crate) mod tests {
     #[test]
     fn of_asks_that_come_together_those_that_find_no_room_stay() {
         let inbox = Inbox::new();
-        let mut requests = vec![request(ASK_BYTES_MAX - 1), request(1), request(1)];
+        let mut requests = vec![request(REQUEST_BYTES_IN_FLIGHT_MAX - 1), request(1), request(1)];
         inbox.push_requests(Execution::Deferred, &mut requests);
         let mut batch = VecDeque::new();
         inbox.take(&mut batch);
@@ -218,7 +223,7 @@ pub(crate) mod tests {
     #[test]
     fn asks_beyond_the_bound_are_refused_until_the_lane_takes_them() {
         let inbox = Inbox::new();
-        assert_eq!(inbox.push_request(request(ASK_BYTES_MAX)), Ok(()));
+        assert_eq!(inbox.push_request(request(REQUEST_BYTES_IN_FLIGHT_MAX)), Ok(()));
         assert_eq!(inbox.push_request(request(1)), Err(Full));
         inbox.push(InboxItem::Stop);
         let mut batch = VecDeque::new();

@@ -5,15 +5,16 @@
 //! sockets.
 
 mod audit;
+mod authenticator;
 pub mod backup;
 mod bounds;
-mod authenticator;
 mod clock;
 pub mod config;
 mod directory;
 pub mod disk;
 mod driver;
 pub mod error;
+mod event_batch;
 mod event_loop;
 mod events;
 mod evict;
@@ -24,7 +25,6 @@ mod log_thread;
 mod logins;
 mod metrics;
 mod node_view;
-mod event_batch;
 mod peer;
 mod process;
 mod replies;

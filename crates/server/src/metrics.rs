@@ -131,7 +131,11 @@ impl Metrics {
         to.register("trimaran_protocol", "What its groups speak: 1", gauges.protocol.clone());
         let release = "Which trimaran this is: 1";
         to.register("trimaran_version", release, gauges.release.clone());
-        to.register("etcd_server_has_leader", "Whether a leader is known", gauges.has_leader.clone());
+        to.register(
+            "etcd_server_has_leader",
+            "Whether a leader is known",
+            gauges.has_leader.clone(),
+        );
         to.register("etcd_server_is_leader", leads, gauges.is_leader.clone());
         let heals = "Whether part of the log was lost and is not here again: no vote until then";
         to.register("trimaran_healing", heals, gauges.healing.clone());

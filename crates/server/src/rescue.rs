@@ -1,7 +1,7 @@
 //! Inspects the data directories of a cluster that has lost its majority and builds a new cluster from them. Needs no
 //! running server.
 
-use crate::backup::{rename_into_place, conflicting_path};
+use crate::backup::{conflicting_path, rename_into_place};
 use crate::clock;
 use crate::directory::staging_path;
 use crate::disk::RealDisk;

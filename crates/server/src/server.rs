@@ -15,7 +15,7 @@ use crate::log_thread;
 use crate::logins::Logins;
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
-use crate::peer::{PeerAcceptor, NewPeers, LocalIdentity, PeerOptions, PeerConnections, dial};
+use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::process::raise_file_limit;
 use crate::service::{self, Dispatcher, Endpoint, ServeOptions};
 use crate::socket;
@@ -65,7 +65,8 @@ pub struct Server {
 }
 
 /// What the lane's thread and the sockets share.
-type Shared<'a> = (&'a Arc<PeerConnections>, &'a Arc<NodeView>, &'a Arc<Authenticator>, &'a Arc<Metrics>);
+type Shared<'a> =
+    (&'a Arc<PeerConnections>, &'a Arc<NodeView>, &'a Arc<Authenticator>, &'a Arc<Metrics>);
 
 /// Runs a node until `stop`, then shuts it down gracefully: transfers leadership, stops accepting, drains requests
 /// and finishes the last disk operation.
@@ -102,7 +103,8 @@ impl Server {
         metrics.keeps(config.keep_history);
         let silence = socket::peer_silence(config.election);
         let options = PeerOptions { silence, tls: transport.peer.clone() };
-        let (peers, new_peers) = PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
+        let (peers, new_peers) =
+            PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
         let peers = Arc::new(peers);
 
         let authenticator = Arc::new(Authenticator::new(cluster, &config.token_kind)?);
@@ -127,7 +129,8 @@ impl Server {
         let options = ServeOptions { watch_runtime: watch_handle, keepalive, root_password };
         let inside = runtime.enter();
         transport.keep_fresh();
-        let services = open_sockets(listeners, &transport, (&peers, new_peers), dispatcher, options);
+        let services =
+            open_sockets(listeners, &transport, (&peers, new_peers), dispatcher, options);
         drop(inside);
         server.watch_runtime = Some(watch_runtime);
         server.runtime = Some(runtime);
@@ -299,10 +302,11 @@ fn open_sockets(
     tokio::spawn(dial(Arc::clone(peers), new_peers, clock::random()));
     let clients = listeners.client.into_iter().map(|bound| (bound, &transport.client, false));
     let metrics = listeners.metrics.into_iter().map(|bound| (bound, &transport.metrics, true));
-    let endpoint = |(Bound { socket, secure }, security, metrics_only): (Bound, &Option<_>, bool)| {
-        let security = security.clone().filter(|_| secure);
-        Ok((TcpListener::from_std(socket)?, Endpoint { security, metrics_only }))
-    };
+    let endpoint =
+        |(Bound { socket, secure }, security, metrics_only): (Bound, &Option<_>, bool)| {
+            let security = security.clone().filter(|_| secure);
+            Ok((TcpListener::from_std(socket)?, Endpoint { security, metrics_only }))
+        };
     let endpoints = clients.chain(metrics).map(endpoint).collect::<io::Result<Vec<_>>>()?;
     Ok(tokio::spawn(service::serve(endpoints, dispatcher, options)))
 }

@@ -143,7 +143,7 @@ fn order(sort: Sort, one: &KeyValue, other: &KeyValue) -> Ordering {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::LeaseAsk;
+    use crate::request::LeaseQuery;
     use base::Revision;
     use kv::command::KeyRange;
 
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_lease_lives_in_one_shard_and_has_keys_in_all() {
-        let request = LeaseAsk { id: 5, renew: false };
+        let request = LeaseQuery { id: 5, renew: false };
         let lease = Query::Lease(request);
         let status = |ttl_s, remaining_ms| LeaseStatus { ttl_s, remaining_ms };
         let of = |status, keys: &[&'static str]| Answer::Lease {
@@ -227,7 +227,9 @@ mod tests {
     #[test]
     fn nothing_may_depend_on_revisions() {
         let of = |target| Some(Sort { target, descending: false });
-        assert!(Merge::supports(&query(0, None)) && Merge::supports(&query(0, of(SortTarget::Value))));
+        assert!(
+            Merge::supports(&query(0, None)) && Merge::supports(&query(0, of(SortTarget::Value)))
+        );
         assert!(!Merge::supports(&query(0, of(SortTarget::Modified))));
         assert!(!Merge::supports(&RangeQuery { revision: Some(Revision(3)), ..query(0, None) }));
         assert!(!Merge::supports(&RangeQuery { modified: (1, 0), ..query(0, None) }));

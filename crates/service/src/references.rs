@@ -112,7 +112,10 @@ impl MissingReferences {
         let Some((lease, _)) = self.left.last().copied() else { return ReferenceStep::Next };
         match answer {
             Answer::Leases(ended) if ended.is_empty() => {
-                ReferenceStep::Write(Command::Etcd(Kv::LeaseGrant(LeaseGrant { id: lease, ttl_s: 0 })))
+                ReferenceStep::Write(Command::Etcd(Kv::LeaseGrant(LeaseGrant {
+                    id: lease,
+                    ttl_s: 0,
+                })))
             }
             Answer::Leases(_) => {
                 let result = Err(KvError::LeaseNotFound);

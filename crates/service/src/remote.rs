@@ -1,7 +1,7 @@
 //! The wire encoding of commands, queries and responses that nodes forward to each other (docs/formats.md).
 
 use crate::counter::{Add, Count};
-use crate::request::{Answer, Command, Envelope, LeaseAsk, Query};
+use crate::request::{Answer, Command, Envelope, LeaseQuery, Query};
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::{KeyspaceId, Revision};
@@ -123,7 +123,7 @@ impl Query {
     /// The inverse of [`Query::put_for_leader`].
     pub fn take_for_leader(reader: &mut Reader) -> Result<Self, CodecError> {
         let (id, renew) = (reader.u64()?.cast_signed(), reader.u8()? != 0);
-        Ok(Self::Lease(LeaseAsk { id, renew }))
+        Ok(Self::Lease(LeaseQuery { id, renew }))
     }
 }
 
@@ -158,7 +158,7 @@ fn decode_query(kind: u8, mut reader: Reader) -> Result<(Envelope, Operation), C
     let kind = kind & !CHECKED;
     let ids = take_ids(&mut reader)?;
     reader.finish()?;
-    let lease = |id: i64, renew| LeaseAsk { id, renew };
+    let lease = |id: i64, renew| LeaseQuery { id, renew };
     let query = match (kind, ids.as_slice()) {
         (ENDED_LEASES, _) => Query::EndedLeases(ids),
         (RENEW, [id]) => Query::Lease(lease(*id, true)),

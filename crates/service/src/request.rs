@@ -32,9 +32,9 @@ pub enum Query {
     /// etcd: pairs.
     Kv(kv::command::Query),
     /// etcd: renews a lease or reads its remaining TTL. Only the leader can answer.
-    Lease(LeaseAsk),
+    Lease(LeaseQuery),
     /// etcd: the keys attached to a lease, returned together with the status that the leader reported.
-    LeaseKeys(LeaseAsk, LeaseStatus),
+    LeaseKeys(LeaseQuery, LeaseStatus),
     /// etcd: the ids of all leases.
     Leases,
     /// etcd: which of these leases have ended or never existed. Sent between shards.
@@ -52,7 +52,7 @@ pub const ALL_LEASES: i64 = 0;
 
 /// A keep-alive or time-to-live request for a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LeaseAsk {
+pub struct LeaseQuery {
     /// The lease id.
     pub id: i64,
     /// Whether to restart the TTL.
@@ -200,8 +200,8 @@ impl Command {
 
     /// Whether the answer may be as large as the whole state.
     #[must_use]
-    pub fn answers_much(&self) -> bool {
-        matches!(self, Self::Etcd(command) if command.answers_much())
+    pub fn has_large_response(&self) -> bool {
+        matches!(self, Self::Etcd(command) if command.has_large_response())
     }
 }
 
@@ -215,8 +215,8 @@ impl Query {
     pub fn each_need(&self, mut need: impl FnMut(Need)) {
         match self {
             Self::Kv(query) => query.each_need(need),
-            Self::Lease(LeaseAsk { id, renew: true }) => need(Need::Lease(*id, Access::WRITE)),
-            Self::Lease(LeaseAsk { id, renew: false }) => need(Need::Lease(*id, Access::READ)),
+            Self::Lease(LeaseQuery { id, renew: true }) => need(Need::Lease(*id, Access::WRITE)),
+            Self::Lease(LeaseQuery { id, renew: false }) => need(Need::Lease(*id, Access::READ)),
             Self::Leases => need(Need::Lease(ALL_LEASES, Access::READ)),
             Self::Alarms | Self::Count => need(Need::User),
             Self::HashKv(_) => need(Need::Root),
@@ -234,7 +234,9 @@ impl Query {
     #[must_use]
     pub fn after_leader(&self, answer: &Answer) -> Option<Self> {
         match (self, answer) {
-            (Self::Lease(request), Answer::Lease { status, .. }) if !request.renew && status.ttl_s > 0 => {
+            (Self::Lease(request), Answer::Lease { status, .. })
+                if !request.renew && status.ttl_s > 0 =>
+            {
                 Some(Self::LeaseKeys(*request, *status))
             }
             _ => None,
@@ -243,9 +245,9 @@ impl Query {
 
     /// Whether a single response may be as large as the whole state. `in_parts`: large ranges can be streamed.
     #[must_use]
-    pub fn answers_much(&self, in_parts: bool) -> bool {
+    pub fn has_large_response(&self, in_parts: bool) -> bool {
         let Self::Kv(query) = self else { return false };
-        !(in_parts && query.is_read_in_parts()) && query.answers_much()
+        !(in_parts && query.is_read_in_parts()) && query.has_large_response()
     }
 }
 

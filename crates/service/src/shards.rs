@@ -1,7 +1,7 @@
 //! Routes requests to the shards of a keyspace.
 
 use crate::merge::Merge;
-use crate::request::{Command, LeaseAsk, Query, RequestError};
+use crate::request::{Command, LeaseQuery, Query, RequestError};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use cluster::partition::{Partition, shard};
@@ -44,8 +44,8 @@ impl Shards {
     pub fn route_query(&self, query: &Query) -> Result<Route, RequestError> {
         match query {
             _ if self.count == 1 => Ok(Route::One(0)),
-            Query::Lease(LeaseAsk { id, renew: true }) => Ok(Route::One(self.of_lease(*id))),
-            Query::Lease(LeaseAsk { id, renew: false }) => {
+            Query::Lease(LeaseQuery { id, renew: true }) => Ok(Route::One(self.of_lease(*id))),
+            Query::Lease(LeaseQuery { id, renew: false }) => {
                 let home = self.of_lease(*id);
                 let others = (0..self.count).filter(|shard| *shard != home);
                 Ok(Route::Many(core::iter::once(home).chain(others).collect()))
@@ -117,8 +117,8 @@ impl Query {
             Self::Kv(kv::command::Query::Range(mut range)) => {
                 // Merging needs the complete reply, not a scan.
                 range.in_parts = false;
-// It also needs the values if it sorts by them.
-range.keys_only &= !matches!(range.sort, Some((kv::command::SortTarget::Value, _)));
+                // It also needs the values if it sorts by them.
+                range.keys_only &= !matches!(range.sort, Some((kv::command::SortTarget::Value, _)));
                 Self::Kv(kv::command::Query::Range(range))
             }
             query => query,

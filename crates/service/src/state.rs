@@ -185,7 +185,12 @@ impl State {
     }
 
     /// The changes that match `filter` from revision `from` on. Examines at most `most` revisions.
-    pub fn changes(&self, filter: &Filter, from: Revision, most: usize) -> Result<WatchPage, Compacted> {
+    pub fn changes(
+        &self,
+        filter: &Filter,
+        from: Revision,
+        most: usize,
+    ) -> Result<WatchPage, Compacted> {
         match (self, filter) {
             (Self::Etcd(machine), Filter::Etcd(filter)) => {
                 let page = machine.changes(filter, from, most)?;
@@ -197,9 +202,10 @@ impl State {
                 let next = next.next().max(from);
                 Ok(WatchPage { changes: WatchChanges::Counter(changes.into()), next })
             }
-            _ => {
-                Ok(WatchPage { changes: WatchChanges::Etcd(Arc::new([])), next: self.revision().next() })
-            }
+            _ => Ok(WatchPage {
+                changes: WatchChanges::Etcd(Arc::new([])),
+                next: self.revision().next(),
+            }),
         }
     }
 

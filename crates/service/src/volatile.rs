@@ -109,7 +109,13 @@ impl<W> Volatile<W> {
 
     /// Answers a leader-only query. Leadership must have been confirmed by a round that started after the query
     /// arrived.
-    pub fn answer(&mut self, state: &State, waiter: W, query: &Query, now: Time) -> LeaderAnswer<W> {
+    pub fn answer(
+        &mut self,
+        state: &State,
+        waiter: W,
+        query: &Query,
+        now: Time,
+    ) -> LeaderAnswer<W> {
         match (self, state, query) {
             (Self::Etcd(it), State::Etcd(machine), Query::Lease(request)) => {
                 it.answer(machine, waiter, *request, now)

@@ -1,11 +1,11 @@
 //! Drives the simulated clients. Each sends one request at a time to a random node, and records the outcome in the
 //! history.
 
-use crate::generate;
 use crate::check::{Violation, replay};
 use crate::client_model::{ClientModel, SharedClientState};
-use crate::etcd_api::{self, connection::ClientConnection};
 use crate::draw::CallerDraw;
+use crate::etcd_api::{self, connection::ClientConnection};
+use crate::generate;
 use crate::history::{History, Op, Outcome, What};
 use crate::script::ScriptAction;
 use crate::world::{Timer, World};
@@ -122,7 +122,8 @@ impl SimClients {
         let place = self.waiting.remove(&id)?;
         let op = history.ops.get_mut(place)?;
         op.process = op.process.filter(|_| !whole);
-        let outcome = etcd_api::translate_response(&mut self.connection, &op.what, answer, world.id(op.node));
+        let outcome =
+            etcd_api::translate_response(&mut self.connection, &op.what, answer, world.id(op.node));
         let client = op.client;
         if self.record_outcome(place, outcome, world, history) {
             self.schedule_with_backoff(client, world)

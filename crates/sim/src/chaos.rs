@@ -1,11 +1,11 @@
 //! Injects random faults and schedules their end.
 
-use crate::disk::{Crash, Moment, DiskFault};
+use crate::disk::{Crash, DiskFault, Moment};
 use crate::draw::FaultDraw;
 use crate::figure8::Figure8;
 use crate::net::{Cut, Links};
 use crate::rot::Rot;
-use crate::script::{ScriptAction, Intervention};
+use crate::script::{Intervention, ScriptAction};
 use crate::tcp::NotifiedEnds;
 use crate::world::{Timer, World};
 use base::prng::Prng;

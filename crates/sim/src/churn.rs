@@ -8,9 +8,9 @@
 //!
 //! A deletion with an unknown outcome may take effect at any later time, so its tenant switches to a new name.
 
-use crate::generate;
 use crate::check::Violation;
 use crate::check::deleted::{ExpectedContents, leftovers};
+use crate::generate;
 use crate::history::name;
 use crate::world::{Timer, World};
 use base::prng::Prng;
@@ -102,8 +102,17 @@ impl Churn {
         (0..TENANTS).for_each(|tenant| world.set_timer(election_timeout, Timer::Churn(tenant)));
         let (tenants, waiting, abandoned, living) = Default::default();
         let (last, final_check) = (0, None);
-        let mut churn =
-            Self { prng, election_timeout, shards_max, last, tenants, waiting, abandoned, final_check, living };
+        let mut churn = Self {
+            prng,
+            election_timeout,
+            shards_max,
+            last,
+            tenants,
+            waiting,
+            abandoned,
+            final_check,
+            living,
+        };
         for tenant in 0..TENANTS {
             let new = churn.tenant(tenant);
             churn.tenants.push(new);
@@ -150,7 +159,9 @@ impl Churn {
             ChurnCheck::Nothing => return None,
             ChurnCheck::Forget => return self.leftovers(world),
             ChurnCheck::Delete => "keyspaces cannot be deleted".into(),
-            ChurnCheck::Create => "no keyspace can be made after all nodes have started again".into(),
+            ChurnCheck::Create => {
+                "no keyspace can be made after all nodes have started again".into()
+            }
             ChurnCheck::Serve(node) => format!("{} does not serve a new keyspace", name(node)),
         };
         let what = format!("{what} within {ELECTIONS_MAX} election timeouts{}", world.shards());
@@ -181,9 +192,15 @@ impl Churn {
             (Some(ChurnCheck::Serve(node)), _) => (node, ChurnRequest::Keys, self.keys(tenant)),
             (Some(ChurnCheck::Delete), Some(any)) => match self.abandoned.last().cloned() {
                 Some(name) => (any, ChurnRequest::Abandon, delete(&name)),
-                None => (any, ChurnRequest::List, generate::of_cluster(Body::Read(StateQuery::Keyspaces))),
+                None => (
+                    any,
+                    ChurnRequest::List,
+                    generate::of_cluster(Body::Read(StateQuery::Keyspaces)),
+                ),
             },
-            (Some(ChurnCheck::Create), Some(any)) => (any, ChurnRequest::Create, self.create(tenant, world)),
+            (Some(ChurnCheck::Create), Some(any)) => {
+                (any, ChurnRequest::Create, self.create(tenant, world))
+            }
             (None, Some(any)) => {
                 let (asked, request) = self.next(tenant, world);
                 (any, asked, request)
@@ -228,7 +245,10 @@ impl Churn {
             lease: Some(0),
             want_previous: false,
         };
-        (ChurnRequest::Put(self.last), generate::request(keyspace, Body::Write(Command::Put(put).into())))
+        (
+            ChurnRequest::Put(self.last),
+            generate::request(keyspace, Body::Write(Command::Put(put).into())),
+        )
     }
 
     fn create(&mut self, at: usize, world: &World) -> Request {
@@ -249,7 +269,9 @@ impl Churn {
         let tenant = self.tenants.get(at);
         let keyspace = KeyspaceId::named(tenant.map_or("", |tenant| tenant.name.as_str()));
         match tenant.map(|tenant| tenant.service) {
-            Some(ServiceKind::Counter) => generate::request(keyspace, Body::Read(Query::Count.into())),
+            Some(ServiceKind::Counter) => {
+                generate::request(keyspace, Body::Read(Query::Count.into()))
+            }
             _ => generate::keys_of(keyspace),
         }
     }
@@ -303,7 +325,10 @@ impl Churn {
     ) -> Option<String> {
         let tenant = self.tenants.get_mut(at)?;
         match (asked, answer) {
-            (ChurnRequest::Keys | ChurnRequest::Put(_), Response::Error(RequestError::NoSuchKeyspace)) => {
+            (
+                ChurnRequest::Keys | ChurnRequest::Put(_),
+                Response::Error(RequestError::NoSuchKeyspace),
+            ) => {
                 return Some("it is there".into());
             }
             (_, Response::Error(_)) => self.on_unknown(at, asked),
@@ -359,7 +384,8 @@ impl Churn {
         if let Some(ChurnCheck::Serve(node)) = self.final_check {
             let next = node + 1;
             let all = next >= world.size();
-            self.final_check = Some(if all { ChurnCheck::Nothing } else { ChurnCheck::Serve(next) });
+            self.final_check =
+                Some(if all { ChurnCheck::Nothing } else { ChurnCheck::Serve(next) });
         }
     }
 

@@ -3,14 +3,14 @@
 //! Ordinary clients read and write. Lease holders create a lease, attach a key, renew it for a while and let it end.
 //! A client that numbers its writes retries with the same sequence number until it knows the outcome.
 
-use crate::generate;
 use crate::draw::CallerDraw;
+use crate::generate;
 use crate::history::{Number, Op, Outcome, What};
 use base::Revision;
 use base::prng::Prng;
 use core::time::Duration;
 use kv::command::{Alarm, AlarmChange, Command, Compact, KvError, LeaseGrant, OpReply, Put, Reply};
-use node::event::{Answer, LeaseAsk, Level, RequestError, Response};
+use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
 
 /// The longest requested lease TTL, in seconds.
 pub(crate) const TTL_S_MAX: u64 = 2;
@@ -131,8 +131,8 @@ impl SharedClientState {
             let id = self.some_lease();
             return match self.prng.below(3) {
                 0 => What::Leases,
-                1 => What::Lease(LeaseAsk { id, renew: true }),
-                _ => What::Lease(LeaseAsk { id, renew: false }),
+                1 => What::Lease(LeaseQuery { id, renew: true }),
+                _ => What::Lease(LeaseQuery { id, renew: false }),
             };
         }
         if self.quota && self.prng.chance(1, 10) {
@@ -192,12 +192,12 @@ impl ClientModel {
         }
         if held.renewals > 0 {
             held.renewals -= 1;
-            return What::Lease(LeaseAsk { id, renew: true });
+            return What::Lease(LeaseQuery { id, renew: true });
         }
         self.held = None;
         match common.prng.below(3) {
             0 => What::Write(Command::LeaseRevoke { id }, None),
-            _ => What::Lease(LeaseAsk { id, renew: false }),
+            _ => What::Lease(LeaseQuery { id, renew: false }),
         }
     }
 
@@ -241,8 +241,8 @@ impl ClientModel {
             })) => {
                 let renewals = common.prng.below(5);
                 let ttl = Duration::from_secs(*ttl_s);
-                self.held =
-                    Some(HeldLease { id: *id, ttl, key_attached: false, renewals }).filter(|_| self.holder);
+                self.held = Some(HeldLease { id: *id, ttl, key_attached: false, renewals })
+                    .filter(|_| self.holder);
             }
             Response::Service(Answer::Lease { status, .. }) if status.ttl_s == 0 => {
                 self.held = None

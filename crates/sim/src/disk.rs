@@ -6,7 +6,7 @@ use base::prng::Prng;
 use base::{GroupId, Time};
 use core::time::Duration;
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
-use journal::memory::{MemoryDisk, OpId, CrashLosses};
+use journal::memory::{CrashLosses, MemoryDisk, OpId};
 use std::collections::BTreeMap;
 
 /// How a node crashes.

@@ -10,7 +10,7 @@ pub use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
 use core::fmt;
 use core::time::Duration;
-pub use wire::{ProgressDeadlines, Network, WireDraw};
+pub use wire::{Network, ProgressDeadlines, WireDraw};
 
 /// The focus of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

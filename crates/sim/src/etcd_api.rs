@@ -8,10 +8,10 @@
 //! with compares, which etcd does not offer, bypass the API layer.
 
 pub(crate) mod connection;
-mod read;
 mod errors;
-pub(crate) mod stream;
+mod read;
 mod requests;
+pub(crate) mod stream;
 
 use crate::history::{Outcome, What};
 use ::kv::command::{AlarmChange, AlarmKind, Command, Level, Query, Reply, RequestError};
@@ -23,9 +23,9 @@ use api::etcd::wire::etcdserverpb::alarm_request::AlarmAction;
 use api::etcd::{alarm, answer, kv, lease};
 use base::{ClusterId, KeyspaceId, NodeId, Revision};
 use connection::ClientConnection;
-use node::event::{self, Answer, Body, LeaseAsk, Request, Response, StateQuery};
-use read::Read;
 use errors::LaneError;
+use node::event::{self, Answer, Body, LeaseQuery, Request, Response, StateQuery};
+use read::Read;
 
 /// The keyspace that callers use.
 pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(1);
@@ -34,7 +34,11 @@ pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(1);
 const NO_MIN_TTL_S: u64 = 0;
 
 /// Translates a client operation into a lane request through the API layer. `tag` is logged with a write.
-pub(crate) fn translate_request(connection: &mut ClientConnection, what: &What, tag: u64) -> Result<Request, Status> {
+pub(crate) fn translate_request(
+    connection: &mut ClientConnection,
+    what: &What,
+    tag: u64,
+) -> Result<Request, Status> {
     let read = |query| request(Body::Read(query));
     Ok(match what {
         What::Write(command, sequence) => lane_request(write(connection, command)?, tag, *sequence),
@@ -44,18 +48,23 @@ pub(crate) fn translate_request(connection: &mut ClientConnection, what: &What, 
         What::Read(query, level) => {
             let serializable = *level == Level::Serializable;
             let ask = match query {
-                Query::Range(it) => kv::range(connection.transmit(requests::range(it, serializable))),
+                Query::Range(it) => {
+                    kv::range(connection.transmit(requests::range(it, serializable)))
+                }
                 Query::Txn(it) => kv::txn(connection.transmit(requests::txn(it, serializable))),
             };
             lane_request(ask?, tag, None)
         }
-        What::Lease(LeaseAsk { id, renew: true }) => {
+        What::Lease(LeaseQuery { id, renew: true }) => {
             let request = connection.transmit(wire::LeaseKeepAliveRequest { id: *id });
-            read(StateQuery::Service(event::Query::Lease(LeaseAsk { id: request.id, renew: true })))
+            read(StateQuery::Service(event::Query::Lease(LeaseQuery {
+                id: request.id,
+                renew: true,
+            })))
         }
-        What::Lease(LeaseAsk { id, renew: false }) => {
+        What::Lease(LeaseQuery { id, renew: false }) => {
             let request = connection.transmit(time_to_live_request(*id));
-            read(StateQuery::Service(event::Query::Lease(LeaseAsk {
+            read(StateQuery::Service(event::Query::Lease(LeaseQuery {
                 id: request.id,
                 renew: false,
             })))
@@ -78,7 +87,7 @@ fn is_etcd_extension(query: &Query, level: Level) -> bool {
     compares && level == Level::Serializable
 }
 
-fn write(connection: &mut ClientConnection, command: &Command) -> Result<kv::Ask, Status> {
+fn write(connection: &mut ClientConnection, command: &Command) -> Result<kv::KvRequest, Status> {
     match command {
         Command::Put(it) => kv::put(connection.transmit(requests::put(it))),
         Command::DeleteRange(it) => kv::delete_range(connection.transmit(requests::delete(it))),
@@ -95,7 +104,7 @@ fn write(connection: &mut ClientConnection, command: &Command) -> Result<kv::Ask
             Ok(lease::revoke(connection.transmit(wire::LeaseRevokeRequest { id: *id })))
         }
         Command::Alarm(it) => match alarm::alarm(connection.transmit(change(it))) {
-            alarm::AlarmOperation::Change(it) => Ok(kv::Ask::Write(Command::Alarm(it))),
+            alarm::AlarmOperation::Change(it) => Ok(kv::KvRequest::Write(Command::Alarm(it))),
             _ => Err(Status::WRONG_ANSWER),
         },
         // Leaders alone propose these.
@@ -111,19 +120,24 @@ pub(crate) fn refused(why: &Status) -> Read<Outcome> {
 }
 
 /// What the API understood, as the lane's request.
-fn lane_request(ask: kv::Ask, wall_ms: u64, number: Option<(u64, u64)>) -> Request {
+fn lane_request(ask: kv::KvRequest, wall_ms: u64, number: Option<(u64, u64)>) -> Request {
     match ask {
-        kv::Ask::Write(command) => {
+        kv::KvRequest::Write(command) => {
             Request { wall_ms, number, ..request(Body::Write(command.into())) }
         }
-        kv::Ask::Read { query, level } => {
+        kv::KvRequest::Read { query, level } => {
             request(Body::Read(StateQuery::Service(event::Query::Kv(query)))).with(level)
         }
     }
 }
 
 /// Translates a response from `node` into the client's outcome. Fails if the wire message is malformed.
-pub(crate) fn translate_response(connection: &mut ClientConnection, what: &What, answer: Response, node: NodeId) -> Read<Outcome> {
+pub(crate) fn translate_response(
+    connection: &mut ClientConnection,
+    what: &What,
+    answer: Response,
+    node: NodeId,
+) -> Read<Outcome> {
     if matches!(what, What::Read(query, level) if is_etcd_extension(query, *level)) {
         return Ok(direct_outcome(answer));
     }
@@ -163,7 +177,12 @@ fn round_trip_response(
             read::head(it.header, from).map(|_| read::kept_alive(&it))
         }
         (What::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
-            let it = connection.transmit(lease::time_to_live(time_to_live_request(ask.id), status, keys, from));
+            let it = connection.transmit(lease::time_to_live(
+                time_to_live_request(ask.id),
+                status,
+                keys,
+                from,
+            ));
             read::head(it.header, from).map(|_| read::time_to_live(it))
         }
         (What::Leases, Response::Service(Answer::Leases(ids))) => {

@@ -3,7 +3,7 @@
 use base::{Revision, Time};
 use core::fmt;
 use kv::command::{Change, Command, KeyRange, Query};
-use node::event::{Answer, LeaseAsk, Level, RequestError, Response};
+use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
 
 /// A node's display name, numbered from 1.
 #[must_use]
@@ -31,7 +31,7 @@ pub enum What {
     /// A read.
     Read(Query, Level),
     /// A lease renewal or TTL query.
-    Lease(LeaseAsk),
+    Lease(LeaseQuery),
     /// Lists the leases.
     Leases,
     /// Lists the active alarms.
@@ -56,8 +56,8 @@ impl fmt::Display for What {
                     Query::Txn(_) => write!(f, "a transaction that reads{weak}"),
                 }
             }
-            Self::Lease(LeaseAsk { id, renew: true }) => write!(f, "renew lease {id:x}"),
-            Self::Lease(LeaseAsk { id, renew: false }) => write!(f, "how long has lease {id:x}"),
+            Self::Lease(LeaseQuery { id, renew: true }) => write!(f, "renew lease {id:x}"),
+            Self::Lease(LeaseQuery { id, renew: false }) => write!(f, "how long has lease {id:x}"),
             Self::Leases => f.write_str("which leases are there"),
             Self::Alarms => f.write_str("which alarms stand"),
         }

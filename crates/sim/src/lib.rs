@@ -5,7 +5,6 @@
 //! only their environment is simulated.
 
 pub mod applied_log;
-pub mod generate;
 pub mod caller;
 pub mod canary;
 pub mod chaos;
@@ -14,11 +13,12 @@ pub mod churn;
 mod client_model;
 pub mod counts;
 pub mod disk;
-mod etcd_api;
 pub mod draw;
+mod etcd_api;
 mod event_queue;
 pub mod figure8;
 pub mod figures;
+pub mod generate;
 pub mod history;
 mod host;
 pub mod json;
@@ -39,9 +39,9 @@ pub mod shards;
 pub mod shrink;
 pub mod side_by_side;
 pub mod soak;
-pub mod trace;
 pub mod swarm;
 mod tcp;
+pub mod trace;
 pub mod watcher;
 pub mod world;
 

@@ -10,8 +10,8 @@
 //! Each step is retried through all faults, and a replacement in progress is completed after healing. A request whose
 //! response was lost may have succeeded; the member list then shows the new id.
 
-use crate::generate;
 use crate::check::Violation;
+use crate::generate;
 use crate::history::name;
 use crate::host::peer_url;
 use crate::world::{Timer, World};
@@ -76,7 +76,9 @@ impl MembershipWorkload {
     pub fn late(&self, world: &World) -> Option<Violation> {
         let what = match self.stage {
             ReplacementStage::Idle => return None,
-            ReplacementStage::RemovalRejected { node, .. } => format!("nobody knows whether {} is to go", name(node)),
+            ReplacementStage::RemovalRejected { node, .. } => {
+                format!("nobody knows whether {} is to go", name(node))
+            }
             ReplacementStage::Removing { node, id } => {
                 format!("{} ({id}) was not told that it may go", name(node))
             }
@@ -102,9 +104,9 @@ impl MembershipWorkload {
             ReplacementStage::Removing { id, .. } => {
                 Some(generate::of_cluster(Body::ChangeMembers(MemberChange::Remove(id))))
             }
-            ReplacementStage::RemovalRejected { .. } | ReplacementStage::Empty { .. } => {
-                Some(generate::of_cluster(Body::Read(StateQuery::Members)).with(Level::Linearizable))
-            }
+            ReplacementStage::RemovalRejected { .. } | ReplacementStage::Empty { .. } => Some(
+                generate::of_cluster(Body::Read(StateQuery::Members)).with(Level::Linearizable),
+            ),
         };
         self.ask(request, world);
     }
@@ -112,7 +114,8 @@ impl MembershipWorkload {
     /// Sends the request to a random node, or retries later if none is up.
     fn ask(&mut self, request: Option<Request>, world: &mut World) {
         let node = self.prng.pick(&world.up()).copied();
-        let asked = request.zip(node).and_then(|(request, node)| Some((world.ask(node, request)?, node)));
+        let asked =
+            request.zip(node).and_then(|(request, node)| Some((world.ask(node, request)?, node)));
         self.waiting = asked;
         if asked.is_none() {
             self.schedule_next(world);
@@ -136,7 +139,11 @@ impl MembershipWorkload {
             }
             (ReplacementStage::RemovalRejected { node, id }, Response::Members(members)) => {
                 let stays = members.iter().any(|member| member.id == id);
-                self.stage = if stays { ReplacementStage::Idle } else { ReplacementStage::Removing { node, id } };
+                self.stage = if stays {
+                    ReplacementStage::Idle
+                } else {
+                    ReplacementStage::Removing { node, id }
+                };
             }
             // A cluster with weighted votes has fixed membership.
             (ReplacementStage::Removing { .. }, Response::Error(RequestError::Fixed)) => {
@@ -168,8 +175,7 @@ impl MembershipWorkload {
 
     /// A node heard that it is no member any more, and stopped: its machine is empty.
     pub fn on_removed(&mut self, at: usize, world: &mut World) {
-        let goes =
-            |it| matches!(it, ReplacementStage::Removing { node, .. } | ReplacementStage::RemovalRejected { node, .. } if node == at);
+        let goes = |it| matches!(it, ReplacementStage::Removing { node, .. } | ReplacementStage::RemovalRejected { node, .. } if node == at);
         if !goes(self.stage) {
             let what = format!("{} stopped like one that was removed", name(at));
             world.found.push(Violation::new("members", what));
@@ -185,7 +191,11 @@ impl MembershipWorkload {
     }
 
     fn schedule_next(&mut self, world: &mut World) {
-        let every = if self.stage == ReplacementStage::Idle { self.every } else { self.election_timeout / 2 };
+        let every = if self.stage == ReplacementStage::Idle {
+            self.every
+        } else {
+            self.election_timeout / 2
+        };
         if self.every > Duration::ZERO {
             let wait = self.prng.span(Duration::ZERO, every * 2);
             world.set_timer(wait, Timer::Members);

@@ -1,10 +1,10 @@
 //! Simulates an operator that transfers leadership, stops nodes gracefully and takes backups during the run.
 
-use crate::generate;
 use crate::check::backup;
 use crate::disk::{Crash, Moment};
 use crate::etcd_api::KEYSPACE;
-use crate::script::{ScriptAction, Intervention};
+use crate::generate;
+use crate::script::{Intervention, ScriptAction};
 use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{RequestId, Revision};

@@ -220,7 +220,8 @@ impl Recording {
 
     /// A frame is lost on its way.
     pub fn lost(&mut self, frame_events: FrameEvents) {
-        let shots = self.shots.iter_mut().flat_map(|all| all.get_mut(frame_events.from..frame_events.to));
+        let shots =
+            self.shots.iter_mut().flat_map(|all| all.get_mut(frame_events.from..frame_events.to));
         shots.flatten().for_each(|shot| shot.lost = true);
     }
 

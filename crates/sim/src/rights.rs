@@ -13,9 +13,9 @@
 //! An unanswered attempt may take effect late. Role names are therefore never reused, so a late change to a deleted
 //! role has no effect.
 
-use crate::generate;
 use crate::check::Violation;
 use crate::check::rights::Right;
+use crate::generate;
 use crate::history::name;
 use crate::world::{Timer, World};
 use base::prng::Prng;
@@ -269,7 +269,7 @@ impl RightsWorkload {
             (RightsRequest::Forbidden, _) => done
                 .filter(|_| self.secured.is_some_and(|secured| at > secured))
                 .and_then(|_| wrong("one branch is not permitted".into())),
-            (RightsRequest::Step(_), Response::Error(RequestError::Denied | RequestError::Nobody)) => {
+            (RightsRequest::Step(_), Response::Error(RequestError::Denied | RequestError::Unauthenticated)) => {
                 wrong("an administrator may do everything".into())
             }
             // It may still be done.

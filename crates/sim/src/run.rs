@@ -22,7 +22,7 @@ use crate::script::{ScriptAction, Step};
 use crate::settle::Settle;
 use crate::shards::ShardWorkload;
 use crate::watcher::Watchers;
-use crate::world::{Timer, Keep, Observed, World};
+use crate::world::{Keep, Observed, Timer, World};
 use base::prng::Prng;
 use base::{RequestId, Time};
 use core::time::Duration;
@@ -157,7 +157,8 @@ fn play(seed: u64, mut draw: Draw, prng: Prng, plan: RunPlan) -> Report {
     let mut counts = simulation.world.counts;
     (counts.elections, counts.states, counts.checkpoints) = simulation.world.agreed();
     let history = simulation.evidence.as_ref().map_or(&simulation.history, |it| &it.history);
-    counts.millis = u64::try_from(simulation.world.now().since(Time::ZERO).as_millis()).unwrap_or(0);
+    counts.millis =
+        u64::try_from(simulation.world.now().since(Time::ZERO).as_millis()).unwrap_or(0);
     let (trace, steps) = (simulation.world.story.hash(), simulation.world.take_done());
     Report {
         seed,
@@ -239,7 +240,8 @@ impl Simulation {
         let members = MembershipWorkload::new(every, draw.election, prng.fork(), &mut world);
         let churn = (draw.churn > 0)
             .then(|| Churn::new(draw.churn, draw.election, prng.fork(), &mut world));
-        let rights = draw.has_users().then(|| RightsWorkload::new(draw.election, prng.fork(), &mut world));
+        let rights =
+            draw.has_users().then(|| RightsWorkload::new(draw.election, prng.fork(), &mut world));
         let (script, least, lasted) = (plan.script, plan.least, draw.chaos);
         let (progress, evidence) = (RecoveryTimes::default(), None);
         let monitor =
@@ -326,7 +328,8 @@ impl Simulation {
             self.await_lease_expiry(draw);
             self.judge(draw);
         }
-        let wasted = self.world.retransmission.take().and_then(|retransmission| retransmission.found);
+        let wasted =
+            self.world.retransmission.take().and_then(|retransmission| retransmission.found);
         self.world.found.extend(wasted);
     }
 

@@ -1,10 +1,10 @@
 //! Executes the steps of a scenario on the nodes that they select.
 
-use crate::disk::{Crash, Moment, DiskFault};
+use crate::disk::{Crash, DiskFault, Moment};
 use crate::net::Cut;
 use crate::operator::Operator;
-use crate::scenario::{ScenarioCommand, Scenario, ScenarioStep, NodeSelector};
-use crate::script::{ScriptAction, Intervention};
+use crate::scenario::{NodeSelector, Scenario, ScenarioCommand, ScenarioStep};
+use crate::script::{Intervention, ScriptAction};
 use crate::world::{Timer, World};
 
 /// Executes a scenario.
@@ -44,19 +44,22 @@ impl ScenarioRunner {
             ScenarioCommand::Kill(selector) => self.crash(&selector, Crash::Kill, world),
             ScenarioCommand::Power(selector) => self.crash(&selector, Crash::Power, world),
             ScenarioCommand::Start(selector) => self.each(&selector, world, |node, world| {
-                world.done(|| ScriptAction::Intervention(Intervention::Start { node, limit: None }));
+                world
+                    .done(|| ScriptAction::Intervention(Intervention::Start { node, limit: None }));
                 world.act(&Intervention::Start { node, limit: None });
             }),
             ScenarioCommand::Pause(selector, span) => {
                 self.each(&selector, world, |node, world| world.pause(node, span))
             }
-            ScenarioCommand::Slow(selector, span) => {
-                self.each(&selector, world, |node, world| world.degrade_disk(node, DiskFault::Slow, span))
+            ScenarioCommand::Slow(selector, span) => self.each(&selector, world, |node, world| {
+                world.degrade_disk(node, DiskFault::Slow, span)
+            }),
+            ScenarioCommand::Hang(selector, span) => self.each(&selector, world, |node, world| {
+                world.degrade_disk(node, DiskFault::Hung, span)
+            }),
+            ScenarioCommand::Jump(selector, span) => {
+                self.each(&selector, world, |node, world| world.jump(node, span))
             }
-            ScenarioCommand::Hang(selector, span) => {
-                self.each(&selector, world, |node, world| world.degrade_disk(node, DiskFault::Hung, span))
-            }
-            ScenarioCommand::Jump(selector, span) => self.each(&selector, world, |node, world| world.jump(node, span)),
             ScenarioCommand::Isolate(selector) => self.isolate(&selector, world),
             ScenarioCommand::Between(one, other) => {
                 self.one_way(&one, &other, world);
@@ -64,14 +67,21 @@ impl ScenarioRunner {
             }
             ScenarioCommand::OneWay(from, to) => self.one_way(&from, &to, world),
             ScenarioCommand::Mend(selector) => self.mend(selector.as_ref(), world),
-            ScenarioCommand::Fill(selector) => self.each(&selector, world, |node, world| world.fill(node, 4 << 10)),
-            ScenarioCommand::Free(selector) => self.each(&selector, world, |node, world| world.free(node)),
+            ScenarioCommand::Fill(selector) => {
+                self.each(&selector, world, |node, world| world.fill(node, 4 << 10))
+            }
+            ScenarioCommand::Free(selector) => {
+                self.each(&selector, world, |node, world| world.free(node))
+            }
             ScenarioCommand::Lose(selector) => self.each(&selector, world, |node, world| {
                 world.lose(node);
             }),
-            ScenarioCommand::Leave(selector) => self.each(&selector, world, |node, world| world.leave(node)),
+            ScenarioCommand::Leave(selector) => {
+                self.each(&selector, world, |node, world| world.leave(node))
+            }
             ScenarioCommand::Move(selector) => {
-                let from = self.nodes(&NodeSelector::Leader, world).first().copied().unwrap_or_default();
+                let from =
+                    self.nodes(&NodeSelector::Leader, world).first().copied().unwrap_or_default();
                 let to = self.nodes(&selector, world).first().copied().unwrap_or_default();
                 operator.act(&Intervention::Move { node: from, to }, world);
             }

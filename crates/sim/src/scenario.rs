@@ -243,7 +243,12 @@ impl Scenario {
     pub fn last_cut(&self) -> Option<Duration> {
         let cuts = self.scenes.iter().filter(|scene| {
             let order = &scene.order;
-            let cut = matches!(order, ScenarioCommand::Isolate(_) | ScenarioCommand::Between(..) | ScenarioCommand::OneWay(..));
+            let cut = matches!(
+                order,
+                ScenarioCommand::Isolate(_)
+                    | ScenarioCommand::Between(..)
+                    | ScenarioCommand::OneWay(..)
+            );
             cut || matches!(order, ScenarioCommand::Hang(..) | ScenarioCommand::Pause(..))
         });
         cuts.map(|scene| scene.at).max()
@@ -431,7 +436,8 @@ mod tests {
         let text =
             "# A.\nnodes 5\nat 1s cut n1 to n2 # so\n\nat 1500ms pause leader 200ms\nat 2s mend";
         let scenario = Scenario::parse(text).expect("a scenario");
-        let orders: Vec<ScenarioCommand> = scenario.scenes.into_iter().map(|scene| scene.order).collect();
+        let orders: Vec<ScenarioCommand> =
+            scenario.scenes.into_iter().map(|scene| scene.order).collect();
         let wanted = [
             ScenarioCommand::OneWay(NodeSelector::Node(0), NodeSelector::Node(1)),
             ScenarioCommand::Pause(NodeSelector::Leader, Duration::from_millis(200)),

@@ -1,6 +1,6 @@
 //! Represents faults and requests as data: recorded from a run, hand-written, or produced by shrinking.
 
-use crate::disk::{Crash, Moment, DiskFault};
+use crate::disk::{Crash, DiskFault, Moment};
 use crate::history::{What, name};
 use crate::net::Cut;
 use crate::rot::Rot;
@@ -173,9 +173,15 @@ pub fn units(steps: Vec<Step>) -> Vec<Unit> {
 
 /// Whether the second act ends what the first began.
 fn ends(first: &ScriptAction, second: &ScriptAction) -> bool {
-    let (ScriptAction::Intervention(first), ScriptAction::Intervention(second)) = (first, second) else { return false };
+    let (ScriptAction::Intervention(first), ScriptAction::Intervention(second)) = (first, second)
+    else {
+        return false;
+    };
     match (first, second) {
-        (Intervention::Crash { node, .. } | Intervention::Lose { node }, Intervention::Start { node: again, .. })
+        (
+            Intervention::Crash { node, .. } | Intervention::Lose { node },
+            Intervention::Start { node: again, .. },
+        )
         | (Intervention::Fill { node, .. }, Intervention::Free { node: again }) => node == again,
         (Intervention::Cut { name, .. }, Intervention::Mend { name: again }) => name == again,
         _ => false,

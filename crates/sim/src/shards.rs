@@ -8,8 +8,8 @@
 //! One key is written repeatedly with sequence numbers. An unanswered write is retried, even if its shard has moved,
 //! and must take effect exactly once.
 
-use crate::generate;
 use crate::check::Violation;
+use crate::generate;
 use crate::history::name;
 use crate::world::{Timer, World};
 use base::prng::Prng;
@@ -142,7 +142,8 @@ impl ShardWorkload {
 
     /// Reports the final check that is unmet at the deadline.
     pub fn late(&self, world: &World) -> Option<Violation> {
-        let final_check = self.final_check.filter(|final_check| *final_check != ShardCheck::Nothing)?;
+        let final_check =
+            self.final_check.filter(|final_check| *final_check != ShardCheck::Nothing)?;
         let what = match final_check {
             ShardCheck::ReadAt(node) => format!("{} does not show all keys", name(node)),
             ShardCheck::Revoke => "the lease cannot be revoked".into(),
@@ -221,7 +222,10 @@ impl ShardWorkload {
         let Some(seen) = &self.seen else {
             if self.prng.chance(1, 2) {
                 // The keyspace may exist already, if a response was lost.
-                return (ShardRequest::Shards, generate::of_cluster(Body::Read(StateQuery::Keyspaces)));
+                return (
+                    ShardRequest::Shards,
+                    generate::of_cluster(Body::Read(StateQuery::Keyspaces)),
+                );
             }
             // If members can leave, the remaining nodes must be able to hold all replicas.
             let most = (nodes - u64::from(world.changes_members())).min(3);
@@ -237,7 +241,12 @@ impl ShardWorkload {
         };
         let any = |prng: &mut Prng| world.id(prng.below(nodes) as usize);
         let placement = match self.prng.below(6) {
-            0 => return (ShardRequest::Shards, generate::of_cluster(Body::Read(StateQuery::Keyspaces))),
+            0 => {
+                return (
+                    ShardRequest::Shards,
+                    generate::of_cluster(Body::Read(StateQuery::Keyspaces)),
+                );
+            }
             1 => KeyspaceChange::Drain { node: any(&mut self.prng), on: true },
             2 => KeyspaceChange::Drain { node: any(&mut self.prng), on: false },
             3 if !world.changes_members() => {
@@ -260,7 +269,11 @@ impl ShardWorkload {
         ShardRequest::Look { known: self.known.len(), counted: self.counted }
     }
 
-    fn final_check_request(&mut self, final_check: ShardCheck, any: usize) -> (usize, ShardRequest, Request) {
+    fn final_check_request(
+        &mut self,
+        final_check: ShardCheck,
+        any: usize,
+    ) -> (usize, ShardRequest, Request) {
         match final_check {
             ShardCheck::ReadAt(node) => (node, self.pending_read(), read_all()),
             ShardCheck::Gone => (any, self.pending_read(), read_all()),
@@ -298,7 +311,12 @@ impl ShardWorkload {
     }
 
     /// Processes a response and describes the violation, if any.
-    fn check_response(&mut self, asked: &ShardRequest, answer: &Response, world: &mut World) -> Option<String> {
+    fn check_response(
+        &mut self,
+        asked: &ShardRequest,
+        answer: &Response,
+        world: &mut World,
+    ) -> Option<String> {
         match (asked, answer) {
             (_, Response::Error(RequestError::NoSuchKeyspace)) => {
                 Some("the keyspace is there".into())
@@ -309,7 +327,9 @@ impl ShardWorkload {
                 self.seen = all.iter().find(|it| it.name == NAME).cloned();
                 world.counts.reassigned += u64::from(matches!(asked, ShardRequest::Change));
                 let is_stable = |it: &Keyspace| it.shards.iter().all(|shard| !shard.moving);
-                if self.final_check == Some(ShardCheck::Stable) && self.seen.as_ref().is_some_and(is_stable) {
+                if self.final_check == Some(ShardCheck::Stable)
+                    && self.seen.as_ref().is_some_and(is_stable)
+                {
                     self.final_check = Some(ShardCheck::Nothing);
                 }
                 None
@@ -348,7 +368,9 @@ impl ShardWorkload {
                 self.counted = *times;
             }
             (ShardRequest::Grant, OpReply::LeaseGrant { id, .. }) => self.lease = Some(*id),
-            (ShardRequest::Revoke, OpReply::LeaseRevoke) => self.final_check = Some(ShardCheck::Gone),
+            (ShardRequest::Revoke, OpReply::LeaseRevoke) => {
+                self.final_check = Some(ShardCheck::Gone)
+            }
             (ShardRequest::Look { known, counted }, OpReply::Range(found)) => {
                 return self.compare((*known, *counted), found);
             }

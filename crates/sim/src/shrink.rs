@@ -66,7 +66,8 @@ pub fn shrink(
     let first = run(Options { keep, ..options.clone() });
     let Some(violation) = first.violations.first().cloned() else { return Err(NotShrunk::Passes) };
     let before = first.steps.len();
-    let mut shrinker = Shrinker { seed: options.seed, checker: violation.checker, runs: 1, runs_max };
+    let mut shrinker =
+        Shrinker { seed: options.seed, checker: violation.checker, runs: 1, runs_max };
     let mut draw = first.draw;
     let mut left = units(first.steps);
     if shrinker.fails(&draw, &left, Keep::default()).is_none() {
@@ -131,9 +132,15 @@ fn reaches(left: &[Unit], node: usize) -> bool {
     use crate::script::Intervention;
     left.iter().flatten().any(|step| match &step.act {
         ScriptAction::Call { node: it, .. } => *it >= node,
-        ScriptAction::Intervention(Intervention::Move { node: it, to }) => *it >= node || *to >= node,
-        ScriptAction::Intervention(Intervention::HangUp { one, other, .. }) => *one >= node || *other >= node,
-        ScriptAction::Intervention(Intervention::Cut { cut, .. }) => cut.nodes().iter().any(|it| *it >= node),
+        ScriptAction::Intervention(Intervention::Move { node: it, to }) => {
+            *it >= node || *to >= node
+        }
+        ScriptAction::Intervention(Intervention::HangUp { one, other, .. }) => {
+            *one >= node || *other >= node
+        }
+        ScriptAction::Intervention(Intervention::Cut { cut, .. }) => {
+            cut.nodes().iter().any(|it| *it >= node)
+        }
         ScriptAction::Intervention(Intervention::Mend { .. }) => false,
         ScriptAction::Intervention(
             Intervention::Crash { node: it, .. }
@@ -217,8 +224,8 @@ impl fmt::Display for Shrunk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::linear::{self, Housekeeping};
     use crate::check::fixtures::{line, op, put, replay};
+    use crate::check::linear::{self, Housekeeping};
     use crate::history::{Op, What};
     use base::Revision;
     use kv::command::{OpReply, Reply};

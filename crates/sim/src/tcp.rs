@@ -13,8 +13,8 @@ use base::Time;
 use base::prng::Prng;
 use bytes::Bytes;
 use core::time::Duration;
-use peer_status::PeerStatus;
 use node::event::Class;
+use peer_status::PeerStatus;
 use std::collections::{BTreeMap, VecDeque};
 
 /// What happens to a connection.
@@ -184,7 +184,8 @@ impl Tcp {
                 links.insert(way, SharedLink { delay, free: Time::ZERO, armed: false, turn: 0 });
             }
         }
-        let connections = (0..nodes * nodes * Class::COUNT).map(|_| TcpConnection::default()).collect();
+        let connections =
+            (0..nodes * nodes * Class::COUNT).map(|_| TcpConnection::default()).collect();
         let (peer_status, standby) = (BTreeMap::new(), BTreeMap::new());
         Self { draw, prng, nodes, links, connections, peer_status, standby, attempts: 0 }
     }
@@ -310,7 +311,8 @@ impl Tcp {
             while let Some(tcp_frame) = connection.waits.front().filter(|_| piece > 0) {
                 let rest = tcp_frame.frame.len() - connection.sent;
                 let part = rest.min(piece);
-                (piece, bytes, connection.sent) = (piece - part, bytes + part, connection.sent + part);
+                (piece, bytes, connection.sent) =
+                    (piece - part, bytes + part, connection.sent + part);
                 if part < rest {
                     break;
                 }
@@ -319,8 +321,8 @@ impl Tcp {
                 let leaves = now + took(bytes, rate);
                 let late = self.prng.chance(self.draw.late, 10_000);
                 let late = if late { self.draw.unit / 5 + link.delay * 2 } else { Duration::ZERO };
-                connection.last =
-                    (connection.last + Duration::from_nanos(1)).max(leaves + link.delay + late + slow);
+                connection.last = (connection.last + Duration::from_nanos(1))
+                    .max(leaves + link.delay + late + slow);
                 left.push((connection.last, tcp_frame));
             }
             link.free = now + took(bytes, rate).max(Duration::from_nanos(1));
@@ -368,7 +370,8 @@ impl Tcp {
             connection.stalled.push_back(tcp_frame);
             return (None, first);
         }
-        connection.unacked_bytes = if back { 0 } else { connection.unacked_bytes + tcp_frame.frame.len().max(1) };
+        connection.unacked_bytes =
+            if back { 0 } else { connection.unacked_bytes + tcp_frame.frame.len().max(1) };
         (Some(tcp_frame), first && !back)
     }
 
@@ -399,7 +402,8 @@ impl Tcp {
     /// Nothing that is sent over the connection arrives from now on. Says which one it was,
     /// if there was one.
     pub(crate) fn kill(&mut self, key: ConnectionKey) -> Option<u64> {
-        let connection = Some(self.connection_mut(key)).filter(|connection| connection.open && !connection.dead)?;
+        let connection = Some(self.connection_mut(key))
+            .filter(|connection| connection.open && !connection.dead)?;
         connection.dead = true;
         connection.stalled.clear();
         Some(connection.number)
@@ -451,7 +455,9 @@ impl Tcp {
 
     /// Which connections wait for packets that were lost.
     pub(crate) fn stalled(&self) -> Vec<ConnectionKey> {
-        self.which(|connection| connection.open && (!connection.stalled.is_empty() || connection.unacked_bytes > 0))
+        self.which(|connection| {
+            connection.open && (!connection.stalled.is_empty() || connection.unacked_bytes > 0)
+        })
     }
 
     /// Which connections are open though nothing arrives over them.
@@ -461,10 +467,14 @@ impl Tcp {
 
     /// Whether two nodes can write to each other: what is sent arrives.
     pub(crate) fn carries(&self, one: usize, other: usize) -> bool {
-        let flows = |connection: &TcpConnection| connection.open && !connection.dead && connection.stalled.is_empty();
+        let flows = |connection: &TcpConnection| {
+            connection.open && !connection.dead && connection.stalled.is_empty()
+        };
         let ways = [(one, other), (other, one)];
         ways.iter().all(|(from, to)| {
-            [Class::Urgent, Class::Bulk].iter().all(|class| flows(self.connection((*from, *to, *class))))
+            [Class::Urgent, Class::Bulk]
+                .iter()
+                .all(|class| flows(self.connection((*from, *to, *class))))
         })
     }
 }
@@ -541,7 +551,16 @@ mod tests {
         let mut tcp = tcp();
         assert_eq!(tcp.push(tcp_frame((1, 0, Class::Bulk), 1)), SendResult::NotConnected);
         let taken = [(); 5].map(|()| tcp.push(tcp_frame(BULK, 500_000)));
-        assert_eq!(taken, [SendResult::Queued, SendResult::Queued, SendResult::Queued, SendResult::Queued, SendResult::Full]);
+        assert_eq!(
+            taken,
+            [
+                SendResult::Queued,
+                SendResult::Queued,
+                SendResult::Queued,
+                SendResult::Queued,
+                SendResult::Full
+            ]
+        );
         assert_eq!(tcp.queue(BULK), [QueueEvent::Capacity(false)]);
         assert_eq!(tcp.queue(BULK), [], "said once");
         assert_eq!(drain(&mut tcp).len(), 4);

@@ -1,11 +1,11 @@
 //! Simulates watch clients. Each follows a key range across crashes, and resumes after the last revision that it
 //! received.
 
-use crate::generate;
 use crate::check::Violation;
-use crate::etcd_api::connection::ClientConnection;
-use crate::etcd_api::stream::{WatchMessage, WatchClient};
 use crate::draw::CallerDraw;
+use crate::etcd_api::connection::ClientConnection;
+use crate::etcd_api::stream::{WatchClient, WatchMessage};
+use crate::generate;
 use crate::history::{History, WatchHistory};
 use crate::world::{Timer, World};
 use base::prng::Prng;
@@ -74,7 +74,10 @@ impl Watchers {
             Some(_) if self.prng.chance(1, 8) => {
                 let closed = slot.take().into_iter();
                 closed.for_each(|OpenWatch { node, key, stream, .. }| {
-                    stream.close(connection, key).into_iter().for_each(|key| world.unwatch(node, key));
+                    stream
+                        .close(connection, key)
+                        .into_iter()
+                        .for_each(|key| world.unwatch(node, key));
                 });
             }
             Some(open) if self.prng.chance(1, 4) => {
@@ -122,7 +125,8 @@ impl Watchers {
     /// The history indexes of those watches in `keys` that are still open.
     pub fn still_open<'a>(&'a self, keys: &'a [WatchKey]) -> impl Iterator<Item = usize> + 'a {
         let open = self.open.iter().zip(&self.watch_histories);
-        let ours = |open: &Option<OpenWatch>| open.as_ref().is_some_and(|it| keys.contains(&it.key));
+        let ours =
+            |open: &Option<OpenWatch>| open.as_ref().is_some_and(|it| keys.contains(&it.key));
         open.filter(move |(open, _)| ours(open)).map(|(_, watch_history)| *watch_history)
     }
 
@@ -148,13 +152,21 @@ impl Watchers {
             open.owed += 1;
         }
         match open.stream.translate_response(&mut self.connection, key, event) {
-            Ok(received) => received.into_iter().for_each(|it| self.on_message(watcher, it, world, history)),
+            Ok(received) => {
+                received.into_iter().for_each(|it| self.on_message(watcher, it, world, history))
+            }
             Err(what) => world.found.push(Violation::new("door", what)),
         }
     }
 
     /// A watcher reads a message.
-    fn on_message(&mut self, watcher: usize, received: WatchMessage, world: &World, history: &mut History) {
+    fn on_message(
+        &mut self,
+        watcher: usize,
+        received: WatchMessage,
+        world: &World,
+        history: &mut History,
+    ) {
         let Some(slot) = self.open.get_mut(watcher) else { return };
         let Some(place) = self.watch_histories.get_mut(watcher) else { return };
         let Some(watch_history) = history.watch_histories.get_mut(*place) else { return };

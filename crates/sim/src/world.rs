@@ -1,11 +1,11 @@
 //! Holds the simulated hosts, network and event queue, and advances time from event to event.
 
+mod connections;
 mod faults;
 mod query;
 mod turns;
-mod connections;
 
-use crate::applied_log::{AppliedLog, AppliedEntry};
+use crate::applied_log::{AppliedEntry, AppliedLog};
 use crate::check::Violation;
 use crate::check::agree::Agree;
 use crate::check::copies::Copies;
@@ -16,11 +16,11 @@ use crate::draw::Draw;
 use crate::event_queue::EventQueue;
 use crate::history::{At, name};
 use crate::host::Host;
-use crate::net::{SimNetwork, FrameRoute};
-use crate::recording::{Kind, Recording, FrameEvents, Shot};
-use crate::script::{ScriptAction, Intervention, Step};
+use crate::net::{FrameRoute, SimNetwork};
+use crate::recording::{FrameEvents, Kind, Recording, Shot};
+use crate::script::{Intervention, ScriptAction, Step};
+use crate::tcp::{Tcp, TcpEvent, TcpFrame};
 use crate::trace::Trace;
-use crate::tcp::{TcpFrame, Tcp, TcpEvent};
 use base::prng::Prng;
 use base::{GroupId, Index, NodeId, RequestId, Time, WatchKey};
 use bytes::Bytes;
@@ -34,16 +34,50 @@ use std::collections::BTreeMap;
 /// A scheduled event.
 #[derive(Debug)]
 enum WorldEvent {
-    Turn { node: usize, process: u64 },
-    Deadline { node: usize, process: u64 },
-    Disk { node: usize, process: u64, op_id: OpId, disk_outcome: DiskOutcome, issuer: DiskIssuer, begun: Time },
-    Sync { node: usize, op_id: OpId },
-    Frame { way: FrameRoute, frame: Bytes, frame_events: FrameEvents },
-    Link { node: usize, peer: usize, up: bool },
+    Turn {
+        node: usize,
+        process: u64,
+    },
+    Deadline {
+        node: usize,
+        process: u64,
+    },
+    Disk {
+        node: usize,
+        process: u64,
+        op_id: OpId,
+        disk_outcome: DiskOutcome,
+        issuer: DiskIssuer,
+        begun: Time,
+    },
+    Sync {
+        node: usize,
+        op_id: OpId,
+    },
+    Frame {
+        way: FrameRoute,
+        frame: Bytes,
+        frame_events: FrameEvents,
+    },
+    Link {
+        node: usize,
+        peer: usize,
+        up: bool,
+    },
     TcpEvent(TcpEvent),
-    Crash { node: usize, process: u64, crash: Crash },
-    Replace { node: usize, process: u64 },
-    Vacate { node: usize, process: u64 },
+    Crash {
+        node: usize,
+        process: u64,
+        crash: Crash,
+    },
+    Replace {
+        node: usize,
+        process: u64,
+    },
+    Vacate {
+        node: usize,
+        process: u64,
+    },
     Timer(Timer),
 }
 
@@ -378,7 +412,12 @@ impl World {
     }
 
     /// Records an event at a node for diagrams.
-    pub(crate) fn record_event(&mut self, kind: Kind, node: usize, content: impl FnOnce() -> String) {
+    pub(crate) fn record_event(
+        &mut self,
+        kind: Kind,
+        node: usize,
+        content: impl FnOnce() -> String,
+    ) {
         let now = self.now;
         self.recording.add(|| Shot::new(kind, now, Some(node), content()));
     }
@@ -398,7 +437,9 @@ impl World {
             WorldEvent::Frame { way, frame, frame_events } if self.tcp.is_some() => {
                 self.on_tcp_frame(TcpFrame { way, frame, frame_events });
             }
-            WorldEvent::Frame { way, frame, frame_events } => self.on_frame(way, frame, frame_events),
+            WorldEvent::Frame { way, frame, frame_events } => {
+                self.on_frame(way, frame, frame_events)
+            }
             WorldEvent::TcpEvent(wire) => self.on_tcp_event(wire),
             WorldEvent::Link { node, peer, up } => {
                 let peer = self.host(peer).id;

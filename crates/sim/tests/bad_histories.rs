@@ -18,7 +18,7 @@ use kv::command::{
     Command, Compact, Compare, CompareHow, CompareWith, Envelope, KeyRange, KeyValue, KvError,
     LeaseGrant, LeaseStatus, OpReply, Put, Query, RangeQuery, Reply, Txn, TxnOp,
 };
-use node::event::{Answer, LeaseAsk, Level, RequestError, Response};
+use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
 use sim::applied_log::AppliedEntry;
 use sim::check::evidence::Evidence;
 use sim::check::lease::ExpiryBounds;
@@ -107,7 +107,7 @@ impl Scribe {
 
     fn lease(&mut self, from: u64, ttl_s: u64) {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
-        let what = What::Lease(LeaseAsk { id: 7, renew: true });
+        let what = What::Lease(LeaseQuery { id: 7, renew: true });
         self.op(
             what,
             from,

@@ -62,7 +62,10 @@ impl Files {
     }
 
     /// The authorities that are trusted.
-    pub(crate) fn authorities(&self, contents: &FileContents) -> Result<Option<RootCertStore>, Error> {
+    pub(crate) fn authorities(
+        &self,
+        contents: &FileContents,
+    ) -> Result<Option<RootCertStore>, Error> {
         let (Some(path), Some(text)) = (&self.authorities, &contents.authorities) else {
             return Ok(None);
         };

@@ -169,9 +169,9 @@ impl Options {
             .dangerous()
             .with_custom_certificate_verifier(verifier);
         let mut config = match self.files.own(contents)? {
-            Some((chain, key)) => {
-                builder.with_client_auth_cert(chain, key).map_err(|why| self.key_pair_error(&why))?
-            }
+            Some((chain, key)) => builder
+                .with_client_auth_cert(chain, key)
+                .map_err(|why| self.key_pair_error(&why))?,
             None => builder.with_no_client_auth(),
         };
         config.resumption = rustls::client::Resumption::disabled();

@@ -12,7 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tls::issue::{Authority, Days, Issued, Purpose};
-use tls::{Error, TlsFailure, Files, KeyPair, Options, Role, Rules, Security, Stream, accept, dial};
+use tls::{
+    Error, Files, KeyPair, Options, Role, Rules, Security, Stream, TlsFailure, accept, dial,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -82,8 +84,9 @@ async fn meet(dials: &Security, accepts: &Security, host: &str) -> (Outcome, Out
         Ok(stream)
     };
     let (near, far) = timeout(LONG, async { tokio::join!(near, far) }).await.unwrap();
-    let text =
-        |why: std::io::Error| TlsFailure::of(&why).map_or_else(|| why.to_string(), ToString::to_string);
+    let text = |why: std::io::Error| {
+        TlsFailure::of(&why).map_or_else(|| why.to_string(), ToString::to_string)
+    };
     (near.map_err(text), far.map_err(text))
 }
 

@@ -1,8 +1,8 @@
 //! Enforces the dependency rules between crates. A crate is justified only if it makes some import impossible.
 
-use super::tree::{SourceFile, RepoTree};
+use super::tree::{RepoTree, SourceFile};
 use super::{Diagnostic, paths};
-use crate::metadata::{DependencyKind, CargoMetadata, Package};
+use crate::metadata::{CargoMetadata, DependencyKind, Package};
 
 /// The allowed dependencies of each crate. All others are rejected.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -86,8 +86,7 @@ fn manifest(package: &Package) -> Vec<Diagnostic> {
     let path = format!("{}/Cargo.toml", home(from));
     let fault = |message| Diagnostic::fault(&path, 1, "arrows", message);
     let Some(allowed) = row(DEPENDENCIES, from) else {
-        let message =
-            "a new crate needs its allowed imports in xtask/src/tidy/arrows.rs and a page in docs/decisions";
+        let message = "a new crate needs its allowed imports in xtask/src/tidy/arrows.rs and a page in docs/decisions";
         return vec![fault(format!("`{from}`: {message}"))];
     };
     let refused = package.dependencies.iter().filter_map(|dependency| {
@@ -148,8 +147,9 @@ fn begins(path: &str, part: &str) -> bool {
 
 fn sideways(source: &SourceFile<'_>) -> Vec<Diagnostic> {
     let home = source.module.first().copied().unwrap_or_default();
-    let row =
-        SIDEWAYS.iter().find(|(crate_name, folders, _)| *crate_name == source.crate_name && folders.contains(&home));
+    let row = SIDEWAYS.iter().find(|(crate_name, folders, _)| {
+        *crate_name == source.crate_name && folders.contains(&home)
+    });
     let Some((_, folders, why)) = row else { return Vec::new() };
     let names = paths::named(&source.file.code).into_iter().filter_map(|named| {
         let full = paths::resolve(&source.module, &named.parts)?;
@@ -171,7 +171,7 @@ fn home(crate_name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::tree::tree;
-    use super::{DependencyKind, CargoMetadata, Package, imports, manifests};
+    use super::{CargoMetadata, DependencyKind, Package, imports, manifests};
     use crate::metadata::Dependency;
 
     fn refused(from: &str, to: &str, kind: DependencyKind, ours: bool) -> bool {
@@ -182,7 +182,8 @@ mod tests {
             dependencies: vec![dependency],
             ..Package::default()
         };
-        !manifests(&CargoMetadata { packages: vec![package], ..CargoMetadata::default() }).is_empty()
+        !manifests(&CargoMetadata { packages: vec![package], ..CargoMetadata::default() })
+            .is_empty()
     }
 
     #[test]

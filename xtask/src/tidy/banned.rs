@@ -1,6 +1,6 @@
 //! Rejects banned names, macros and features, depending on the crate.
 
-use super::tree::{SourceFile, RepoTree};
+use super::tree::{RepoTree, SourceFile};
 use super::{Diagnostic, PURE_CRATES};
 use crate::metadata::CargoMetadata;
 
@@ -89,7 +89,8 @@ fn ignored(path: &str, text: &str) -> Vec<Diagnostic> {
 /// Every crate takes the lints of the workspace, `unsafe_code = "forbid"` among them.
 fn lints(path: &str, text: &str) -> Option<Diagnostic> {
     let manifest = path.ends_with("/Cargo.toml") && text.contains("[package]");
-    let message = || "`[lints] workspace = true` is missing: no crate is outside the fence".to_string();
+    let message =
+        || "`[lints] workspace = true` is missing: no crate is outside the fence".to_string();
     (manifest && !text.contains("[lints]\nworkspace = true"))
         .then(|| Diagnostic::fault(path, 1, "banned", message()))
 }
@@ -129,7 +130,7 @@ fn has_word(line: &str, word: &str) -> bool {
 mod tests {
     use super::super::tree::tree;
     use super::{HEAD, check, features};
-    use crate::metadata::{Dependency, CargoMetadata, Package};
+    use crate::metadata::{CargoMetadata, Dependency, Package};
 
     fn count(path: &str, text: &str) -> usize {
         check(&tree(&[(path, text)])).len()
@@ -195,7 +196,8 @@ mod tests {
                 features: vec![(own.0.to_string(), owned(own.1))],
                 ..Package::default()
             };
-            super::features(&CargoMetadata { packages: vec![package], ..CargoMetadata::default() }).len()
+            super::features(&CargoMetadata { packages: vec![package], ..CargoMetadata::default() })
+                .len()
         };
         assert_eq!(asks(&["mutants"], ("a", &[])), 1);
         assert_eq!(asks(&[], ("default", &["base/mutants"])), 1);

@@ -3,7 +3,7 @@
 //! An import is a `use` path, or a path in the code that begins with `crate`, `self` or `super`. `mod` lines,
 //! inherent impls and tests do not count.
 
-use super::tree::{SourceFile, RepoTree};
+use super::tree::{RepoTree, SourceFile};
 use super::{Diagnostic, paths};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,7 +100,8 @@ fn describe(imports: &ImportGraph<'_>, cycle: &[&str]) -> Diagnostic {
         .collect();
     let first = cycle.first().copied().unwrap_or_default();
     let at = cycle.get(1).or(cycle.first()).and_then(|to| line(first, to)).unwrap_or(1);
-    let message = format!("a circle of files: {}; move what they share below both", steps.join(", "));
+    let message =
+        format!("a circle of files: {}; move what they share below both", steps.join(", "));
     Diagnostic::fault(first, at, "circles", message)
 }
 

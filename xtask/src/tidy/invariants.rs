@@ -28,7 +28,11 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let unwritten = uses.iter().filter(|(name, _)| !rows.contains_key(*name));
     let mut found: Vec<Diagnostic> = unwritten
         .map(|(name, (path, line))| {
-            fault(path, *line, &format!("{name} has no row in {CATALOG}: write down what it promises"))
+            fault(
+                path,
+                *line,
+                &format!("{name} has no row in {CATALOG}: write down what it promises"),
+            )
         })
         .collect();
     found.extend(rows.iter().flat_map(|(name, row)| unkept(tree, name, row)));

@@ -1,6 +1,6 @@
 //! Limits the size of files and functions.
 
-use super::tree::{SourceFile, RepoTree};
+use super::tree::{RepoTree, SourceFile};
 use super::{Diagnostic, mask};
 
 /// Lines of a file, tests apart.
@@ -58,7 +58,8 @@ fn long<'a>(source: &SourceFile<'a>) -> impl Iterator<Item = Diagnostic> + use<'
             function.lines > FUNCTION_MAX && !exempt
         })
         .map(move |Function { name, line, lines }| {
-            let message = format!("`{name}` has {lines} lines, at most {FUNCTION_MAX}: name its parts");
+            let message =
+                format!("`{name}` has {lines} lines, at most {FUNCTION_MAX}: name its parts");
             Diagnostic::fault(path, line, "sizes", message)
         })
 }

@@ -127,7 +127,8 @@ mod tests {
             ("crates/consensus/src/raft/elect.rs", ""),
             ("README.md", ""),
         ]);
-        let found: Vec<_> = tree.sources().map(|source| (source.crate_name, source.module)).collect();
+        let found: Vec<_> =
+            tree.sources().map(|source| (source.crate_name, source.module)).collect();
         assert_eq!(
             found,
             [("kv", vec![]), ("consensus", vec!["raft"]), ("consensus", vec!["raft", "elect"]),]

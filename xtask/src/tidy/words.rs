@@ -67,7 +67,9 @@ fn registries(file: &RepoFile) -> Vec<Diagnostic> {
     };
     let lines = file.text.lines().enumerate().filter(|(_, line)| wrong(line));
     let message = "crates come from crates.io and nowhere else";
-    lines.map(|(at, _)| Diagnostic::fault(&file.path, at + 1, "words", message.to_string())).collect()
+    lines
+        .map(|(at, _)| Diagnostic::fault(&file.path, at + 1, "words", message.to_string()))
+        .collect()
 }
 
 #[cfg(test)]

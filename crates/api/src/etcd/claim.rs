@@ -14,7 +14,7 @@
 
 use crate::etcd::error::Status;
 use crate::etcd::header::signed;
-use crate::etcd::kv::Ask;
+use crate::etcd::kv::KvRequest;
 use crate::etcd::recipe::{
     self, LastRequest, Next, Outcome, Watch, check_size, oldest_or_newest, queue, read, replies,
 };
@@ -99,7 +99,7 @@ impl Claim {
             return self.enqueue();
         }
         let grant = LeaseGrant { id: 0, ttl_s: TTL_S };
-        self.request.send(Ask::Write(Command::LeaseGrant(grant)))
+        self.request.send(KvRequest::Write(Command::LeaseGrant(grant)))
     }
 
     /// Returns the next action. `waiting` is false once the caller has cancelled.
@@ -115,7 +115,8 @@ impl Claim {
         };
         let over = matches!(self.step, ClaimStep::Leave(_));
         // A key that predates this claim keeps the lock, even though the caller misses the response.
-        let had = matches!(next, Next::End(_)) && self.position.is_some_and(|position| position.old);
+        let had =
+            matches!(next, Next::End(_)) && self.position.is_some_and(|position| position.old);
         if waiting || over || had { next } else { self.leave(Status::CALLER_GONE) }
     }
 
@@ -146,10 +147,14 @@ impl Claim {
         let first = TxnOp::Range(oldest_or_newest(queue(&self.name), false));
         let success = vec![TxnOp::Put(put), first];
         let txn = Txn { compare: Vec::new(), success, failure: Vec::new() };
-        self.request.send(Ask::Write(Command::Txn(txn)))
+        self.request.send(KvRequest::Write(Command::Txn(txn)))
     }
 
-    fn on_enqueued(&mut self, replies: Vec<OpReply>, revision: Revision) -> Result<Next<Won>, Status> {
+    fn on_enqueued(
+        &mut self,
+        replies: Vec<OpReply>,
+        revision: Revision,
+    ) -> Result<Next<Won>, Status> {
         let [OpReply::Put { previous }, OpReply::Range(first)] = replies.as_slice() else {
             return Err(Status::WRONG_ANSWER);
         };
@@ -169,12 +174,20 @@ impl Claim {
         self.request.send(read([RangeQuery::of(KeyRange::One(self.key())), last]))
     }
 
-    fn on_checked(&mut self, replies: Vec<OpReply>, revision: Revision) -> Result<Next<Won>, Status> {
+    fn on_checked(
+        &mut self,
+        replies: Vec<OpReply>,
+        revision: Revision,
+    ) -> Result<Next<Won>, Status> {
         let [OpReply::Range(own), OpReply::Range(last)] = replies.as_slice() else {
             return Err(Status::WRONG_ANSWER);
         };
-        let still_queued = |position: &QueuePosition| own.kvs.first().is_some_and(|kv| kv.create == position.created);
-        let Some(position) = self.position.filter(still_queued) else { return Err(self.lost.clone()) };
+        let still_queued = |position: &QueuePosition| {
+            own.kvs.first().is_some_and(|kv| kv.create == position.created)
+        };
+        let Some(position) = self.position.filter(still_queued) else {
+            return Err(self.lost.clone());
+        };
         let Some(KeyValue { key, .. }) = last.kvs.first() else {
             return Ok(self.won(position, revision));
         };
@@ -199,19 +212,21 @@ impl Claim {
     fn leave(&mut self, why: Status) -> Next<Won> {
         self.step = ClaimStep::Leave(why.clone());
         match (self.own && self.lease != 0, self.position) {
-            (true, _) => self.request.send(Ask::Write(Command::LeaseRevoke { id: self.lease })),
+            (true, _) => {
+                self.request.send(KvRequest::Write(Command::LeaseRevoke { id: self.lease }))
+            }
             (false, Some(position)) => self.request.send(self.delete_key(position)),
             (false, None) => Next::End(Err(why)),
         }
     }
 
     /// Deletes the own key, unless another claim has taken it over.
-    fn delete_key(&self, position: QueuePosition) -> Ask {
+    fn delete_key(&self, position: QueuePosition) -> KvRequest {
         let range = KeyRange::One(self.key());
         let with = CompareWith::Modified(signed(position.taken.0));
         let compare = vec![Compare { range: range.clone(), how: CompareHow::Equal, with }];
         let success = vec![TxnOp::DeleteRange(DeleteRange { range, want_previous: false })];
-        Ask::Write(Command::Txn(Txn { compare, success, failure: Vec::new() }))
+        KvRequest::Write(Command::Txn(Txn { compare, success, failure: Vec::new() }))
     }
 
     fn on_left(&mut self, outcome: Outcome, why: Status) -> Next<Won> {

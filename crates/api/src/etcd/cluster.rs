@@ -122,7 +122,10 @@ mod tests {
         };
         let response = member_list(vec![one], header);
         let wire_header = response.header.unwrap();
-        assert_eq!((wire_header.cluster_id, wire_header.member_id, wire_header.raft_term), (7, 1, 2));
+        assert_eq!(
+            (wire_header.cluster_id, wire_header.member_id, wire_header.raft_term),
+            (7, 1, 2)
+        );
         assert_eq!(wire_header.revision, 0);
         assert_eq!(response.members.len(), 1);
         let member = &response.members[0];

@@ -3,7 +3,7 @@
 use crate::etcd::claim::{Claim, Won};
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, pair, signed};
-use crate::etcd::kv::Ask;
+use crate::etcd::kv::KvRequest;
 use crate::etcd::observer::ObservedLeader;
 use crate::etcd::recipe::{check_size, oldest_or_newest, queue, read, replies};
 use crate::etcd::wire::v3electionpb as wire;
@@ -29,7 +29,7 @@ pub fn elected(won: Won, header: Header) -> wire::CampaignResponse {
 }
 
 /// `Proclaim`.
-pub fn proclaim(request: &wire::ProclaimRequest) -> Result<Ask, Status> {
+pub fn proclaim(request: &wire::ProclaimRequest) -> Result<KvRequest, Status> {
     let leader = request.leader.as_ref().ok_or(Status::LEADER_MISSING)?;
     check_size(&[&leader.key, &request.value])?;
     let value = Some(Bytes::copy_from_slice(&request.value));
@@ -48,7 +48,7 @@ pub fn proclaimed(reply: Reply, header: Header) -> Result<wire::ProclaimResponse
 }
 
 /// `Resign`.
-pub fn resign(request: &wire::ResignRequest) -> Result<Ask, Status> {
+pub fn resign(request: &wire::ResignRequest) -> Result<KvRequest, Status> {
     let leader = request.leader.as_ref().ok_or(Status::LEADER_MISSING)?;
     let delete =
         |key| TxnOp::DeleteRange(DeleteRange { range: KeyRange::One(key), want_previous: false });
@@ -63,7 +63,7 @@ pub fn resigned(reply: Reply, header: Header) -> Result<wire::ResignResponse, St
 
 /// `Leader`.
 #[must_use]
-pub fn leader(request: &wire::LeaderRequest) -> Ask {
+pub fn leader(request: &wire::LeaderRequest) -> KvRequest {
     read([oldest_or_newest(queue(&request.name), false)])
 }
 
@@ -87,10 +87,10 @@ pub fn seen(seen: ObservedLeader, header: Header) -> wire::LeaderResponse {
 }
 
 /// Applies an operation to the leader's key if its create revision still matches.
-fn if_leader(leader: &wire::LeaderKey, what: impl FnOnce(Bytes) -> TxnOp) -> Ask {
+fn if_leader(leader: &wire::LeaderKey, what: impl FnOnce(Bytes) -> TxnOp) -> KvRequest {
     let key = Bytes::copy_from_slice(&leader.key);
     let range = KeyRange::One(key.clone());
     let compare = Compare { range, how: CompareHow::Equal, with: CompareWith::Create(leader.rev) };
     let txn = Txn { compare: vec![compare], success: vec![what(key)], failure: Vec::new() };
-    Ask::Write(Command::Txn(txn))
+    KvRequest::Write(Command::Txn(txn))
 }

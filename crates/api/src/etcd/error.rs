@@ -296,7 +296,7 @@ impl From<RequestError> for Status {
             RequestError::Fixed => Self::NOT_CAPABLE,
             RequestError::RightsChanged => Self::AUTH_OLD_REVISION,
             RequestError::RightsUnconfirmed => Self::RIGHTS_UNCONFIRMED,
-            RequestError::Nobody => Self::USER_EMPTY,
+            RequestError::Unauthenticated => Self::USER_EMPTY,
             RequestError::Denied => Self::PERMISSION_DENIED,
             RequestError::TokenInvalid => Self::INVALID_TOKEN,
         }

@@ -24,7 +24,7 @@ pub const TXN_DEPTH_MAX: usize = 32;
 
 /// A client request to a keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Ask {
+pub enum KvRequest {
     /// A write, which goes through the log.
     Write(Command),
     /// A read.
@@ -37,50 +37,50 @@ pub enum Ask {
 }
 
 /// `Range`.
-pub fn range(request: wire::RangeRequest) -> Result<Ask, Status> {
+pub fn range(request: wire::RangeRequest) -> Result<KvRequest, Status> {
     let level = if request.serializable { Level::Serializable } else { Level::Linearizable };
     let query = Query::Range(range_query(&request, RangeContext::Alone)?);
-    Ok(Ask::Read { query, level })
+    Ok(KvRequest::Read { query, level })
 }
 
 /// `Put`.
-pub fn put(request: wire::PutRequest) -> Result<Ask, Status> {
+pub fn put(request: wire::PutRequest) -> Result<KvRequest, Status> {
     let command = Command::Put(put_command(&request)?);
     write(command, &request)
 }
 
 /// `DeleteRange`.
-pub fn delete_range(request: wire::DeleteRangeRequest) -> Result<Ask, Status> {
+pub fn delete_range(request: wire::DeleteRangeRequest) -> Result<KvRequest, Status> {
     let command = Command::DeleteRange(delete_command(&request)?);
     write(command, &request)
 }
 
 /// `Txn`. One that consists of ranges alone is a read; one with another
 /// transaction inside never is.
-pub fn txn(request: wire::TxnRequest) -> Result<Ask, Status> {
+pub fn txn(request: wire::TxnRequest) -> Result<KvRequest, Status> {
     let txn = txn_command(&request, TXN_OPS_MAX, TXN_DEPTH_MAX)?;
     let mut ops = txn.success.iter().chain(&txn.failure);
     if !ops.all(|op| matches!(op, TxnOp::Range(_))) {
         return write(Command::Txn(txn), &request);
     }
-    Ok(Ask::Read { level: txn_level(&request), query: Query::Txn(txn) })
+    Ok(KvRequest::Read { level: txn_level(&request), query: Query::Txn(txn) })
 }
 
 /// `Compact`. A negative revision is older than any that was ever kept; zero
 /// may be asked for once.
-pub fn compact(request: wire::CompactionRequest) -> Result<Ask, Status> {
+pub fn compact(request: wire::CompactionRequest) -> Result<KvRequest, Status> {
     range::check_revision(request.revision)?;
     let revision = u64::try_from(request.revision).map_err(|_| Status::COMPACTED)?;
     let compact = Compact { revision: Revision(revision), physical: request.physical };
-    Ok(Ask::Write(Command::Compact(compact)))
+    Ok(KvRequest::Write(Command::Compact(compact)))
 }
 
 /// A write must fit in a log entry.
-fn write(command: Command, request: &impl Message) -> Result<Ask, Status> {
+fn write(command: Command, request: &impl Message) -> Result<KvRequest, Status> {
     if request.encoded_len() > REQUEST_BYTES_MAX {
         return Err(Status::TOO_LARGE);
     }
-    Ok(Ask::Write(command))
+    Ok(KvRequest::Write(command))
 }
 
 /// A transaction of serializable ranges may read stale state. Unlike in etcd, a comparison may not, because callers
@@ -168,7 +168,9 @@ fn txn_command(
 
 fn txn_op(op: &wire::RequestOp, ops_max: usize, depth_max: usize) -> Result<TxnOp, Status> {
     Ok(match &op.request {
-        Some(Request::RequestRange(range)) => TxnOp::Range(range_query(range, RangeContext::InTxn)?),
+        Some(Request::RequestRange(range)) => {
+            TxnOp::Range(range_query(range, RangeContext::InTxn)?)
+        }
         Some(Request::RequestPut(put)) => TxnOp::Put(put_command(put)?),
         Some(Request::RequestDeleteRange(delete)) => TxnOp::DeleteRange(delete_command(delete)?),
         Some(Request::RequestTxn(txn)) => TxnOp::Txn(txn_command(txn, ops_max, depth_max)?),

@@ -5,7 +5,7 @@
 
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, signed};
-use crate::etcd::kv::Ask;
+use crate::etcd::kv::KvRequest;
 use crate::etcd::wire::etcdserverpb as wire;
 use crate::own;
 use alloc::format;
@@ -22,19 +22,19 @@ const MILLIS: u64 = 1000;
 
 /// `LeaseGrant`. The TTL is raised to at least `floor_s` and one second, because a lease must outlive an election.
 /// With id 0 the node picks the id.
-pub fn grant(request: wire::LeaseGrantRequest, floor_s: u64) -> Result<Ask, Status> {
+pub fn grant(request: wire::LeaseGrantRequest, floor_s: u64) -> Result<KvRequest, Status> {
     let ttl_s = u64::try_from(request.ttl).unwrap_or(0);
     if ttl_s > LEASE_TTL_S_MAX {
         return Err(Status::LEASE_TTL_TOO_LARGE);
     }
     let grant = LeaseGrant { id: request.id, ttl_s: ttl_s.max(floor_s).max(1) };
-    Ok(Ask::Write(Command::LeaseGrant(grant)))
+    Ok(KvRequest::Write(Command::LeaseGrant(grant)))
 }
 
 /// `LeaseRevoke`.
 #[must_use]
-pub const fn revoke(request: wire::LeaseRevokeRequest) -> Ask {
-    Ask::Write(Command::LeaseRevoke { id: request.id })
+pub const fn revoke(request: wire::LeaseRevokeRequest) -> KvRequest {
+    KvRequest::Write(Command::LeaseRevoke { id: request.id })
 }
 
 /// The response to `LeaseGrant`.

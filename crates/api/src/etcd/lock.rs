@@ -3,7 +3,7 @@
 use crate::etcd::claim::{Claim, Won};
 use crate::etcd::error::Status;
 use crate::etcd::header::Header;
-use crate::etcd::kv::{Ask, delete_range};
+use crate::etcd::kv::{KvRequest, delete_range};
 use crate::etcd::recipe::{failed, plain};
 use crate::etcd::wire::etcdserverpb::DeleteRangeRequest;
 use crate::etcd::wire::v3lockpb as wire;
@@ -21,7 +21,7 @@ pub fn locked(won: Won, header: Header) -> wire::LockResponse {
 }
 
 /// `Unlock`. Checks neither the owner nor the existence of the key.
-pub fn unlock(request: wire::UnlockRequest) -> Result<Ask, Status> {
+pub fn unlock(request: wire::UnlockRequest) -> Result<KvRequest, Status> {
     let key = DeleteRangeRequest { key: request.key, ..DeleteRangeRequest::default() };
     delete_range(key).map_err(plain)
 }

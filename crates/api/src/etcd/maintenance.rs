@@ -46,7 +46,7 @@ pub struct NodeStatus {
     pub alarms: Vec<Alarm>,
     /// The disk is full. This is not an alarm while other members have space: it affects only this member, and clears
     /// when space is freed.
-    pub no_room: bool,
+    pub disk_full: bool,
     /// How long the disk has been stalled, if it is.
     pub disk_stalled: Option<Duration>,
     /// The part of the log that this member lost. Until it is repaired, the member neither votes nor counts towards a
@@ -135,11 +135,11 @@ fn size(bytes: u64) -> i64 {
 
 fn errors(status: &NodeStatus) -> Vec<String> {
     let leaderless = status.leader.is_none().then(|| Status::NO_LEADER.text.to_string());
-    let no_room = status.no_room.then(|| DISK_FULL.to_string());
+    let disk_full = status.disk_full.then(|| DISK_FULL.to_string());
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
     let alarms = status.alarms.iter().map(alarm::text);
     let healing = status.healing.as_ref().map(|what| format!("{HEALING}: {what}"));
-    leaderless.into_iter().chain(no_room).chain(stalled).chain(healing).chain(alarms).collect()
+    leaderless.into_iter().chain(disk_full).chain(stalled).chain(healing).chain(alarms).collect()
 }
 
 #[cfg(test)]
@@ -165,7 +165,7 @@ mod tests {
             bytes_in_use: 400,
             bytes_quota: 2000,
             alarms: Vec::new(),
-            no_room: false,
+            disk_full: false,
             disk_stalled: None,
             learner: true,
             healing: None,
@@ -198,7 +198,7 @@ mod tests {
             Alarm { member: u64::MAX, kind: AlarmKind::Corrupt },
         ];
         let disk_stalled = Some(Duration::from_millis(12_900));
-        let ill = NodeStatus { leader: None, alarms, no_room: true, disk_stalled, ..led() };
+        let ill = NodeStatus { leader: None, alarms, disk_full: true, disk_stalled, ..led() };
         let response = status(&ill, HEADER);
         let expected = [
             "etcdserver: no leader",

@@ -2,7 +2,9 @@
 //! leader's key is deleted, its successor is read at that exact revision, so short-lived leaders are not missed.
 
 use crate::etcd::error::Status;
-use crate::etcd::recipe::{self, LastRequest, Next, Outcome, Watch, oldest_or_newest, queue, read, replies};
+use crate::etcd::recipe::{
+    self, LastRequest, Next, Outcome, Watch, oldest_or_newest, queue, read, replies,
+};
 use alloc::vec;
 use alloc::vec::Vec;
 use base::Revision;
@@ -37,7 +39,13 @@ impl Observer {
     #[must_use]
     pub fn new(name: &[u8]) -> Self {
         let name = Bytes::copy_from_slice(name);
-        Self { name, at: None, has_leader: false, last_reported: None, request: LastRequest::default() }
+        Self {
+            name,
+            at: None,
+            has_leader: false,
+            last_reported: None,
+            request: LastRequest::default(),
+        }
     }
 
     /// Returns the first action.
@@ -60,7 +68,8 @@ impl Observer {
 
     fn read_leader(&mut self, at: Option<Revision>) -> Next<Infallible> {
         self.at = at;
-        self.request.send(read([RangeQuery { revision: at, ..oldest_or_newest(queue(&self.name), false) }]))
+        self.request
+            .send(read([RangeQuery { revision: at, ..oldest_or_newest(queue(&self.name), false) }]))
     }
 
     fn on_leader(&mut self, reply: Reply, seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
@@ -92,7 +101,10 @@ impl Observer {
                 if !self.has_leader || change.deleted {
                     return self.read_leader(Some(*revision));
                 }
-                self.report(ObservedLeader { kv: change.kv.clone().into(), revision: *revision }, seen);
+                self.report(
+                    ObservedLeader { kv: change.kv.clone().into(), revision: *revision },
+                    seen,
+                );
             }
         }
         Next::Listen

@@ -2,7 +2,7 @@
 //! watch, and its driver executes that and passes the result back.
 
 use crate::etcd::error::{Code, Status};
-use crate::etcd::kv::Ask;
+use crate::etcd::kv::KvRequest;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
@@ -20,7 +20,7 @@ const TRIES_MAX: u32 = 5;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next<T> {
     /// Execute this request.
-    Ask(Ask),
+    Send(KvRequest),
     /// Open this watch.
     Watch(Watch),
     /// Wait for the next event of the open watch.
@@ -58,14 +58,14 @@ pub enum Outcome {
 /// The last request, kept for retries after a leader change. Recipes send only requests that are safe to repeat.
 #[derive(Debug, Default)]
 pub(super) struct LastRequest {
-    last: Option<Ask>,
+    last: Option<KvRequest>,
     tries: u32,
 }
 
 impl LastRequest {
-    pub(super) fn send<T>(&mut self, request: Ask) -> Next<T> {
+    pub(super) fn send<T>(&mut self, request: KvRequest) -> Next<T> {
         *self = Self { last: Some(request.clone()), tries: 1 };
-        Next::Ask(request)
+        Next::Send(request)
     }
 
     /// Repeats the last request if the error is transient and attempts remain.
@@ -80,7 +80,7 @@ impl LastRequest {
         );
         let request = self.last.clone().filter(|_| transient && self.tries < TRIES_MAX)?;
         self.tries += 1;
-        Some(Next::Ask(request))
+        Some(Next::Send(request))
     }
 }
 
@@ -98,10 +98,10 @@ pub(super) fn oldest_or_newest(range: KeyRange, last: bool) -> RangeQuery {
 }
 
 /// Reads atomically. As a transaction, it is rejected if the queue spans several shards, which have no common order.
-pub(super) fn read(queries: impl IntoIterator<Item = RangeQuery>) -> Ask {
+pub(super) fn read(queries: impl IntoIterator<Item = RangeQuery>) -> KvRequest {
     let success = queries.into_iter().map(TxnOp::Range).collect();
     let query = Query::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
-    Ask::Read { query, level: Level::Linearizable }
+    KvRequest::Read { query, level: Level::Linearizable }
 }
 
 /// Whether a transaction's comparisons held, and the replies of its operations.

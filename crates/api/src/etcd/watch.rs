@@ -8,11 +8,11 @@
 //! all watches of the stream at once. An unanswered request is dropped, as in etcd while a watch lags, and clients
 //! retry.
 
+use crate::etcd::encoded_events::{EncodedEvents, Response};
 use crate::etcd::error::{self, Status};
 use crate::etcd::header::{Header, signed};
 use crate::etcd::range;
-use crate::etcd::encoded_events::{Response, EncodedEvents};
-use crate::etcd::watcher::{WatchPhase, StreamWatch, canceled, response};
+use crate::etcd::watcher::{StreamWatch, WatchPhase, canceled, response};
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use alloc::collections::BTreeMap;

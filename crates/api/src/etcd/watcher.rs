@@ -1,7 +1,7 @@
 //! Tracks what one watch has delivered and builds its next responses.
 
+use crate::etcd::encoded_events::{EncodedEvents, Response};
 use crate::etcd::header::Header;
-use crate::etcd::encoded_events::{Response, EncodedEvents};
 use crate::etcd::wire::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use alloc::string::ToString;
@@ -81,19 +81,27 @@ impl StreamWatch {
 
     /// A live watch gets one response per revision, with that revision in the header. A lagging watch gets a single
     /// response with the store's revision.
-    pub(super) fn changes(&mut self, id: i64, encoded: &EncodedEvents, header: Header) -> Vec<Response> {
+    pub(super) fn changes(
+        &mut self,
+        id: i64,
+        encoded: &EncodedEvents,
+        header: Header,
+    ) -> Vec<Response> {
         let from = self.next;
         let Some(last) = encoded.last().filter(|last| *last >= from) else {
             self.catch_up(header);
             return Vec::new();
         };
-        let live = matches!(self.state, WatchPhase::Live) && encoded.count(from) <= LIVE_REVISIONS_MAX;
+        let live =
+            matches!(self.state, WatchPhase::Live) && encoded.count(from) <= LIVE_REVISIONS_MAX;
         self.next = last.next();
         (self.last_sent, self.quiet, self.due) = (last, false, false);
         let responses = match live {
             true => {
                 let per_revision = encoded.per_revision(from);
-                per_revision.flat_map(|(at, events)| self.event_responses(id, events, header.at(at))).collect()
+                per_revision
+                    .flat_map(|(at, events)| self.event_responses(id, events, header.at(at)))
+                    .collect()
             }
             false => self.event_responses(id, encoded.since(from), header),
         };

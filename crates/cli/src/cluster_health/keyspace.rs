@@ -95,7 +95,8 @@ impl Replicas {
         let voters = reported.map_or(planned, |held| &held.voters);
         let answers = |id: u64| nodes.iter().any(|it| it.member.id == id && it.status.is_some());
         let unseen = |id: u64| nodes.iter().any(|it| it.member.id == id && it.has_no_usable_url());
-        let is_there = |id: u64| reported.map_or_else(|| answers(id), |it| it.reached.contains(&id));
+        let is_there =
+            |id: u64| reported.map_or_else(|| answers(id), |it| it.reached.contains(&id));
         let counts = |id: u64| {
             !cluster_status.is_some_and(|cluster_status| cluster_status.is_non_voting(id, group))
         };
@@ -180,7 +181,10 @@ impl KeyspaceHealth {
             of(self.leaderless(), "nobody leads"),
             of(self.read_only, "writes that need space are refused"),
             of(self.unknown, "it is unknown whether a majority is there"),
-            of(self.under_replicated.saturating_sub(self.lost - self.stalled), "a replica is missing"),
+            of(
+                self.under_replicated.saturating_sub(self.lost - self.stalled),
+                "a replica is missing",
+            ),
             of(self.behind, "a replica lacks recent writes"),
             of(self.full, "a replica has no disk space"),
             of(

@@ -50,7 +50,8 @@ impl NodeHealth {
 
     /// Whether it has no client URL yet, or its URL leads to another member. It may still be healthy.
     pub(super) fn has_no_usable_url(&self) -> bool {
-        self.status.is_none() && (self.member.client_urls.is_empty() || self.misrouted_url.is_some())
+        self.status.is_none()
+            && (self.member.client_urls.is_empty() || self.misrouted_url.is_some())
     }
 
     /// Whether it votes in `default`. An added member gets its vote after it has started.

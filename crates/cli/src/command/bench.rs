@@ -1,6 +1,6 @@
 //! `bench`: measures the throughput and latency of puts or gets.
 
-use super::load::{Workload, LoadStats};
+use super::load::{LoadStats, Workload};
 use super::write;
 use crate::args::{BenchArgs, BenchVerb};
 use crate::caller::ClientContext;

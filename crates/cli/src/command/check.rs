@@ -1,7 +1,7 @@
 //! `check perf`: checks that the cluster sustains a steady load of puts.
 
 use super::endpoint::endpoints;
-use super::load::{Workload, LoadStats};
+use super::load::{LoadStats, Workload};
 use super::write;
 use crate::args::{CheckPerfArgs, CheckVerb};
 use crate::caller::ClientContext;

@@ -14,11 +14,15 @@ pub(super) async fn cluster_status(caller: &ClientContext) -> Result<ClusterStat
 }
 
 /// The same of these members. A member without a leader cannot list the keyspaces; any other one can.
-pub(super) async fn of(caller: &ClientContext, members: Vec<Member>) -> Result<ClusterStatus, Failure> {
+pub(super) async fn of(
+    caller: &ClientContext,
+    members: Vec<Member>,
+) -> Result<ClusterStatus, Failure> {
     // A member without a leader would wait for one and delay the whole command.
     let time_limit = caller.timeouts.dial;
-    let query =
-        move |it: Reached| async move { timeout(time_limit, it.client.keyspaces()).await.ok()?.ok() };
+    let query = move |it: Reached| async move {
+        timeout(time_limit, it.client.keyspaces()).await.ok()?.ok()
+    };
     let answers = query_members(caller, &members, query).await;
     let listed = match answers.iter().flatten().next() {
         Some(answer) => answer.clone(),

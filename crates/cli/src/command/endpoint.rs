@@ -1,12 +1,12 @@
 //! `endpoint status`, `health` and `hashkv`: query individual members.
 
-use super::fan_out::{reach, join_all};
+use super::fan_out::{join_all, reach};
 use super::write;
 use crate::args::{EndpointArgs, EndpointVerb};
 use crate::caller::ClientContext;
 use crate::failure::Failure;
 use crate::note::note;
-use crate::print::{self, Format, Hash, Health, Lines, EndpointStatus};
+use crate::print::{self, EndpointStatus, Format, Hash, Health, Lines};
 use client::wire::RangeRequest;
 use client::{Client, Error};
 use std::io::Write;
@@ -27,7 +27,10 @@ pub(super) async fn run(
 
 /// The given endpoints or, with `cluster`, the client URLs of all members. A URL that leads to another member is an
 /// error, because the result would silently omit a member.
-pub(super) async fn endpoints(caller: &ClientContext, cluster: bool) -> Result<Vec<String>, Failure> {
+pub(super) async fn endpoints(
+    caller: &ClientContext,
+    cluster: bool,
+) -> Result<Vec<String>, Failure> {
     if !cluster {
         return Ok(caller.endpoints.clone());
     }

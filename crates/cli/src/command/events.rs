@@ -23,7 +23,8 @@ pub(super) async fn run(
     loop {
         let all = events(caller).await?;
         let news = all.iter().filter(|event| !printed.contains(event));
-        let wanted = |event: &&MemberEvent| args.code.as_ref().is_none_or(|code| *code == event.code);
+        let wanted =
+            |event: &&MemberEvent| args.code.as_ref().is_none_or(|code| *code == event.code);
         let mut news: Vec<MemberEvent> = news.filter(wanted).cloned().collect();
         if printed.is_empty() && args.limit > 0 {
             let more = news.len().saturating_sub(args.limit);

@@ -3,7 +3,7 @@
 use super::cluster_status::cluster_status;
 use super::member::member;
 use super::rebalance;
-use super::settle::{Progress, POLL_INTERVAL, settle, shards_left};
+use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::write;
 use crate::args::{KeyspaceCreateArgs, KeyspaceRmArgs, KeyspaceVerb, NodeVerb, ShardVerb};
 use crate::caller::ClientContext;
@@ -20,7 +20,11 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Out<'a> = &'a mut (dyn Write + Send);
 
-pub(super) async fn run(verb: &KeyspaceVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn run(
+    verb: &KeyspaceVerb,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     match verb {
         KeyspaceVerb::Create(args) => create(args, caller, out).await,
         KeyspaceVerb::Ls => {
@@ -67,7 +71,11 @@ fn only(mut cluster_status: ClusterStatus, name: &str) -> Result<ClusterStatus, 
     Ok(cluster_status)
 }
 
-async fn create(args: &KeyspaceCreateArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn create(
+    args: &KeyspaceCreateArgs,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     let begun = Instant::now();
     let partition = args.partition.as_deref().map(partition).transpose()?;
     let KeyspaceCreateArgs { name, shards, replicas, protocol, .. } = args;
@@ -111,7 +119,11 @@ fn is_stuck(last: &mut (usize, Instant), led: usize, now: Instant) -> bool {
     now - last.1 > STALL_TIMEOUT
 }
 
-async fn remove(args: &KeyspaceRmArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn remove(
+    args: &KeyspaceRmArgs,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     let cluster_status = cluster_status(caller).await?;
     let keys =
         cluster_status.keyspace(&args.name).map_or(0, |keyspace| cluster_status.keys(keyspace));
@@ -135,7 +147,11 @@ async fn remove(args: &KeyspaceRmArgs, caller: &ClientContext, out: Out<'_>) -> 
 }
 
 /// `shard`.
-pub(super) async fn shard(verb: &ShardVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn shard(
+    verb: &ShardVerb,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     let all = cluster_status(caller).await?;
     match verb {
         ShardVerb::Ls { keyspace: None } => write(out, &print::shards(caller.format, &all)),
@@ -184,7 +200,11 @@ pub(super) async fn shard(verb: &ShardVerb, caller: &ClientContext, out: Out<'_>
 }
 
 /// `node`.
-pub(super) async fn node(verb: &NodeVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn node(
+    verb: &NodeVerb,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     match verb {
         NodeVerb::Ls => {
             let cluster_status = cluster_status(caller).await?;

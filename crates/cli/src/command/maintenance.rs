@@ -1,6 +1,6 @@
 //! Implements `alarm`, `move-leader` and `defrag`.
 
-use super::endpoint::{query_endpoints, endpoints};
+use super::endpoint::{endpoints, query_endpoints};
 use super::member::find;
 use super::{number, write};
 use crate::args::{AlarmVerb, DefragArgs, MoveLeaderArgs};
@@ -49,7 +49,8 @@ pub(super) async fn move_leader(
         Ok(id) => id,
         Err(_) => number::member(target).map_err(Failure::arguments)?,
     };
-    let statuses = query_endpoints(caller, &caller.endpoints, |client| async move { client.status().await });
+    let statuses =
+        query_endpoints(caller, &caller.endpoints, |client| async move { client.status().await });
     let leader = statuses.await?.into_iter().find_map(|(endpoint, answer)| {
         let answer = answer.ok()?;
         (member_of(&answer) == answer.leader).then_some((endpoint, answer.leader))

@@ -16,6 +16,7 @@ mod keyspace;
 mod lease;
 mod load;
 mod lock;
+mod maintenance;
 mod member;
 mod number;
 mod put;
@@ -25,7 +26,6 @@ mod settle;
 mod snapshot;
 mod status;
 mod txn;
-mod maintenance;
 mod users;
 mod watch;
 

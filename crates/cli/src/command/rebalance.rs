@@ -13,7 +13,10 @@ type Named<'a> = (String, &'a Shard);
 
 /// Every shard that would go elsewhere, and how many replicas would be copied, if these members
 /// held none.
-pub(super) fn describe_plan(cluster_status: &ClusterStatus, drained: &[u64]) -> Result<String, Failure> {
+pub(super) fn describe_plan(
+    cluster_status: &ClusterStatus,
+    drained: &[u64],
+) -> Result<String, Failure> {
     let node = |(domain, id): (u32, u64)| Node {
         id: NodeId(id),
         weight: 1,
@@ -87,7 +90,10 @@ mod tests {
     #[test]
     fn a_plan_is_told_shard_by_shard() {
         let even = cluster_status(&[&[1, 2], &[2, 3], &[3, 4], &[4, 1]]);
-        assert_eq!(describe_plan(&even, &[]).ok().as_deref(), Some("everything is where it should be\n"));
+        assert_eq!(
+            describe_plan(&even, &[]).ok().as_deref(),
+            Some("everything is where it should be\n")
+        );
         let without = describe_plan(&even, &[4]).ok().unwrap_or_default();
         assert!(without.contains("orders 2: n3 n4 -> n"), "{without}");
         assert!(without.ends_with("same: 0\n") && without.contains("copy: 2"), "{without}");

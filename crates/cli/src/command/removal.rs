@@ -1,6 +1,6 @@
 //! Removes a member permanently. A member that holds shards is drained first, which may take a while.
 
-use super::settle::{Progress, POLL_INTERVAL, settle, shards_left};
+use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::write;
 use crate::caller::ClientContext;
 use crate::failure::Failure;
@@ -65,8 +65,9 @@ async fn report_progress(
     }
     let hint = format!("to call it off: trimaran node undrain {name}");
     write(out, format!("{name} gives up its shards first; {hint}\n").as_bytes())?;
-    let left =
-        |cluster_status: &_| Ok(Progress { line: shards_left(name, id, cluster_status), done: false });
+    let left = |cluster_status: &_| {
+        Ok(Progress { line: shards_left(name, id, cluster_status), done: false })
+    };
     settle(caller, out, left).await
 }
 

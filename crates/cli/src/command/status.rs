@@ -1,11 +1,11 @@
 //! `status`: summarizes the health of the cluster on one screen.
 
-use super::fan_out::{Reached, reach, join_all};
+use super::fan_out::{Reached, join_all, reach};
 use super::settle::POLL_INTERVAL;
 use super::{cluster_status, write};
 use crate::args::ClusterStatusArgs;
 use crate::caller::ClientContext;
-use crate::cluster_health::{ClusterHealth, NodeHealth, HealthState, may_have_majority};
+use crate::cluster_health::{ClusterHealth, HealthState, NodeHealth, may_have_majority};
 use crate::failure::Failure;
 use crate::note::note;
 use crate::print;
@@ -19,7 +19,8 @@ pub(super) async fn run(
     caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
-    let cluster_health = if args.wait { healthy(caller).await } else { collect_facts(caller).await? };
+    let cluster_health =
+        if args.wait { healthy(caller).await } else { collect_facts(caller).await? };
     write(out, &print::cluster_health(caller.format, &cluster_health))?;
     if cluster_health.state > HealthState::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
 }
@@ -29,7 +30,9 @@ async fn healthy(caller: &ClientContext) -> ClusterHealth {
     let mut printed = String::new();
     loop {
         let heard = match collect_facts(caller).await {
-            Ok(cluster_health) if cluster_health.state == HealthState::Healthy => return cluster_health,
+            Ok(cluster_health) if cluster_health.state == HealthState::Healthy => {
+                return cluster_health;
+            }
             Ok(cluster_health) => print::headline(&cluster_health),
             Err(failure) => failure.words(),
         };

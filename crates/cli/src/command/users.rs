@@ -26,7 +26,11 @@ type Out<'a> = &'a mut (dyn Write + Send);
 
 const ROOT: &str = "root";
 
-pub(super) async fn auth(verb: &AuthVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn auth(
+    verb: &AuthVerb,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     let client = &caller.client;
     match verb {
         AuthVerb::Enable => {
@@ -70,15 +74,23 @@ async fn make_root(caller: &ClientContext) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn user(verb: &UserVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn user(
+    verb: &UserVerb,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     let client = &caller.client;
     match verb {
         UserVerb::Add(args) => add(args, caller, out).await,
         UserVerb::Get(args) => get(args, caller, out).await,
         UserVerb::List => {
             let answer = client.user_list(AuthUserListRequest {}).await?;
-            let names =
-                NameList { name: "users", field: "User", header: answer.header, names: answer.users };
+            let names = NameList {
+                name: "users",
+                field: "User",
+                header: answer.header,
+                names: answer.users,
+            };
             write(out, &names.lines(caller.format.lines()?))
         }
         UserVerb::Delete(args) => {
@@ -163,7 +175,11 @@ fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
     Ok(password)
 }
 
-pub(super) async fn role(verb: &RoleVerb, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+pub(super) async fn role(
+    verb: &RoleVerb,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     let client = &caller.client;
     match verb {
         RoleVerb::Add(args) => {
@@ -178,8 +194,12 @@ pub(super) async fn role(verb: &RoleVerb, caller: &ClientContext, out: Out<'_>) 
         }
         RoleVerb::List => {
             let answer = client.role_list(AuthRoleListRequest {}).await?;
-            let names =
-                NameList { name: "roles", field: "Role", header: answer.header, names: answer.roles };
+            let names = NameList {
+                name: "roles",
+                field: "Role",
+                header: answer.header,
+                names: answer.roles,
+            };
             write(out, &names.lines(caller.format.lines()?))
         }
         RoleVerb::Delete(args) => {
@@ -193,7 +213,11 @@ pub(super) async fn role(verb: &RoleVerb, caller: &ClientContext, out: Out<'_>) 
     }
 }
 
-async fn grant(args: &GrantPermissionArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn grant(
+    args: &GrantPermissionArgs,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     let (Some([name, access]), keys @ [_, ..]) = split::<2>(&args.words) else {
         return Err(Failure::arguments(
             "role grant command requires role name, permission type, and key [endkey] as its argument",
@@ -213,7 +237,11 @@ async fn grant(args: &GrantPermissionArgs, caller: &ClientContext, out: Out<'_>)
     done(caller, out, header, message)
 }
 
-async fn revoke(args: &RevokePermissionArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn revoke(
+    args: &RevokePermissionArgs,
+    caller: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
     let (Some([role]), keys @ [_, ..]) = split::<1>(&args.words) else {
         return Err(Failure::arguments(
             "role revoke-permission command requires role name and key [endkey] as its argument",

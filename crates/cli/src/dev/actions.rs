@@ -2,8 +2,8 @@
 
 use super::downtime::{self, Loss, stamp};
 use super::node::{CLIENT, DevNode};
-use super::probe::{Probe, leader};
 use super::plan::QuorumSizes;
+use super::probe::{Probe, leader};
 use super::process::{Condition, Process};
 use super::state::{ClusterDir, DevMember, DevState};
 use super::{banner, plan, ready, spawn};
@@ -63,8 +63,11 @@ async fn lose(
         process.wait_gone(END);
     }
     let left: Vec<DevNode> = running(&state).into_iter().filter(|node| node.name != name).collect();
-    downtime::report_recovery(Loss { at, before, left: &left, size, quorums: QuorumSizes::of(size, &state.more) }, out)
-        .await
+    downtime::report_recovery(
+        Loss { at, before, left: &left, size, quorums: QuorumSizes::of(size, &state.more) },
+        out,
+    )
+    .await
 }
 
 /// A client of these nodes.

@@ -2,8 +2,8 @@
 
 use super::certificates::PASSWORD;
 use super::node::{CLIENT, DevNode};
-use super::probe::LeaderInfo;
 use super::plan::endpoints;
+use super::probe::LeaderInfo;
 use super::process::Condition;
 use super::state::{ClusterDir, DevMember, DevState};
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Creates the certificates and the root password of a dev cluster with TLS, if they are missing or expire soon.
 
 use super::node::CLIENT;
-use crate::certs::{DAYS, CertStore};
+use crate::certs::{CertStore, DAYS};
 use crate::failure::Failure;
 use crate::key_file;
 use std::path::Path;

@@ -1,8 +1,8 @@
 //! Reports how long writes were unavailable after a node failure.
 
 use super::node::DevNode;
-use super::probe::{LeaderInfo, Probe, leader};
 use super::plan::QuorumSizes;
+use super::probe::{LeaderInfo, Probe, leader};
 use crate::failure::Failure;
 use crate::outage::{LIMIT, TIMEOUT, first_write};
 use std::io::Write;
@@ -23,7 +23,10 @@ pub(super) struct Loss<'a> {
 }
 
 /// Prints when a new leader is elected and when writes are accepted again.
-pub(super) async fn report_recovery(loss: Loss<'_>, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+pub(super) async fn report_recovery(
+    loss: Loss<'_>,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
     let lives = |leader: &LeaderInfo| loss.left.iter().any(|node| node.name == leader.name);
     let QuorumSizes { elect, commit } = loss.quorums;
     let needed = if loss.before.as_ref().is_some_and(lives) { commit } else { elect.max(commit) };
@@ -60,7 +63,9 @@ pub(super) async fn report_recovery(loss: Loss<'_>, out: &mut (dyn Write + Send)
             }
             match took {
                 Some(took) => print_line(out, &format!("{} writes accepted again", stamp(took))),
-                None => print_line(out, &format!("{} no write was accepted so far", since(loss.at))),
+                None => {
+                    print_line(out, &format!("{} no write was accepted so far", since(loss.at)))
+                }
             }
         }
     }

@@ -55,10 +55,8 @@ impl Probe {
     /// log like any write and changes nothing: a deletion of a key that nobody
     /// has, in a transaction. No revision is used up and no watch hears of it.
     pub(super) async fn writes(&self) -> bool {
-        let delete = DeleteRangeRequest {
-            key: PROBE_KEY.to_vec().into(),
-            ..DeleteRangeRequest::default()
-        };
+        let delete =
+            DeleteRangeRequest { key: PROBE_KEY.to_vec().into(), ..DeleteRangeRequest::default() };
         let op = RequestOp { request: Some(Request::RequestDeleteRange(delete)) };
         let request = TxnRequest { success: vec![op], ..TxnRequest::default() };
         match &self.client {

@@ -50,9 +50,9 @@ impl Process {
         match read_stat(self.pid) {
             Some(seen) if seen.started_at != self.started_at => Condition::Gone,
             None
-            | Some(ProcStat { state: 'X' | 'x', .. } | ProcStat { state: 'Z', threads: 0..=1, .. }) => {
-                Condition::Gone
-            }
+            | Some(
+                ProcStat { state: 'X' | 'x', .. } | ProcStat { state: 'Z', threads: 0..=1, .. },
+            ) => Condition::Gone,
             Some(ProcStat { state: 'T' | 't', .. }) => Condition::Paused,
             Some(_) => Condition::Running,
         }

@@ -164,7 +164,11 @@ async fn act_on(words: &[&str], home: &ClusterDir) -> Result<(), Failure> {
 }
 
 /// A client verb, at the nodes of this cluster.
-async fn verb(words: &[&str], home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+async fn verb(
+    words: &[&str],
+    home: &ClusterDir,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
     let mut args = Root::try_parse_from(std::iter::once("trimaran").chain(words.iter().copied()))?;
     let state = home.load_existing()?;
     let running = actions::running(&state);

@@ -14,7 +14,10 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Waits until each node serves a linearizable read and knows the client URLs of all members.
-pub(super) async fn wait(home: &ClusterDir, members: &[DevMember]) -> Result<Option<LeaderInfo>, Failure> {
+pub(super) async fn wait(
+    home: &ClusterDir,
+    members: &[DevMember],
+) -> Result<Option<LeaderInfo>, Failure> {
     let until = Instant::now() + LIMIT;
     let probes: Vec<Probe> =
         members.iter().map(|member| Probe::new(&member.node, TIMEOUT)).collect();

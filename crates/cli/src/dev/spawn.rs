@@ -12,7 +12,11 @@ use std::process::{Command, Stdio};
 
 /// Starts a node. It ends with the foreground, if there is one; else it is on its
 /// own, in a session of its own.
-pub(super) fn node(home: &ClusterDir, state: &DevState, node: &DevNode) -> Result<Process, Failure> {
+pub(super) fn node(
+    home: &ClusterDir,
+    state: &DevState,
+    node: &DevNode,
+) -> Result<Process, Failure> {
     if node.certificates.is_some() {
         certificates::prepare(&home.certificates(), &node.name)?;
     }

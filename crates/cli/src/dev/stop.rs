@@ -45,7 +45,10 @@ fn forget_processes(state: &mut DevState) {
 }
 
 /// `dev stop`: the foreground stops its own nodes; without one it is done here.
-pub(super) fn from_elsewhere(home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+pub(super) fn from_elsewhere(
+    home: &ClusterDir,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let running = state.nodes.iter().filter(|member| member.alive().is_some()).count();
     if let Some(foreground) = state.foreground() {

@@ -42,7 +42,8 @@ pub(super) fn without_roles(cluster: &Cluster) -> Found {
 /// Node and CA certificates that have expired or expire soon.
 pub(super) fn certificates(cluster: &Cluster) -> Found {
     cluster.with_metrics().next()?;
-    let known = cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.certificate?)));
+    let known =
+        cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.certificate?)));
     let ends = known.filter(|(_, days)| *days < DAYS_LEFT_MIN).map(|(name, days)| {
         let what = format!("the certificate of {name} {}", end(days));
         let why =

@@ -3,7 +3,7 @@
 use super::facts::Cluster;
 use super::finding::{Check, DoctorReport};
 use super::machine::{self, MachineFacts};
-use super::{access, skew, divergence, disks, members, quota, shards, votes};
+use super::{access, disks, divergence, members, quota, shards, skew, votes};
 
 const CLUSTER: &[Check<Cluster>] = &[
     ("leaders", shards::leaders),

@@ -48,7 +48,8 @@ fn hundredth(syncs: &[(f64, f64)]) -> Option<f64> {
 
 /// Members that have nearly all files open that they may.
 pub(super) fn files(cluster: &Cluster) -> Found {
-    let mut known = cluster.with_metrics().filter_map(|(node, it)| Some((node, it.files?))).peekable();
+    let mut known =
+        cluster.with_metrics().filter_map(|(node, it)| Some((node, it.files?))).peekable();
     known.peek()?;
     let findings = known.filter(|(_, (open, most))| *open > most * FILES_SHARE);
     let findings = findings.map(|(node, (open, most))| {

@@ -66,7 +66,8 @@ impl Cluster {
 
     /// Whether all peer URLs are loopback addresses, so the members share a machine on purpose.
     pub(super) fn is_for_development(&self) -> bool {
-        let local = |node: &NodeHealth| node.member.peer_urls.first().is_some_and(|url| is_loopback(url));
+        let local =
+            |node: &NodeHealth| node.member.peer_urls.first().is_some_and(|url| is_loopback(url));
         self.cluster_health.nodes.iter().all(local)
     }
 }
@@ -142,7 +143,10 @@ pub(super) mod tests {
         holding(nodes, cluster_status)
     }
 
-    pub(in crate::doctor) fn holding(nodes: Vec<NodeHealth>, cluster_status: ClusterStatus) -> Cluster {
+    pub(in crate::doctor) fn holding(
+        nodes: Vec<NodeHealth>,
+        cluster_status: ClusterStatus,
+    ) -> Cluster {
         let responding = nodes.iter().filter(|node| node.status.is_some());
         let metrics = responding.map(|node| (node.member.id, MemberMetrics::default())).collect();
         let cluster_health = ClusterHealth::new(nodes, "raft", Some(cluster_status));

@@ -200,7 +200,10 @@ mod tests {
     }
 
     /// What a check says of a good machine with one thing changed.
-    fn told(check: fn(&MachineFacts) -> Found, change: impl FnOnce(&mut MachineFacts)) -> (When, String) {
+    fn told(
+        check: fn(&MachineFacts) -> Found,
+        change: impl FnOnce(&mut MachineFacts),
+    ) -> (When, String) {
         let mut machine = good();
         assert_eq!(check(&machine), Some(Vec::new()));
         change(&mut machine);

@@ -2,7 +2,7 @@
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
-use crate::cluster_health::{NodeHealth, HealthState};
+use crate::cluster_health::{HealthState, NodeHealth};
 
 /// A member that lags by more entries is not about to catch up.
 const LAG: u64 = 10_000;
@@ -18,7 +18,8 @@ pub(super) fn silent(cluster: &Cluster) -> Found {
         let (name, id) = (node.name(), node.member.id);
         if node.member.name.is_empty() {
             let (what, endpoint) = (format!("{name} has never started"), cluster.endpoint());
-            let remedy = format!("start it with --join {endpoint}, or: trimaran member remove {id:x}");
+            let remedy =
+                format!("start it with --join {endpoint}, or: trimaran member remove {id:x}");
             return Finding::new(When::Now, what, why.clone(), remedy);
         }
         // Removing a member needs a majority.
@@ -84,7 +85,8 @@ pub(super) fn troubles(cluster: &Cluster) -> Found {
 
 /// Those that are far behind with what the others have done.
 pub(super) fn lag(cluster: &Cluster) -> Found {
-    let newest = cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
+    let newest =
+        cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
     let findings = cluster.responding().filter_map(|(node, status)| {
         let behind = newest.saturating_sub(status.raft_applied_index);
         let what = if behind > LAG {

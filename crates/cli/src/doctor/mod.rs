@@ -1,10 +1,9 @@
 //! Derives the findings of `trimaran doctor` from collected facts, without I/O.
 
 mod access;
-mod skew;
 pub(crate) mod checks;
-mod divergence;
 mod disks;
+mod divergence;
 pub(crate) mod facts;
 pub(crate) mod finding;
 pub(crate) mod machine;
@@ -12,4 +11,5 @@ mod members;
 pub(crate) mod metrics;
 mod quota;
 mod shards;
+mod skew;
 mod votes;

@@ -173,7 +173,9 @@ mod tests {
         let found = alarms(&cluster(some)).unwrap();
         let reported: Vec<&str> = found.iter().map(|finding| finding.what.as_str()).collect();
         assert_eq!(reported, ["the alarm NOSPACE of n2 stands", "the alarm CORRUPT of n3 stands"]);
-        assert!(found[0].remedy.ends_with("--quota-backend-bytes 2000; then: trimaran alarm disarm"));
+        assert!(
+            found[0].remedy.ends_with("--quota-backend-bytes 2000; then: trimaran alarm disarm")
+        );
     }
 
     #[test]

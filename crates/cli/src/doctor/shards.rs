@@ -2,7 +2,7 @@
 
 use super::facts::{Cluster, host};
 use super::finding::{Finding, Found, When};
-use crate::cluster_health::{NodeHealth, KeyspaceHealth};
+use crate::cluster_health::{KeyspaceHealth, NodeHealth};
 use client::own::{Keyspace, Shard};
 use std::collections::BTreeSet;
 
@@ -105,7 +105,8 @@ pub(super) fn hosts(cluster: &Cluster) -> Found {
         let why = "that machine takes them together, and others have none";
         // Prefer the current holders, to avoid copying.
         let holds = |node: &&&NodeHealth| shard.nodes.contains(&node.member.id);
-        let order = eligible.iter().filter(holds).chain(eligible.iter().filter(|node| !holds(node)));
+        let order =
+            eligible.iter().filter(holds).chain(eligible.iter().filter(|node| !holds(node)));
         let mut taken = BTreeSet::new();
         let apart = order.filter(|node| taken.insert(host(node))).take(shard.nodes.len());
         let apart: Vec<String> = apart.map(|node| node.name()).collect();
@@ -203,7 +204,10 @@ mod tests {
         let all: &[u64] = &[1, 2, 3];
         let even: Vec<_> = (0..12).map(|at| (at % 3 + 1, all)).collect();
         assert_eq!(what(leader_skew(&made(nodes(3), &even))), NONE);
-        assert_eq!(what(leader_skew(&made(nodes(3), &[(2, all); 12]))), ["n2 leads 12 of 12 shards"]);
+        assert_eq!(
+            what(leader_skew(&made(nodes(3), &[(2, all); 12]))),
+            ["n2 leads 12 of 12 shards"]
+        );
         assert_eq!(what(leader_skew(&made(nodes(3), &[(2, all); 2]))), NONE, "two are no crowd");
         let mut young = made(nodes(3), &[(2, all); 12]);
         young.metrics.get_mut(&3).unwrap().age = Some(5.0);

@@ -61,7 +61,8 @@ pub(super) fn machines(cluster: &Cluster) -> Found {
 
 /// Learners that have everything and were not given a vote.
 pub(super) fn learners(cluster: &Cluster) -> Found {
-    let newest = cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
+    let newest =
+        cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
     let ready = cluster.responding().filter(|(node, status)| {
         node.member.is_learner && newest.saturating_sub(status.raft_applied_index) <= NEAR
     });

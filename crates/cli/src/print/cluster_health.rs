@@ -4,7 +4,7 @@ use super::format::{Format, Lines};
 use super::go::size;
 use super::object::{Object, escaped};
 use super::rows;
-use crate::cluster_health::{ClusterHealth, NodeHealth, KeyspaceHealth, HealthState};
+use crate::cluster_health::{ClusterHealth, HealthState, KeyspaceHealth, NodeHealth};
 use std::fmt::Write;
 
 const NODE_TITLES: [&str; 6] = ["Node", "Address", "State", "Shards", "Leads", "Behind"];
@@ -14,7 +14,9 @@ const KEYSPACE_TITLES: [&str; 7] =
 /// A one-line summary, then one line per problem.
 pub(crate) fn headline(cluster_health: &ClusterHealth) -> String {
     let mut out = match (cluster_health.state, cluster_health.spare) {
-        (HealthState::Unknown, _) => "unknown: nobody says whether everything can be written\n".into(),
+        (HealthState::Unknown, _) => {
+            "unknown: nobody says whether everything can be written\n".into()
+        }
         (state, _) if state > HealthState::Unknown => {
             format!("{}: not everything can be written\n", word(state))
         }

@@ -19,8 +19,9 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
     let mut out = String::new();
     match format {
         Format::Table => {
-            let row =
-                |it: &MemberEvent| [time(it.at_ms), it.node.clone(), it.code.clone(), it.text.clone()];
+            let row = |it: &MemberEvent| {
+                [time(it.at_ms), it.node.clone(), it.code.clone(), it.text.clone()]
+            };
             let rows: Vec<_> = events.iter().map(row).collect();
             return table(["Time", "Node", "Code", "What"], &rows);
         }

@@ -24,7 +24,7 @@ use client::wire::{
     LeaseLeasesResponse, LeaseRevokeResponse, LeaseTimeToLiveResponse, PutResponse, RangeResponse,
     TxnResponse, WatchResponse,
 };
-pub(crate) use cluster::{Hash, Health, EndpointStatus, hashes, health, members, statuses};
+pub(crate) use cluster::{EndpointStatus, Hash, Health, hashes, health, members, statuses};
 pub(crate) use cluster_health::{cluster_health, headline};
 pub(crate) use doctor::report;
 pub(crate) use events::{MemberEvent, events};

@@ -38,13 +38,15 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         args.raise,
     );
     keep(into, &report)?;
-    write_out(format!(
-        "\n{} is a new cluster, {}. Start it:\n  {}\n",
-        into.display(),
-        made.cluster,
-        next_steps(&args, into)
+    write_out(
+        format!(
+            "\n{} is a new cluster, {}. Start it:\n  {}\n",
+            into.display(),
+            made.cluster,
+            next_steps(&args, into)
+        )
+        .as_bytes(),
     )
-    .as_bytes())
 }
 
 /// What starts the new member, and what lets others join it.

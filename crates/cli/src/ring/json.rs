@@ -2,7 +2,7 @@
 
 use super::change::RingChange;
 use cluster::place::Placed;
-use cluster::plan::{ReplicaCopy, Plan};
+use cluster::plan::{Plan, ReplicaCopy};
 use serde_json::{Value, json};
 
 pub(super) fn json(change: &RingChange) -> String {

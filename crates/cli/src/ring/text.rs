@@ -1,6 +1,6 @@
 //! Formats a placement plan as text: the load of each node and the moves.
 
-use super::change::{RingChange, NodeLoad, RingMember, load};
+use super::change::{NodeLoad, RingChange, RingMember, load};
 use cluster::map::slot;
 use cluster::place::{Excess, Placed};
 use cluster::plan::Plan;

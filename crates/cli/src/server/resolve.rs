@@ -101,7 +101,11 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
             |tls: Option<&Options>| tls.is_some_and(|it| it.files.authorities.is_some());
         let clients = certificates(config.client_tls.as_ref()) || config.root_password.is_some();
         require_loopback("listen-client-urls", &config.listen_client, clients)?;
-        require_loopback("listen-peer-urls", &config.listen_peer, certificates(config.peer_tls.as_ref()))?;
+        require_loopback(
+            "listen-peer-urls",
+            &config.listen_peer,
+            certificates(config.peer_tls.as_ref()),
+        )?;
     }
     if let Some(text) = settings.of(&args.protocol, "protocol") {
         config.protocol = Some(protocol(&text)?);
@@ -380,7 +384,8 @@ mod tests {
 
     #[test]
     fn a_node_is_replaced_after_a_while_or_never() {
-        let after = |text: &str| resolved(&["--replace-after", text], &[]).map(|it| it.replace_after);
+        let after =
+            |text: &str| resolved(&["--replace-after", text], &[]).map(|it| it.replace_after);
         assert_eq!(after("1m"), Ok(Some(Duration::from_secs(60))));
         assert_eq!(after("off"), Ok(None));
         for bad in ["1s", "soon", ""] {

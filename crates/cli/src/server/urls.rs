@@ -87,7 +87,9 @@ mod tests {
         for url in ["http://localhost:1", "127.0.0.1:1", "http://127.9.9.9:1", "http://[::1]:1/"] {
             assert!(is_loopback(url), "{url}");
         }
-        for url in ["http://10.0.0.1:1", "http://localhost.example:1", "1.127.0.0:1", "127.example:1"] {
+        for url in
+            ["http://10.0.0.1:1", "http://localhost.example:1", "1.127.0.0:1", "127.example:1"]
+        {
             assert!(!is_loopback(url), "{url}");
         }
     }

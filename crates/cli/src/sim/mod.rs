@@ -128,7 +128,8 @@ fn many(args: &RunArgs) -> Result<(), Failure> {
     let options = options(0, args.scenario.as_deref(), &args.world, Keep::default())?;
     let jobs = usize::try_from(args.jobs).unwrap_or(1);
     let (timer, ticker) = (CpuTimer::begin(), Ticker::new());
-    let report = sim::swarm::swarm_with(seeds, &options, jobs, &|progress| ticker.show_progress(progress));
+    let report =
+        sim::swarm::swarm_with(seeds, &options, jobs, &|progress| ticker.show_progress(progress));
     ticker.end();
     let spent = timer.spent(&report.counts);
     if args.json {

@@ -13,7 +13,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 /// What is asked.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Ask {
+pub(crate) enum KvRequest {
     /// A write of so many bytes.
     Put(usize),
     /// A linearizable read.
@@ -23,7 +23,7 @@ pub(crate) enum Ask {
 /// How much, of whom.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    pub(crate) ask: Ask,
+    pub(crate) ask: KvRequest,
     /// So many requests altogether.
     pub(crate) count: usize,
     /// So many begin in a second.
@@ -104,15 +104,17 @@ async fn begin(plan: Plan, start: Instant, begun: Arc<AtomicUsize>, done: Arc<Mu
 }
 
 /// One request. An error is told in few words.
-pub(crate) async fn request(client: &Client, ask: Ask, number: usize) -> Result<(), String> {
+pub(crate) async fn request(client: &Client, ask: KvRequest, number: usize) -> Result<(), String> {
     let key = format!("links/{number:06}").into();
     let ended = match ask {
-        Ask::Put(size) => {
+        KvRequest::Put(size) => {
             let request =
                 PutRequest { key, value: vec![b'v'; size].into(), ..PutRequest::default() };
             client.put(request).await.map(drop)
         }
-        Ask::Get => client.range(RangeRequest { key, ..RangeRequest::default() }).await.map(drop),
+        KvRequest::Get => {
+            client.range(RangeRequest { key, ..RangeRequest::default() }).await.map(drop)
+        }
     };
     ended.map_err(|error| error.to_string())
 }

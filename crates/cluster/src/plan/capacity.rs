@@ -27,13 +27,14 @@ pub(super) fn node_vertices(
     let minimum_load = minimum_load(nodes, all, shards).into_iter();
     let shares = capacities(nodes, all, shards, Excess(1_000));
     let capacities = minimum_load.zip(shares).zip(capacities(nodes, all, shards, excess));
-    let node_vertices = nodes.iter().zip(capacities).map(|(node, ((minimum_load, share), capacity))| {
-        let vertex = net.add_vertex();
-        net.add_edge(vertex, sink, minimum_load, -MINIMUM_LOAD_REWARD);
-        net.add_edge(vertex, sink, share - minimum_load, 0);
-        net.add_edge(vertex, sink, capacity - share, OVER_SHARE_COST);
-        (node.id, vertex)
-    });
+    let node_vertices =
+        nodes.iter().zip(capacities).map(|(node, ((minimum_load, share), capacity))| {
+            let vertex = net.add_vertex();
+            net.add_edge(vertex, sink, minimum_load, -MINIMUM_LOAD_REWARD);
+            net.add_edge(vertex, sink, share - minimum_load, 0);
+            net.add_edge(vertex, sink, capacity - share, OVER_SHARE_COST);
+            (node.id, vertex)
+        });
     node_vertices.collect()
 }
 
@@ -101,7 +102,8 @@ mod tests {
 
     #[test]
     fn the_least_excess_is_found_to_a_thousandth() {
-        let fits = |smallest_excess| move |excess: Excess| (excess.0 >= smallest_excess).then_some(());
+        let fits =
+            |smallest_excess| move |excess: Excess| (excess.0 >= smallest_excess).then_some(());
         assert_eq!(smallest_excess(fits(1)), Some((Excess::USUAL, ())));
         assert_eq!(smallest_excess(fits(1_051)), Some((Excess(1_051), ())));
         assert_eq!(smallest_excess(fits(77_777)), Some((Excess(77_777), ())));

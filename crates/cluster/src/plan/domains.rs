@@ -7,7 +7,9 @@ use alloc::collections::BTreeMap;
 pub(super) fn per_domain_max(nodes: &[Node], replicas: usize) -> usize {
     let mut sizes: BTreeMap<u32, usize> = BTreeMap::new();
     nodes.iter().for_each(|node| *sizes.entry(node.domain).or_default() += 1);
-    let holds = |per_domain_max: &usize| sizes.values().map(|size| size.min(per_domain_max)).sum::<usize>() >= replicas;
+    let holds = |per_domain_max: &usize| {
+        sizes.values().map(|size| size.min(per_domain_max)).sum::<usize>() >= replicas
+    };
     (1..replicas).find(holds).unwrap_or(replicas)
 }
 

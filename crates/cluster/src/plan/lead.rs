@@ -1,6 +1,6 @@
 //! Assigns leaders with a minimum-cost flow from the shards to the nodes that hold them.
 
-use super::capacity::{MOVE_COST, smallest_excess, node_vertices};
+use super::capacity::{MOVE_COST, node_vertices, smallest_excess};
 use crate::flow::FlowNetwork;
 use crate::place::{Excess, Node, Placed};
 use alloc::vec::Vec;
@@ -15,7 +15,8 @@ pub(super) fn lead(
     shards: &[Placed],
     held: &[Vec<NodeId>],
 ) -> (Excess, Vec<NodeId>) {
-    smallest_excess(|excess| attempt(nodes, shards, held, excess)).unwrap_or((Excess(u32::MAX), Vec::new()))
+    smallest_excess(|excess| attempt(nodes, shards, held, excess))
+        .unwrap_or((Excess(u32::MAX), Vec::new()))
 }
 
 fn attempt(

@@ -1,7 +1,7 @@
 //! Assigns replicas with a minimum-cost flow from shards through failure domains to nodes.
 
+use super::capacity::{MOVE_COST, node_vertices, smallest_excess};
 use super::domains;
-use super::capacity::{MOVE_COST, smallest_excess, node_vertices};
 use crate::flow::FlowNetwork;
 use crate::place::{Excess, Node, Placed};
 use crate::ring::Ring;

@@ -74,7 +74,8 @@ impl Members {
             Change::Add(id, _) if self.votes(id) || self.learns(id) => Err(ChangeError::Known(id)),
             Change::Add(..) if self.learners.len() >= LEARNERS_MAX => Err(ChangeError::TooMany),
             Change::Add(id, incarnation) => {
-                let (mut learners, mut incarnations) = (self.learners.clone(), self.incarnations.clone());
+                let (mut learners, mut incarnations) =
+                    (self.learners.clone(), self.incarnations.clone());
                 learners.push(id);
                 learners.sort_unstable();
                 incarnations.extend((incarnation > 0).then_some((id, incarnation)));
@@ -112,7 +113,8 @@ impl Members {
     #[must_use]
     pub fn settled(&self) -> Self {
         let voters = self.next.as_ref().unwrap_or(&self.voters).clone();
-        let (learners, incarnations, by) = (self.learners.clone(), self.incarnations.clone(), self.by);
+        let (learners, incarnations, by) =
+            (self.learners.clone(), self.incarnations.clone(), self.by);
         Self { voters, next: None, learners, incarnations, by }.tidy()
     }
 
@@ -170,8 +172,8 @@ impl LatestMembers<'_> {
             }
         }
         let live = |id| fitness(id).live;
-        let moves = !next.are_enough(Quorum::Lead, live)
-            || !next.settled().are_enough(Quorum::Lead, live);
+        let moves =
+            !next.are_enough(Quorum::Lead, live) || !next.settled().are_enough(Quorum::Lead, live);
         if next.is_joint() && moves { Err(ChangeError::Quorum) } else { Ok(next) }
     }
 

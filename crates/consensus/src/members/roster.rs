@@ -24,7 +24,8 @@ impl Viewer {
     #[must_use]
     pub fn sees(self, logged: &Members) -> Members {
         let Self { node, incarnation } = self;
-        let other = logged.incarnations.iter().any(|(id, since)| *id == node && *since != incarnation);
+        let other =
+            logged.incarnations.iter().any(|(id, since)| *id == node && *since != incarnation);
         if !base::mutant!(FormerVotes, other, false) {
             return logged.clone();
         }

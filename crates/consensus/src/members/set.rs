@@ -60,7 +60,10 @@ impl Members {
     /// The node's incarnation, or 0 if none is recorded.
     #[must_use]
     pub fn incarnation(&self, id: NodeId) -> u64 {
-        self.incarnations.iter().find(|(it, _)| *it == id).map_or(0, |(_, incarnation)| *incarnation)
+        self.incarnations
+            .iter()
+            .find(|(it, _)| *it == id)
+            .map_or(0, |(_, incarnation)| *incarnation)
     }
 
     /// The metadata version that this membership follows, or 0.

@@ -8,8 +8,8 @@ use crate::contract::Outbox;
 use crate::handover;
 use crate::leader::ReplicaCore;
 use crate::quorum::{Quorum, Tally, VoteResult};
-use crate::replica::Replica;
 use crate::read_index::ReadRequests;
+use crate::replica::Replica;
 use base::{Ballot, Index, Lsn, NodeId, Time, sometimes};
 use core::time::Duration;
 
@@ -43,7 +43,9 @@ impl Paxos {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return self.on_election_timeout(now, out) };
+        let Role::Leader(leader) = &mut self.role else {
+            return self.on_election_timeout(now, out);
+        };
         if handover::give_up(&mut leader.transfer, now) {
             out.lead = Some(self.lead);
         }

@@ -27,7 +27,7 @@ mod window;
 use crate::contract::{Input, Lead, Outbox, Status};
 use crate::entry::{Entry, Place};
 use crate::members::{Roster, Viewer};
-use crate::message::{Responder, ProtocolMessage};
+use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
 use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
 use message::{Content, Message};
@@ -239,12 +239,20 @@ impl Paxos {
                 self.on_current_message(now, Responder { from, at: now, non_voting }, content, out);
             }
             _ if ballot != self.core.promised => out.drop_message("about another ballot"),
-            content => self.on_current_message(now, Responder { from, at: now, non_voting }, content, out),
+            content => {
+                self.on_current_message(now, Responder { from, at: now, non_voting }, content, out)
+            }
         }
     }
 
     /// Dispatches a message of the promised ballot.
-    fn on_current_message(&mut self, now: Time, heard: Responder, content: Content, out: &mut Outbox) {
+    fn on_current_message(
+        &mut self,
+        now: Time,
+        heard: Responder,
+        content: Content,
+        out: &mut Outbox,
+    ) {
         let from = heard.from;
         match content {
             Content::Promise { from: first, upto, last, commit, slots } => {

@@ -4,7 +4,7 @@
 use super::Paxos;
 use super::inherited::Inherited;
 use super::message::{Accepted, Content};
-use super::state::{Core, Leader, PromisePart, Peer, PromiseProgress, Proposer, Role};
+use super::state::{Core, Leader, Peer, PromisePart, PromiseProgress, Proposer, Role};
 use super::window::AcceptedSlot;
 use crate::contract::Outbox;
 use crate::entry::Place;
@@ -72,7 +72,13 @@ impl Paxos {
         core.send(from, content, after, out);
     }
 
-    pub(super) fn on_promise(&mut self, now: Time, from: NodeId, part: PromisePart, out: &mut Outbox) {
+    pub(super) fn on_promise(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        part: PromisePart,
+        out: &mut Outbox,
+    ) {
         let deadline = now + self.core.retry_timeout();
         let Role::Proposer(proposer) = &mut self.role else {
             return out.drop_message("no prepare is open");
@@ -181,8 +187,9 @@ impl Paxos {
         core.adopt_chosen(&mut inherited, chosen, out);
         let clock = core.adopt_open(&inherited, out);
         let opening = Place { ballot: core.promised, index: core.end().next() };
-        let peers =
-            promises.into_iter().map(|(peer, promise)| (peer, Peer::new(promise, opening.index, now)));
+        let peers = promises
+            .into_iter()
+            .map(|(peer, promise)| (peer, Peer::new(promise, opening.index, now)));
         self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), clock, now));
         self.append(now, EntryKind::Open, Bytes::new(), out);
     }
@@ -203,9 +210,16 @@ impl Proposer {
     }
 
     /// Requests the next part of each incomplete promise from the selected peers, once the local promise is durable.
-    pub(super) fn send_prepares(&self, core: &Core, selected: impl Fn(NodeId) -> bool, out: &mut Outbox) {
+    pub(super) fn send_prepares(
+        &self,
+        core: &Core,
+        selected: impl Fn(NodeId) -> bool,
+        out: &mut Outbox,
+    ) {
         let after = mutant!(PrepareBeforeSync, core.promise, Lsn::ZERO);
-        for (peer, promise) in self.promises.iter().filter(|(id, promise)| selected(**id) && !promise.done) {
+        for (peer, promise) in
+            self.promises.iter().filter(|(id, promise)| selected(**id) && !promise.done)
+        {
             let content = Content::Prepare { from: promise.next, forced: self.forced };
             core.send(*peer, content, after, out);
         }
@@ -265,7 +279,9 @@ impl Core {
     /// Adopts the entries that an acceptor knows to be chosen. They can be applied without being proposed again.
     fn adopt_chosen(&mut self, inherited: &mut Inherited, chosen: Index, out: &mut Outbox) {
         for entry in inherited.take_upto(chosen) {
-            let same = |it: &AcceptedSlot| mutant!(ChosenAsItStands, it.entry.ballot == entry.ballot, true);
+            let same = |it: &AcceptedSlot| {
+                mutant!(ChosenAsItStands, it.entry.ballot == entry.ballot, true)
+            };
             let here = self.window.get(entry.index).is_some_and(same);
             if entry.index > self.log.commit() && !here {
                 self.accept(entry, out);

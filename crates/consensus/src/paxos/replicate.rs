@@ -4,16 +4,16 @@
 use super::Paxos;
 use super::message::Content;
 use super::state::{Core, Leader, Peer, Role};
+use crate::backoff::confirm;
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind};
 use crate::leader::ReplicaCore;
 use crate::log::fitting;
 use crate::message::Responder;
-use crate::backoff::confirm;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
-use crate::replica::Replica;
 use crate::read_index::ReadRequests;
+use crate::replica::Replica;
 use alloc::vec::Vec;
 use base::limits::{MESSAGE_ENTRIES_MAX, WINDOW_SLOTS_MAX};
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};

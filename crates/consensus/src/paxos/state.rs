@@ -3,19 +3,19 @@
 use super::inherited::Inherited;
 use super::message::{Accepted, Content, Message};
 use super::window::{AcceptedSlot, SlotWindow};
+use crate::backoff::ElectionBackoff;
 use crate::contract::{Outbox, Timing, Write};
 use crate::entry::{Entry, Place};
 use crate::leader::CommonMessage;
 use crate::leader::ReplicaCore;
 use crate::log::Log;
-use crate::members::{Members, LatestMembers};
+use crate::members::{LatestMembers, Members};
 use crate::message::ProtocolMessage;
-use crate::backoff::ElectionBackoff;
 use crate::progress::Progress;
 use crate::quorum::Tally;
-use crate::trim::Trim;
 use crate::read_index::ReadRequests;
 use crate::read_index::next_ctx;
+use crate::trim::Trim;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
@@ -190,7 +190,9 @@ impl ReplicaCore for Core {
     fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox) {
         let (content, after) = match content {
             CommonMessage::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
-            CommonMessage::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
+            CommonMessage::ReadAnswer { ctx, index } => {
+                (Content::ReadAnswer { ctx, index }, Lsn::ZERO)
+            }
             CommonMessage::HandOver => (Content::TakeOver, self.promise),
         };
         self.send(to, content, after, out);
@@ -369,7 +371,8 @@ impl Core {
         }
         let durable = |slot: &AcceptedSlot| slot.lsn <= self.durable;
         let mut durable_held = self.durable_held;
-        while durable_held < self.held && self.window.get(durable_held.next()).is_some_and(durable) {
+        while durable_held < self.held && self.window.get(durable_held.next()).is_some_and(durable)
+        {
             durable_held = durable_held.next();
         }
         durable_held

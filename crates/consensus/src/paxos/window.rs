@@ -45,7 +45,8 @@ impl SlotWindow {
     /// Sets the replica from whose perspective memberships are read.
     pub(super) fn view_as(&mut self, viewer: Viewer) {
         self.viewer = viewer;
-        let named = |slot: &AcceptedSlot| Members::decode(&slot.entry.body).ok().map(|it| viewer.sees(&it));
+        let named =
+            |slot: &AcceptedSlot| Members::decode(&slot.entry.body).ok().map(|it| viewer.sees(&it));
         let seen: Vec<_> =
             self.named.iter().map(|(at, _)| (*at, self.get(*at).and_then(named))).collect();
         self.named = seen.into_iter().filter_map(|(at, it)| Some((at, it?))).collect();

@@ -10,8 +10,8 @@ use crate::handover;
 use crate::leader::ReplicaCore;
 use crate::progress::Progress;
 use crate::quorum::{Quorum, Tally, VoteResult};
-use crate::replica::Replica;
 use crate::read_index::ReadRequests;
+use crate::replica::Replica;
 use base::Ballot;
 use base::{Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
@@ -53,7 +53,9 @@ impl Raft {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return self.on_election_timeout(now, out) };
+        let Role::Leader(leader) = &mut self.role else {
+            return self.on_election_timeout(now, out);
+        };
         if handover::give_up(&mut leader.transfer, now) {
             out.lead = Some(self.lead);
         }

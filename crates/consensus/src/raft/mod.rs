@@ -22,7 +22,7 @@ use crate::chain::PulledEntries;
 use crate::contract::{Input, Lead, Outbox, Status};
 use crate::entry::{Entry, Place};
 use crate::members::{Roster, Viewer};
-use crate::message::{Responder, ProtocolMessage};
+use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
 use base::{Ballot, Index, NodeId, Time, mutant};
 use message::{Content, Message};

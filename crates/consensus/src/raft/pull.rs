@@ -30,7 +30,8 @@ impl Raft {
         // The new term is written before any truncation, and durable before the first request.
         let term = self.core.term + 1;
         mutant!(PullKeepsTerm, self.core.promise(term, None, out), ());
-        self.role = Role::CatchingUp(CatchingUp { from, deadline: now + self.core.retry_timeout() });
+        self.role =
+            Role::CatchingUp(CatchingUp { from, deadline: now + self.core.retry_timeout() });
         self.core.send_pull(from, self.core.log.last(), out);
         true
     }
@@ -73,7 +74,8 @@ impl Raft {
         piece: PulledEntries,
         out: &mut Outbox,
     ) {
-        let requested = matches!(&self.role, Role::CatchingUp(catching_up) if catching_up.from == from);
+        let requested =
+            matches!(&self.role, Role::CatchingUp(catching_up) if catching_up.from == from);
         if !requested || term != self.core.term {
             return out.drop_message("nothing was asked for");
         }

@@ -2,14 +2,14 @@
 
 use super::Raft;
 use super::state::{Core, Follower, Role, VOTE_VERSION, vote_body};
+use crate::backoff::ElectionBackoff;
 use crate::contract::{Setup, Stable};
 use crate::entry::Place;
 use crate::kind::ProtocolKind;
 use crate::log::Log;
 use crate::open::{OpenError, check_voters};
-use crate::backoff::ElectionBackoff;
-use crate::trim::Trim;
 use crate::read_index::ReadRequests;
+use crate::trim::Trim;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;
 use base::{Ballot, Lsn, NodeId};
@@ -26,7 +26,8 @@ impl Raft {
         };
         // A replica that lost its promises adopts the ballot of its checkpoint.
         let promise_unwritten = setup.non_voting && stable.base.ballot.round > term;
-        let (term, vote) = if promise_unwritten { (stable.base.ballot.round, None) } else { (term, vote) };
+        let (term, vote) =
+            if promise_unwritten { (stable.base.ballot.round, None) } else { (term, vote) };
         check_entries(&stable, term)?;
         let Setup { me, members, timing, retention, seed, non_voting } = setup;
         let Stable { base, base_clock, stale, entries, chosen, durable, .. } = stable;

@@ -3,17 +3,17 @@
 use super::Raft;
 use super::message::Content;
 use super::state::{Core, Follower, Leader, Role};
+use crate::backoff::confirm;
 use crate::chain::{after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
 use crate::leader::ReplicaCore;
 use crate::log::Log;
 use crate::message::Responder;
-use crate::backoff::confirm;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
-use crate::replica::Replica;
 use crate::read_index::ReadRequests;
+use crate::replica::Replica;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
@@ -206,7 +206,13 @@ impl Raft {
         }
     }
 
-    pub(super) fn on_reject(&mut self, heard: Responder, tried: Index, near: Place, out: &mut Outbox) {
+    pub(super) fn on_reject(
+        &mut self,
+        heard: Responder,
+        tried: Index,
+        near: Place,
+        out: &mut Outbox,
+    ) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(progress) = leader.peers.get_mut(&heard.from) else { return };
         progress.hear(heard.at, heard.non_voting);

@@ -1,18 +1,18 @@
 //! Defines a replica's state: the part common to all roles, and that of each role.
 
 use super::message::{Content, Message};
+use crate::backoff::ElectionBackoff;
 use crate::contract::{Outbox, Timing, Write};
 use crate::entry::Place;
 use crate::leader::CommonMessage;
 use crate::leader::ReplicaCore;
 use crate::log::Log;
 use crate::message::ProtocolMessage;
-use crate::backoff::ElectionBackoff;
 use crate::progress::Progress;
 use crate::quorum::Tally;
-use crate::trim::Trim;
 use crate::read_index::ReadRequests;
 use crate::read_index::next_ctx;
+use crate::trim::Trim;
 use alloc::vec::Vec;
 use base::codec::Writer;
 use base::prng::Prng;
@@ -139,7 +139,9 @@ impl ReplicaCore for Core {
     fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox) {
         let (content, after) = match content {
             CommonMessage::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
-            CommonMessage::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
+            CommonMessage::ReadAnswer { ctx, index } => {
+                (Content::ReadAnswer { ctx, index }, Lsn::ZERO)
+            }
             CommonMessage::HandOver => (Content::TimeoutNow, self.promised),
         };
         self.send(to, content, after, out);

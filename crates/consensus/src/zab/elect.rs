@@ -17,8 +17,8 @@ use crate::leader::ReplicaCore;
 use crate::message::Responder;
 use crate::progress::Progress;
 use crate::quorum::{Quorum, Tally, VoteResult};
-use crate::replica::Replica;
 use crate::read_index::ReadRequests;
+use crate::replica::Replica;
 use alloc::collections::BTreeMap;
 use base::{Ballot, Lsn, NodeId, Time, mutant, sometimes};
 use core::cmp::Reverse;
@@ -61,7 +61,9 @@ impl Zab {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return self.on_election_timeout(now, out) };
+        let Role::Leader(leader) = &mut self.role else {
+            return self.on_election_timeout(now, out);
+        };
         if handover::give_up(&mut leader.transfer, now) {
             out.lead = Some(self.lead);
         }
@@ -475,8 +477,10 @@ impl Phase {
     /// Requests promises from the selected peers that have not responded, once the local promise is durable.
     fn request_promises(&self, core: &Core, selected: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let Self::Claiming { claimed, forced } = self else { return };
-        for peer in
-            core.peers().into_iter().filter(|id| selected(*id) && claimed.tally.vote_of(*id).is_none())
+        for peer in core
+            .peers()
+            .into_iter()
+            .filter(|id| selected(*id) && claimed.tally.vote_of(*id).is_none())
         {
             core.send(peer, Content::NewEpoch { forced: *forced }, core.after_promise(), out);
         }

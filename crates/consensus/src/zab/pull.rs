@@ -87,7 +87,13 @@ impl Zab {
     }
 
     /// Keeps matching entries and truncates conflicting ones. Acknowledges nothing.
-    pub(super) fn on_pulled(&mut self, now: Time, from: NodeId, piece: PulledEntries, out: &mut Outbox) {
+    pub(super) fn on_pulled(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        piece: PulledEntries,
+        out: &mut Outbox,
+    ) {
         let until = now + self.core.retry_timeout() * PULL_RETRIES;
         let Role::Candidate(candidate) = &mut self.role else {
             return out.drop_message("nothing was asked for");

@@ -15,8 +15,8 @@ use crate::leader::ReplicaCore;
 use crate::message::Responder;
 use crate::progress::Progress;
 use crate::quorum::Quorum;
-use crate::replica::Replica;
 use crate::read_index::ReadRequests;
+use crate::replica::Replica;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
@@ -224,7 +224,13 @@ impl Zab {
         }
     }
 
-    pub(super) fn on_reject(&mut self, heard: Responder, tried: Index, near: Place, out: &mut Outbox) {
+    pub(super) fn on_reject(
+        &mut self,
+        heard: Responder,
+        tried: Index,
+        near: Place,
+        out: &mut Outbox,
+    ) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         peer.progress.hear(heard.at, heard.non_voting);
@@ -280,7 +286,8 @@ impl Leader {
         let Some(peer) = self.peers.get_mut(&to) else { return };
         let content = if self.established && peer.stage == SyncStage::Synced {
             let (commit, round) = (core.log.commit(), self.rounds.newest());
-            peer.progress.commit_sent = peer.progress.commit_sent.max(commit.min(peer.progress.next().prev()));
+            peer.progress.commit_sent =
+                peer.progress.commit_sent.max(commit.min(peer.progress.next().prev()));
             Content::UpToDate { commit, round }
         } else {
             Content::Ping

@@ -1,19 +1,19 @@
 //! Defines a replica's state: the part common to all roles, and that of each role.
 
 use super::message::{Content, History, Message};
+use crate::backoff::ElectionBackoff;
 use crate::contract::{Outbox, Timing, Write};
 use crate::entry::Place;
 use crate::leader::CommonMessage;
 use crate::leader::ReplicaCore;
 use crate::log::Log;
 use crate::message::ProtocolMessage;
-use crate::backoff::ElectionBackoff;
 use crate::probe_timer::ProbeTimer;
 use crate::progress::Progress;
 use crate::quorum::Tally;
-use crate::trim::Trim;
 use crate::read_index::ReadRequests;
 use crate::read_index::next_ctx;
+use crate::trim::Trim;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
@@ -193,7 +193,9 @@ impl ReplicaCore for Core {
     fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox) {
         let (content, after) = match content {
             CommonMessage::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
-            CommonMessage::ReadAnswer { ctx, index } => (Content::ReadAnswer { ctx, index }, Lsn::ZERO),
+            CommonMessage::ReadAnswer { ctx, index } => {
+                (Content::ReadAnswer { ctx, index }, Lsn::ZERO)
+            }
             CommonMessage::HandOver => (Content::HandOver, self.promised_by),
         };
         self.send(to, content, after, out);

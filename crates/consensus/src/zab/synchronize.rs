@@ -146,7 +146,13 @@ impl Peer {
 impl Leader {
     /// Handles a follower's promise and history. If the leader's log contains the follower's last position, they
     /// match up to there; otherwise it probes the last possible match.
-    pub(super) fn join(&mut self, heard: Responder, history: History, core: &Core, out: &mut Outbox) {
+    pub(super) fn join(
+        &mut self,
+        heard: Responder,
+        history: History,
+        core: &Core,
+        out: &mut Outbox,
+    ) {
         let Some(peer) = self.peers.get_mut(&heard.from) else { return };
         peer.progress.hear(heard.at, heard.non_voting);
         let last = history.last;

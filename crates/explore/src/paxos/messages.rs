@@ -1,7 +1,7 @@
 //! Classifies Multi-Paxos messages and checks them against the sender's disk.
 
-use crate::disk::DurableState;
 use crate::class::MessageClass;
+use crate::disk::DurableState;
 use base::{Ballot, Index, NodeId};
 use consensus::paxos::message::{Accepted, Content, Message};
 
@@ -31,7 +31,12 @@ pub const fn grant_pre_vote(question: &Message) -> Message {
 
 /// Reports a violation if the message asserts state that is not durable. `chosen` is the sender's commit index.
 #[must_use]
-pub fn check_durability(id: NodeId, disk: &DurableState, chosen: Index, message: &Message) -> Option<String> {
+pub fn check_durability(
+    id: NodeId,
+    disk: &DurableState,
+    chosen: Index,
+    message: &Message,
+) -> Option<String> {
     let Message { ballot, content, .. } = message;
     let promised = disk.vote.as_ref().map(|(ballot, _)| *ballot).unwrap_or_default();
     match content {

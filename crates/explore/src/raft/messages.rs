@@ -1,7 +1,7 @@
 //! Classifies Raft messages and checks them against the sender's disk.
 
-use crate::disk::DurableState;
 use crate::class::MessageClass;
+use crate::disk::DurableState;
 use base::{Ballot, Index, NodeId};
 use consensus::entry::Place;
 use consensus::raft::message::{Content, Message};
@@ -36,7 +36,12 @@ pub const fn refusal(from: NodeId, term: u64) -> Message {
 
 /// Reports a violation if the message asserts state that is not durable.
 #[must_use]
-pub fn check_durability(id: NodeId, disk: &DurableState, to: NodeId, message: &Message) -> Option<String> {
+pub fn check_durability(
+    id: NodeId,
+    disk: &DurableState,
+    to: NodeId,
+    message: &Message,
+) -> Option<String> {
     let Message { term, content, .. } = message;
     let vote = disk.vote.as_ref().map(|(ballot, _)| *ballot).unwrap_or_default();
     let promised = |whom| vote.round > *term || vote == Ballot::new(*term, whom);

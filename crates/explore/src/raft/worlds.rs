@@ -214,7 +214,8 @@ pub const LONG: &[Scope] = &[
 ];
 
 /// Worlds too large to exhaust, used only to search for bugs.
-pub const VAST: &[Scope] = &[    Scope {
+pub const VAST: &[Scope] = &[
+    Scope {
         name: "heal-and-stand",
         about: "a disk is lost beside a command, its node is healed, and two more ballots",
         budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
@@ -223,12 +224,13 @@ pub const VAST: &[Scope] = &[    Scope {
         slow: &[3],
         ..QUIET
     },
-Scope {
-    name: "two-ballots",
-    about: "two more ballots and a command, the second leader's disk syncs write by write",
-    budget: Budget { stands: 2, proposals: 1, ..NOTHING },
-    candidates: &[1, 2],
-    slow: &[2],
-    sync: Sync::Each,
-    ..QUIET
-}];
+    Scope {
+        name: "two-ballots",
+        about: "two more ballots and a command, the second leader's disk syncs write by write",
+        budget: Budget { stands: 2, proposals: 1, ..NOTHING },
+        candidates: &[1, 2],
+        slow: &[2],
+        sync: Sync::Each,
+        ..QUIET
+    },
+];

@@ -1,16 +1,16 @@
 //! Builds the initial state of a scope from empty disks, with the same steps that the search uses.
 
 use super::moves::pending;
-use super::{Move, Search, GlobalState};
+use super::{GlobalState, Move, Search};
 use crate::action::Action;
+use crate::class::MessageClass;
+use crate::dispatch;
 use crate::ghost::Ghost;
 use crate::intern::Set;
 use crate::net::MessageSet;
 use crate::node::ModelNode;
-use crate::class::MessageClass;
 use crate::quorums::NODES;
 use crate::scope::Start;
-use crate::dispatch;
 use base::Index;
 
 impl Search<'_> {
@@ -22,7 +22,11 @@ impl Search<'_> {
     }
 
     /// The start is made by the same steps as everything else.
-    pub(super) fn start(&mut self, cold: GlobalState, steps: &mut Vec<Move>) -> Result<GlobalState, String> {
+    pub(super) fn start(
+        &mut self,
+        cold: GlobalState,
+        steps: &mut Vec<Move>,
+    ) -> Result<GlobalState, String> {
         let mut state = cold;
         if self.scope.start == Start::Cold {
             return Ok(state);
@@ -109,7 +113,12 @@ impl Search<'_> {
         }
     }
 
-    fn take(&mut self, state: &mut GlobalState, step: Move, steps: &mut Vec<Move>) -> Result<(), String> {
+    fn take(
+        &mut self,
+        state: &mut GlobalState,
+        step: Move,
+        steps: &mut Vec<Move>,
+    ) -> Result<(), String> {
         steps.push(step);
         *state = self.step(*state, step)?;
         Ok(())

@@ -1,12 +1,12 @@
 //! Enumerates the enabled steps: message deliveries, disk syncs and actions within the remaining budget.
 
-use super::{Move, Search, GlobalState};
+use super::{GlobalState, Move, Search};
 use crate::action::Action;
-use crate::net::{SentMessage, MessageSet};
-use crate::node::ModelNode;
 use crate::class::MessageClass;
-use crate::quorums::NODES;
 use crate::dispatch;
+use crate::net::{MessageSet, SentMessage};
+use crate::node::ModelNode;
+use crate::quorums::NODES;
 use consensus::heal::{Healing, SoFar};
 use consensus::members::Members;
 use consensus::message::ProtocolMessage;

@@ -1,8 +1,8 @@
 //! Classifies Zab messages and checks them against the sender's disk.
 
 use super::rules::history;
-use crate::disk::DurableState;
 use crate::class::MessageClass;
+use crate::disk::DurableState;
 use base::{Ballot, Index, NodeId};
 use consensus::zab::message::{Content, Message};
 

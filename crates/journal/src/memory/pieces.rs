@@ -1,7 +1,7 @@
 //! Locates the segment heads and records of a log, so that simulations can inject silent corruption.
 
 use super::content::FileContent;
-use crate::floor::{self, Floor, DecodedFloor};
+use crate::floor::{self, DecodedFloor, Floor};
 use crate::record::{Found, Seal, decode};
 use crate::segment::{self, FoundHead, HEAD_BYTES};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,10 @@ fn floor(files: &BTreeMap<String, FileContent>, lane: u16) -> Option<Floor> {
 }
 
 /// The groups listed in the floor file.
-pub(super) fn groups_in_floor(files: &BTreeMap<String, FileContent>, lane: u16) -> BTreeSet<GroupId> {
+pub(super) fn groups_in_floor(
+    files: &BTreeMap<String, FileContent>,
+    lane: u16,
+) -> BTreeSet<GroupId> {
     floor(files, lane).into_iter().flat_map(|floor| floor.groups.into_keys()).collect()
 }
 
@@ -59,7 +62,8 @@ fn pieces_of(file: &str, number: u64, content: &FileContent) -> Vec<LogExtent> {
         return Vec::new();
     }
     let seal = Seal::new(&head.owner, head.lane, head.generation);
-    let piece = |begin, end, lsn, durable| LogExtent { file: file.into(), begin, end, lsn, durable };
+    let piece =
+        |begin, end, lsn, durable| LogExtent { file: file.into(), begin, end, lsn, durable };
     let mut pieces = Vec::new();
     let mut begin = HEAD_BYTES;
     while begin < content.len()

@@ -103,7 +103,9 @@ fn a_small_file_is_replaced_whole_or_not_at_all() {
     let replace =
         |content: &'static str| DiskOp::Replace { file: "b".into(), content: content.into() };
     disk.perform(replace("old"));
-    for (fate, left) in [(SectorFate::Lost, "old"), (SectorFate::Zeroed, "old"), (SectorFate::Kept, "new")] {
+    for (fate, left) in
+        [(SectorFate::Lost, "old"), (SectorFate::Zeroed, "old"), (SectorFate::Kept, "new")]
+    {
         let mut disk = disk.clone();
         disk.begin(replace("new"));
         disk.crash_with(&mut |_, _| fate);

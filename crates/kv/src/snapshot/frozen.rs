@@ -1,9 +1,9 @@
 //! Serialises a point-in-time snapshot chunk by chunk while the machine keeps applying entries.
 
-use super::prefetch::Prefetch;
 use super::chunk::{KEYS, LEASES, SEQUENCES, fill};
 use super::head::SnapshotHead;
 use super::last_write::{write_last_write, write_lease};
+use super::prefetch::Prefetch;
 use super::version;
 use crate::machine::Machine;
 use crate::sequence::Sequences;
@@ -80,7 +80,9 @@ impl Frozen {
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         loop {
             let (chunk, next) = match &self.next {
-                NextChunk::Head => (Some(SnapshotHead::of(&self.machine).chunk()), NextChunk::Leases(i64::MIN)),
+                NextChunk::Head => {
+                    (Some(SnapshotHead::of(&self.machine).chunk()), NextChunk::Leases(i64::MIN))
+                }
                 NextChunk::Leases(from) => self.leases(*from),
                 NextChunk::Sequences(from) => self.sequences(*from),
                 NextChunk::Keys(from) => self.versions(from),
@@ -126,8 +128,10 @@ impl Frozen {
             version::write(out, kept, first);
             kept.version.digest()
         });
-        let cursor = next
-            .map(|kept| VersionCursor { key: kept.version.key().into(), revision: kept.version.modified() });
+        let cursor = next.map(|kept| VersionCursor {
+            key: kept.version.key().into(),
+            revision: kept.version.modified(),
+        });
         (chunk, cursor.map_or(NextChunk::End, NextChunk::Keys))
     }
 }

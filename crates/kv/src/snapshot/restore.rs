@@ -71,7 +71,9 @@ impl SnapshotRestore {
     pub fn finish(self) -> Result<Machine, SnapshotError> {
         match self.stage {
             RestoreStage::Started(partial) => partial.finish(),
-            RestoreStage::Empty => Err(SnapshotError::Incomplete { what: "heads", expected: 1, got: 0 }),
+            RestoreStage::Empty => {
+                Err(SnapshotError::Incomplete { what: "heads", expected: 1, got: 0 })
+            }
             RestoreStage::Error(why) => Err(why),
         }
     }

@@ -10,7 +10,7 @@
 //! no extension.
 
 use super::fields::{Read, invalid, read_flags};
-use crate::store::{KeptVersion, RestoredVersion, RestoredPair};
+use crate::store::{KeptVersion, RestoredPair, RestoredVersion};
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{Reader, Writer};
@@ -116,7 +116,9 @@ pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<RestoredVersion> {
 fn read_sub_revision(reader: &mut Reader) -> Read<u32> {
     match reader.varint()? {
         0 => invalid("place of a change", 0),
-        sub_revision => u32::try_from(sub_revision).or_else(|_| invalid("place of a change", sub_revision)),
+        sub_revision => {
+            u32::try_from(sub_revision).or_else(|_| invalid("place of a change", sub_revision))
+        }
     }
 }
 

@@ -4,10 +4,10 @@
 //! snapshot has no separate history. Each version from the compacted revision on is a change and carries its revision
 //! and sub-revision.
 
-use super::kept::{Contradiction, RestoredVersion, RestoredPair};
+use super::kept::{Contradiction, RestoredPair, RestoredVersion};
 use super::key_versions::KeyVersions;
 use super::page::REVISION_EMPTY;
-use super::record::{RevisionRecord, Sums, Contribution};
+use super::record::{Contribution, RevisionRecord, Sums};
 use super::sweep::Sweep;
 use super::{CompactedSums, Store};
 use crate::command::Change;
@@ -94,7 +94,11 @@ impl StoreRestore {
             let over = previous.as_ref().map(Contribution::of);
             let previous = base::mutant!(PreviousNotThawed, previous, None);
             let change = Change { kv: version.clone(), deleted, previous };
-            self.order.push(ChangePosition { revision, sub_revision: version.sub_revision(), at: self.changes.len() });
+            self.order.push(ChangePosition {
+                revision,
+                sub_revision: version.sub_revision(),
+                at: self.changes.len(),
+            });
             self.changes.push(Some(PendingChange { change, weight, over }));
         }
         match &mut self.open {
@@ -133,7 +137,10 @@ impl StoreRestore {
         check(revision <= self.revision, "a version is from the future")?;
         check(last.is_none() || revision > compacted, "a version cannot be read any more")?;
         check(!deleted || revision >= compacted, "a deletion cannot be seen any more")?;
-        check(revision >= compacted || version.sub_revision() == 0, "a place cannot be watched any more")?;
+        check(
+            revision >= compacted || version.sub_revision() == 0,
+            "a place cannot be watched any more",
+        )?;
         let before = self.open.as_ref().and_then(KeyVersions::now);
         let follows = match deleted {
             true => before.is_some() || revision == compacted,

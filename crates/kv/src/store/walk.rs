@@ -20,7 +20,10 @@ impl Store {
 
     /// The retained versions in order of key and revision, starting at `cursor`. Sweep progress does not affect the
     /// result.
-    pub(crate) fn kept_from<'a>(&'a self, cursor: &VersionCursor) -> impl Iterator<Item = KeptVersion<'a>> + use<'a> {
+    pub(crate) fn kept_from<'a>(
+        &'a self,
+        cursor: &VersionCursor,
+    ) -> impl Iterator<Item = KeptVersion<'a>> + use<'a> {
         let compacted = self.compacted;
         let index = self.index.iter_from(&cursor.key);
         let mut from = cursor.revision;

@@ -47,7 +47,9 @@ impl<T: Item> Builder<T> {
                 return Arc::new(TreeNode::empty());
             };
             if top && branches.len() <= 1 {
-                return branches.pop().map_or_else(|| Arc::new(TreeNode::empty()), |only| only.node);
+                return branches
+                    .pop()
+                    .map_or_else(|| Arc::new(TreeNode::empty()), |only| only.node);
             }
             level += 1;
             self.raise(level, Branch::to(TreeNode::Inner(branches)));

@@ -3,7 +3,7 @@
 use crate::event::{Action, Halt, Member, Note};
 use crate::groups::Selection;
 use crate::host::ReplicaHost;
-use crate::metadata::{Change, MemberRole, DesiredMembers};
+use crate::metadata::{Change, DesiredMembers, MemberRole};
 use crate::outgoing::Sender;
 use crate::peers::{Peer, PeerRef};
 use crate::replica::Replica;
@@ -263,7 +263,9 @@ fn next_change(members: &Members, node: NodeId, role: MemberRole) -> Option<memb
         MemberRole::Gone => is_member.then_some(members::Change::Remove(node)),
         // A voter becomes a learner by being removed and added again.
         MemberRole::Leaving if members.votes(node) => Some(members::Change::Remove(node)),
-        MemberRole::Learner | MemberRole::Leaving if !is_member => Some(members::Change::Add(node, 0)),
+        MemberRole::Learner | MemberRole::Leaving if !is_member => {
+            Some(members::Change::Add(node, 0))
+        }
         MemberRole::Voter { since, .. } if !is_member => Some(members::Change::Add(node, since)),
         MemberRole::Voter { started: true, .. } if members.learns(node) => {
             Some(members::Change::Promote(node))

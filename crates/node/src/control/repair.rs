@@ -51,7 +51,8 @@ impl Repair {
     /// tick, because the messages are tiny and the voters may have changed.
     pub(super) fn check_eligibility(&mut self, host: &mut ReplicaHost, out: &mut Vec<Action>) {
         self.conclude_eligibility(host, out);
-        let peers: Vec<_> = host.peers.ids().filter(|peer| self.eligibility.awaits_answer_from(*peer)).collect();
+        let peers: Vec<_> =
+            host.peers.ids().filter(|peer| self.eligibility.awaits_answer_from(*peer)).collect();
         peers.into_iter().for_each(|peer| host.send(peer, PeerMessage::IncarnationQuery));
     }
 

@@ -1,7 +1,7 @@
 //! The job that writes a snapshot as a checkpoint: it writes the chunks, commits them with the manifest, and removes
 //! obsolete chunks.
 
-use super::outcome::{Outcome, StoredCheckpoint, FailedWrite};
+use super::outcome::{FailedWrite, Outcome, StoredCheckpoint};
 use crate::snapshot::Source;
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -119,7 +119,9 @@ impl Checkpoint {
     /// A full disk leaves the slot's retained checkpoint intact. Everything else in the slot is removed to free space
     /// for the log, including a checkpoint that is not retained (manifest first).
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
-        let (CheckpointStage::Chunks | CheckpointStage::List) = self.stage else { return Some(error) };
+        let (CheckpointStage::Chunks | CheckpointStage::List) = self.stage else {
+            return Some(error);
+        };
         if !error.full || self.full.is_some() {
             return Some(error);
         }

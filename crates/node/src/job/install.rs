@@ -1,7 +1,7 @@
 //! The job that installs a fetched checkpoint: it builds the state and writes the manifest. Each chunk is read back
 //! and verified, so the state matches what is on disk.
 
-use super::outcome::{Outcome, StoredCheckpoint, InstallError};
+use super::outcome::{InstallError, Outcome, StoredCheckpoint};
 use super::state_restore::{StateRestore, StateRestoreError};
 use crate::machine::Machine;
 use alloc::boxed::Box;
@@ -48,7 +48,8 @@ impl Install {
         let InstallStage::Building(_) = self.state else { return None };
         self.build();
         let Self { owner, contents, slot, state, .. } = self;
-        matches!(state, InstallStage::Built(_)).then(|| checkpoint::write_manifest(owner, *slot, contents))
+        matches!(state, InstallStage::Built(_))
+            .then(|| checkpoint::write_manifest(owner, *slot, contents))
     }
 
     pub(super) fn on_read(&mut self, file: &Bytes) {
@@ -69,7 +70,9 @@ impl Install {
     /// A chunk that cannot be read is fetched again, like a damaged one: it is
     /// written to another file then.
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
-        let (InstallStage::Building(_) | InstallStage::Unreadable(_)) = self.state else { return Some(error) };
+        let (InstallStage::Building(_) | InstallStage::Unreadable(_)) = self.state else {
+            return Some(error);
+        };
         let chunk = self.contents.chunks.get(self.read)?;
         self.damaged.push(*chunk);
         self.read += 1;
@@ -81,7 +84,9 @@ impl Install {
     }
 
     fn build(&mut self) {
-        let InstallStage::Building(restoring) = core::mem::replace(&mut self.state, InstallStage::Failed) else {
+        let InstallStage::Building(restoring) =
+            core::mem::replace(&mut self.state, InstallStage::Failed)
+        else {
             return;
         };
         if !self.damaged.is_empty() {
@@ -100,7 +105,9 @@ impl Install {
                 Ok((StoredCheckpoint { contents: self.contents, slot: self.slot }, machine))
             }
             InstallStage::Unreadable(why) => Err(InstallError::Unreadable(why)),
-            InstallStage::Building(_) | InstallStage::Failed => Err(InstallError::Damaged(self.damaged)),
+            InstallStage::Building(_) | InstallStage::Failed => {
+                Err(InstallError::Damaged(self.damaged))
+            }
         };
         Outcome::Installed { group, result }
     }

@@ -25,10 +25,7 @@ pub(crate) enum StateRestoreError {
     /// A service's state cannot be decoded.
     Service(RestoreError),
     /// The state is at the wrong log index.
-    Place {
-        expected: Index,
-        got: Index,
-    },
+    Place { expected: Index, got: Index },
 }
 
 impl fmt::Display for StateRestoreError {

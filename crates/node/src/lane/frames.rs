@@ -26,7 +26,10 @@ impl Lane {
             out.push(dropped("not a member"));
             // The sender may have joined while this node was away, or may have been removed.
             envelopes.retain(|it| {
-                matches!(it.message, PeerMessage::MemberAddress { .. } | PeerMessage::VerifyRemoval { .. })
+                matches!(
+                    it.message,
+                    PeerMessage::MemberAddress { .. } | PeerMessage::VerifyRemoval { .. }
+                )
             });
         }
         for envelope in envelopes {

@@ -1,10 +1,10 @@
 //! Defines and encodes the commands of the metadata group.
 
-use super::keyspaces::{put_keyspace, take_keyspace};
 use super::codec::{
     put_member, put_nodes, put_strings, take_list, take_member, take_nodes, take_string,
     take_strings,
 };
+use super::keyspaces::{put_keyspace, take_keyspace};
 use crate::bootstrap::Bootstrap;
 use crate::keyspace::Keyspace;
 use crate::response::Member;

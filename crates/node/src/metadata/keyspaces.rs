@@ -2,8 +2,8 @@
 
 mod refound;
 
-use super::tombstones::{HOLDERS_MAX, Tombstones};
 use super::codec::{put_nodes, take_list, take_nodes, take_string};
+use super::tombstones::{HOLDERS_MAX, Tombstones};
 use crate::keyspace::{Holder, Keyspace, KeyspaceError, Partition, ServiceKind, Shard, is_name};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

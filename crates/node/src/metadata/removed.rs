@@ -7,7 +7,11 @@ use base::{Index, NodeId};
 
 impl Keyspaces {
     /// Whether `node` has the last replica of a shard. Non-members do not count, because they may be dead.
-    pub(super) fn has_last_replica_on(&self, node: NodeId, is_member: impl Fn(NodeId) -> bool) -> bool {
+    pub(super) fn has_last_replica_on(
+        &self,
+        node: NodeId,
+        is_member: impl Fn(NodeId) -> bool,
+    ) -> bool {
         self.shards().any(|shard| {
             let whole = shard.holders.iter().filter(|holder| holder.since <= shard.settled);
             let whole = whole.filter(|holder| is_member(holder.node));
@@ -71,7 +75,9 @@ mod tests {
         assign(&mut all, 6, &[1, 4, 5]);
         all.on_left(Index(7), NodeId(2));
         all.on_left(Index(8), NodeId(3));
-        let has_last_replica_on = |all: &Keyspaces, id| all.has_last_replica_on(NodeId(id), |node| ![2, 3].contains(&node.0));
+        let has_last_replica_on = |all: &Keyspaces, id| {
+            all.has_last_replica_on(NodeId(id), |node| ![2, 3].contains(&node.0))
+        };
         assert!(!has_last_replica_on(&all, 4), "it has nothing yet");
         assert!(has_last_replica_on(&all, 1), "two more are to hold it, and do not yet");
         all.on_settled(Index(9), GROUP, Index(8));

@@ -57,7 +57,8 @@ impl Tombstones {
     }
 
     pub(super) fn add(&mut self, deleted: Index, keyspace: &Keyspace) {
-        let mut left: Vec<RemainingHolders> = keyspace.shards.iter().map(RemainingHolders::of).collect();
+        let mut left: Vec<RemainingHolders> =
+            keyspace.shards.iter().map(RemainingHolders::of).collect();
         left.sort_unstable();
         left.dedup();
         self.0.insert(keyspace.id, Tombstone { deleted, left });
@@ -100,7 +101,10 @@ impl Tombstones {
 
     pub(super) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
         let left = |reader: &mut Reader| {
-            Ok(RemainingHolders { quorum: reader.varint()?, nodes: take_nodes_of(reader, HOLDERS_MAX)? })
+            Ok(RemainingHolders {
+                quorum: reader.varint()?,
+                nodes: take_nodes_of(reader, HOLDERS_MAX)?,
+            })
         };
         let all = take_list(reader, KEYSPACES_MAX, |reader| {
             let (id, deleted) = (KeyspaceId(reader.u64()?), Index(reader.varint()?));

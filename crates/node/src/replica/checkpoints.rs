@@ -4,8 +4,8 @@
 use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::event::{Action, Note};
-use crate::fetch::{Fetch, FetchedPart, FetchStep, Offer};
-use crate::job::{self, Job, StoredCheckpoint, InstallError};
+use crate::fetch::{Fetch, FetchStep, FetchedPart, Offer};
+use crate::job::{self, InstallError, Job, StoredCheckpoint};
 use crate::stored_checkpoints::StoredCheckpoints;
 use crate::turn::Turn;
 use crate::wire::PeerMessage;
@@ -268,7 +268,8 @@ impl Checkpointer {
         let from = fetch.from();
         match fetch.next(turn.now, log.election_timeout) {
             Some(FetchStep::Request(ids)) => {
-                ids.into_iter().for_each(|id| log.send(turn, from, PeerMessage::ChunkRequest { id }));
+                ids.into_iter()
+                    .for_each(|id| log.send(turn, from, PeerMessage::ChunkRequest { id }));
             }
             Some(FetchStep::Install(contents)) => {
                 if log.protocol().takes(Place { ballot: contents.ballot, index: contents.index }) {

@@ -5,7 +5,7 @@ use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::event::{RequestError, Response};
 use crate::leader_queries::LeaderQueries;
-use crate::reads::{PendingRead, Reads, ReadOrigin};
+use crate::reads::{PendingRead, ReadOrigin, Reads};
 use crate::request::StateQuery;
 use crate::restart_guard::RestartGuard;
 use crate::turn::Turn;
@@ -72,10 +72,12 @@ impl ReadPath {
             self.query_leader(turn, log, state, id, query);
         }
         // One read after each start finds out how far the log is committed.
-        if let RestartGuard::Waiting { asked, .. } | RestartGuard::TimedOut { asked } = &mut self.guard
+        if let RestartGuard::Waiting { asked, .. } | RestartGuard::TimedOut { asked } =
+            &mut self.guard
             && !core::mem::replace(asked, true)
         {
-            self.pending.gather(PendingRead { origin: ReadOrigin::Replica, query: StateQuery::Members });
+            self.pending
+                .gather(PendingRead { origin: ReadOrigin::Replica, query: StateQuery::Members });
         }
         if self.pending.any_gathered() {
             let id = self.pending.start_batch(turn.clock);
@@ -267,7 +269,8 @@ impl ReadPath {
                 log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer });
             }
             LeaderAnswer::Later(origin) => self.postpone(turn, log, origin, query),
-            LeaderAnswer::Waits | LeaderAnswer::Answer(ReadOrigin::Weak(_) | ReadOrigin::Replica, _) => {}
+            LeaderAnswer::Waits
+            | LeaderAnswer::Answer(ReadOrigin::Weak(_) | ReadOrigin::Replica, _) => {}
         }
     }
 

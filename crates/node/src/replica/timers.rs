@@ -139,6 +139,7 @@ impl Replica {
     pub(crate) fn maybe_quiesce(&mut self, turn: &Turn<'_>) -> Option<Time> {
         let quiesces = self.quiescence.is_idle()
             && self.quiescence.maybe_begin(turn.clock, self.idle_position(turn));
-        quiesces.then(|| turn.clock + self.state.volatile.housekeeping_interval().min(QUIESCENCE_MAX))
+        quiesces
+            .then(|| turn.clock + self.state.volatile.housekeeping_interval().min(QUIESCENCE_MAX))
     }
 }

@@ -3,13 +3,13 @@
 use super::log::ReplicatedLog;
 use super::pending_changes::reason_to_reject;
 use super::state::AppliedState;
-use crate::duplicates::{Duplicates, Delivery};
+use crate::duplicates::{Delivery, Duplicates};
 use crate::event::Response;
 use crate::machine::Machine;
 use crate::numbered::Numbered;
 use crate::turn::Turn;
 use crate::wire::{CallId, NotProposed, PeerMessage};
-use crate::writes::{WriteOutcome, WriteOrigin, Writes};
+use crate::writes::{WriteOrigin, WriteOutcome, Writes};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{Ballot, Index, NodeId, RequestId, Time};

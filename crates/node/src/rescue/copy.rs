@@ -106,7 +106,9 @@ impl GroupCopy {
 /// Returns the most up-to-date state and the node that supplied most of it. Without gaps, the election rule picks one
 /// copy. Where each index is decided separately, each entry comes from the copy that accepted it under the highest
 /// ballot.
-pub(super) fn best(copies: &[(&str, &GroupCopy)]) -> Result<Option<(String, GroupCopy)>, RescueError> {
+pub(super) fn best(
+    copies: &[(&str, &GroupCopy)],
+) -> Result<Option<(String, GroupCopy)>, RescueError> {
     let Some((node, longest)) = copies.iter().max_by_key(|(_, copy)| copy.last()) else {
         return Ok(None);
     };

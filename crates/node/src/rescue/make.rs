@@ -53,8 +53,9 @@ pub fn make(
     for keyspace in metadata.keyspaces().all() {
         for shard in &keyspace.shards {
             // Clients may also have seen revisions of a shard of which no copy survived.
-            let none =
-                || (String::new(), GroupCopy::empty(shard.group, keyspace.service, keyspace.protocol));
+            let none = || {
+                (String::new(), GroupCopy::empty(shard.group, keyspace.service, keyspace.protocol))
+            };
             copies.entry(shard.group).or_insert_with(none);
         }
     }

@@ -104,7 +104,7 @@ fn the_roles_of_a_user_permit_together_what_none_does_alone() {
         let root = Caller::User { name: name("root"), since: u64::MAX };
         let login = matches!(body, Body::Read(StateQuery::Users(UsersQuery::Login(_))));
         assert_eq!(may(&users, &root, body.clone()), if login { denied } else { revision });
-        assert_eq!(may(&users, &Caller::Anonymous, body), Err(RequestError::Nobody));
+        assert_eq!(may(&users, &Caller::Anonymous, body), Err(RequestError::Unauthenticated));
     }
     let elsewhere = Request::new(ann(), KeyspaceId(77), read(KeyRange::One(name("a"))));
     assert_eq!(Rights::default().of_request(&users, &elsewhere).err(), Some(RequestError::Denied));

@@ -7,7 +7,7 @@ use crate::subrequests::{Continuation, Subrequests};
 use alloc::boxed::Box;
 use base::{GroupId, RequestId, Time};
 use core::time::Duration;
-use service::references::{self, MissingReferences, References, ReferenceStep};
+use service::references::{self, MissingReferences, ReferenceStep, References};
 use service::shards::Shards;
 
 /// How often the leader of a shard verifies its references.
@@ -56,7 +56,9 @@ impl ReferenceResolver {
                     Continuation::Reference { id, request, missing },
                 );
             }
-            ReferenceStep::Refused(answer) => host.requests.answer(id, term, Response::Service(answer)),
+            ReferenceStep::Refused(answer) => {
+                host.requests.answer(id, term, Response::Service(answer))
+            }
         }
     }
 

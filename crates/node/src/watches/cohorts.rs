@@ -87,7 +87,12 @@ impl Cohorts {
     }
 
     /// Adds a watch to the cohort at a cursor and returns that cohort.
-    pub(super) fn join(&mut self, cursor: WatchCursor, key: WatchKey, newest: Revision) -> CohortId {
+    pub(super) fn join(
+        &mut self,
+        cursor: WatchCursor,
+        key: WatchKey,
+        newest: Revision,
+    ) -> CohortId {
         let id = match self.cursors.get(&cursor) {
             Some(id) => *id,
             None => self.create(cursor, newest),

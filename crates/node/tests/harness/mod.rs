@@ -444,7 +444,7 @@ impl Cluster {
 
     /// Whether a node says that its disk is full.
     pub(crate) fn has_no_room(&mut self, at: usize) -> bool {
-        self.status(at).no_room
+        self.status(at).disk_full
     }
 
     pub(crate) fn get(&mut self, at: usize, key: &'static str) -> Option<Bytes> {

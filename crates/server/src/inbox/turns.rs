@@ -50,7 +50,12 @@ impl Inbox {
         self.release_loop(outcome, deadline, under_load);
     }
 
-    fn release_loop(&self, outcome: Result<LoopControl, ServerError>, deadline: Option<Time>, under_load: bool) {
+    fn release_loop(
+        &self,
+        outcome: Result<LoopControl, ServerError>,
+        deadline: Option<Time>,
+        under_load: bool,
+    ) {
         let mut queue = self.lock();
         queue.running = false;
         (queue.deadline, queue.under_load) = (deadline, under_load);
@@ -150,7 +155,7 @@ mod tests {
     use crate::inbox::tests::request;
     use crate::inbox::{INLINE_BYTES_MAX, INLINE_ITEMS_MAX};
     use crate::item::InboxItem;
-    use crate::replies::{Responder, LaneResponse};
+    use crate::replies::{LaneResponse, Responder};
     use base::KeyspaceId;
     use base::limits::FRAME_BYTES_MAX;
     use base::{NodeId, RequestId};
@@ -206,7 +211,9 @@ mod tests {
             match self.then.pop_front() {
                 Some(Then::Due(due)) => self.deadline = Some(due),
                 Some(Then::Crowd(under_load)) => self.under_load = under_load,
-                Some(Then::Bring(inbox)) => inbox.push_with(Execution::Inline, InboxItem::Forget(RequestId(2))),
+                Some(Then::Bring(inbox)) => {
+                    inbox.push_with(Execution::Inline, InboxItem::Forget(RequestId(2)))
+                }
                 Some(Then::Stop) => return Ok(LoopControl::Stop),
                 Some(Then::Panic) => panic!("as the script says"),
                 None => {}
@@ -225,7 +232,10 @@ mod tests {
 
     fn script(then: impl IntoIterator<Item = Then>) -> (Script, Receiver<(ThreadId, usize)>) {
         let (reports, turns) = channel();
-        (Script { then: then.into_iter().collect(), reports, deadline: None, under_load: false }, turns)
+        (
+            Script { then: then.into_iter().collect(), reports, deadline: None, under_load: false },
+            turns,
+        )
     }
 
     /// A lane whose thread sleeps, and the reports of its turns.

@@ -1,9 +1,9 @@
 //! Metrics for the depth, limit and drops of every queue, under etcd's names where they exist.
 
-use crate::bounds::{RESPONSE_BYTES_MAX, INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
+use crate::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX, RESPONSE_BYTES_MAX};
 use crate::inbox::InboxDepth;
 use base::NodeId;
-use base::limits::{ASK_BYTES_MAX, ASKS_MAX, WATCHES_MAX};
+use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
 use node::event::{Class, Queues, RequestError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -86,7 +86,7 @@ impl QueueGauges {
             set(&self.inbox_frame_bytes.get_or_create(&labels), bytes);
         }
         set(&self.requests, lane.asks);
-        set(&self.request_bytes, lane.ask_bytes);
+        set(&self.request_bytes, lane.request_bytes);
         set(&self.writes_parked, lane.writes_parked);
         set(&self.writes_forwarded, lane.writes_forwarded);
         let pending = lane.writes_parked + lane.writes_forwarded + lane.writes_placed;
@@ -102,8 +102,12 @@ impl QueueGauges {
 /// Exports the queue limits, so that alerts can detect a nearly full queue.
 fn register_bounds(to: &mut Registry) {
     let bounds = [
-        ("trimaran_asks_in_hand_max", "Bound of trimaran_asks_in_hand", ASKS_MAX),
-        ("trimaran_ask_bytes_in_hand_max", "Bound of trimaran_ask_bytes_in_hand", ASK_BYTES_MAX),
+        ("trimaran_asks_in_hand_max", "Bound of trimaran_asks_in_hand", REQUESTS_MAX),
+        (
+            "trimaran_ask_bytes_in_hand_max",
+            "Bound of trimaran_ask_bytes_in_hand",
+            REQUEST_BYTES_IN_FLIGHT_MAX,
+        ),
         ("trimaran_answer_bytes_max", "Bound of trimaran_answer_bytes", RESPONSE_BYTES_MAX),
         (
             "trimaran_inbox_frame_bytes_max",

@@ -2,7 +2,7 @@
 
 use super::frame;
 use super::handshake::{self, HandshakeError};
-use super::peers::{HELLO_TIMEOUT, RemoteNode, PeerConnections, revoked};
+use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode, revoked};
 use crate::evict::EvictOldest;
 use crate::process::files_max;
 use crate::socket;
@@ -61,7 +61,9 @@ impl PeerAcceptor {
         match self.handshake(socket, secure).await {
             Ok((connection, hello, remote)) => self.listen(connection, hello, &remote).await,
             // A peer that dials in parallel keeps only the first connection that succeeds.
-            Err(HandshakeError::ClosedEarly) => debug!(%from, "a call on the peer port was given up"),
+            Err(HandshakeError::ClosedEarly) => {
+                debug!(%from, "a call on the peer port was given up")
+            }
             Err(why) => warn!(%from, %why, "refused a call on the peer port"),
         }
     }
@@ -82,7 +84,8 @@ impl PeerAcceptor {
             let hello = handshake::as_callee(&mut connection, *identity, admit).await?;
             Ok::<_, HandshakeError>((connection, hello))
         };
-        let (connection, hello) = self.handshakes.run(exchange).await.ok_or(HandshakeError::Busy)??;
+        let (connection, hello) =
+            self.handshakes.run(exchange).await.ok_or(HandshakeError::Busy)??;
         let remote = self.peers.get_or_add_unknown(hello.node);
         Ok((connection, hello, remote.ok_or(HandshakeError::UnknownNode(hello.node))?))
     }
@@ -201,7 +204,8 @@ mod tests {
         let inbox = Arc::new(Inbox::new());
         let counted = LiveMetrics::default();
         let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
-        let (peers, _fresh) = PeerConnections::new(identity(CALLEE), options, Vec::new(), &inbox, &counted);
+        let (peers, _fresh) =
+            PeerConnections::new(identity(CALLEE), options, Vec::new(), &inbox, &counted);
         let calls = Arc::new(PeerAcceptor::new(Arc::new(peers)));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

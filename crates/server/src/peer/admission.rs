@@ -16,7 +16,8 @@ pub(super) fn check<'a>(
     if common_names.is_empty() && hosts.is_empty() {
         return match urls.any(|url| peer.covers(host_of(url))) {
             true => Ok(()),
-            false => Err(describe_certificate(peer) + ", and for no host at which the cluster reaches that node"),
+            false => Err(describe_certificate(peer)
+                + ", and for no host at which the cluster reaches that node"),
         };
     }
     let own = peer.certificate().and_then(|certificate| certificate.common_name);

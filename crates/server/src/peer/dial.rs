@@ -3,7 +3,7 @@
 
 use super::admission;
 use super::handshake::{self, HandshakeError};
-use super::peers::{NewPeers, RemoteNode, PeerOptions, PeerConnections, revoked};
+use super::peers::{NewPeers, PeerConnections, PeerOptions, RemoteNode, revoked};
 use crate::socket;
 use base::NodeId;
 use base::prng::Prng;
@@ -49,7 +49,12 @@ pub(crate) async fn dial(peers: Arc<PeerConnections>, mut new_peers: NewPeers, s
 }
 
 /// Never ends by itself.
-async fn maintain_connection(peers: &PeerConnections, class: Class, remote: &RemoteNode, mut prng: Prng) {
+async fn maintain_connection(
+    peers: &PeerConnections,
+    class: Class,
+    remote: &RemoteNode,
+    mut prng: Prng,
+) {
     let (mut pause, mut last_failure) = (PAUSE_MIN, String::new());
     loop {
         let began = Instant::now();
@@ -75,7 +80,11 @@ async fn maintain_connection(peers: &PeerConnections, class: Class, remote: &Rem
 }
 
 /// Starts staggered attempts and returns the result of the first that finishes.
-async fn open(peers: &PeerConnections, class: Class, remote: &RemoteNode) -> Result<Stream, HandshakeError> {
+async fn open(
+    peers: &PeerConnections,
+    class: Class,
+    remote: &RemoteNode,
+) -> Result<Stream, HandshakeError> {
     let (mut attempts, mut begun) = (FuturesUnordered::new(), 0);
     loop {
         if attempts.len() < ATTEMPTS_MAX {
@@ -109,12 +118,18 @@ async fn attempt(
     outcome
 }
 
-async fn call(peers: &PeerConnections, to: NodeId, class: Class, url: &str) -> Result<Stream, HandshakeError> {
+async fn call(
+    peers: &PeerConnections,
+    to: NodeId,
+    class: Class,
+    url: &str,
+) -> Result<Stream, HandshakeError> {
     let PeerOptions { silence, tls } = &peers.options;
     let mut connection = tls::dial(tls.security.as_deref(), url).await?;
     socket::tune_peer(connection.socket(), *silence)?;
     // The TLS handshake has already verified that the certificate covers the host.
-    admission::check(connection.peer(), &tls.names, iter::once(url)).map_err(HandshakeError::Certificate)?;
+    admission::check(connection.peer(), &tls.names, iter::once(url))
+        .map_err(HandshakeError::Certificate)?;
     handshake::as_caller(&mut connection, peers.identity, to, class).await?;
     Ok(connection)
 }
@@ -128,7 +143,12 @@ fn log_failure(last: &mut String, why: String, class: Class, remote: &RemoteNode
 }
 
 /// Sends until the connection breaks or the node replaces it. Returns the replacement.
-async fn send_loop(connection: Stream, peers: &PeerConnections, class: Class, remote: &RemoteNode) -> Option<Stream> {
+async fn send_loop(
+    connection: Stream,
+    peers: &PeerConnections,
+    class: Class,
+    remote: &RemoteNode,
+) -> Option<Stream> {
     let send_queue = &remote.connection(class).send_queue;
     let revoked = revoked(connection.peer());
     let (mut reading, writing) = connection.one_way();
@@ -246,8 +266,13 @@ mod tests {
             let known = vec![Peer { id: PEER, name: "far".into(), urls }];
             let inbox = Arc::new(Inbox::new());
             let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
-            let (peers, new_peers) =
-                PeerConnections::new(identity(NodeId(1)), options, known, &inbox, &LiveMetrics::default());
+            let (peers, new_peers) = PeerConnections::new(
+                identity(NodeId(1)),
+                options,
+                known,
+                &inbox,
+                &LiveMetrics::default(),
+            );
             let peers = Arc::new(peers);
             tokio::spawn(dial(Arc::clone(&peers), new_peers, 7));
             Self { peers, inbox, far }
@@ -257,7 +282,8 @@ mod tests {
         async fn handshake(&self) -> Stream {
             loop {
                 let mut connection = Stream::Plain(self.far.accept().await.unwrap().0);
-                let hello = handshake::as_callee(&mut connection, identity(PEER), |_, _| Ok(())).await;
+                let hello =
+                    handshake::as_callee(&mut connection, identity(PEER), |_, _| Ok(())).await;
                 match hello.map(|hello| hello.class) {
                     Ok(Class::Bulk) => return connection,
                     // The others stay open.
@@ -284,7 +310,12 @@ mod tests {
         }
 
         fn send(&self, frame: &'static str) {
-            self.peers.send(Execution::Inline, PEER, Class::Bulk, Bytes::from_static(frame.as_bytes()));
+            self.peers.send(
+                Execution::Inline,
+                PEER,
+                Class::Bulk,
+                Bytes::from_static(frame.as_bytes()),
+            );
         }
     }
 
@@ -327,7 +358,10 @@ mod tests {
         }
         // Two of these are for the same class, and none has been given up.
         for connection in attempts {
-            assert_eq!(connection.try_read(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+            assert_eq!(
+                connection.try_read(&mut [0]).unwrap_err().kind(),
+                io::ErrorKind::WouldBlock
+            );
         }
     }
 }

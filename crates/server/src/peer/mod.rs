@@ -1,15 +1,15 @@
 //! Connections between nodes. Each node dials every other one once per traffic class, so that bulk traffic never
 //! delays a vote. Connections are one-way: the dialling side sends.
 
-mod admission;
 mod accept;
+mod admission;
 mod dial;
 mod frame;
 mod handshake;
 mod link;
-mod send_queue;
 mod peers;
+mod send_queue;
 
 pub(crate) use accept::PeerAcceptor;
 pub(crate) use dial::dial;
-pub(crate) use peers::{NewPeers, LocalIdentity, PeerOptions, PeerConnections};
+pub(crate) use peers::{LocalIdentity, NewPeers, PeerConnections, PeerOptions};

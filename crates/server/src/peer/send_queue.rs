@@ -96,7 +96,11 @@ impl SendQueue {
     /// Attaches a new connection and discards frames queued for the previous one.
     pub(super) fn open(&self, connection: &Arc<Sending>) {
         let mut waiting = self.lock();
-        *waiting = SendState { connection: Some(Arc::clone(connection)), gap: true, ..SendState::default() };
+        *waiting = SendState {
+            connection: Some(Arc::clone(connection)),
+            gap: true,
+            ..SendState::default()
+        };
         self.report_free(&mut waiting);
     }
 
@@ -167,7 +171,9 @@ mod tests {
         let mut batch = VecDeque::new();
         inbox.take(&mut batch);
         let notifications = |item| match item {
-            InboxItem::Event(Event::Lost { peer: NodeId(7), class: Class::Bulk }) => Notification::Lost,
+            InboxItem::Event(Event::Lost { peer: NodeId(7), class: Class::Bulk }) => {
+                Notification::Lost
+            }
             InboxItem::Event(Event::Capacity { peer: NodeId(7), class: Class::Bulk, free }) => {
                 Notification::Capacity(free)
             }
@@ -192,7 +198,11 @@ mod tests {
         near.writable().await.unwrap();
         let connection = Arc::new(Stream::Plain(near).one_way().1);
         send_queue.open(&connection);
-        assert_eq!(notifications(&inbox), [Notification::Lost, Notification::Capacity(true)], "what was sent before");
+        assert_eq!(
+            notifications(&inbox),
+            [Notification::Lost, Notification::Capacity(true)],
+            "what was sent before"
+        );
         send_queue.push(Execution::Inline, Bytes::from_static(b"first"));
         assert!(send_queue.lock().queue.is_empty(), "written by who had it");
         let large = Bytes::from(vec![7; FRAME_BYTES_MAX]);

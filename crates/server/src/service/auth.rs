@@ -1,9 +1,9 @@
 //! The Auth service: users, roles and login.
 
-use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::grpc::stub::auth_server::Auth;
 use super::grpc::{mismatch, refusal};
+use super::metadata::CallMetadata;
 use api::etcd::error;
 use api::etcd::header::Header;
 use api::etcd::wire::authpb::{self, permission::Type};
@@ -111,7 +111,8 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthStatusRequest>,
     ) -> Done<wire::AuthStatusResponse> {
-        let (answer, header) = self.ask(&CallMetadata::of_call(&request), UsersQuery::Status).await?;
+        let (answer, header) =
+            self.ask(&CallMetadata::of_call(&request), UsersQuery::Status).await?;
         let UsersAnswer::Status { enabled, revision: auth_revision } = answer else {
             return Err(mismatch());
         };
@@ -306,7 +307,11 @@ impl AuthService {
         }
     }
 
-    async fn ask(&self, metadata: &CallMetadata, query: UsersQuery) -> Result<(UsersAnswer, Header), Status> {
+    async fn ask(
+        &self,
+        metadata: &CallMetadata,
+        query: UsersQuery,
+    ) -> Result<(UsersAnswer, Header), Status> {
         self.dispatched(metadata.request(Body::Read(StateQuery::Users(query)))).await
     }
 

@@ -1,7 +1,7 @@
 //! Limits the memory of buffered responses: per connection, so that a client that does not read costs little, and per
 //! node, so that many such clients cannot exhaust memory.
 
-use crate::bounds::{RESPONSE_BYTES_MAX, CONNECTION_RESPONSE_BYTES_MAX, LARGE_RESPONSES_MAX};
+use crate::bounds::{CONNECTION_RESPONSE_BYTES_MAX, LARGE_RESPONSES_MAX, RESPONSE_BYTES_MAX};
 use prometheus_client::metrics::gauge::Gauge;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -88,7 +88,8 @@ mod tests {
         let waiting = Gauge::default();
         let node = ResponseBudget::new(waiting.clone());
         let (one, other) = (node.of_connection(), node.of_connection());
-        let take = |connection: &ResponseBudget| connection.take(3 * RESPONSE_BYTES_MAX).now_or_never();
+        let take =
+            |connection: &ResponseBudget| connection.take(3 * RESPONSE_BYTES_MAX).now_or_never();
         let large = take(&one);
         assert!(large.is_some(), "however large, it has room");
         assert!(one.take(1).now_or_never().is_none(), "but nothing beside it on its connection");

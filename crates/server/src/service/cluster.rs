@@ -1,9 +1,9 @@
 //! The Cluster service.
 
-use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::grpc::stub::cluster_server::Cluster;
 use super::grpc::{mismatch, refusal};
+use super::metadata::CallMetadata;
 use api::etcd::cluster::{self as words, Member};
 use api::etcd::error;
 use api::etcd::header::Header;

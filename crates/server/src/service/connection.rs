@@ -1,9 +1,9 @@
 //! Serves one HTTP/2 connection in one task: accepts calls, submits the hot ones to the lane in batches and sends the
 //! responses.
 
-use super::metadata::CallMetadata;
 use super::budget::ResponseBudget;
 use super::client::ClientIdentity;
+use super::client_socket::ClientSocket;
 use super::content;
 use super::count::{CallCounter, WATCH};
 use super::deadline;
@@ -12,11 +12,11 @@ use super::keepalives::Keepalives;
 use super::kv::leases;
 use super::leader;
 use super::lease::{LeaseScope, wrong_keyspace_error};
-use super::client_socket::ClientSocket;
+use super::metadata::CallMetadata;
 use super::relay::relay;
 use super::reply::{UnaryReply, in_time};
 use super::trailers;
-use super::unary::{UnaryCall, Method, Read, MessageReader};
+use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::config::Keepalive;
 use crate::event_loop::Execution;
 use crate::item::InboxItem;
@@ -51,7 +51,8 @@ const BUFFER_BYTES: usize = 16 << 10;
 const SMALL_BYTES: usize = 4 << 10;
 
 /// Calls that need no authentication.
-const UNAUTHENTICATED_PATHS: [&str; 2] = ["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/"];
+const UNAUTHENTICATED_PATHS: [&str; 2] =
+    ["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/"];
 
 /// State shared by all connections.
 #[derive(Clone, Debug)]
@@ -255,7 +256,10 @@ impl Connection {
         match caller {
             Ok(caller) => drop(request.extensions_mut().insert(caller)),
             // An invalid token must not prevent a client from getting a new one.
-            Err(_) if UNAUTHENTICATED_PATHS.iter().any(|path| request.uri().path().starts_with(path)) => {}
+            Err(_)
+                if UNAUTHENTICATED_PATHS
+                    .iter()
+                    .any(|path| request.uri().path().starts_with(path)) => {}
             Err(why) => {
                 self.audit_invalid_token(request.uri().path(), &why);
                 let _ = respond.send_response(trailers::refusal(&why), true);
@@ -298,7 +302,9 @@ impl Connection {
         });
         match request {
             Err(why) => self.refuse(call, &why),
-            Ok((request, bytes)) if request.answers_much() => self.admit(call, request, bytes),
+            Ok((request, bytes)) if request.has_large_response() => {
+                self.admit(call, request, bytes)
+            }
             Ok((request, bytes)) => self.enqueue(call, request, bytes),
         }
     }
@@ -345,7 +351,11 @@ impl Connection {
             return;
         }
         // Threads of the watch runtime have a lower priority than the lane.
-        let execution = if self.watches == WatchPresence::Served { Execution::Deferred } else { Execution::Inline };
+        let execution = if self.watches == WatchPresence::Served {
+            Execution::Deferred
+        } else {
+            Execution::Inline
+        };
         self.shared.dispatcher.submit(execution, &mut self.requests);
         for refused in std::mem::take(&mut self.requests) {
             if let InboxItem::Request { id, .. } = refused
@@ -398,9 +408,13 @@ impl Connection {
 
     /// Rejects a write with an unknown lease, after checking whether another keyspace has it.
     fn look_for_leases(&mut self, call: UnaryCall) {
-        let scope = LeaseScope { dispatcher: self.shared.dispatcher.clone(), metadata: call.metadata.clone() };
+        let scope = LeaseScope {
+            dispatcher: self.shared.dispatcher.clone(),
+            metadata: call.metadata.clone(),
+        };
         self.slow.push(Box::pin(async move {
-            let why = wrong_keyspace_error(&scope, &call.leases).await.unwrap_or(Status::LEASE_NOT_FOUND);
+            let why =
+                wrong_keyspace_error(&scope, &call.leases).await.unwrap_or(Status::LEASE_NOT_FOUND);
             let answered = Slow::Answered(call.method, why.code);
             call.refuse(&why);
             answered
@@ -408,7 +422,8 @@ impl Connection {
     }
 
     fn audit_invalid_token(&self, path: &str, why: &Status) {
-        if let Some(audit) = self.shared.dispatcher.audit().filter(|_| *why == Status::INVALID_TOKEN)
+        if let Some(audit) =
+            self.shared.dispatcher.audit().filter(|_| *why == Status::INVALID_TOKEN)
         {
             audit.unauthenticated(path, self.client.from, &why.text);
         }

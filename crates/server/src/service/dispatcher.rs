@@ -1,8 +1,8 @@
 //! Submits requests from the services to the lane. Each request gets an id and one response, and is forgotten if its
 //! client leaves.
 
-use super::metadata::CallMetadata;
 use super::grpc::{mismatch, refused};
+use super::metadata::CallMetadata;
 use crate::audit::Audit;
 use crate::authenticator::Authenticator;
 use crate::clock;
@@ -13,7 +13,7 @@ use crate::item::{InboxItem, WatchUpdate};
 use crate::logins::Logins;
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
-use crate::replies::{Responder, ReplySlot, Replies};
+use crate::replies::{Replies, ReplySlot, Responder};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use base::{RequestId, WatchKey};
@@ -125,7 +125,8 @@ impl Dispatcher {
         &self,
         begun: Option<Instant>,
     ) -> impl Future<Output = ()> + Send + use<> {
-        let (mut leaderless, leaderless_timeout) = (self.leaderless.clone(), self.leaderless_timeout);
+        let (mut leaderless, leaderless_timeout) =
+            (self.leaderless.clone(), self.leaderless_timeout);
         async move {
             // A closed channel means shutdown, which is reported elsewhere.
             while let Ok(since) = leaderless.wait_for(Option::is_some).await.map(|since| *since) {
@@ -174,8 +175,9 @@ impl Dispatcher {
         let (request, answer) = (request.into(), Responder::Caller(answer));
         let item = InboxItem::Request { id, request, bytes, answer };
         if self.inbox.push_request(item).is_err() {
-record.iter_mut().for_each(|it| it.end(Err(&Status::TOO_MANY_REQUESTS.text)));
-return Err(RequestError::TooManyRequests); }
+            record.iter_mut().for_each(|it| it.end(Err(&Status::TOO_MANY_REQUESTS.text)));
+            return Err(RequestError::TooManyRequests);
+        }
         let mut waiting = ForgetGuard { inbox: &self.inbox, id, answered: false };
         let outcome = answered.await;
         waiting.answered = true;
@@ -324,7 +326,8 @@ impl Drop for ForgetGuard<'_> {
 /// Test components with authentication disabled.
 #[cfg(test)]
 pub(super) fn auth_disabled() -> (Arc<Authenticator>, Arc<Logins>) {
-    let authenticator = Authenticator::new(base::ClusterId(7), &crate::config::TokenKind::default());
+    let authenticator =
+        Authenticator::new(base::ClusterId(7), &crate::config::TokenKind::default());
     let logins = Logins::new(4, tokio::runtime::Handle::current());
     (Arc::new(authenticator.expect("no files")), Arc::new(logins))
 }
@@ -341,7 +344,11 @@ mod tests {
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
         let (open, closing) = watch::channel(false);
         let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
-        (Dispatcher::new(Arc::clone(&inbox), node_view, metrics, closing, auth_disabled()), inbox, open)
+        (
+            Dispatcher::new(Arc::clone(&inbox), node_view, metrics, closing, auth_disabled()),
+            inbox,
+            open,
+        )
     }
 
     fn status() -> Request {
@@ -361,7 +368,9 @@ mod tests {
         tokio::select! { biased; _ = &mut asking => panic!("nobody answers"), () = async {} => {} }
         drop(asking);
         let items = taken(&inbox);
-        let [InboxItem::Request { id: request, .. }, InboxItem::Forget(forgotten)] = items.as_slices().0 else {
+        let [InboxItem::Request { id: request, .. }, InboxItem::Forget(forgotten)] =
+            items.as_slices().0
+        else {
             panic!("{items:?}")
         };
         assert_eq!(request, forgotten);
@@ -384,8 +393,9 @@ mod tests {
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
         let (_open, closing) = watch::channel(false);
         let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
-        let dispatcher = Dispatcher::new(inbox, Arc::clone(&node_view), metrics, closing, auth_disabled())
-            .with_leaderless_timeout(LEADERLESS_TIMEOUT);
+        let dispatcher =
+            Dispatcher::new(inbox, Arc::clone(&node_view), metrics, closing, auth_disabled())
+                .with_leaderless_timeout(LEADERLESS_TIMEOUT);
         node_view.leads(true);
         assert!(dispatcher.has_leader());
         let mut leader_lost = Box::pin(dispatcher.leader_lost(None));

@@ -1,9 +1,9 @@
 //! The Election service.
 
 use super::dispatcher::Dispatcher;
-use super::recipe::{RecipeRunner, ask, claim};
 use super::grpc::election_stub::election_server::Election;
 use super::grpc::{refusal, refused};
+use super::recipe::{RecipeRunner, ask, claim};
 use api::etcd::election as words;
 use api::etcd::observer::Observer;
 use api::etcd::wire::v3electionpb as wire;

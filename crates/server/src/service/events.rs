@@ -1,8 +1,8 @@
 //! The Events service, which lists recent events on this node.
 
-use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::grpc::own_stub::events_server::Events;
+use super::metadata::CallMetadata;
 use crate::events::RecordedEvent;
 use api::own::wire;
 use node::users::Need;
@@ -19,7 +19,8 @@ impl Events for EventsService {
         request: Request<wire::RecentEventsRequest>,
     ) -> Result<Response<wire::RecentEventsResponse>, Status> {
         self.dispatcher.permit(&CallMetadata::of_call(&request), Need::User).await?;
-        let event = |RecordedEvent { at_ms, code, text }| wire::Event { at_ms, code: code.into(), text };
+        let event =
+            |RecordedEvent { at_ms, code, text }| wire::Event { at_ms, code: code.into(), text };
         let events = self.dispatcher.events().into_iter().map(event).collect();
         Ok(Response::new(wire::RecentEventsResponse { events }))
     }

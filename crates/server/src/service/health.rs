@@ -1,8 +1,8 @@
 //! Health checks for load balancers and kubelets.
 
-use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::http_response::{HttpResponse, json, text};
+use super::metadata::CallMetadata;
 use api::etcd::alarm::word;
 use api::etcd::error::Status as Why;
 use api::etcd::kv as words;
@@ -96,7 +96,11 @@ pub(super) fn checks(path: &str) -> Option<Vec<HealthCheck>> {
 }
 
 /// Runs checks and reports their results.
-pub(super) async fn answer(dispatcher: &Dispatcher, checks: &[HealthCheck], query: &str) -> HttpResponse {
+pub(super) async fn answer(
+    dispatcher: &Dispatcher,
+    checks: &[HealthCheck],
+    query: &str,
+) -> HttpResponse {
     let excluded: Vec<_> = values(query, "exclude").collect();
     let (mut report, mut healthy) = (String::new(), true);
     // Run concurrently, so that a check that waits for a leader does not use up the others' time.

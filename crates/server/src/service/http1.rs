@@ -1,10 +1,10 @@
 //! Serves health, version and metrics over HTTP/1.
 
-use super::metadata::CallMetadata;
+use super::client_socket::ClientSocket;
 use super::dispatcher::Dispatcher;
 use super::health;
-use super::client_socket::ClientSocket;
 use super::http_response::{HttpResponse, json, response_of, text};
+use super::metadata::CallMetadata;
 use http::header::ALLOW;
 use http::{HeaderValue, Method, Request, StatusCode};
 use hyper::body::Incoming;
@@ -70,9 +70,11 @@ fn version() -> String {
 
 async fn metrics(dispatcher: &Dispatcher) -> HttpResponse {
     match dispatcher.request(CallMetadata::of_node().request(Body::Status), 0).await {
-        Ok((Response::Status(status), _)) => {
-            response_of(StatusCode::OK, METRICS, dispatcher.metrics().text(&status, dispatcher.waits()))
-        }
+        Ok((Response::Status(status), _)) => response_of(
+            StatusCode::OK,
+            METRICS,
+            dispatcher.metrics().text(&status, dispatcher.waits()),
+        ),
         _ => text(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n"),
     }
 }

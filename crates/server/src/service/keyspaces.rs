@@ -1,9 +1,9 @@
 //! The Keyspaces service: creates, lists and removes keyspaces, and places their shards.
 
-use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::grpc::own_stub::keyspaces_server::Keyspaces;
 use super::grpc::{mismatch, refusal};
+use super::metadata::CallMetadata;
 use api::etcd::error;
 use api::own::wire;
 use base::{GroupId, KeyspaceId, NodeId};
@@ -51,8 +51,11 @@ impl Keyspaces for KeyspacesService {
         let metadata = CallMetadata::of_call(&request);
         let wire::ReplicateRequest { name, replicas } = request.into_inner();
         let (keyspace, replicas) = (KeyspaceId::named(&name), replicas as usize);
-        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Replicate { keyspace, replicas }))
-            .await
+        self.execute(
+            &metadata,
+            Body::ChangeKeyspaces(KeyspaceChange::Replicate { keyspace, replicas }),
+        )
+        .await
     }
 
     async fn place(&self, request: Request<wire::PlaceRequest>) -> KeyspacesResult {

@@ -1,10 +1,10 @@
 //! The KV service.
 
-use super::metadata::{CallMetadata, caller};
 use super::dispatcher::Dispatcher;
-use super::lease::{LeaseScope, wrong_keyspace_error};
 use super::grpc::stub::kv_server::Kv;
 use super::grpc::{mismatch, refusal};
+use super::lease::{LeaseScope, wrong_keyspace_error};
+use super::metadata::{CallMetadata, caller};
 use api::etcd::header::Header;
 use api::etcd::wire::etcdserverpb as wire;
 use api::etcd::{answer, kv as words};
@@ -21,7 +21,7 @@ impl KvService {
     async fn execute(
         &self,
         metadata: &CallMetadata,
-        parsed: words::Ask,
+        parsed: words::KvRequest,
         bytes: usize,
     ) -> Result<(Reply, Header), Status> {
         let request = metadata.kv(parsed);
@@ -32,7 +32,8 @@ impl KvService {
             return Err(mismatch());
         };
         if reply.result == Err(KvError::LeaseNotFound) {
-            let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata: metadata.clone() };
+            let scope =
+                LeaseScope { dispatcher: self.dispatcher.clone(), metadata: metadata.clone() };
             wrong_keyspace_error(&scope, &leases).await.map_or(Ok(()), |why| Err(refusal(why)))?;
         }
         Ok((reply, header))

@@ -1,10 +1,10 @@
 //! The Lease service.
 
-use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
-use super::keyspace;
 use super::grpc::stub::lease_server::Lease;
 use super::grpc::{mismatch, refusal, refused};
+use super::keyspace;
+use super::metadata::CallMetadata;
 use api::etcd::error;
 use api::etcd::header::{Header, signed};
 use api::etcd::kv as service;
@@ -14,7 +14,7 @@ use base::KeyspaceId;
 use bytes::Bytes;
 use kv::command::LeaseStatus;
 use kv::command::{KvError, Reply};
-use node::event::{self, Answer, Body, LeaseAsk, Query, RequestError, StateQuery};
+use node::event::{self, Answer, Body, LeaseQuery, Query, RequestError, StateQuery};
 use std::future::pending;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -78,7 +78,10 @@ impl Lease for LeaseService {
         request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (responses, sent) = mpsc::channel(RESPONSES_WAITING);
-        let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata: CallMetadata::of_call(&request) };
+        let scope = LeaseScope {
+            dispatcher: self.dispatcher.clone(),
+            metadata: CallMetadata::of_call(&request),
+        };
         tokio::spawn(keep_alive(scope, request.into_inner(), responses));
         Ok(Response::new(ReceiverStream::new(sent)))
     }
@@ -87,9 +90,12 @@ impl Lease for LeaseService {
         &self,
         request: Request<wire::LeaseTimeToLiveRequest>,
     ) -> Result<Response<wire::LeaseTimeToLiveResponse>, Status> {
-        let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata: CallMetadata::of_call(&request) };
+        let scope = LeaseScope {
+            dispatcher: self.dispatcher.clone(),
+            metadata: CallMetadata::of_call(&request),
+        };
         let request = request.into_inner();
-        let query = LeaseAsk { id: request.id, renew: false };
+        let query = LeaseQuery { id: request.id, renew: false };
         let (status, keys, header) = ask(&scope, query).await?;
         Ok(Response::new(words::time_to_live(request, status, keys, header)))
     }
@@ -113,7 +119,11 @@ impl Lease for LeaseService {
 }
 
 impl LeaseService {
-    async fn write(&self, metadata: &CallMetadata, ask: service::Ask) -> Result<(Reply, Header), Status> {
+    async fn write(
+        &self,
+        metadata: &CallMetadata,
+        ask: service::KvRequest,
+    ) -> Result<(Reply, Header), Status> {
         match self.dispatcher.request(metadata.kv(ask), 0).await? {
             (event::Response::Service(Answer::Kv(reply)), header) => Ok((reply, header)),
             _ => Err(mismatch()),
@@ -184,11 +194,14 @@ async fn finish(mut begun: mpsc::Receiver<JoinHandle<Renewed>>, responses: &mpsc
 }
 
 async fn renew(scope: &LeaseScope, id: i64) -> Renewed {
-    let (status, _, header) = ask(scope, LeaseAsk { id, renew: true }).await?;
+    let (status, _, header) = ask(scope, LeaseQuery { id, renew: true }).await?;
     Ok(words::kept_alive(id, signed(status.ttl_s), header))
 }
 
-async fn ask(scope: &LeaseScope, ask: LeaseAsk) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
+async fn ask(
+    scope: &LeaseScope,
+    ask: LeaseQuery,
+) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
     let (status, keys, header) = query(scope, ask).await?;
     if status.ttl_s == 0 {
         check_not_elsewhere(scope, ask.id).await?;
@@ -196,7 +209,10 @@ async fn ask(scope: &LeaseScope, ask: LeaseAsk) -> Result<(LeaseStatus, Vec<Byte
     Ok((status, keys, keyspace::header(scope.metadata.keyspace, header)))
 }
 
-async fn query(scope: &LeaseScope, ask: LeaseAsk) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
+async fn query(
+    scope: &LeaseScope,
+    ask: LeaseQuery,
+) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
     let request = scope.metadata.request(Body::Read(StateQuery::Service(Query::Lease(ask))));
     match scope.dispatcher.request(request, 0).await? {
         (event::Response::Service(Answer::Lease { status, keys }), header) => {
@@ -238,7 +254,7 @@ async fn keyspace_of(scope: &LeaseScope, id: i64) -> Option<String> {
     for (keyspace, name) in all.filter(|it| it.0 != scope.metadata.keyspace).take(SEARCHED_MAX) {
         let metadata = CallMetadata { keyspace, ..scope.metadata.clone() };
         let other = LeaseScope { metadata, ..scope.clone() };
-        let found = query(&other, LeaseAsk { id, renew: false }).await;
+        let found = query(&other, LeaseQuery { id, renew: false }).await;
         if found.is_ok_and(|(status, ..)| status.ttl_s > 0) {
             return Some(name);
         }

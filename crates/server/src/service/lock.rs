@@ -1,9 +1,9 @@
 //! The Lock service.
 
 use super::dispatcher::Dispatcher;
-use super::recipe::{RecipeRunner, ask, claim};
 use super::grpc::lock_stub::lock_server::Lock;
 use super::grpc::refusal;
+use super::recipe::{RecipeRunner, ask, claim};
 use api::etcd::lock as words;
 use api::etcd::wire::v3lockpb as wire;
 use tonic::{Request, Response, Status};

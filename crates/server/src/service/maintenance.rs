@@ -1,10 +1,10 @@
 //! The Maintenance service.
 
-use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
-use super::snapshot;
 use super::grpc::stub::maintenance_server::Maintenance;
 use super::grpc::{mismatch, refusal};
+use super::metadata::CallMetadata;
+use super::snapshot;
 use api::etcd::alarm::{self, AlarmOperation};
 use api::etcd::downgrade::downgrade;
 use api::etcd::error;
@@ -190,7 +190,7 @@ fn to_api(status: &event::Status) -> NodeStatus {
         bytes_in_use: status.state.bytes,
         bytes_quota: status.quota.unwrap_or(0),
         alarms: status.state.alarms_with_disks(&status.full_disks),
-        no_room: status.no_room,
+        disk_full: status.disk_full,
         disk_stalled: status.disk_stalled,
         healing: status.healing.as_deref().map(String::from),
     }

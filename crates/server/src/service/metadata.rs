@@ -57,10 +57,10 @@ impl CallMetadata {
     }
 
     /// Builds a request for the lane from a parsed etcd request.
-    pub(super) fn kv(&self, ask: words::Ask) -> Request {
+    pub(super) fn kv(&self, ask: words::KvRequest) -> Request {
         match ask {
-            words::Ask::Write(command) => self.request(Body::Write(command.into())),
-            words::Ask::Read { query, level } => {
+            words::KvRequest::Write(command) => self.request(Body::Write(command.into())),
+            words::KvRequest::Read { query, level } => {
                 self.request(Body::Read(StateQuery::Service(Query::Kv(query)))).with(level)
             }
         }
@@ -91,7 +91,8 @@ mod tests {
         let anonymous = CallMetadata { caller: Caller::Anonymous, ..CallMetadata::of_node() };
         let of = |headers: &HeaderMap| CallMetadata::of((Caller::Anonymous, None), headers);
         assert_eq!(of(&headers), Ok(anonymous.clone()));
-        let metadata = CallMetadata { number: Some(Number { client: 7, sequence: 3 }), ..anonymous };
+        let metadata =
+            CallMetadata { number: Some(Number { client: 7, sequence: 3 }), ..anonymous };
         metadata.answer(&mut headers);
         assert_eq!(of(&headers), Ok(metadata));
         headers.insert(NUMBER, HeaderValue::from_static("seven"));

@@ -1,9 +1,9 @@
 //! Runs a lock or election recipe: sends its requests and watches to the lane and feeds it the results, for as long
 //! as its caller waits.
 
-use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::grpc::{mismatch, refusal};
+use super::metadata::CallMetadata;
 use crate::item::{WatchPayload, WatchUpdate};
 use api::etcd::claim::{Claim, Won};
 use api::etcd::error::Status;
@@ -62,7 +62,7 @@ impl RecipeRunner {
             self.close();
         }
         match next {
-            Next::Ask(ask) => Ok(self.ask(ask).await),
+            Next::Send(ask) => Ok(self.ask(ask).await),
             Next::Watch(watch) => {
                 self.watch(watch);
                 Ok(self.listen().await)
@@ -76,7 +76,7 @@ impl RecipeRunner {
         }
     }
 
-    async fn ask(&mut self, ask: words::Ask) -> Outcome {
+    async fn ask(&mut self, ask: words::KvRequest) -> Outcome {
         match self.dispatcher.try_request(self.metadata.kv(ask), self.bytes).await {
             Ok((Response::Service(Answer::Kv(reply)), header)) => {
                 self.header = header;
@@ -121,9 +121,12 @@ impl RecipeRunner {
             self.header = self.dispatcher.header_in(term);
             self.taken = Some(key);
             match payload {
-                WatchPayload::Changes(_, event_batch) => return Outcome::Changes(event_batch.changes()),
+                WatchPayload::Changes(_, event_batch) => {
+                    return Outcome::Changes(event_batch.changes());
+                }
                 WatchPayload::Event(WatchEvent::Changes {
-                    changes: WatchChanges::Etcd(batches), ..
+                    changes: WatchChanges::Etcd(batches),
+                    ..
                 }) => {
                     return Outcome::Changes(batches);
                 }
@@ -149,7 +152,10 @@ impl Drop for RecipeRunner {
 }
 
 /// Waits until the claim is first in its queue. If the caller cancels, the task continues only to leave the queue.
-pub(super) async fn claim(runner: RecipeRunner, claim: Claim) -> Result<(Won, Header), tonic::Status> {
+pub(super) async fn claim(
+    runner: RecipeRunner,
+    claim: Claim,
+) -> Result<(Won, Header), tonic::Status> {
     let (outcome, receiver) = oneshot::channel();
     tokio::spawn(queue(runner, claim, outcome));
     let stopped = || Err(refused(RequestError::Stopped));
@@ -162,7 +168,7 @@ async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot:
     let (dispatcher, mut next) = (runner.dispatcher.clone(), claim.begin());
     loop {
         // Never cancel a request: its response determines what must be undone.
-        let must_finish = matches!(next, Next::Ask(_) | Next::End(_));
+        let must_finish = matches!(next, Next::Send(_) | Next::End(_));
         let result = tokio::select! {
             result = runner.perform(next) => result,
             () = outcome.closed(), if !must_finish => Ok(Outcome::Lost),
@@ -182,7 +188,7 @@ async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot:
 /// Sends a single request.
 pub(super) async fn ask(
     mut runner: RecipeRunner,
-    ask: words::Ask,
+    ask: words::KvRequest,
 ) -> Result<(Reply, Header), tonic::Status> {
     match runner.ask(ask).await {
         Outcome::Reply(reply) => Ok((reply, runner.header)),

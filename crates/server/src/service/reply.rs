@@ -5,7 +5,7 @@ use super::budget::ResponseBudget;
 use super::deadline;
 use super::frame::{HEAD_BYTES, head, outgoing};
 use super::trailers;
-use super::unary::{UnaryCall, Method};
+use super::unary::{Method, UnaryCall};
 use api::etcd::answer;
 use api::etcd::error::{Code, Status};
 use api::etcd::header::{Header, pair, signed};
@@ -184,7 +184,8 @@ fn next_part(scan: &mut Scan) -> Option<wire::RangeResponse> {
 pub(super) async fn send(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), h2::Error> {
     while !data.is_empty() {
         stream.reserve_capacity(data.len());
-        let capacity = timeout(STALL_TIMEOUT, poll_fn(|context| stream.poll_capacity(context))).await;
+        let capacity =
+            timeout(STALL_TIMEOUT, poll_fn(|context| stream.poll_capacity(context))).await;
         let Ok(Some(capacity)) = capacity else {
             stream.send_reset(Reason::CANCEL);
             return Err(Reason::CANCEL.into());

@@ -5,15 +5,15 @@ use super::auth;
 use super::authority::AuthorityRewriter;
 use super::budget::ResponseBudget;
 use super::client::ClientIdentity;
+use super::client_socket::ClientSocket;
 use super::connection::{Connection, ServiceContext};
 use super::count::CallCounter;
 use super::dispatcher::Dispatcher;
 use super::http1;
-use super::client_socket::ClientSocket;
 use super::pings::Pings;
-use super::slots::ConnectionSlots;
 use super::routes::routes;
-use super::sniff::{WireProtocol, SniffedPrefix};
+use super::slots::ConnectionSlots;
+use super::sniff::{SniffedPrefix, WireProtocol};
 use crate::config::Keepalive;
 use crate::listen;
 use crate::process::files_max;
@@ -89,8 +89,14 @@ pub(crate) async fn serve(
         }
     }
     let budget = ResponseBudget::new(dispatcher.metrics().counted.answer_bytes.clone());
-    let shared =
-        ServiceContext { routes: routes(&dispatcher), dispatcher, count, budget, watch_runtime, keepalive };
+    let shared = ServiceContext {
+        routes: routes(&dispatcher),
+        dispatcher,
+        count,
+        budget,
+        watch_runtime,
+        keepalive,
+    };
     let closing = shared.dispatcher.closing();
     let accepting = listeners.into_iter().map(|(listener, endpoint)| {
         let (shared, slots) = (shared.clone(), slots.clone());
@@ -106,7 +112,13 @@ pub(crate) async fn serve(
 }
 
 /// Serves one connection until it closes. Its errors affect no other connection.
-async fn serve_connection(socket: TcpStream, from: SocketAddr, endpoint: Endpoint, shared: ServiceContext, slots: ConnectionSlots) {
+async fn serve_connection(
+    socket: TcpStream,
+    from: SocketAddr,
+    endpoint: Endpoint,
+    shared: ServiceContext,
+    slots: ConnectionSlots,
+) {
     if tune_client(&socket).is_err() {
         return;
     }
@@ -132,7 +144,8 @@ async fn serve_connection(socket: TcpStream, from: SocketAddr, endpoint: Endpoin
     let metrics = Arc::clone(shared.dispatcher.metrics());
     let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::new);
     let pings = Pings::new(shared.keepalive.min_time);
-    let mut stream = ClientSocket { socket, start, authority, pings, goaway: None, metrics, slot: None };
+    let mut stream =
+        ClientSocket { socket, start, authority, pings, goaway: None, metrics, slot: None };
     match protocol {
         WireProtocol::Http2 if endpoint.metrics_only => {
             debug!(%from, "a client of gRPC where only metrics and health are served");
@@ -153,7 +166,10 @@ async fn serve_connection(socket: TcpStream, from: SocketAddr, endpoint: Endpoin
 }
 
 /// Performs the TLS handshake, if configured, and detects the protocol.
-async fn accept_and_sniff(endpoint: &Endpoint, socket: TcpStream) -> io::Result<(Stream, SniffedPrefix, WireProtocol)> {
+async fn accept_and_sniff(
+    endpoint: &Endpoint,
+    socket: TcpStream,
+) -> io::Result<(Stream, SniffedPrefix, WireProtocol)> {
     let mut socket = tls::accept(endpoint.security.as_deref(), socket).await?;
     let mut start = SniffedPrefix::default();
     let protocol = start.read(&mut socket).await?;
@@ -176,7 +192,12 @@ async fn serve_or_migrate(connection: Connection, shared: &ServiceContext) {
     }
 }
 
-async fn http2(stream: ClientSocket, from: SocketAddr, client: ClientIdentity, shared: ServiceContext) {
+async fn http2(
+    stream: ClientSocket,
+    from: SocketAddr,
+    client: ClientIdentity,
+    shared: ServiceContext,
+) {
     let calls = stream.pings.calls();
     match timeout(HANDSHAKE_TIMEOUT, builder().handshake::<_, Bytes>(stream)).await {
         Ok(Ok(stream)) => {

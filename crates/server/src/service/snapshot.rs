@@ -1,9 +1,9 @@
 //! Streams a backup of a shard. Each chunk is built on a blocking thread, and only after the client has taken the
 //! previous one, so a slow client blocks nothing and holds at most one chunk in memory.
 
-use super::metadata::CallMetadata;
 use super::dispatcher::Dispatcher;
 use super::grpc::{mismatch, refused};
+use super::metadata::CallMetadata;
 use api::etcd::snapshot::Blobs;
 use api::etcd::wire::etcdserverpb::SnapshotResponse;
 use node::backup::Writing;
@@ -71,7 +71,10 @@ async fn serve(
 }
 
 /// The first blob carries the total size, so all chunks are built twice. That is cheaper than keeping them.
-async fn send_blobs(mut backup: BackupWriter, blobs: &mpsc::Sender<BlobResult>) -> Result<(), Status> {
+async fn send_blobs(
+    mut backup: BackupWriter,
+    blobs: &mpsc::Sender<BlobResult>,
+) -> Result<(), Status> {
     let size = loop {
         if let Some(size) = backup.run_blocking(Writing::measure).await? {
             break size;

@@ -1,7 +1,7 @@
 //! The fast path for the four frequent ("hot") unary calls, which bypass tonic.
 
-use super::metadata::CallMetadata;
 use super::frame::{MessageBuffer, internal};
+use super::metadata::CallMetadata;
 use super::trailers;
 use crate::audit::PendingAudit;
 use api::etcd::error::Status;
@@ -44,7 +44,11 @@ impl Method {
     }
 
     /// Decodes the message into a request for the lane.
-    pub(super) fn decode_request(self, metadata: &CallMetadata, message: Bytes) -> Result<Request, Status> {
+    pub(super) fn decode_request(
+        self,
+        metadata: &CallMetadata,
+        message: Bytes,
+    ) -> Result<Request, Status> {
         let ask = match self {
             Self::Range => words::range(decoded(message)?).map(in_parts),
             Self::Put => words::put(decoded(message)?),
@@ -56,8 +60,8 @@ impl Method {
 }
 
 /// Allows a large range to be read and sent in parts.
-fn in_parts(mut ask: words::Ask) -> words::Ask {
-    if let words::Ask::Read { query: Query::Range(query), .. } = &mut ask {
+fn in_parts(mut ask: words::KvRequest) -> words::KvRequest {
+    if let words::KvRequest::Read { query: Query::Range(query), .. } = &mut ask {
         query.in_parts = true;
     }
     ask
@@ -108,7 +112,9 @@ impl UnaryCall {
 
     /// Responds with an error.
     pub(super) fn refuse(mut self, why: &Status) {
-if let Some(record) = &mut self.record { record.end(Err(&why.text)); }
+        if let Some(record) = &mut self.record {
+            record.end(Err(&why.text));
+        }
         let _ = self.respond.send_response(trailers::refusal(why), true);
     }
 }

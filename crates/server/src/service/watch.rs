@@ -9,8 +9,8 @@ use super::trailers;
 use crate::audit::PendingAudit;
 use crate::clock;
 use crate::item::{WatchPayload, WatchUpdate};
+use api::etcd::encoded_events::{EncodedEvents, Response};
 use api::etcd::error::{Code, Status};
-use api::etcd::encoded_events::{Response, EncodedEvents};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream};
 use api::etcd::wire::etcdserverpb::WatchRequest;
 use base::{KeyspaceId, WatchKey};
@@ -45,7 +45,10 @@ const RESPONSES_WAITING: usize = 16;
 const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
 
 /// Builds the response to a Watch call. Its body lives as long as the stream.
-pub(super) fn serve(dispatcher: &Dispatcher, request: Request<RequestBody>) -> http::Response<Body> {
+pub(super) fn serve(
+    dispatcher: &Dispatcher,
+    request: Request<RequestBody>,
+) -> http::Response<Body> {
     let encoding = match encoding(&request) {
         Ok(encoding) => encoding,
         Err(why) => return trailers::refusal(&why).map(|()| Body::empty()),

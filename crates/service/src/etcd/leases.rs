@@ -6,7 +6,7 @@
 //! when their TTLs start. It also logs its first renewal of each, but no later ones
 //! (docs/decisions/0033-lease-time.md).
 
-use crate::request::LeaseAsk;
+use crate::request::LeaseQuery;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::Time;
@@ -45,7 +45,7 @@ enum Proposal<W> {
     /// Expires these leases.
     End(Vec<i64>),
     /// Logs renewals. The queries can be answered once it is applied.
-    Renew(Vec<(W, LeaseAsk)>),
+    Renew(Vec<(W, LeaseQuery)>),
 }
 
 /// Manages the renewal and expiry of one keyspace's leases on a node. `W` identifies a waiting request.
@@ -56,7 +56,7 @@ pub(crate) struct LeaseManager<W> {
     proposed: BTreeMap<u64, Proposal<W>>,
     proposals: u64,
     /// Queries that wait for an entry that has not been proposed yet.
-    unlogged: Vec<(W, LeaseAsk)>,
+    unlogged: Vec<(W, LeaseQuery)>,
     /// When the next entry may be proposed.
     retry_at: Time,
 }
@@ -73,7 +73,7 @@ impl<W> LeaseManager<W> {
     }
 
     /// Stops the timers because this node is not the leader. Returns the waiting queries.
-    pub(crate) fn stop(&mut self) -> Vec<(W, LeaseAsk)> {
+    pub(crate) fn stop(&mut self) -> Vec<(W, LeaseQuery)> {
         self.timers = None;
         let mut requests = core::mem::take(&mut self.unlogged);
         for proposal in core::mem::take(&mut self.proposed).into_values() {
@@ -98,8 +98,15 @@ impl<W> LeaseManager<W> {
     }
 
     /// Answers a query. Leadership must have been confirmed by a round that started after the query arrived.
-    pub(crate) fn answer(&mut self, request: LeaseAsk, machine: &Machine, now: Time) -> LeaseOutcome {
-        let Some(LeaseTimers { expiry, .. }) = &mut self.timers else { return LeaseOutcome::NeedsEntry };
+    pub(crate) fn answer(
+        &mut self,
+        request: LeaseQuery,
+        machine: &Machine,
+        now: Time,
+    ) -> LeaseOutcome {
+        let Some(LeaseTimers { expiry, .. }) = &mut self.timers else {
+            return LeaseOutcome::NeedsEntry;
+        };
         let Some(remaining) = expiry.remaining(request.id, now) else {
             return LeaseOutcome::Status(LeaseStatus { ttl_s: 0, remaining_ms: 0 });
         };
@@ -122,7 +129,7 @@ impl<W> LeaseManager<W> {
     }
 
     /// Queues a query until the entry that it needs is applied.
-    pub(crate) fn wait(&mut self, waiter: W, request: LeaseAsk) {
+    pub(crate) fn wait(&mut self, waiter: W, request: LeaseQuery) {
         self.unlogged.push((waiter, request));
     }
 
@@ -165,8 +172,11 @@ impl<W> LeaseManager<W> {
     fn renew(&mut self, new_leader: bool) -> (u64, Command) {
         let rest = self.unlogged.split_off(self.unlogged.len().min(LEASES_PER_EXPIRE_MAX));
         let requests = core::mem::replace(&mut self.unlogged, rest);
-        let ids: BTreeSet<i64> =
-            requests.iter().filter(|(_, request)| request.renew).map(|(_, request)| request.id).collect();
+        let ids: BTreeSet<i64> = requests
+            .iter()
+            .filter(|(_, request)| request.renew)
+            .map(|(_, request)| request.id)
+            .collect();
         let command = Command::LeaseRenew { new_leader, ids: ids.into_iter().collect() };
         (self.propose(Proposal::Renew(requests)), command)
     }
@@ -189,8 +199,10 @@ impl<W> LeaseManager<W> {
         number: u64,
         machine: &Machine,
         now: Time,
-    ) -> Vec<(W, LeaseAsk)> {
-        let Some(Proposal::Renew(requests)) = self.proposed.remove(&number) else { return Vec::new() };
+    ) -> Vec<(W, LeaseQuery)> {
+        let Some(Proposal::Renew(requests)) = self.proposed.remove(&number) else {
+            return Vec::new();
+        };
         if self.timers.is_none() {
             self.begin(machine, now);
         }

@@ -1,8 +1,8 @@
 //! The node-local tasks of an etcd keyspace: lease timers, auto-compaction and quota enforcement.
 
 use super::compactor::Compactor;
-use super::leases::{LeaseOutcome, LeaseManager};
-use crate::request::{Answer, Envelope, LeaseAsk, Query};
+use super::leases::{LeaseManager, LeaseOutcome};
+use crate::request::{Answer, Envelope, LeaseQuery, Query};
 use crate::volatile::{LeaderAnswer, Limits};
 use alloc::vec::Vec;
 use base::{NodeId, Revision, Time};
@@ -95,7 +95,7 @@ impl<W> EtcdVolatile<W> {
         &mut self,
         machine: &Machine,
         waiter: W,
-        request: LeaseAsk,
+        request: LeaseQuery,
         now: Time,
     ) -> LeaderAnswer<W> {
         match self.leases.answer(request, machine, now) {
@@ -146,7 +146,7 @@ impl<W> EtcdVolatile<W> {
     }
 }
 
-fn queries<W>(requests: Vec<(W, LeaseAsk)>) -> Vec<(W, Query)> {
+fn queries<W>(requests: Vec<(W, LeaseQuery)>) -> Vec<(W, Query)> {
     requests.into_iter().map(|(waiter, request)| (waiter, Query::Lease(request))).collect()
 }
 

@@ -34,7 +34,8 @@ impl Copies {
         }
         let holders = members.voters().to_vec();
         // The shard may already be moving when first seen. Its initial replicas are those that joined together first.
-        let oldest = holders.iter().map(|node| members.incarnation(*node)).min().unwrap_or_default();
+        let oldest =
+            holders.iter().map(|node| members.incarnation(*node)).min().unwrap_or_default();
         let founders = holders.iter().filter(|node| members.incarnation(**node) == oldest);
         let first = || ShardReplicas { least: founders.count(), holders: holders.clone() };
         let shard = self.shards.entry(group).or_insert_with(first);

@@ -61,7 +61,11 @@ pub struct StoredGroups {
 
 /// Checks that a node has removed every group that is not in `living`.
 #[must_use]
-pub fn leftovers(node: usize, held: &StoredGroups, living: &BTreeSet<GroupId>) -> Option<Violation> {
+pub fn leftovers(
+    node: usize,
+    held: &StoredGroups,
+    living: &BTreeSet<GroupId>,
+) -> Option<Violation> {
     let of = |what: &str, groups: &BTreeSet<GroupId>| {
         let dead: Vec<&GroupId> = groups.difference(living).collect();
         let (count, first) = (dead.len(), dead.first()?);

@@ -1,7 +1,7 @@
 //! Checks linearizability of leases and alarms, which have no revision. It uses only the client history, not the log.
 
 use super::Violation;
-use super::register::{RegisterOp, RegisterCall, first_non_linearizable};
+use super::register::{RegisterCall, RegisterOp, first_non_linearizable};
 use crate::history::{At, Op, What};
 use kv::command::{Alarm, Command, KvError, OpReply};
 use node::event::{Answer, Response};
@@ -106,7 +106,11 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, Register
             seen.map(|seen| (Subject::Lease(id), RegisterOp::Read(seen)))
         }),
         (Command::Alarm(it), Some(Ok(OpReply::Alarm(done)))) if !it.raise => {
-            let act = if done.is_empty() { RegisterOp::Read(false) } else { RegisterOp::Flip { from: true } };
+            let act = if done.is_empty() {
+                RegisterOp::Read(false)
+            } else {
+                RegisterOp::Flip { from: true }
+            };
             Some((Subject::Alarm(it.alarm), act))
         }
         (Command::Alarm(it), None) if !it.raise => {
@@ -144,7 +148,7 @@ mod tests {
     use base::Revision;
     use kv::command::LeaseStatus;
     use kv::command::{AlarmChange, AlarmKind, LeaseGrant, Reply};
-    use node::event::LeaseAsk;
+    use node::event::LeaseQuery;
 
     const ALARM: Alarm = Alarm { member: 1, kind: AlarmKind::NoSpace };
 
@@ -164,7 +168,7 @@ mod tests {
     fn renewed(ttl_s: u64, from: u64, to: u64) -> Op {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
         op(
-            What::Lease(LeaseAsk { id: 7, renew: true }),
+            What::Lease(LeaseQuery { id: 7, renew: true }),
             from,
             to,
             Response::Service(Answer::Lease { status, keys: vec![] }),

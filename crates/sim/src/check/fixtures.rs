@@ -14,7 +14,12 @@ pub(crate) fn at(millis: u64) -> At {
 }
 
 /// A log entry for the request at the given history index.
-pub(crate) fn line(asked: Option<usize>, number: Number, millis: u64, command: &Command) -> AppliedEntry {
+pub(crate) fn line(
+    asked: Option<usize>,
+    number: Number,
+    millis: u64,
+    command: &Command,
+) -> AppliedEntry {
     let envelope = Envelope {
         keyspace: KeyspaceId(1),
         wall_ms: asked.map_or(0, tag),

@@ -162,7 +162,9 @@ fn terms(ops: &[Op], replay: &Replay) -> Vec<LeaseTerm> {
     let mut terms: Vec<LeaseTerm> = Vec::new();
     for (before, after) in replay.steps.iter().zip(replay.steps.iter().skip(1)) {
         let (old, new) = (&before.unversioned.leases, &after.unversioned.leases);
-        let Some(AppliedCommand { asked, command, .. }) = after.done.as_ref().filter(|_| old != new) else {
+        let Some(AppliedCommand { asked, command, .. }) =
+            after.done.as_ref().filter(|_| old != new)
+        else {
             continue;
         };
         let expired = matches!(command, Command::LeaseExpire { .. });
@@ -192,7 +194,7 @@ mod tests {
     use consensus::entry::EntryKind;
     use kv::command::LeaseGrant;
     use kv::command::LeaseStatus;
-    use node::event::LeaseAsk;
+    use node::event::LeaseQuery;
 
     const GRANT: Command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
 
@@ -210,7 +212,7 @@ mod tests {
 
     fn renewal(from: u64, ttl_s: u64) -> Op {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
-        let ask = LeaseAsk { id: 7, renew: true };
+        let ask = LeaseQuery { id: 7, renew: true };
         op(
             What::Lease(ask),
             from,
@@ -237,7 +239,7 @@ mod tests {
         assert!(good(1_500, &[renewal(500, 1)], 1_000));
         assert!(!good(1_499, &[renewal(500, 1)], 1_000));
         assert!(good(1_499, &[renewal(500, 0)], 1_000), "it was told that there is none");
-        let lost = unknown(What::Lease(LeaseAsk { id: 7, renew: true }), 500);
+        let lost = unknown(What::Lease(LeaseQuery { id: 7, renew: true }), 500);
         assert!(good(1_499, &[lost], 1_000), "nobody was promised anything");
     }
 

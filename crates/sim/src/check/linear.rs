@@ -65,7 +65,8 @@ impl<'a> LinearChecker<'a> {
             if let Some(other) = self.places.insert(asked, place) {
                 self.wrong(format!("{:?} is in the log twice, at {other} and {place}", done));
             }
-            let op = self.ops.get(asked).filter(|op| matches_request(op, done) && op.invoke < step.at);
+            let op =
+                self.ops.get(asked).filter(|op| matches_request(op, done) && op.invoke < step.at);
             match op {
                 None => self.wrong(format!("nobody asked for {done:?} at {place}")),
                 Some(op) if matches!(op.outcome, Outcome::Failed(_)) => {
@@ -185,7 +186,8 @@ impl<'a> LinearChecker<'a> {
         let right = |place: &usize| {
             let done = self.replay.steps.get(*place).and_then(|step| step.done.as_ref());
             done.is_some_and(|it| {
-                matches_request(asked, it) && Response::Service(Answer::Kv(it.reply.clone())) == *answer
+                matches_request(asked, it)
+                    && Response::Service(Answer::Kv(it.reply.clone())) == *answer
             })
         };
         (from..=asked.top.min(self.replay.steps.len())).find(right)
@@ -263,7 +265,7 @@ mod tests {
     use base::Revision;
     use kv::command::{Compact, KeyRange, LeaseGrant, OpReply, RangeQuery};
     use kv::command::{LeaseStatus, Query};
-    use node::event::{LeaseAsk, RequestError};
+    use node::event::{LeaseQuery, RequestError};
 
     fn wrote(value: &'static str, from: u64, to: u64, revision: u64) -> Op {
         let result = Ok(OpReply::Put { previous: None });
@@ -441,7 +443,7 @@ mod tests {
 
     fn renewal(ttl_s: u64, from: u64, to: u64) -> Op {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
-        let ask = LeaseAsk { id: 7, renew: true };
+        let ask = LeaseQuery { id: 7, renew: true };
         op(
             What::Lease(ask),
             from,

@@ -150,7 +150,10 @@ mod tests {
     fn a_first_commit_that_is_late_is_seen() {
         let after = |millis| {
             let (after, election) = (Duration::from_millis(millis), Duration::from_millis(100));
-            RecoveryTimes { commit: Some(RecoveryTimes::thousandths(after, election)), ..RecoveryTimes::default() }
+            RecoveryTimes {
+                commit: Some(RecoveryTimes::thousandths(after, election)),
+                ..RecoveryTimes::default()
+            }
         };
         assert_eq!(after(1_000).late(0), None);
         assert!(after(1_001).late(0).is_some());

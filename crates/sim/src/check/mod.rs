@@ -6,21 +6,21 @@ pub mod clock;
 pub mod copies;
 pub mod deleted;
 pub mod durable;
-pub mod retransmission;
 pub mod ephemeral;
 pub mod evidence;
-pub mod register;
+#[cfg(test)]
+pub(crate) mod fixtures;
 pub mod lease;
 pub mod linear;
 pub mod live;
-#[cfg(test)]
-pub(crate) mod fixtures;
 pub mod model;
 pub mod numbers;
 pub mod order;
 pub mod progress;
 pub mod refused;
+pub mod register;
 pub mod replay;
+pub mod retransmission;
 pub mod rights;
 pub mod watch;
 

@@ -2,9 +2,9 @@
 //! store.
 
 mod draft;
-mod unversioned;
-mod space;
 mod select;
+mod space;
+mod unversioned;
 
 use crate::history::{Batch, Number};
 use base::Revision;
@@ -14,13 +14,13 @@ use kv::command::{AlarmKind, Change, Command, KeyValue, KvError, OpReply, Query,
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-pub use unversioned::Unversioned;
-pub use space::needs_space;
 pub use select::inside;
+pub use space::needs_space;
+pub use unversioned::Unversioned;
 
 use draft::ModelView;
-use space::size;
 use select::Pairs;
+use space::size;
 
 /// All states that a keyspace went through.
 #[derive(Clone, Debug)]
@@ -67,7 +67,8 @@ impl Model {
     /// The keys attached to a lease at a revision.
     #[must_use]
     pub fn attached_keys(&self, at: Revision, lease: i64) -> Vec<Bytes> {
-        let pairs = self.view(at, &self.unversioned).state(at).into_iter().flat_map(BTreeMap::values);
+        let pairs =
+            self.view(at, &self.unversioned).state(at).into_iter().flat_map(BTreeMap::values);
         pairs.filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect()
     }
 
@@ -146,8 +147,9 @@ impl Model {
                 self.end(*id).then_some(OpReply::LeaseRevoke).ok_or(KvError::LeaseNotFound)
             }
             Command::LeaseExpire { ids } => {
-                let over =
-                    |model: &Self, id| model.unversioned.over.get(&id).is_some_and(|at| *at <= clock);
+                let over = |model: &Self, id| {
+                    model.unversioned.over.get(&id).is_some_and(|at| *at <= clock)
+                };
                 let mut ended = ids.clone();
                 ended.retain(|id| over(self, *id) && self.end(*id));
                 Ok(OpReply::LeaseExpire { ended })
@@ -156,7 +158,8 @@ impl Model {
                 let unversioned = Rc::make_mut(&mut self.unversioned);
                 if *new_leader {
                     let all: BTreeSet<i64> = unversioned.leases.keys().copied().collect();
-                    all.difference(&unversioned.fixed.clone()).for_each(|id| unversioned.renew(*id, clock));
+                    all.difference(&unversioned.fixed.clone())
+                        .for_each(|id| unversioned.renew(*id, clock));
                     unversioned.fixed = all;
                 }
                 ids.iter().for_each(|id| unversioned.renew(*id, clock));

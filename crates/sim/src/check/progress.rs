@@ -166,7 +166,8 @@ mod tests {
         transfer: Duration,
     ) -> Option<Violation> {
         let limit = Duration::from_secs(5);
-        let mut monitor = Monitor::new(ProgressDeadlines { lead: limit, commit: limit * 2 }, voters);
+        let mut monitor =
+            Monitor::new(ProgressDeadlines { lead: limit, commit: limit * 2 }, voters);
         (0..seconds).find_map(|second| {
             let joined = ALL.iter().filter(|(one, other)| second < 3 || *one > 0 && *other > 0);
             let sample = ClusterSample {
@@ -200,13 +201,18 @@ mod tests {
     #[test]
     fn a_node_that_fails_all_the_time_excuses_one_election() {
         let lead = Duration::from_secs(5);
-        let mut monitor =
-            Monitor::new(ProgressDeadlines { lead, commit: lead * 2 }, Voters::majority((0..3).map(voter)));
+        let mut monitor = Monitor::new(
+            ProgressDeadlines { lead, commit: lead * 2 },
+            Voters::majority((0..3).map(voter)),
+        );
         let joined =
             ALL.iter().fold(Links::default(), |links, (one, other)| links.and(*one, *other));
         let found = (0..60).find(|second| {
-            let sample =
-                ClusterSample { well: vec![second % 2 == 0, true, true], joined, ..ClusterSample::default() };
+            let sample = ClusterSample {
+                well: vec![second % 2 == 0, true, true],
+                joined,
+                ..ClusterSample::default()
+            };
             monitor.on_sample(Time::ZERO + Duration::from_secs(*second), &sample).is_some()
         });
         assert_eq!(found, Some(11));

@@ -145,7 +145,7 @@ fn apply_op(act: RegisterOp, there: bool) -> Option<bool> {
 mod tests {
     use super::super::fixtures::at;
     use super::*;
-    use RegisterOp::{MaybeWrite, Read, Flip};
+    use RegisterOp::{Flip, MaybeWrite, Read};
 
     fn call(act: RegisterOp, begin: u64, end: u64) -> RegisterCall {
         let end = (end > 0).then(|| at(end));

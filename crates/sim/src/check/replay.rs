@@ -84,7 +84,14 @@ impl Replay {
             };
             let (revision, unversioned) = (model.revision(), model.unversioned());
             let opens = entry.kind == EntryKind::Open;
-            steps.push(ReplayStep { at: *at, clock: entry.clock, done, opens, revision, unversioned });
+            steps.push(ReplayStep {
+                at: *at,
+                clock: entry.clock,
+                done,
+                opens,
+                revision,
+                unversioned,
+            });
         }
         Ok(Self { model, steps })
     }
@@ -95,7 +102,8 @@ impl Replay {
         let pairs = self.steps.iter().zip(self.steps.iter().skip(1)).enumerate();
         pairs.filter_map(|(place, (before, after))| {
             let compacted = after.unversioned.compacted?;
-            (before.unversioned.compacted != after.unversioned.compacted).then_some((place + 1, compacted))
+            (before.unversioned.compacted != after.unversioned.compacted)
+                .then_some((place + 1, compacted))
         })
     }
 

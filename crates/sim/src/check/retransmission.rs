@@ -116,7 +116,10 @@ mod tests {
     use base::Ballot;
     use consensus::entry::EntryKind;
 
-    fn sent(retransmission: &mut RetransmissionChecker, indexes: core::ops::Range<u64>) -> Option<Violation> {
+    fn sent(
+        retransmission: &mut RetransmissionChecker,
+        indexes: core::ops::Range<u64>,
+    ) -> Option<Violation> {
         let entry = |index| Entry {
             index: Index(index),
             ballot: Ballot::default(),

@@ -15,8 +15,9 @@ pub fn check(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation>
     let last = watch_history.batches.last().map_or(Revision::ZERO, |(revision, _)| *revision);
     let wanted = wanted(watch_history, replay, from, last);
     let compacted: BTreeSet<Revision> = replay.compactions().map(|(_, at)| at).collect();
-    let fits =
-        |wanted: &Batch, received: &Batch| batch_matches(wanted, received, compacted.contains(&received.0));
+    let fits = |wanted: &Batch, received: &Batch| {
+        batch_matches(wanted, received, compacted.contains(&received.0))
+    };
     let differs = wanted
         .iter()
         .zip(&watch_history.batches)
@@ -74,7 +75,8 @@ fn wanted(
 /// Whether a received batch matches the expected one. Previous values may be missing at a compacted revision.
 fn batch_matches(wanted: &Batch, received: &Batch, compacted: bool) -> bool {
     let same = |(wanted, received): (&Change, &Change)| {
-        let known = received.previous.is_none() && compacted || received.previous == wanted.previous;
+        let known =
+            received.previous.is_none() && compacted || received.previous == wanted.previous;
         known && received.kv == wanted.kv && received.deleted == wanted.deleted
     };
     wanted.0 == received.0
@@ -93,7 +95,11 @@ fn progress(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Op
 }
 
 /// Checks that a watch was cancelled as compacted only if its next revision was compacted.
-fn check_compacted(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Option<Violation> {
+fn check_compacted(
+    watch_history: &WatchHistory,
+    replay: &Replay,
+    from: Revision,
+) -> Option<Violation> {
     let (oldest, top) = watch_history.compacted?;
     let next = watch_history.resume().unwrap_or(from);
     let true_then = replay.compactions().any(|(place, at)| at == oldest && place <= top);

@@ -1,6 +1,8 @@
 //! Draws runs with permanently high network and disk latency, and derives their election deadlines.
 
-use super::{Draw, ProgressDeadlines, NetDraw, Network, ProtocolKind, Theme, WireDraw, ms, one_of, some, us};
+use super::{
+    Draw, NetDraw, Network, ProgressDeadlines, ProtocolKind, Theme, WireDraw, ms, one_of, some, us,
+};
 use base::limits::FRAME_BYTES_MAX;
 use base::prng::Prng;
 use core::time::Duration;
@@ -29,7 +31,10 @@ impl Draw {
         let lead = self.sync() * SYNCS_MAX
             + self.trip() * ProgressDeadlines::TRIPS_MAX
             + self.election * ELECTIONS_MAX;
-        ProgressDeadlines { lead, commit: lead + self.sync() * 2 + self.trip() * 4 + self.callers.patience }
+        ProgressDeadlines {
+            lead,
+            commit: lead + self.sync() * 2 + self.trip() * 4 + self.callers.patience,
+        }
     }
 
     /// The same for the protocol of this world. A leader of Zab serves after a third write, of its history.
@@ -81,8 +86,14 @@ impl Draw {
         let rate = one_of(prng, &[100_000, 1_000_000, 3_000_000, 12_500_000, 125_000_000]);
         let late = one_of(prng, &[0, 0, 10, 100]);
         let queue_bytes = one_of(prng, &[FRAME_BYTES_MAX, 4 * FRAME_BYTES_MAX]);
-        self.wire =
-            Some(WireDraw { trip, rate, queue_bytes, late, patience: ms(5_000), unit: self.election });
+        self.wire = Some(WireDraw {
+            trip,
+            rate,
+            queue_bytes,
+            late,
+            patience: ms(5_000),
+            unit: self.election,
+        });
         self.net.quiet();
         self.slow_down(prng);
         self.size_workload(prng, rate);

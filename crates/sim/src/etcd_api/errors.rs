@@ -84,7 +84,9 @@ pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
             Outcome::Failed(RequestError::NoSpace)
         }
         // Reads and writes that follow a permission change also share one text.
-        Keyspace(KvError::RightsChanged) if lane_error.node == Some(RequestError::RightsChanged) => {
+        Keyspace(KvError::RightsChanged)
+            if lane_error.node == Some(RequestError::RightsChanged) =>
+        {
             Outcome::Failed(RequestError::RightsChanged)
         }
         Keyspace(why) if certain => {

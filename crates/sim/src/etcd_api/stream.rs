@@ -2,10 +2,10 @@
 
 use super::connection::ClientConnection;
 use super::read::{self, Read, head};
-use super::{response_header, requests};
+use super::{requests, response_header};
 use crate::etcd_api::KEYSPACE;
 use crate::history::{Batch, WatchHistory};
-use api::etcd::encoded_events::{Response, EncodedEvents};
+use api::etcd::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{self, StreamOut, WatchStream, end_of_stream};
 use api::etcd::wire::etcdserverpb as wire;
 use api::etcd::wire::etcdserverpb::watch_create_request::FilterType;
@@ -56,7 +56,11 @@ impl WatchClient {
         credit: u32,
     ) -> Read<(Self, WatchOpen)> {
         let mut stream = Self { served: WatchStream::new(), node, id: None };
-        let asked = stream.send_request(connection, RequestUnion::CreateRequest(create(watch_history)), key);
+        let asked = stream.send_request(
+            connection,
+            RequestUnion::CreateRequest(create(watch_history)),
+            key,
+        );
         match <[StreamOut; 1]>::try_from(asked) {
             Ok([StreamOut::Open { range, no_put, no_delete, want_previous, from, .. }]) => {
                 let keyspace = KEYSPACE;
@@ -74,7 +78,11 @@ impl WatchClient {
     }
 
     /// Sends a progress request and returns the watches that the lane must report on.
-    pub(crate) fn request_progress(&mut self, connection: &mut ClientConnection, key: WatchKey) -> Vec<WatchKey> {
+    pub(crate) fn request_progress(
+        &mut self,
+        connection: &mut ClientConnection,
+        key: WatchKey,
+    ) -> Vec<WatchKey> {
         let asked = RequestUnion::ProgressRequest(wire::WatchProgressRequest {});
         let progress = |out| match out {
             StreamOut::Progress { keys } => keys,
@@ -85,7 +93,11 @@ impl WatchClient {
 
     /// Cancels the watch and returns the watches that the lane must close. A client without a watch id closes the
     /// whole stream.
-    pub(crate) fn close(mut self, connection: &mut ClientConnection, key: WatchKey) -> Vec<WatchKey> {
+    pub(crate) fn close(
+        mut self,
+        connection: &mut ClientConnection,
+        key: WatchKey,
+    ) -> Vec<WatchKey> {
         let Some(watch_id) = self.id else { return self.served.keys().collect() };
         let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id });
         let closed = |out| match out {
@@ -95,7 +107,12 @@ impl WatchClient {
         self.send_request(connection, cancel, key).into_iter().filter_map(closed).collect()
     }
 
-    fn send_request(&mut self, connection: &mut ClientConnection, request: RequestUnion, key: WatchKey) -> Vec<StreamOut> {
+    fn send_request(
+        &mut self,
+        connection: &mut ClientConnection,
+        request: RequestUnion,
+        key: WatchKey,
+    ) -> Vec<StreamOut> {
         let request = connection.transmit(wire::WatchRequest { request_union: Some(request) });
         self.served.on_request(request, response_header(self.node), || key)
     }

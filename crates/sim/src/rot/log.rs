@@ -78,7 +78,11 @@ fn range(piece: &LogExtent, how: How, prng: &mut Prng) -> (usize, usize) {
 
 /// Whether an untouched piece proves that a now unreadable one was durable. A piece that was hit may still be valid,
 /// because a record ends in padding.
-fn is_vouched(before: &[LogExtent], after: &[LogExtent], (file, begin, end): (&str, usize, usize)) -> bool {
+fn is_vouched(
+    before: &[LogExtent],
+    after: &[LogExtent],
+    (file, begin, end): (&str, usize, usize),
+) -> bool {
     let hit = |it: &&LogExtent| it.file == file && it.begin < end && begin < it.end;
     let vouched = before.iter().filter(|it| !hit(it)).map(|it| it.durable).max();
     let lost = before.iter().filter(|it| hit(it) && !after.contains(it));

@@ -68,7 +68,8 @@ impl Simulation {
                 return self.world.found.extend(live::uneven(&states, limit));
             }
         }
-        self.progress.level = Some(RecoveryTimes::thousandths(self.world.now().since(healed), election));
+        self.progress.level =
+            Some(RecoveryTimes::thousandths(self.world.now().since(healed), election));
     }
 
     /// The healed cluster must serve a write at every node and agree, in time.

@@ -25,7 +25,8 @@ impl PeerStatus {
     pub(crate) fn incoming(&mut self, class: Class, open: bool) -> Option<bool> {
         self.incoming.get_mut(class as usize).into_iter().for_each(|it| *it = open);
         if open {
-            return self.report_if_changed((class == Class::Urgent && self.outgoing).then_some(true));
+            return self
+                .report_if_changed((class == Class::Urgent && self.outgoing).then_some(true));
         }
         if self.incoming == [false; Class::COUNT] {
             self.reported = None;

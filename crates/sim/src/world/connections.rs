@@ -1,10 +1,10 @@
 //! Drives the simulated TCP connections: dialling, failure, stalls and replacement.
 
-use super::{WorldEvent, World};
+use super::{World, WorldEvent};
 use crate::net::FrameRoute;
 use crate::recording::FrameEvents;
-use crate::script::{ScriptAction, Intervention};
-use crate::tcp::{NotifiedEnds, ConnectionKey, TcpFrame, QueueEvent, SendResult, Tcp, TcpEvent};
+use crate::script::{Intervention, ScriptAction};
+use crate::tcp::{ConnectionKey, NotifiedEnds, QueueEvent, SendResult, Tcp, TcpEvent, TcpFrame};
 use base::Time;
 use base::checksum::crc32c;
 use bytes::Bytes;
@@ -22,7 +22,9 @@ impl World {
                 self.tcp().on_free(way);
                 self.pump(way);
             }
-            TcpEvent::Resend { key, number, since, pause } => self.on_resend(key, number, since, pause),
+            TcpEvent::Resend { key, number, since, pause } => {
+                self.on_resend(key, number, since, pause)
+            }
             TcpEvent::Closed { key, number } => {
                 if self.tcp().is_current(key, number) {
                     self.close(key);
@@ -44,7 +46,8 @@ impl World {
     pub(super) fn send_over(&mut self, way: FrameRoute, frame: Bytes) {
         let (from, to, sent) = (way.from, way.to, way.sent);
         self.counts.frames += 1;
-        let tcp_frame = TcpFrame { way, frame: frame.clone(), frame_events: FrameEvents::default() };
+        let tcp_frame =
+            TcpFrame { way, frame: frame.clone(), frame_events: FrameEvents::default() };
         match self.tcp().push(tcp_frame) {
             SendResult::Queued => {
                 if let Some(retransmission) = &mut self.retransmission {
@@ -68,7 +71,8 @@ impl World {
         let (now, slow) = (self.now, self.net.late(way.0, way.1));
         let (left, again) = self.tcp().pump(now, way, slow);
         for (at, TcpFrame { way, frame, .. }) in left {
-            let frame_events = self.recording.sent((way.from, way.to), (way.sent, Some(at)), &frame);
+            let frame_events =
+                self.recording.sent((way.from, way.to), (way.sent, Some(at)), &frame);
             self.queue_at(at, WorldEvent::Frame { way, frame, frame_events });
         }
         if let Some(at) = again {
@@ -84,7 +88,8 @@ impl World {
     /// Delivers an arriving frame, or schedules its retransmission.
     pub(super) fn on_tcp_frame(&mut self, tcp_frame: TcpFrame) {
         let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.way;
-        let (now, frame_events, pause) = (self.now, tcp_frame.frame_events, self.tcp().trip(from, to));
+        let (now, frame_events, pause) =
+            (self.now, tcp_frame.frame_events, self.tcp().trip(from, to));
         let passes = (self.net.passes(now, from, to), self.net.passes(now, to, from));
         let dead = !self.tcp().arrives(&tcp_frame.way);
         let (read, stalls) = self.tcp().on_arrival(tcp_frame, passes);
@@ -95,7 +100,10 @@ impl World {
         if stalls {
             self.counts.held += 1;
             let (key, pause) = ((from, to, class), pause + self.tcp().resend_after());
-            self.queue(pause, WorldEvent::TcpEvent(TcpEvent::Resend { key, number, since: now, pause }));
+            self.queue(
+                pause,
+                WorldEvent::TcpEvent(TcpEvent::Resend { key, number, since: now, pause }),
+            );
         }
         read.into_iter().for_each(|tcp_frame| self.read(tcp_frame));
     }
@@ -144,12 +152,16 @@ impl World {
         class: Option<Class>,
         notified: NotifiedEnds,
     ) {
-        self.done(|| ScriptAction::Intervention(Intervention::HangUp { one, other, class, notified }));
+        self.done(|| {
+            ScriptAction::Intervention(Intervention::HangUp { one, other, class, notified })
+        });
         if self.tcp.is_none() {
             return;
         }
         let trace_numbers = [27, one as u64, other as u64, notified as u64];
-        self.story.add(self.now, &trace_numbers, || format!("end   {one} {other} {class:?} {notified:?}"));
+        self.story.add(self.now, &trace_numbers, || {
+            format!("end   {one} {other} {class:?} {notified:?}")
+        });
         for class in Class::ALL.into_iter().filter(|it| class.is_none_or(|class| class == *it)) {
             self.end((one, other, class), notified);
             self.end((other, one, class), notified);
@@ -342,7 +354,10 @@ impl World {
                     let key = (node, peer, class);
                     self.queue(soon, WorldEvent::TcpEvent(TcpEvent::Left { key }));
                 }
-                self.end((peer, node, class), if notified { NotifiedEnds::Sender } else { NotifiedEnds::Nobody });
+                self.end(
+                    (peer, node, class),
+                    if notified { NotifiedEnds::Sender } else { NotifiedEnds::Nobody },
+                );
             }
         }
     }

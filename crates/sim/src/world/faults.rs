@@ -1,15 +1,15 @@
 //! Applies faults to the world and heals them.
 
-use super::{WorldEvent, Observed, World};
+use super::{Observed, World, WorldEvent};
 use crate::check::Violation;
-use crate::disk::{Crash, Moment, DiskFault};
+use crate::disk::{Crash, DiskFault, Moment};
 use crate::draw::quorums::voter;
 use crate::history::name;
 use crate::host::StartError;
 use crate::net::{Cut, FrameRoute};
 use crate::recording::{Kind, Shot};
 use crate::rot::Rot;
-use crate::script::{ScriptAction, Intervention};
+use crate::script::{Intervention, ScriptAction};
 use base::{NodeId, Time};
 use consensus::quorum::Quorum;
 use core::time::Duration;
@@ -163,7 +163,9 @@ impl World {
         host.lose_disk();
         host.vacant = true;
         self.counts.removals += 1;
-        self.record_event(Kind::Note, node, || "is no member any more: its machine is wiped".into());
+        self.record_event(Kind::Note, node, || {
+            "is no member any more: its machine is wiped".into()
+        });
         self.story.add(self.now, &[25, node as u64], || format!("wipe  {}", name(node)));
         self.observed.push(Observed::Removed { node });
     }
@@ -199,7 +201,8 @@ impl World {
 
     /// Whether a quorum remains without this node, the nodes that lost data, and those that were never voters.
     fn may_lose_data(&self, node: usize) -> bool {
-        let lost_data = |it: &usize| self.host(*it).checkpoints.lost_data || !self.host(*it).disk.votes();
+        let lost_data =
+            |it: &usize| self.host(*it).checkpoints.lost_data || !self.host(*it).disk.votes();
         let well: Vec<NodeId> =
             (0..self.size()).filter(|it| *it != node && !lost_data(it)).map(voter).collect();
         self.rotten || self.voters.are_enough(Quorum::Lead, |id| well.contains(&id))

@@ -164,8 +164,9 @@ impl World {
     fn silence(&self) -> Duration {
         let Some(tcp) = &self.tcp else { return Duration::ZERO };
         let dead = tcp.dead();
-        let half =
-            |key: &&ConnectionKey| key.2 == Class::Bulk && !dead.contains(&(key.0, key.1, Class::Urgent));
+        let half = |key: &&ConnectionKey| {
+            key.2 == Class::Bulk && !dead.contains(&(key.0, key.1, Class::Urgent))
+        };
         dead.iter().find(half).map_or(Duration::ZERO, |_| tcp.patience())
     }
 

@@ -1,12 +1,12 @@
 //! Runs the turns of simulated nodes: delivers events to lanes and performs their actions.
 
-use super::{DiskOutcome, WorldEvent, Observed, DiskIssuer, World};
+use super::{DiskIssuer, DiskOutcome, Observed, World, WorldEvent};
 use crate::check::Violation;
-use crate::disk::{PendingDiskOp, Moment, SimDisk};
+use crate::disk::{Moment, PendingDiskOp, SimDisk};
 use crate::history::name;
 use crate::host::{local, to_world_time};
 use crate::net::FrameRoute;
-use crate::recording::{Kind, FrameEvents, Shot};
+use crate::recording::{FrameEvents, Kind, Shot};
 use base::checksum::{crc32c, hash64};
 use base::{GroupId, Index, NodeId, Time};
 use bytes::Bytes;
@@ -158,7 +158,8 @@ impl World {
             PendingDiskOp { .. } => DiskOutcome::Completed,
         };
         let sync = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InSync);
-        let flip = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InFlip && begun.flips);
+        let flip =
+            host.pending_crash.take_if(|(_, moment)| *moment == Moment::InFlip && begun.flips);
         if let Some((crash, _)) = sync {
             self.counts.in_sync += 1;
             let soon = prng.span(Duration::ZERO, begun.answered);
@@ -339,7 +340,11 @@ impl World {
         }
         if self.host(node).process == process {
             // A slow operation that began before healing must not fail after it.
-            let disk_outcome = if self.healed && disk_outcome == DiskOutcome::Failed { DiskOutcome::Completed } else { disk_outcome };
+            let disk_outcome = if self.healed && disk_outcome == DiskOutcome::Failed {
+                DiskOutcome::Completed
+            } else {
+                disk_outcome
+            };
             self.record_disk_op(node, disk_outcome, issuer, begun);
             let disk: &mut SimDisk = &mut self.host_mut(node).disk;
             let done = match disk_outcome {
@@ -362,7 +367,13 @@ impl World {
         }
     }
 
-    fn record_disk_op(&mut self, node: usize, disk_outcome: DiskOutcome, issuer: DiskIssuer, begun: Time) {
+    fn record_disk_op(
+        &mut self,
+        node: usize,
+        disk_outcome: DiskOutcome,
+        issuer: DiskIssuer,
+        begun: Time,
+    ) {
         let now = self.now;
         if issuer == DiskIssuer::Log {
             let content = match disk_outcome {

@@ -87,7 +87,8 @@ fn measure(dir: &Path) -> io::Result<Vec<Duration>> {
 fn home(dir: &Path) -> FileSystem {
     // The number is signed on some machines, and 32 bits long on all.
     let kind = statfs(dir).map(|about| about.f_type as u64 & 0xffff_ffff);
-    let known = |kind| FILE_SYSTEMS.iter().find(|(number, _)| *number == kind).map(|(_, home)| *home);
+    let known =
+        |kind| FILE_SYSTEMS.iter().find(|(number, _)| *number == kind).map(|(_, home)| *home);
     kind.ok().and_then(known).unwrap_or_default()
 }
 

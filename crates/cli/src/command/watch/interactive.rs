@@ -121,7 +121,11 @@ async fn follow(
     }
 }
 
-fn show(update: WatchUpdate, printer: Printer, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+fn show(
+    update: WatchUpdate,
+    printer: Printer,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
     let (answer, words) = update.map_err(ended)?;
     write(out, &text(&answer, printer))?;
     command::run_for(&answer, &words)

@@ -39,7 +39,12 @@ impl Planner {
         }
     }
 
-    fn place_keyspace(&mut self, view: &PlannerView<'_>, unplaced: Unplaced, steps: &mut Vec<PlannerStep>) {
+    fn place_keyspace(
+        &mut self,
+        view: &PlannerView<'_>,
+        unplaced: Unplaced,
+        steps: &mut Vec<PlannerStep>,
+    ) {
         match self.planning(view, &unplaced) {
             Ok(Some(planning)) => steps.push(PlannerStep::Plan(planning)),
             Ok(None) => self.unplaced.push(unplaced),
@@ -51,7 +56,11 @@ impl Planner {
 
     /// The input of the placement job. `None` while required members have yet to start, or while members may still
     /// serve a deleted keyspace of the same name.
-    fn planning(&self, view: &PlannerView<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
+    fn planning(
+        &self,
+        view: &PlannerView<'_>,
+        it: &Unplaced,
+    ) -> Result<Option<Planning>, KeyspaceError> {
         let Unplaced { id, new, until } = it;
         let (now, keyspaces) = (view.now, view.metadata.keyspaces());
         match keyspaces.free_id(&new.name) {

@@ -47,7 +47,15 @@ impl Placement {
         let (next_report, next_leader_check) = (Time::ZERO, Time::ZERO);
         let (planning, planned_for, plan_again) = (false, None, None);
         let cleared = (Index::ZERO, Time::ZERO);
-        Self { replace_after, planning, planned_for, plan_again, next_report, next_leader_check, cleared }
+        Self {
+            replace_after,
+            planning,
+            planned_for,
+            plan_again,
+            next_report,
+            next_leader_check,
+            cleared,
+        }
     }
 }
 
@@ -161,7 +169,11 @@ impl Planner {
     }
 
     /// Reports the shards led by this node whose moves are complete.
-    pub(super) fn announce_settled(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
+    pub(super) fn announce_settled(
+        &mut self,
+        view: &PlannerView<'_>,
+        steps: &mut Vec<PlannerStep>,
+    ) {
         if view.now < self.placement.next_report {
             return;
         }
@@ -190,7 +202,11 @@ impl Planner {
 
     /// Confirms that this node has removed its replicas of deleted keyspaces. The names can be reused once enough
     /// nodes have confirmed.
-    pub(super) fn confirm_deletion(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
+    pub(super) fn confirm_deletion(
+        &mut self,
+        view: &PlannerView<'_>,
+        steps: &mut Vec<PlannerStep>,
+    ) {
         let (node, keyspaces) = (view.host.own.me, view.metadata.keyspaces());
         let Some(until) = keyspaces.deletion_to_confirm(node) else { return };
         let (confirmed, again) = self.placement.cleared;

@@ -62,13 +62,20 @@ impl Planner {
         }
     }
 
-    fn advance_removal(&mut self, view: &PlannerView<'_>, mut removal: Removal, steps: &mut Vec<PlannerStep>) {
+    fn advance_removal(
+        &mut self,
+        view: &PlannerView<'_>,
+        mut removal: Removal,
+        steps: &mut Vec<PlannerStep>,
+    ) {
         let Removal { id, node, .. } = removal;
         if !view.host.requests.has(id) {
             return;
         }
         match next(view, &removal) {
-            RemovalStep::End(why) => return steps.push(PlannerStep::Respond(id, Response::Unchanged(why))),
+            RemovalStep::End(why) => {
+                return steps.push(PlannerStep::Respond(id, Response::Unchanged(why)));
+            }
             RemovalStep::Propose(change) => {
                 if matches!(change, Change::Remove { dead: true, .. }) && !view.is_reachable(node) {
                     steps.push(PlannerStep::Note(Note::GivenUp { node }));

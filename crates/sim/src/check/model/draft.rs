@@ -1,7 +1,7 @@
 //! Executes a command or query on a copy of one state of the model.
 
-use super::unversioned::Unversioned;
 use super::select::{Pairs, holds, inside, range};
+use super::unversioned::Unversioned;
 use base::Revision;
 use bytes::Bytes;
 use kv::command::{

@@ -312,10 +312,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             bytes: body.u64()?,
         }),
         KIND_CHUNK_REQUEST => PeerMessage::ChunkRequest { id: take_id(body)? },
-        KIND_PART => {
-            let id = take_id(body)?;
-            PeerMessage::Part { id, plain: body.rest() }
-        }
+        KIND_PART => PeerMessage::Part { id: take_id(body)?, plain: body.rest() },
         KIND_GONE => PeerMessage::Gone { id: take_id(body)? },
         KIND_INCARNATION_QUERY => PeerMessage::IncarnationQuery,
         KIND_INCARNATION_ANSWER => PeerMessage::IncarnationAnswer {

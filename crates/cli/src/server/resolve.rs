@@ -97,15 +97,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     users::resolve(&mut config, &args.users, settings)?;
     let insecure = args.insecure.then(|| "true".to_owned());
     if settings.text(&insecure, "insecure", "false") != "true" {
-        let certificates =
-            |tls: Option<&Options>| tls.is_some_and(|it| it.files.authorities.is_some());
-        let clients = certificates(config.client_tls.as_ref()) || config.root_password.is_some();
-        require_loopback("listen-client-urls", &config.listen_client, clients)?;
-        require_loopback(
-            "listen-peer-urls",
-            &config.listen_peer,
-            certificates(config.peer_tls.as_ref()),
-        )?;
+        check_exposure(&config)?;
     }
     if let Some(text) = settings.of(&args.protocol, "protocol") {
         config.protocol = Some(protocol(&text)?);
@@ -145,6 +137,14 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
         config.segment_bytes = bytes("segment-bytes", &text, SEGMENT_BYTES_MIN)?;
     }
     Ok(config)
+}
+
+/// Rejects listeners beyond loopback that authenticate no caller.
+fn check_exposure(config: &ServerConfig) -> Result<(), String> {
+    let verifies = |tls: Option<&Options>| tls.is_some_and(|it| it.files.authorities.is_some());
+    let clients = verifies(config.client_tls.as_ref()) || config.root_password.is_some();
+    require_loopback("listen-client-urls", &config.listen_client, clients)?;
+    require_loopback("listen-peer-urls", &config.listen_peer, verifies(config.peer_tls.as_ref()))
 }
 
 /// Resolves the bootstrap flags of a node without data. Returns whether the cluster already exists.

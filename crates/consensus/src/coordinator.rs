@@ -178,7 +178,11 @@ impl ElectionCoordinator {
     ) -> Option<bool> {
         let may_win = |PeerReport { heartbeat, ballot_since, .. }: &PeerReport| {
             let current = heartbeat.quorum && heartbeat.ballot.round >= own.ballot.round;
-            heartbeat.candidate && current && now.since(*ballot_since) < sync * ELECTION_SYNCS_MAX
+            // Half of the time is for the candidate's own vote. If its request has not come by then, its disk is
+            // much slower than this one.
+            let has_asked = heartbeat.ballot.round == own.ballot.round;
+            let syncs = if has_asked { ELECTION_SYNCS_MAX } else { ELECTION_SYNCS_MAX / 2 };
+            heartbeat.candidate && current && now.since(*ballot_since) < sync * syncs
         };
         let defers =
             base::mutant!(CandidateOvertaken, self.reachable_peers(now).any(may_win), false);

@@ -384,6 +384,11 @@ mod tests {
         assert_eq!(defers(100, candidate), Some(true));
         assert_eq!(defers(7_900, candidate), None);
         assert_eq!(defers(8_000, candidate), Some(false));
+        let ballot = Ballot::new(candidate.ballot.round + 1, NodeId(2));
+        let writes_own_vote = Heartbeat { ballot, ..candidate };
+        assert_eq!(defers(10_000, writes_own_vote), Some(true));
+        assert_eq!(defers(13_900, writes_own_vote), None);
+        assert_eq!(defers(14_000, writes_own_vote), Some(false));
     }
 
     #[test]

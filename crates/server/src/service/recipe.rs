@@ -11,6 +11,7 @@ use api::etcd::header::Header;
 use api::etcd::kv as words;
 use api::etcd::recipe::{Next, Outcome, Watch, refused};
 use base::WatchKey;
+use futures_util::FutureExt;
 use kv::command::Reply;
 use kv::watch::WatchFilter;
 use node::event::{Answer, Filter, RequestError, Response, WatchChanges, WatchEvent, WatchOpen};
@@ -157,7 +158,12 @@ pub(super) async fn claim(
     claim: Claim,
 ) -> Result<(Won, Header), tonic::Status> {
     let (outcome, receiver) = oneshot::channel();
-    tokio::spawn(queue(runner, claim, outcome));
+    let mut task = Box::pin(queue(runner, claim, outcome));
+    // Spawned tasks start in any order, so the first write is submitted here. A cancelled claim that ran after
+    // the client's next one with the same lease would take over its key and delete it.
+    if task.as_mut().now_or_never().is_none() {
+        tokio::spawn(task);
+    }
     let stopped = || Err(refused(RequestError::Stopped));
     receiver.await.unwrap_or_else(|_| stopped()).map_err(refusal)
 }

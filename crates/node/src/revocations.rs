@@ -5,7 +5,6 @@
 
 use crate::event::{Answer, Response};
 use crate::host::ReplicaHost;
-use crate::keyspace::ServiceKind;
 use crate::request::{Body, Request};
 use crate::subrequests::{Continuation, Subrequests};
 use crate::users::Users;
@@ -47,9 +46,8 @@ impl Revocations {
         if !matches!(response, Response::Users(_)) || fenced >= revision {
             return host.requests.answer(client, term, response);
         }
-        // Only etcd's data model has clients, and so only it has fences.
         let all = host.metadata().into_iter().flat_map(|it| it.keyspaces().all());
-        let all = all.filter(|it| it.service == ServiceKind::Etcd).flat_map(|it| &it.shards);
+        let all = all.filter(|it| it.service.has_clients()).flat_map(|it| &it.shards);
         let groups = all.map(|shard| shard.group).chain([GroupId::DEFAULT]);
         // An attempt that has timed out may have set some. On slow disks no single one has the time for all.
         let lacks =

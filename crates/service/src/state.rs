@@ -76,6 +76,15 @@ impl Summary {
 }
 
 impl ServiceKind {
+    /// Whether an API serves it. Its shards then need a fence whenever a right is revoked.
+    #[must_use]
+    pub const fn has_clients(self) -> bool {
+        match self {
+            Self::Etcd => true,
+            Self::Counter => false,
+        }
+    }
+
     /// The kind with this discriminant.
     #[must_use]
     pub const fn from_u8(number: u8) -> Option<Self> {

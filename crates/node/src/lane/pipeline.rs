@@ -15,6 +15,8 @@ use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time, WatchKey};
 
 impl Lane {
+    /// Runs a request through the stages. A stage that returns `Ok(None)` has taken it over, and its response comes
+    /// later through [`Lane::deliver_responses`].
     pub(super) fn on_request(
         &mut self,
         now: Time,
@@ -51,6 +53,7 @@ impl Lane {
         out: &mut Vec<Action>,
     ) -> Execution {
         let Self { host, control, subrequests, .. } = self;
+        // The rest of the request is still needed, so a body without data takes the place of the real one.
         match core::mem::replace(&mut request.body, Body::Status) {
             Body::Write(command) => {
                 execute::write(host, now, id, &request.envelope(), command, out)

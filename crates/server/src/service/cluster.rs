@@ -4,7 +4,7 @@ use super::dispatcher::Dispatcher;
 use super::grpc::stub::cluster_server::Cluster;
 use super::grpc::{mismatch, refusal};
 use super::metadata::CallMetadata;
-use api::etcd::cluster::{self as words, Member};
+use api::etcd::cluster::{self as etcd_api, Member};
 use api::etcd::error;
 use api::etcd::header::Header;
 use api::etcd::wire::etcdserverpb as wire;
@@ -24,11 +24,11 @@ impl Cluster for ClusterService {
     ) -> Result<Response<wire::MemberAddResponse>, Status> {
         let metadata = CallMetadata::of_call(&request);
         let wire::MemberAddRequest { peer_urls, is_learner: learner } = request.into_inner();
-        let peer_urls = words::peer_urls(peer_urls).map_err(refusal)?;
+        let peer_urls = etcd_api::peer_urls(peer_urls).map_err(refusal)?;
         let (node, members, header) =
             self.change(&metadata, MemberChange::Add { peer_urls, learner }).await?;
         let node = node.ok_or_else(mismatch)?;
-        Ok(Response::new(words::member_added(node, members, header)))
+        Ok(Response::new(etcd_api::member_added(node, members, header)))
     }
 
     async fn member_remove(
@@ -38,7 +38,7 @@ impl Cluster for ClusterService {
         let metadata = CallMetadata::of_call(&request);
         let change = MemberChange::Remove(NodeId(request.get_ref().id));
         let (_, members, header) = self.change(&metadata, change).await?;
-        Ok(Response::new(words::member_removed(members, header)))
+        Ok(Response::new(etcd_api::member_removed(members, header)))
     }
 
     async fn member_update(
@@ -47,10 +47,10 @@ impl Cluster for ClusterService {
     ) -> Result<Response<wire::MemberUpdateResponse>, Status> {
         let metadata = CallMetadata::of_call(&request);
         let wire::MemberUpdateRequest { id, peer_urls } = request.into_inner();
-        let peer_urls = words::peer_urls(peer_urls).map_err(refusal)?;
+        let peer_urls = etcd_api::peer_urls(peer_urls).map_err(refusal)?;
         let change = MemberChange::Update { node: NodeId(id), peer_urls };
         let (_, members, header) = self.change(&metadata, change).await?;
-        Ok(Response::new(words::member_updated(members, header)))
+        Ok(Response::new(etcd_api::member_updated(members, header)))
     }
 
     async fn member_list(
@@ -64,7 +64,7 @@ impl Cluster for ClusterService {
         let (answer, header) = self.dispatcher.request(members, 0).await?;
         let event::Response::Members(members) = answer else { return Err(mismatch()) };
         let members = members.into_iter().map(to_api).collect();
-        Ok(Response::new(words::member_list(members, header)))
+        Ok(Response::new(etcd_api::member_list(members, header)))
     }
 
     async fn member_promote(
@@ -74,7 +74,7 @@ impl Cluster for ClusterService {
         let metadata = CallMetadata::of_call(&request);
         let change = MemberChange::Promote(NodeId(request.get_ref().id));
         let (_, members, header) = self.change(&metadata, change).await?;
-        Ok(Response::new(words::member_promoted(members, header)))
+        Ok(Response::new(etcd_api::member_promoted(members, header)))
     }
 }
 

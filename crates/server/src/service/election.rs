@@ -4,7 +4,7 @@ use super::dispatcher::Dispatcher;
 use super::grpc::election_stub::election_server::Election;
 use super::grpc::{refusal, refused};
 use super::recipe::{RecipeRunner, ask, claim};
-use api::etcd::election as words;
+use api::etcd::election as etcd_api;
 use api::etcd::observer::Observer;
 use api::etcd::wire::v3electionpb as wire;
 use node::event::RequestError;
@@ -29,27 +29,27 @@ impl Election for ElectionService {
         &self,
         request: Request<wire::CampaignRequest>,
     ) -> Result<Response<wire::CampaignResponse>, Status> {
-        let queues = words::campaign(request.get_ref()).map_err(refusal)?;
+        let queues = etcd_api::campaign(request.get_ref()).map_err(refusal)?;
         let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request), queues).await?;
-        Ok(Response::new(words::elected(won, header)))
+        Ok(Response::new(etcd_api::elected(won, header)))
     }
 
     async fn proclaim(
         &self,
         request: Request<wire::ProclaimRequest>,
     ) -> Result<Response<wire::ProclaimResponse>, Status> {
-        let puts = words::proclaim(request.get_ref()).map_err(refusal)?;
+        let puts = etcd_api::proclaim(request.get_ref()).map_err(refusal)?;
         let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request), puts).await?;
-        words::proclaimed(reply, header).map(Response::new).map_err(refusal)
+        etcd_api::proclaimed(reply, header).map(Response::new).map_err(refusal)
     }
 
     async fn leader(
         &self,
         request: Request<wire::LeaderRequest>,
     ) -> Result<Response<wire::LeaderResponse>, Status> {
-        let looks = words::leader(request.get_ref());
+        let looks = etcd_api::leader(request.get_ref());
         let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request), looks).await?;
-        words::leads(reply, header).map(Response::new).map_err(refusal)
+        etcd_api::leads(reply, header).map(Response::new).map_err(refusal)
     }
 
     async fn observe(
@@ -76,9 +76,9 @@ impl Election for ElectionService {
         &self,
         request: Request<wire::ResignRequest>,
     ) -> Result<Response<wire::ResignResponse>, Status> {
-        let deletes = words::resign(request.get_ref()).map_err(refusal)?;
+        let deletes = etcd_api::resign(request.get_ref()).map_err(refusal)?;
         let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request), deletes).await?;
-        words::resigned(reply, header).map(Response::new).map_err(refusal)
+        etcd_api::resigned(reply, header).map(Response::new).map_err(refusal)
     }
 }
 
@@ -97,7 +97,7 @@ async fn observe(
         };
         next = observer.step(result, &mut seen);
         for leader in seen.drain(..) {
-            let response = words::seen(leader, runner.header);
+            let response = etcd_api::seen(leader, runner.header);
             if responses.send(Ok(response)).await.is_err() {
                 return refused(RequestError::Stopped);
             }

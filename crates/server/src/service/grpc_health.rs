@@ -3,7 +3,7 @@
 use super::dispatcher::Dispatcher;
 use super::grpc::health_stub::health_server::Health;
 use super::grpc::refusal;
-use api::etcd::health as words;
+use api::etcd::health as etcd_api;
 use api::etcd::wire::health::{HealthCheckRequest, HealthCheckResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,7 +22,7 @@ impl Health for HealthService {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
-        words::check(&request.get_ref().service, true).map(Response::new).map_err(refusal)
+        etcd_api::check(&request.get_ref().service, true).map(Response::new).map_err(refusal)
     }
 
     async fn watch(
@@ -32,12 +32,12 @@ impl Health for HealthService {
         let service = request.into_inner().service;
         // At most two messages are sent: the current status and the shutdown.
         let (sender, receiver) = mpsc::channel(2);
-        let _ = sender.try_send(Ok(words::watch(&service, true)));
+        let _ = sender.try_send(Ok(etcd_api::watch(&service, true)));
         let closing = self.dispatcher.closing();
         tokio::spawn(async move {
             tokio::select! {
                 () = sender.closed() => {}
-                () = closing => drop(sender.try_send(Ok(words::watch(&service, false)))),
+                () = closing => drop(sender.try_send(Ok(etcd_api::watch(&service, false)))),
             }
         });
         Ok(Response::new(ReceiverStream::new(receiver)))

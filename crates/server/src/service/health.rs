@@ -5,7 +5,7 @@ use super::http_response::{HttpResponse, json, text};
 use super::metadata::CallMetadata;
 use api::etcd::alarm::word;
 use api::etcd::error::Status as Why;
-use api::etcd::kv as words;
+use api::etcd::kv as etcd_api;
 use api::etcd::wire::etcdserverpb::RangeRequest;
 use futures_util::future::join_all;
 use http::StatusCode;
@@ -206,7 +206,7 @@ async fn status(dispatcher: &Dispatcher) -> Result<Status, String> {
 /// Performs a linearizable read of a key that need not exist.
 async fn read(dispatcher: &Dispatcher) -> Result<(), String> {
     let request = RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
-    let ask = words::range(request).map_err(|why| why.text.into_owned())?;
+    let ask = etcd_api::range(request).map_err(|why| why.text.into_owned())?;
     match dispatcher.request(CallMetadata::of_node().kv(ask), 0).await {
         Ok((Response::Service(Answer::Kv(reply)), _)) => {
             reply.result.map(|_| ()).map_err(|why| format!("{why:?}"))

@@ -1,4 +1,6 @@
 //! The KV service.
+//!
+//! Only calls that are compressed or must wait for a leader come here. All others take `connection` and `unary`.
 
 use super::dispatcher::Dispatcher;
 use super::grpc::stub::kv_server::Kv;
@@ -7,7 +9,7 @@ use super::lease::{LeaseScope, wrong_keyspace_error};
 use super::metadata::{CallMetadata, caller};
 use api::etcd::header::Header;
 use api::etcd::wire::etcdserverpb as wire;
-use api::etcd::{answer, kv as words};
+use api::etcd::{answer, kv as etcd_api};
 use kv::command::{KvError, Reply};
 use node::event::{self, Answer, Body, Command};
 use prost::Message;
@@ -21,7 +23,7 @@ impl KvService {
     async fn execute(
         &self,
         metadata: &CallMetadata,
-        parsed: words::KvRequest,
+        parsed: etcd_api::KvRequest,
         bytes: usize,
     ) -> Result<(Reply, Header), Status> {
         let request = metadata.kv(parsed);
@@ -47,7 +49,7 @@ impl Kv for KvService {
         request: Request<wire::RangeRequest>,
     ) -> Result<Response<wire::RangeResponse>, Status> {
         let (metadata, bytes) = (metadata(&request)?, request.get_ref().encoded_len());
-        let parsed = words::range(request.into_inner()).map_err(refusal)?;
+        let parsed = etcd_api::range(request.into_inner()).map_err(refusal)?;
         let (reply, header) = self.execute(&metadata, parsed, bytes).await?;
         answered(&metadata, answer::range(reply, header))
     }
@@ -57,7 +59,7 @@ impl Kv for KvService {
         request: Request<wire::PutRequest>,
     ) -> Result<Response<wire::PutResponse>, Status> {
         let (metadata, bytes) = (metadata(&request)?, request.get_ref().encoded_len());
-        let parsed = words::put(request.into_inner()).map_err(refusal)?;
+        let parsed = etcd_api::put(request.into_inner()).map_err(refusal)?;
         let (reply, header) = self.execute(&metadata, parsed, bytes).await?;
         answered(&metadata, answer::put(reply, header))
     }
@@ -67,7 +69,7 @@ impl Kv for KvService {
         request: Request<wire::DeleteRangeRequest>,
     ) -> Result<Response<wire::DeleteRangeResponse>, Status> {
         let (metadata, bytes) = (metadata(&request)?, request.get_ref().encoded_len());
-        let parsed = words::delete_range(request.into_inner()).map_err(refusal)?;
+        let parsed = etcd_api::delete_range(request.into_inner()).map_err(refusal)?;
         let (reply, header) = self.execute(&metadata, parsed, bytes).await?;
         answered(&metadata, answer::delete_range(reply, header))
     }
@@ -77,7 +79,7 @@ impl Kv for KvService {
         request: Request<wire::TxnRequest>,
     ) -> Result<Response<wire::TxnResponse>, Status> {
         let (metadata, bytes) = (metadata(&request)?, request.get_ref().encoded_len());
-        let parsed = words::txn(request.into_inner()).map_err(refusal)?;
+        let parsed = etcd_api::txn(request.into_inner()).map_err(refusal)?;
         let (reply, header) = self.execute(&metadata, parsed, bytes).await?;
         answered(&metadata, answer::txn(reply, header))
     }
@@ -87,7 +89,7 @@ impl Kv for KvService {
         request: Request<wire::CompactionRequest>,
     ) -> Result<Response<wire::CompactionResponse>, Status> {
         let metadata = metadata(&request)?;
-        let parsed = words::compact(request.into_inner()).map_err(refusal)?;
+        let parsed = etcd_api::compact(request.into_inner()).map_err(refusal)?;
         let (reply, header) = self.execute(&metadata, parsed, 0).await?;
         answered(&metadata, answer::compact(reply, header))
     }

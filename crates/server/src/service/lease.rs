@@ -8,7 +8,7 @@ use super::metadata::CallMetadata;
 use api::etcd::error;
 use api::etcd::header::{Header, signed};
 use api::etcd::kv as service;
-use api::etcd::lease as words;
+use api::etcd::lease as etcd_api;
 use api::etcd::wire::etcdserverpb as wire;
 use base::KeyspaceId;
 use bytes::Bytes;
@@ -53,9 +53,9 @@ impl Lease for LeaseService {
         request: Request<wire::LeaseGrantRequest>,
     ) -> Result<Response<wire::LeaseGrantResponse>, Status> {
         let metadata = CallMetadata::of_call(&request);
-        let ask = words::grant(request.into_inner(), NO_FLOOR_S).map_err(refusal)?;
+        let ask = etcd_api::grant(request.into_inner(), NO_FLOOR_S).map_err(refusal)?;
         let (reply, header) = self.write(&metadata, ask).await?;
-        words::granted(reply, header).map(Response::new).map_err(refusal)
+        etcd_api::granted(reply, header).map(Response::new).map_err(refusal)
     }
 
     async fn lease_revoke(
@@ -64,13 +64,13 @@ impl Lease for LeaseService {
     ) -> Result<Response<wire::LeaseRevokeResponse>, Status> {
         let metadata = CallMetadata::of_call(&request);
         let request = request.into_inner();
-        let (id, ask) = (request.id, words::revoke(request));
+        let (id, ask) = (request.id, etcd_api::revoke(request));
         let (reply, header) = self.write(&metadata, ask).await?;
         if reply.result == Err(KvError::LeaseNotFound) {
             let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata };
             check_not_elsewhere(&scope, id).await?;
         }
-        words::revoked(reply, header).map(Response::new).map_err(refusal)
+        etcd_api::revoked(reply, header).map(Response::new).map_err(refusal)
     }
 
     async fn lease_keep_alive(
@@ -97,7 +97,7 @@ impl Lease for LeaseService {
         let request = request.into_inner();
         let query = LeaseQuery { id: request.id, renew: false };
         let (status, keys, header) = ask(&scope, query).await?;
-        Ok(Response::new(words::time_to_live(request, status, keys, header)))
+        Ok(Response::new(etcd_api::time_to_live(request, status, keys, header)))
     }
 
     async fn lease_leases(
@@ -110,9 +110,9 @@ impl Lease for LeaseService {
             .request(metadata.request(Body::Read(StateQuery::Service(Query::Leases))), 0)
             .await?
         {
-            (event::Response::Service(Answer::Leases(ids)), header) => {
-                Ok(Response::new(words::leases(ids, keyspace::header(metadata.keyspace, header))))
-            }
+            (event::Response::Service(Answer::Leases(ids)), header) => Ok(Response::new(
+                etcd_api::leases(ids, keyspace::header(metadata.keyspace, header)),
+            )),
             _ => Err(mismatch()),
         }
     }
@@ -195,7 +195,7 @@ async fn finish(mut begun: mpsc::Receiver<JoinHandle<Renewed>>, responses: &mpsc
 
 async fn renew(scope: &LeaseScope, id: i64) -> Renewed {
     let (status, _, header) = ask(scope, LeaseQuery { id, renew: true }).await?;
-    Ok(words::kept_alive(id, signed(status.ttl_s), header))
+    Ok(etcd_api::kept_alive(id, signed(status.ttl_s), header))
 }
 
 async fn ask(
@@ -240,7 +240,7 @@ pub(super) async fn wrong_keyspace_error(scope: &LeaseScope, ids: &[i64]) -> Opt
         }
         None
     };
-    timeout(SEARCH_TIME, search).await.ok()?.map(|name| words::elsewhere(&name))
+    timeout(SEARCH_TIME, search).await.ok()?.map(|name| etcd_api::elsewhere(&name))
 }
 
 /// The name of the other keyspace that has a lease.

@@ -4,7 +4,7 @@ use super::dispatcher::Dispatcher;
 use super::grpc::lock_stub::lock_server::Lock;
 use super::grpc::refusal;
 use super::recipe::{RecipeRunner, ask, claim};
-use api::etcd::lock as words;
+use api::etcd::lock as etcd_api;
 use api::etcd::wire::v3lockpb as wire;
 use tonic::{Request, Response, Status};
 
@@ -18,9 +18,9 @@ impl Lock for LockService {
         &self,
         request: Request<wire::LockRequest>,
     ) -> Result<Response<wire::LockResponse>, Status> {
-        let queues = words::lock(request.get_ref()).map_err(refusal)?;
+        let queues = etcd_api::lock(request.get_ref()).map_err(refusal)?;
         let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request), queues).await?;
-        Ok(Response::new(words::locked(won, header)))
+        Ok(Response::new(etcd_api::locked(won, header)))
     }
 
     async fn unlock(
@@ -28,8 +28,8 @@ impl Lock for LockService {
         request: Request<wire::UnlockRequest>,
     ) -> Result<Response<wire::UnlockResponse>, Status> {
         let runner = RecipeRunner::of(&self.dispatcher, &request);
-        let deletes = words::unlock(request.into_inner()).map_err(refusal)?;
+        let deletes = etcd_api::unlock(request.into_inner()).map_err(refusal)?;
         let (reply, header) = ask(runner, deletes).await?;
-        words::unlocked(reply, header).map(Response::new).map_err(refusal)
+        etcd_api::unlocked(reply, header).map(Response::new).map_err(refusal)
     }
 }

@@ -9,7 +9,7 @@ use api::etcd::alarm::{self, AlarmOperation};
 use api::etcd::downgrade::downgrade;
 use api::etcd::error;
 use api::etcd::header::Header;
-use api::etcd::maintenance::{self as words, HashOfKv, NodeStatus};
+use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
 use api::etcd::wire::{PROTOCOL, etcdserverpb as wire};
 use api::own::{GROUP, PARTIAL};
 use base::{KeyspaceId, Revision};
@@ -35,7 +35,7 @@ impl Maintenance for MaintenanceService {
         let (answer, header) = self.dispatcher.request(metadata.request(Body::Status), 0).await?;
         let event::Response::Status(status) = answer else { return Err(mismatch()) };
         let header = header.at(status.state.revision);
-        let mut response = Response::new(words::status(&to_api(&status), header));
+        let mut response = Response::new(etcd_api::status(&to_api(&status), header));
         let protocol = MetadataValue::from_static(status.protocol.name());
         response.metadata_mut().insert(PROTOCOL, protocol);
         Ok(response)
@@ -63,7 +63,7 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<wire::DefragmentResponse>, Status> {
         self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
         info!("defragment: nothing to do, the data is kept without gaps");
-        Ok(Response::new(words::defragment()))
+        Ok(Response::new(etcd_api::defragment()))
     }
 
     async fn hash(
@@ -71,7 +71,7 @@ impl Maintenance for MaintenanceService {
         request: Request<wire::HashRequest>,
     ) -> Result<Response<wire::HashResponse>, Status> {
         let (of, header) = self.hash_of(&CallMetadata::of_call(&request), None).await?;
-        Ok(Response::new(words::hash(of.hash, header)))
+        Ok(Response::new(etcd_api::hash(of.hash, header)))
     }
 
     async fn hash_kv(
@@ -79,8 +79,8 @@ impl Maintenance for MaintenanceService {
         request: Request<wire::HashKvRequest>,
     ) -> Result<Response<wire::HashKvResponse>, Status> {
         let metadata = CallMetadata::of_call(&request);
-        let (of, header) = self.hash_of(&metadata, words::hash_kv(request.into_inner())).await?;
-        Ok(Response::new(words::hashed_kv(of, header)))
+        let (of, header) = self.hash_of(&metadata, etcd_api::hash_kv(request.into_inner())).await?;
+        Ok(Response::new(etcd_api::hashed_kv(of, header)))
     }
 
     type SnapshotStream = ReceiverStream<Result<wire::SnapshotResponse, Status>>;
@@ -106,9 +106,9 @@ impl Maintenance for MaintenanceService {
         request: Request<wire::MoveLeaderRequest>,
     ) -> Result<Response<wire::MoveLeaderResponse>, Status> {
         let metadata = CallMetadata::of_call(&request);
-        let to = words::move_leader(request.into_inner());
+        let to = etcd_api::move_leader(request.into_inner());
         match self.dispatcher.request(metadata.request(Body::MoveLeader(to)), 0).await? {
-            (event::Response::Moved, _) => Ok(Response::new(words::moved_leader())),
+            (event::Response::Moved, _) => Ok(Response::new(etcd_api::moved_leader())),
             _ => Err(mismatch()),
         }
     }

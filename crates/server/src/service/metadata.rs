@@ -4,7 +4,7 @@
 use super::keyspace;
 use crate::clock;
 use api::etcd::error::Status;
-use api::etcd::kv as words;
+use api::etcd::kv as etcd_api;
 use api::own::{NUMBER, Number};
 use base::KeyspaceId;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -57,10 +57,10 @@ impl CallMetadata {
     }
 
     /// Builds a request for the lane from a parsed etcd request.
-    pub(super) fn kv(&self, ask: words::KvRequest) -> Request {
+    pub(super) fn kv(&self, ask: etcd_api::KvRequest) -> Request {
         match ask {
-            words::KvRequest::Write(command) => self.request(Body::Write(command.into())),
-            words::KvRequest::Read { query, level } => {
+            etcd_api::KvRequest::Write(command) => self.request(Body::Write(command.into())),
+            etcd_api::KvRequest::Read { query, level } => {
                 self.request(Body::Read(StateQuery::Service(Query::Kv(query)))).with(level)
             }
         }

@@ -8,7 +8,7 @@ use crate::item::{WatchPayload, WatchUpdate};
 use api::etcd::claim::{Claim, Won};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::etcd::kv as words;
+use api::etcd::kv as etcd_api;
 use api::etcd::recipe::{Next, Outcome, Watch, refused};
 use base::WatchKey;
 use futures_util::FutureExt;
@@ -77,7 +77,7 @@ impl RecipeRunner {
         }
     }
 
-    async fn ask(&mut self, ask: words::KvRequest) -> Outcome {
+    async fn ask(&mut self, ask: etcd_api::KvRequest) -> Outcome {
         match self.dispatcher.try_request(self.metadata.kv(ask), self.bytes).await {
             Ok((Response::Service(Answer::Kv(reply)), header)) => {
                 self.header = header;
@@ -194,7 +194,7 @@ async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot:
 /// Sends a single request.
 pub(super) async fn ask(
     mut runner: RecipeRunner,
-    ask: words::KvRequest,
+    ask: etcd_api::KvRequest,
 ) -> Result<(Reply, Header), tonic::Status> {
     match runner.ask(ask).await {
         Outcome::Reply(reply) => Ok((reply, runner.header)),

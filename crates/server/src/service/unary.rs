@@ -5,7 +5,7 @@ use super::metadata::CallMetadata;
 use super::trailers;
 use crate::audit::PendingAudit;
 use api::etcd::error::Status;
-use api::etcd::kv as words;
+use api::etcd::kv as etcd_api;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
@@ -50,18 +50,18 @@ impl Method {
         message: Bytes,
     ) -> Result<Request, Status> {
         let ask = match self {
-            Self::Range => words::range(decoded(message)?).map(in_parts),
-            Self::Put => words::put(decoded(message)?),
-            Self::DeleteRange => words::delete_range(decoded(message)?),
-            Self::Txn => words::txn(decoded(message)?),
+            Self::Range => etcd_api::range(decoded(message)?).map(in_parts),
+            Self::Put => etcd_api::put(decoded(message)?),
+            Self::DeleteRange => etcd_api::delete_range(decoded(message)?),
+            Self::Txn => etcd_api::txn(decoded(message)?),
         };
         ask.map(|ask| metadata.kv(ask))
     }
 }
 
 /// Allows a large range to be read and sent in parts.
-fn in_parts(mut ask: words::KvRequest) -> words::KvRequest {
-    if let words::KvRequest::Read { query: Query::Range(query), .. } = &mut ask {
+fn in_parts(mut ask: etcd_api::KvRequest) -> etcd_api::KvRequest {
+    if let etcd_api::KvRequest::Read { query: Query::Range(query), .. } = &mut ask {
         query.in_parts = true;
     }
     ask

@@ -8,7 +8,7 @@ use super::args::GapArgs;
 use super::json::Object;
 use super::plan::endpoint;
 use crate::failure::Failure;
-use crate::outage::{self, LIMIT, PATIENCE, TRY_EVERY};
+use crate::outage::{self, LIMIT, TIMEOUT, TRY_EVERY};
 use client::wire::PutRequest;
 use client::{Client, Timeouts};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
@@ -35,7 +35,7 @@ pub(crate) fn run(args: &GapArgs) -> Result<(), Failure> {
     let victim = victim.ok_or_else(|| Failure::error(format!("there is no process {pid}")))?;
     let mut clients = Vec::new();
     for text in &args.endpoints {
-        let timeouts = Timeouts { dial: PATIENCE, command: PATIENCE };
+        let timeouts = Timeouts { dial: TIMEOUT, command: TIMEOUT };
         clients.push(Client::connect(&[endpoint(text)?], timeouts)?.plain());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()

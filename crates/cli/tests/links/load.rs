@@ -13,7 +13,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 /// What is asked.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum KvRequest {
+pub(crate) enum Operation {
     /// A write of so many bytes.
     Put(usize),
     /// A linearizable read.
@@ -23,7 +23,7 @@ pub(crate) enum KvRequest {
 /// How much, of whom.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    pub(crate) ask: KvRequest,
+    pub(crate) ask: Operation,
     /// So many requests altogether.
     pub(crate) count: usize,
     /// So many begin in a second.
@@ -104,15 +104,15 @@ async fn begin(plan: Plan, start: Instant, begun: Arc<AtomicUsize>, done: Arc<Mu
 }
 
 /// One request. An error is told in few words.
-pub(crate) async fn request(client: &Client, ask: KvRequest, number: usize) -> Result<(), String> {
+pub(crate) async fn request(client: &Client, ask: Operation, number: usize) -> Result<(), String> {
     let key = format!("links/{number:06}").into();
     let ended = match ask {
-        KvRequest::Put(size) => {
+        Operation::Put(size) => {
             let request =
                 PutRequest { key, value: vec![b'v'; size].into(), ..PutRequest::default() };
             client.put(request).await.map(drop)
         }
-        KvRequest::Get => {
+        Operation::Get => {
             client.range(RangeRequest { key, ..RangeRequest::default() }).await.map(drop)
         }
     };

@@ -37,6 +37,10 @@ fn ordinary_writes_over_a_narrow_link_are_all_answered() {
         let stall = Duration::from_millis(500);
         let results = scenes::writes(&members, (300, 25), stall, PATIENT);
         assert!(results.failures().is_empty(), "{results}");
+        // Copies do not always end in a collapse. A write of 10 kB needs 27 kB: two of three are forwarded.
+        let links = members.network.members().into_iter();
+        let bytes = links.map(|pair| members.network.bytes(pair)).sum::<u64>() / (300 * 25);
+        assert!(bytes < 36_000, "{bytes} bytes between members for each write");
     });
 }
 

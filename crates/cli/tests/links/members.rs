@@ -3,7 +3,7 @@
 use crate::harness::disk::SlowDisk;
 use crate::harness::network::{Network, Shape};
 use crate::harness::{wait_until, without_our_words};
-use crate::load::{self, KvRequest};
+use crate::load::{self, Operation};
 use client::wire::ResponseHeader;
 use client::{Client, Timeouts};
 use std::collections::BTreeMap;
@@ -94,7 +94,7 @@ impl Members {
         for member in 1..=MEMBERS {
             let client = Self::client(member, Duration::from_secs(2));
             wait_until("every member serves", || {
-                members.runtime.block_on(load::request(&client, KvRequest::Get, 0)).is_ok()
+                members.runtime.block_on(load::request(&client, Operation::Get, 0)).is_ok()
             });
         }
         members
@@ -151,7 +151,7 @@ impl Members {
     /// Whether a write at a member is acknowledged.
     pub(crate) fn writes(&self, member: usize) -> bool {
         let client = Self::client(member, Duration::from_secs(5));
-        self.runtime.block_on(load::request(&client, KvRequest::Put(100), 0)).is_ok()
+        self.runtime.block_on(load::request(&client, Operation::Put(100), 0)).is_ok()
     }
 
     /// What a member says of itself, if it does.

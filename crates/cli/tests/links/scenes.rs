@@ -2,7 +2,7 @@
 
 use crate::harness::network::Shape;
 use crate::harness::wait_until;
-use crate::load::{self, Done, KvRequest, Load, Plan, Results};
+use crate::load::{self, Done, Load, Operation, Plan, Results};
 use crate::members::{MEMBERS, Members};
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ pub(crate) fn writes(
     patience: Duration,
 ) -> Results {
     let count = rate as usize * seconds;
-    let plan = Plan { ask: KvRequest::Put(10_000), count, rate, members: all(), patience };
+    let plan = Plan { ask: Operation::Put(10_000), count, rate, members: all(), patience };
     let load = Load::start(&members.runtime, &plan);
     wait_until("half of the writes have begun", || load.begun() >= count / 2);
     if !stall.is_zero() {
@@ -49,7 +49,7 @@ fn first_write(members: &Members, asked: Vec<usize>) -> Option<Duration> {
     const RATE: u32 = 20;
     let count = RATE as usize * 60;
     let patience = Duration::from_secs(30);
-    let plan = Plan { ask: KvRequest::Put(100), count, rate: RATE, members: asked, patience };
+    let plan = Plan { ask: Operation::Put(100), count, rate: RATE, members: asked, patience };
     let load = Load::start(&members.runtime, &plan);
     let mut first = None;
     while first.is_none() && load.begun() < count {
@@ -70,7 +70,7 @@ pub(crate) fn bytes_for_a_put(members: &Members) -> (Results, u64) {
     };
     let before = to_followers();
     let plan = Plan {
-        ask: KvRequest::Put(1000),
+        ask: Operation::Put(1000),
         count: COUNT,
         rate: 100,
         members: vec![leader],
@@ -94,7 +94,7 @@ pub(crate) fn reads(
         let mut all = Vec::new();
         for number in 0..each {
             let begun = start.elapsed();
-            let failed = load::request(&client, KvRequest::Get, number).await.err();
+            let failed = load::request(&client, Operation::Get, number).await.err();
             all.push(Done { begun, ended: start.elapsed(), failed });
         }
         all
@@ -120,7 +120,7 @@ pub(crate) fn catch_up(members: &mut Members, megabytes: usize, rate: u32) -> Ca
     let [follower, _] = Members::others(leader);
     members.kill(follower);
     let mut plan = Plan {
-        ask: KvRequest::Put(100_000),
+        ask: Operation::Put(100_000),
         count: megabytes * 10,
         rate: 40,
         members: vec![leader],
@@ -137,7 +137,7 @@ pub(crate) fn catch_up(members: &mut Members, megabytes: usize, rate: u32) -> Ca
     let before = received(members);
     members.start(follower);
     let start = Instant::now();
-    (plan.ask, plan.count, plan.rate) = (KvRequest::Put(10_000), rate as usize * 600, rate.max(1));
+    (plan.ask, plan.count, plan.rate) = (Operation::Put(10_000), rate as usize * 600, rate.max(1));
     let load = Load::start(&members.runtime, &plan);
     // The leader is asked first, so that what is written after that is not demanded of the follower.
     while members.revision(leader).is_none_or(|all| members.revision(follower) < Some(all)) {
@@ -163,7 +163,7 @@ pub(crate) fn forgotten(members: &Members, seconds: usize) -> (Duration, Results
         patience: USUAL,
     };
     let loads =
-        [KvRequest::Put(100), KvRequest::Get].map(|ask| Load::start(&members.runtime, &plan(ask)));
+        [Operation::Put(100), Operation::Get].map(|ask| Load::start(&members.runtime, &plan(ask)));
     let all = loads.into_iter().flat_map(|load| load.join(&members.runtime).all).collect();
     let results = Results { all };
     (results.whole_from(Duration::from_secs(1)), results)
@@ -184,7 +184,7 @@ pub(crate) fn leader_with_a_hung_disk(members: &Members, seconds: usize) -> Resu
     let leader = members.leader();
     members.disk(leader).delay(FOR_EVER);
     let plan = Plan {
-        ask: KvRequest::Put(100),
+        ask: Operation::Put(100),
         count: seconds * 20,
         rate: 20,
         members: Members::others(leader).to_vec(),

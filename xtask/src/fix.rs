@@ -19,7 +19,7 @@ const STEPS: &[Program] = &[
     Program { env: &[], words: &["cargo", "fmt", "--all"] },
     Program {
         env: &[("UPDATE_TRANSCRIPTS", "1")],
-        words: &["cargo", "test", "-p", "consensus", "--test", "transcripts"],
+        words: &["cargo", "test", "-p", "consensus", "--test", "suite", "transcripts::"],
     },
 ];
 

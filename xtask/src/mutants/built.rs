@@ -30,12 +30,13 @@ impl TestBinaries {
         programs(&line).map(Self)
     }
 
-    /// The program that was made of this file, ready to run like `cargo test` does, in bounds.
+    /// A command that runs the tests of this file as `cargo test` does, with resource limits.
     pub(super) fn command(&self, file: &str) -> Result<Command, String> {
-        let program = self.0.iter().find(|(source, _)| source.ends_with(file));
+        let (root, filter) = root_and_filter(file);
+        let program = self.0.iter().find(|(source, _)| source.ends_with(&root));
         let (_, program) = program.ok_or_else(|| format!("{file} was not built"))?;
         let mut command = Command::new("sh");
-        command.args(["-c", BOUNDS, program]);
+        command.args(["-c", BOUNDS, program]).args(filter);
         command.env_remove(NAMED);
         let folder = file.split_once("/tests/").map_or("", |(folder, _)| folder);
         Ok(in_crate_dir(command, folder))
@@ -56,13 +57,30 @@ fn name(file: &str) -> &str {
     name.split(['/', '.']).next().unwrap_or(name)
 }
 
+/// The root file of the program that contains this file, and the filter that selects the file's tests in it.
+fn root_and_filter(file: &str) -> (String, Option<String>) {
+    match file.split_once("/suite/") {
+        Some((tests, module)) => {
+            (format!("{tests}/suite/main.rs"), Some(module.replace(".rs", "::")))
+        }
+        None => (file.to_owned(), None),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_test_is_called_like_its_file_or_folder() {
-        assert_eq!(name("crates/consensus/tests/far.rs"), "far");
+        assert_eq!(name("crates/consensus/tests/random.rs"), "random");
         assert_eq!(name("crates/kv/tests/rules/main.rs"), "rules");
+    }
+
+    #[test]
+    fn a_file_of_a_suite_is_selected_by_its_module() {
+        let selected = ("a/tests/suite/main.rs".into(), Some("far::".into()));
+        assert_eq!(root_and_filter("a/tests/suite/far.rs"), selected);
+        assert_eq!(root_and_filter("a/tests/lost.rs"), ("a/tests/lost.rs".into(), None));
     }
 }

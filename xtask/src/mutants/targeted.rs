@@ -23,22 +23,22 @@ const fn schedules(protocol: &'static str, name: &'static str) -> TargetedMutant
 
 /// Behaviour specific to Zab.
 const fn zab(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/zab.rs", protocol: "zab" }
+    TargetedMutant { name, test: "crates/consensus/tests/suite/zab.rs", protocol: "zab" }
 }
 
 /// What only Multi-Paxos does.
 const fn paxos(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/paxos.rs", protocol: "paxos" }
+    TargetedMutant { name, test: "crates/consensus/tests/suite/paxos.rs", protocol: "paxos" }
 }
 
 /// Disks that take longer than an election timeout.
 const fn slow_disks(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/slow_disks.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/consensus/tests/suite/slow_disks.rs", protocol: "" }
 }
 
 /// Replicas over high-latency connections.
 const fn far(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/far.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/consensus/tests/suite/far.rs", protocol: "" }
 }
 
 /// Nodes whose connections are late, lost or dead.
@@ -48,7 +48,7 @@ const fn lost(name: &'static str) -> TargetedMutant {
 
 /// Writes that are under way when the leader changes.
 const fn writes(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/writes.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/node/tests/suite/writes.rs", protocol: "" }
 }
 
 /// Every crash point of a log, across restarts.
@@ -58,7 +58,7 @@ const fn crash_points(name: &'static str) -> TargetedMutant {
 
 /// Every flipped bit of a log at rest.
 const fn flips(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/journal/tests/damage.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/journal/tests/suite/damage.rs", protocol: "" }
 }
 
 /// etcd's command semantics, rule by rule.
@@ -68,17 +68,17 @@ const fn rules(name: &'static str) -> TargetedMutant {
 
 /// Nodes that come and go, and shards that follow.
 const fn turnover(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/turnover.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/node/tests/suite/turnover.rs", protocol: "" }
 }
 
 /// Keyspaces that are deleted, and made anew.
 const fn deleted(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/deleted.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/node/tests/suite/deleted.rs", protocol: "" }
 }
 
 /// A node that comes back to a shard.
 const fn returns(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/returns.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/node/tests/suite/returns.rs", protocol: "" }
 }
 
 /// Disks that are full, hang or fail.
@@ -88,17 +88,17 @@ const fn sick(name: &'static str) -> TargetedMutant {
 
 /// Quiescent groups.
 const fn rest(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/rest.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/node/tests/suite/rest.rs", protocol: "" }
 }
 
 /// Nodes whose disks are slow or hang.
 const fn stall(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/stall.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/node/tests/suite/stall.rs", protocol: "" }
 }
 
 /// Permissions that are granted and revoked.
 const fn users(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/users.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/node/tests/suite/users.rs", protocol: "" }
 }
 
 pub(super) const MUTANTS: &[TargetedMutant] = &[
@@ -122,7 +122,11 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     paxos("LateEntryKept"),
     paxos("AgainNotWritten"),
     paxos("PartsGiveNoTime"),
-    TargetedMutant { name: "SilentHeir", test: "crates/consensus/tests/transfer.rs", protocol: "" },
+    TargetedMutant {
+        name: "SilentHeir",
+        test: "crates/consensus/tests/suite/transfer.rs",
+        protocol: "",
+    },
     schedules("paxos", "InheritedAsNew"),
     schedules("paxos", "AcceptedBeforeSync"),
     schedules("paxos", "CommitOfAnyBallot"),

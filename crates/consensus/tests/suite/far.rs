@@ -1,0 +1,194 @@
+//! Far apart, over narrow connections and on slow disks: late is not lost, and nothing is sent
+//! twice while its connection lives. Under all protocols.
+
+use crate::world::far::{Far, Links};
+use base::{Index, NodeId, Time};
+use bytes::Bytes;
+use consensus::contract::Input;
+use consensus::entry::EntryKind;
+use consensus::protocol::ProtocolKind;
+use std::time::Duration;
+
+const MS: Duration = Duration::from_millis(1);
+
+fn far(kind: ProtocolKind, round_trip: u32, rate: u64, sync: u32) -> Far {
+    Far::new(kind, Links { delay: MS * round_trip / 2, rate }, MS * sync)
+}
+
+/// The leader gets a command of so many bytes again and again.
+fn write(far: &mut Far, count: u32, bytes: usize, every: Duration) {
+    let body = Bytes::from(vec![7; bytes]);
+    for _ in 0..count {
+        let (id, body) = (far.world.ask(), body.clone());
+        far.turn(1, Input::Propose { id, kind: EntryKind::Command, body });
+        far.run(every);
+    }
+}
+
+fn commit(far: &mut Far, id: u64) -> Index {
+    far.world.node(id).commit
+}
+
+/// Until everybody knows all to be chosen. Says when.
+fn settle(far: &mut Far) -> Time {
+    let last = far.world.replica(1).status().last;
+    for _ in 0..1_000 {
+        if (1..=3).all(|id| commit(far, id) == last) {
+            return far.world.now;
+        }
+        far.run(MS * 100);
+    }
+    panic!("{:?} of {last}", [1, 2, 3].map(|id| commit(far, id)))
+}
+
+/// Writes that need a quarter of what the link carries once filled it with their own copies.
+#[test]
+fn ordinary_writes_over_a_narrow_link_are_sent_once() {
+    for kind in ProtocolKind::ALL {
+        let mut far = far(*kind, 100, 12_500_000, 1);
+        let count = 900;
+        write(&mut far, count, 10_000, MS * 10 / 3);
+        let behind = far.world.replica(1).status().last.0 - commit(&mut far, 1).0;
+        assert!(behind < 100, "{kind:?}: {behind} writes wait");
+        settle(&mut far);
+        let wanted = count as usize * 10_000;
+        for to in [2, 3] {
+            let bytes = far.bytes(1, to);
+            assert!(bytes < wanted + wanted / 20, "{kind:?}: {bytes} bytes for {wanted}");
+        }
+    }
+}
+
+#[test]
+fn a_put_costs_the_same_however_far_the_follower_is_and_however_slow_its_disk() {
+    for kind in ProtocolKind::ALL {
+        let cost = |round_trip, sync| {
+            let mut far = far(*kind, round_trip, 12_500_000, sync);
+            write(&mut far, 200, 1_000, MS * 20);
+            settle(&mut far);
+            far.bytes(1, 2)
+        };
+        let near = cost(2, 1);
+        for (round_trip, sync) in [(300, 1), (500, 1), (2, 400), (300, 900)] {
+            let there = cost(round_trip, sync);
+            assert!(
+                there * 10 < near * 11,
+                "{kind:?}: {there} bytes at {round_trip} ms, {near} near"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_follower_that_lacks_much_gets_it_once() {
+    for kind in ProtocolKind::ALL {
+        let mut far = far(*kind, 30, 1_000_000, 1);
+        far.links.rate = 1_000_000_000;
+        far.world.crash(3, 0);
+        write(&mut far, 200, 100_000, MS);
+        far.run(MS * 500);
+        far.links.rate = 1_000_000;
+        far.world.restart(3);
+        far.reconnect(1, 3);
+        let (before, began) = (far.bytes(1, 3), far.world.now);
+        let end = settle(&mut far);
+        let (bytes, wanted) = (far.bytes(1, 3) - before, 200 * 100_000);
+        assert!(bytes < wanted * 23 / 20, "{kind:?}: {bytes} bytes for {wanted}");
+        let took = end.since(began);
+        assert!(took < Duration::from_secs(23), "{kind:?}: {took:?} for 20 s of bytes");
+    }
+}
+
+/// What waits for a narrow link waits in the log: little is lost with the connection.
+#[test]
+fn a_connection_that_is_replaced_costs_what_was_on_its_way() {
+    for kind in ProtocolKind::ALL {
+        let mut far = far(*kind, 100, 2_000_000, 1);
+        write(&mut far, 100, 100_000, MS);
+        far.run(MS * 1_000);
+        far.reconnect(1, 3);
+        settle(&mut far);
+        let (bytes, wanted) = (far.bytes(1, 3), 100 * 100_000);
+        assert!(bytes < wanted + (10 << 20), "{kind:?}: {bytes} bytes for {wanted}");
+    }
+}
+
+/// Answers about what left before come late, and say nothing about what is on its way.
+#[test]
+fn what_was_lost_is_sent_again_once_though_disks_are_slow() {
+    for kind in ProtocolKind::ALL {
+        let mut far = far(*kind, 300, 12_500_000, 900);
+        write(&mut far, 10, 10_000, MS * 100);
+        far.reconnect(1, 3);
+        write(&mut far, 10, 10_000, MS * 100);
+        settle(&mut far);
+        let (bytes, wanted) = (far.bytes(1, 3), 20 * 10_000);
+        assert!(bytes < wanted + 100_000, "{kind:?}: {bytes} bytes for {wanted}");
+    }
+}
+
+/// That it was replaced is told: nothing waits for a heartbeat.
+#[test]
+fn what_is_lost_with_a_connection_is_sent_again_at_once() {
+    for kind in ProtocolKind::ALL {
+        let mut far = far(*kind, 20, 12_500_000, 1);
+        write(&mut far, 3, 1_000, MS);
+        far.reconnect(1, 3);
+        far.run(MS * 150);
+        assert_eq!(commit(&mut far, 3), commit(&mut far, 1), "{kind:?}");
+    }
+}
+
+/// No connection does that, but then nobody says so either.
+#[test]
+fn single_messages_that_are_lost_are_found_by_what_follows_them() {
+    for kind in ProtocolKind::ALL {
+        let mut far = far(*kind, 20, 12_500_000, 1);
+        far.lose(1, 3, 1);
+        write(&mut far, 1, 1_000, MS * 50);
+        write(&mut far, 1, 1_000, MS * 150);
+        assert_eq!(commit(&mut far, 3), commit(&mut far, 1), "{kind:?}: by the next entries");
+        far.lose(1, 3, 2);
+        write(&mut far, 1, 1_000, MS * 50);
+        far.run(MS * 2_000);
+        assert_eq!(commit(&mut far, 3), commit(&mut far, 1), "{kind:?}: by a question");
+    }
+}
+
+/// The entries that a commit is about may come after it.
+#[test]
+fn a_commit_waits_for_no_entries() {
+    for kind in ProtocolKind::ALL {
+        let mut far = far(*kind, 20, 1_000_000, 1);
+        write(&mut far, 1, 10, MS * 100);
+        // n2 has a link of its own width: what it confirms is chosen long before n3 has it.
+        write(&mut far, 5, 100_000, MS);
+        let held = |far: &mut Far| far.world.replica(3).status().last;
+        let mut behind = 0;
+        for _ in 0..100 {
+            far.run(MS * 10);
+            let (commit, last) = (commit(&mut far, 3), held(&mut far));
+            behind = behind.max(last.0 - commit.0);
+        }
+        assert!(behind <= 1, "{kind:?}: {behind} entries are here and not known to be chosen");
+        settle(&mut far);
+    }
+}
+
+/// The log keeps what a connection has no room for.
+#[test]
+fn a_peer_without_room_gets_no_entries_until_it_has_some() {
+    for kind in ProtocolKind::ALL {
+        let mut far = far(*kind, 20, 12_500_000, 1);
+        far.world.node(1).full.push(NodeId(3));
+        let before = far.bytes(1, 3);
+        write(&mut far, 10, 10_000, MS * 20);
+        far.run(MS * 100);
+        assert!(far.bytes(1, 3) - before < 10_000, "{kind:?}: nothing but heartbeats");
+        assert_eq!(commit(&mut far, 1), far.world.replica(1).status().last, "the others go on");
+        far.world.node(1).full.clear();
+        far.turn(1, Input::Flush);
+        far.run(MS * 100);
+        assert_eq!(commit(&mut far, 3), commit(&mut far, 1), "{kind:?}");
+    }
+}

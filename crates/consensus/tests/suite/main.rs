@@ -1,0 +1,26 @@
+//! The integration tests of `consensus`, in one program so that they are compiled and linked once.
+//!
+//! Tests that read the counters of `sometimes!` are programs of their own, because the counters belong to the process.
+
+#[path = "../world/mod.rs"]
+mod world;
+
+mod checkpoints;
+mod far;
+mod flow;
+mod members;
+mod messages;
+mod non_voting;
+mod paper;
+mod paxos;
+mod paxos_messages;
+mod paxos_paper;
+mod pull;
+mod reads;
+mod recover;
+mod slow_disks;
+mod transcripts;
+mod transfer;
+mod zab;
+mod zab_messages;
+mod zab_paper;

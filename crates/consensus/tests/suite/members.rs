@@ -1,0 +1,175 @@
+//! Nodes come and go while the group works, whichever protocol it speaks.
+
+use crate::world::{World, choose_mutant};
+use base::{Index, NodeId};
+use consensus::contract::{Answer, Input, Refusal};
+use consensus::members::{Change, ChangeError};
+use consensus::protocol::ProtocolKind;
+use std::time::Duration;
+
+/// A group with a leader, for each protocol.
+fn each(count: u64, story: impl Fn(World)) {
+    choose_mutant();
+    for kind in ProtocolKind::ALL {
+        let mut world = World::new(*kind, count, 7);
+        world.now += Duration::from_secs(1);
+        world.turn(1, Input::Campaign);
+        world.settle();
+        assert!(world.replica(1).status().leads, "{kind:?}");
+        world.propose(1, "first");
+        world.settle();
+        story(world);
+    }
+}
+
+fn id(node: u64) -> NodeId {
+    NodeId(node)
+}
+
+/// Ticks and messages until nothing changes any more.
+fn calm(world: &mut World) {
+    for _ in 0..6 {
+        world.now += Duration::from_millis(100);
+        for id in world.nodes.keys().map(|id| id.0).collect::<Vec<_>>() {
+            world.turn(id, Input::Tick);
+        }
+        world.settle();
+    }
+}
+
+fn commits(world: &World) -> Vec<u64> {
+    world.nodes.values().filter(|node| node.replica.is_some()).map(|node| node.commit.0).collect()
+}
+
+fn voters(world: &mut World, of: u64) -> Vec<u64> {
+    world.replica(of).roster().newest().voters().into_iter().map(|id| id.0).collect()
+}
+
+fn refused(answer: Answer) -> Option<Refusal> {
+    match answer {
+        Answer::Error { why, .. } => Some(why),
+        _ => None,
+    }
+}
+
+#[test]
+fn a_node_joins_catches_up_and_gets_a_vote() {
+    each(3, |mut world| {
+        world.join(4);
+        assert_eq!(refused(world.change(1, Change::Add(id(4), 0))), None);
+        let early = refused(world.change(1, Change::Promote(id(4))));
+        assert_eq!(early, Some(Refusal::Members(ChangeError::UnderWay)), "{:?}", world.kind);
+        calm(&mut world);
+        let kind = world.kind;
+        assert!(world.replica(4).roster().newest().learns(id(4)), "{kind:?}");
+        let all = commits(&world);
+        assert!(all.iter().all(|commit| *commit == all[0]), "{kind:?}: {all:?}");
+        assert_eq!(refused(world.change(1, Change::Promote(id(4)))), None);
+        calm(&mut world);
+        for node in 1..=4 {
+            assert_eq!(voters(&mut world, node), [1, 2, 3, 4], "{kind:?}, n{node}");
+            assert!(!world.replica(node).roster().newest().is_joint(), "{kind:?}, n{node}");
+        }
+        // Three of four are needed now.
+        let before = world.node(1).commit;
+        world.propose(1, "with four");
+        world.settle_without(&[3, 4]);
+        assert_eq!(world.node(1).commit, before, "{kind:?}");
+        calm(&mut world);
+        assert!(world.node(4).commit > before, "{kind:?}");
+    });
+}
+
+#[test]
+fn who_is_removed_is_needed_no_more() {
+    each(3, |mut world| {
+        let kind = world.kind;
+        assert_eq!(refused(world.change(1, Change::Remove(id(3)))), None);
+        calm(&mut world);
+        assert_eq!(voters(&mut world, 2), [1, 2], "{kind:?}");
+        world.crash(3, 0);
+        let before = world.node(1).commit;
+        world.propose(1, "two are enough");
+        calm(&mut world);
+        assert_eq!(commits(&world), [before.0 + 1, before.0 + 1], "{kind:?}");
+        world.crash(2, 0);
+        world.now += Duration::from_millis(1_100);
+        let why = refused(world.change(1, Change::Remove(id(2))));
+        assert!(why.is_some(), "{kind:?}: the group would stand still");
+    });
+}
+
+#[test]
+fn a_leader_that_removes_itself_hands_over() {
+    each(3, |mut world| {
+        let kind = world.kind;
+        assert_eq!(refused(world.change(1, Change::Remove(id(1)))), None);
+        calm(&mut world);
+        let leader = world.leader().unwrap_or_default();
+        assert!([2, 3].contains(&leader), "{kind:?}: {leader}");
+        assert_eq!(voters(&mut world, leader), [2, 3], "{kind:?}");
+        let before = world.node(leader).commit;
+        world.propose(leader, "without n1");
+        world.settle_without(&[1]);
+        assert!(world.node(leader).commit > before, "{kind:?}");
+    });
+}
+
+#[test]
+fn what_would_stop_the_group_is_refused_with_the_reason() {
+    each(3, |mut world| {
+        let kind = world.kind;
+        let why = |answer| refused(answer);
+        world.join(4);
+        world.change(1, Change::Add(id(4), 0));
+        world.settle_without(&[4]);
+        calm(&mut world);
+        world.crash(4, 0);
+        world.now += Duration::from_millis(1_100);
+        for node in [2, 3] {
+            world.turn(1, Input::Tick);
+            world.settle();
+            assert!(world.replica(node).status().leader.is_some(), "{kind:?}");
+        }
+        let behind = Some(Refusal::Members(ChangeError::Behind(id(4))));
+        assert_eq!(why(world.change(1, Change::Promote(id(4)))), behind, "{kind:?}");
+        let unknown = Some(Refusal::Members(ChangeError::Unknown(id(9))));
+        assert_eq!(why(world.change(1, Change::Remove(id(9)))), unknown, "{kind:?}");
+        assert!(matches!(why(world.change(2, Change::Remove(id(3)))), Some(Refusal::NotLeader(_))));
+    });
+}
+
+/// The leader is gone when only it knows that the voters are changing; or when the old and
+/// the new ones know. Whoever leads next ends what was begun, or nothing of it is left.
+#[test]
+fn a_change_survives_its_leader_or_never_was() {
+    for told in [&[][..], &[2], &[2, 3], &[2, 3, 4]] {
+        each(3, |mut world| {
+            let kind = world.kind;
+            world.join(4);
+            world.change(1, Change::Add(id(4), 0));
+            calm(&mut world);
+            world.change(1, Change::Promote(id(4)));
+            let untold: Vec<u64> = (2..=4).filter(|id| !told.contains(id)).collect();
+            world.settle_without(&untold);
+            world.crash(1, 0);
+            for _ in 0..40 {
+                world.pass(Duration::from_millis(100));
+                for id in 2..=4 {
+                    world.turn(id, Input::Tick);
+                }
+                world.settle();
+            }
+            let leader = world.leader().unwrap_or_default();
+            assert!(leader > 1, "{kind:?}, told {told:?}: nobody leads");
+            let now = voters(&mut world, leader);
+            assert!(!world.replica(leader).roster().newest().is_joint(), "{kind:?}, {told:?}");
+            assert!(now == [1, 2, 3] || now == [1, 2, 3, 4], "{kind:?}, told {told:?}: {now:?}");
+            let before = world.node(leader).commit;
+            world.propose(leader, "goes on");
+            calm(&mut world);
+            assert!(world.node(leader).commit > before, "{kind:?}, told {told:?}");
+            assert!(world.node(2).commit > Index(1));
+        });
+    }
+}

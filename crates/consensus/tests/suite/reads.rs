@@ -1,0 +1,382 @@
+//! Reads: who is answered by what, who is refused, and that no late answer
+//! fits a new question.
+
+use crate::world::delayed::Delayed;
+use crate::world::{Flight, World};
+use base::limits::READS_WAITING_MAX;
+use base::prng::Prng;
+use base::{Index, NodeId, RequestId, Time};
+use consensus::contract::{Answer, Input, Refusal};
+use consensus::message::ProtocolMessage;
+use consensus::protocol::ProtocolKind;
+use consensus::raft::message::Content;
+use consensus::{paxos, zab};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+fn led(count: u64) -> World {
+    let mut world = World::new(ProtocolKind::Raft, count, 3);
+    world.elect(1);
+    world
+}
+
+fn read(world: &mut World, id: u64) -> RequestId {
+    let ask = world.ask();
+    world.turn(id, Input::Read { id: ask });
+    ask
+}
+
+fn is_ask(flight: &Flight) -> bool {
+    let ProtocolMessage::Raft(message) = &flight.message else { unreachable!("Raft is spoken") };
+    matches!(message.content, Content::ReadAsk { .. })
+}
+
+fn refused(id: RequestId, leader: Option<u64>) -> Answer {
+    Answer::Error { id, why: Refusal::NotLeader(leader.map(NodeId)) }
+}
+
+#[test]
+fn a_round_that_began_before_a_read_does_not_answer_it() {
+    let mut world = led(3);
+    let first = read(&mut world, 1);
+    let second = read(&mut world, 1);
+    let round: Vec<Flight> = world.net.drain(..).collect();
+    for flight in round {
+        world.deliver(flight);
+    }
+    let answers: Vec<Flight> = world.net.drain(..).collect();
+    for flight in answers {
+        world.deliver(flight);
+    }
+    assert_eq!(world.node(1).answers, [Answer::ReadAt { id: first, index: Index(1) }]);
+    world.settle();
+    let last = world.node(1).answers.last().copied();
+    assert_eq!(last, Some(Answer::ReadAt { id: second, index: Index(1) }));
+}
+
+/// An answer to a round that is repeated late says nothing about the next one.
+#[test]
+fn a_late_answer_counts_for_its_own_round_only() {
+    let mut world = led(3);
+    read(&mut world, 1);
+    let question = world.net.remove(0);
+    world.deliver(question);
+    let answer = world.net.pop().unwrap();
+    world.net.clear();
+    world.deliver(answer.clone());
+    assert_eq!(world.node(1).answers.len(), 1);
+    read(&mut world, 1);
+    world.net.clear();
+    world.deliver(answer);
+    assert_eq!(world.node(1).answers.len(), 1, "nobody has answered the second round");
+}
+
+#[test]
+fn a_leader_that_loses_its_quorum_refuses_who_waits() {
+    let mut world = led(3);
+    let ask = read(&mut world, 1);
+    world.now += Duration::from_secs(1);
+    world.turn(1, Input::Timeout);
+    assert_eq!(world.node(1).answers, [refused(ask, None)]);
+}
+
+#[test]
+fn a_followers_reads_of_one_turn_are_one_question() {
+    let mut world = led(3);
+    let ids: Vec<RequestId> = (0..3).map(|_| world.ask()).collect();
+    let mut seen = Vec::new();
+    for id in &ids {
+        world.step(2, Input::Read { id: *id }, &mut seen);
+    }
+    world.end_turn(2, &mut seen);
+    assert_eq!(world.net.iter().filter(|flight| is_ask(flight)).count(), 1);
+    world.settle();
+    let expected: Vec<Answer> =
+        ids.iter().map(|id| Answer::ReadAt { id: *id, index: Index(1) }).collect();
+    assert_eq!(world.node(2).answers, expected);
+}
+
+/// The names of the questions that are on their way.
+fn asks(world: &World) -> Vec<u64> {
+    let name = |flight: &Flight| match &flight.message {
+        ProtocolMessage::Raft(message) => match message.content {
+            Content::ReadAsk { ctx } => Some(ctx),
+            _ => None,
+        },
+        ProtocolMessage::Paxos(message) => match message.content {
+            paxos::message::Content::ReadAsk { ctx } => Some(ctx),
+            _ => None,
+        },
+        ProtocolMessage::Zab(message) => match message.content {
+            zab::message::Content::ReadAsk { ctx } => Some(ctx),
+            _ => None,
+        },
+    };
+    world.net.iter().filter_map(name).collect()
+}
+
+/// The connection to the leader is another one, and what was sent over the last may be lost:
+/// the newest question goes again, under its name, and its answer is for all.
+#[test]
+fn questions_that_may_be_lost_are_asked_again_under_the_same_name() {
+    for kind in ProtocolKind::ALL {
+        let mut world = World::new(*kind, 3, 3);
+        world.elect(1);
+        let mut ids = vec![read(&mut world, 2)];
+        world.now += Duration::from_millis(10);
+        ids.push(read(&mut world, 2));
+        let sent = asks(&world);
+        assert_eq!(sent.len(), 2, "{kind:?}: the second does not wait for the first");
+        world.net.clear();
+        for lost in [(NodeId(1), true), (NodeId(3), false)] {
+            world.turn(2, Input::Lost { peer: lost.0, bulk: lost.1 });
+            assert!(asks(&world).is_empty(), "{kind:?}: {lost:?} had no question");
+        }
+        world.turn(2, Input::Lost { peer: NodeId(1), bulk: false });
+        assert_eq!(asks(&world), sent[1..], "{kind:?}");
+        world.settle();
+        let answered =
+            |answer: &Answer| matches!(answer, Answer::ReadAt { id, .. } if ids.contains(id));
+        let answers = &world.node(2).answers;
+        assert!(answers.len() == 2 && answers.iter().all(answered), "{kind:?}: {answers:?}");
+    }
+}
+
+/// On a slow link the answer is on its way for many heartbeats. Only where single messages can
+/// be lost a question must go again, ever more seldom.
+#[test]
+fn a_question_without_an_answer_is_seldom_asked_again() {
+    for kind in ProtocolKind::ALL {
+        let mut world = World::new(*kind, 3, 3);
+        world.elect(1);
+        let ask = read(&mut world, 2);
+        let first = asks(&world);
+        let question = world.net.remove(0);
+        let mut again = Vec::new();
+        for tick in 1..=100 {
+            world.turn(2, Input::Tick);
+            if !asks(&world).is_empty() {
+                assert_eq!(asks(&world), first, "{kind:?}: the same question");
+                again.push(tick);
+            }
+            world.net.clear();
+        }
+        assert_eq!(again, [16, 32, 64], "{kind:?}");
+        world.deliver(question);
+        world.settle();
+        let answers = &world.node(2).answers;
+        assert!(
+            matches!(answers[..], [Answer::ReadAt { id, .. }] if id == ask),
+            "{kind:?}: the answer to the first asking counts: {answers:?}"
+        );
+    }
+}
+
+/// Nothing that was committed before a new leader is above its first entry: who waits for that
+/// need not ask anything after it.
+#[test]
+fn reads_that_wait_for_the_first_entry_of_a_leader_wait_for_nothing_else() {
+    for kind in [ProtocolKind::Raft, ProtocolKind::Paxos] {
+        let mut world = World::new(kind, 3, 3);
+        world.turn(1, Input::Campaign);
+        let mut seen = Vec::new();
+        while !world.replica(1).status().leads {
+            world.end_turn(1, &mut seen);
+            let Flight { from, to, message } = world.net.remove(0);
+            if to == NodeId(1) {
+                world.step(1, Input::ProtocolMessage { from, message }, &mut seen);
+            } else {
+                world.deliver(Flight { from, to, message });
+            }
+        }
+        assert!(!world.replica(1).status().serves, "{kind:?}");
+        let ask = read(&mut world, 1);
+        while !world.replica(1).status().serves {
+            let flight = world.net.remove(0);
+            world.deliver(flight);
+        }
+        let index = world.replica(1).status().commit;
+        let answers = &world.node(1).answers;
+        assert_eq!(answers[..], [Answer::ReadAt { id: ask, index }], "{kind:?}");
+    }
+}
+
+#[test]
+fn who_waits_for_a_leader_that_is_gone_is_refused() {
+    let mut world = led(3);
+    let ask = read(&mut world, 2);
+    world.turn(2, Input::Link { peer: NodeId(1), up: false });
+    assert_eq!(world.node(2).answers, [refused(ask, None)]);
+    let ask = read(&mut world, 3);
+    world.net.clear();
+    world.crash(1, 0);
+    world.now += Duration::from_secs(1);
+    world.elect(2);
+    assert_eq!(world.node(3).answers.first(), Some(&refused(ask, None)));
+}
+
+/// A follower restarts in the same term, with the same seed: the answer to a
+/// question of its earlier life may come now, and it is too old.
+#[test]
+fn an_answer_to_an_earlier_life_is_dropped() {
+    let mut world = led(3);
+    read(&mut world, 2);
+    let mut late = Vec::new();
+    while let Some(flight) = world.net.pop() {
+        let ProtocolMessage::Raft(message) = &flight.message else {
+            unreachable!("Raft is spoken")
+        };
+        if matches!(message.content, Content::ReadAnswer { .. }) {
+            late.push(flight);
+        } else {
+            world.deliver(flight);
+        }
+    }
+    assert_eq!(late.len(), 1);
+    world.crash(2, 0);
+    world.now += Duration::from_millis(1);
+    world.restart(2);
+    world.turn(1, Input::Tick);
+    world.settle();
+    world.propose(1, "newer");
+    world.settle();
+    read(&mut world, 2);
+    world.net.clear();
+    world.deliver(late.remove(0));
+    assert_eq!(world.node(2).answers.len(), 0);
+}
+
+#[test]
+fn too_many_reads_are_refused_as_busy() {
+    for id in [1, 2] {
+        let mut world = led(3);
+        let mut seen = Vec::new();
+        for _ in 0..=READS_WAITING_MAX {
+            let ask = world.ask();
+            world.step(id, Input::Read { id: ask }, &mut seen);
+        }
+        let ask = RequestId(world.asks);
+        let busy = Answer::Error { id: ask, why: Refusal::Busy };
+        assert_eq!(world.node(id).answers, [busy]);
+    }
+}
+
+/// What clients saw who read at one node, each one read after another.
+struct Seen {
+    /// How long each read took.
+    took: Vec<Duration>,
+    /// Messages between the nodes in that time, but for heartbeats and their answers.
+    sent: usize,
+}
+
+/// `clients` read for ten seconds at `node`, or until they have read often enough.
+fn clients(world: Delayed, node: u64, clients: usize) -> Seen {
+    let mut net = world;
+    let mut prng = Prng::new(5);
+    let end = net.world.now + Duration::from_secs(10);
+    let mut began = BTreeMap::new();
+    // They do not begin at the same moment.
+    let round = net.delay * 2;
+    let mut starts: Vec<Time> =
+        (0..clients).map(|_| net.world.now + prng.span(Duration::ZERO, round)).collect();
+    starts.sort_unstable();
+    let (mut seen, before) = (Seen { took: Vec::new(), sent: 0 }, net.sent);
+    let mut starts = starts.into_iter().peekable();
+    loop {
+        let next = starts.peek().copied().unwrap_or(end);
+        let more = net.next(next);
+        let now = net.world.now;
+        let mut free = 0;
+        for answer in std::mem::take(&mut net.world.node(node).answers) {
+            let Answer::ReadAt { id, .. } = answer else { panic!("{answer:?}") };
+            let start: Time = began.remove(&id).expect("it was asked and not answered yet");
+            seen.took.push(now.since(start));
+            free += 1;
+        }
+        if seen.took.len() > 2_000 || now >= end {
+            break;
+        }
+        free += usize::from(!more && starts.next().is_some());
+        for _ in 0..free {
+            began.insert(read(&mut net.world, node), now);
+        }
+    }
+    assert!(seen.took.len() > clients, "{} reads have ended", seen.took.len());
+    seen.sent = net.sent - before;
+    seen
+}
+
+fn far(kind: ProtocolKind, count: u64, delay: Duration, jitter: Duration) -> Delayed {
+    let mut world = World::new(kind, count, 3);
+    world.elect(1);
+    Delayed::new(world, delay, jitter)
+}
+
+/// Nobody waits for the end of what others began. A follower that asks confirms that its leader
+/// leads, so of three members no other is needed.
+#[test]
+fn a_read_costs_one_round_trip_and_two_only_where_a_third_member_is_needed() {
+    for kind in ProtocolKind::ALL {
+        for (members, node, trips) in [(3, 1, 1), (3, 2, 1), (5, 1, 1), (5, 2, 2)] {
+            for (ms, readers) in [30, 100, 300, 500].into_iter().flat_map(|ms| [(ms, 1), (ms, 16)])
+            {
+                let trip = Duration::from_millis(ms);
+                let net = far(*kind, members, trip / 2, Duration::ZERO);
+                let took = clients(net, node, readers).took;
+                let worst = took.iter().max().expect("they have read");
+                assert!(
+                    *worst <= trip * trips * 11 / 10,
+                    "{kind:?}, n{node} of {members}, {readers} readers at {trip:?}: {worst:?}"
+                );
+            }
+        }
+    }
+}
+
+/// What a follower confirms that has lost its promises counts for nothing, here as elsewhere.
+#[test]
+fn the_question_of_a_non_voting_follower_needs_another_member() {
+    for kind in ProtocolKind::ALL {
+        let mut world = World::new(*kind, 3, 3);
+        world.elect(1);
+        world.lose_disk(2);
+        world.node(2).setup.non_voting = true;
+        world.restart(2);
+        world.turn(1, Input::Tick);
+        world.settle();
+        let ask = read(&mut world, 2);
+        world.settle_without(&[3]);
+        assert!(world.node(2).answers.is_empty(), "{kind:?}: {:?}", world.node(2).answers);
+        world.turn(1, Input::Tick);
+        world.settle();
+        let answers = &world.node(2).answers;
+        assert!(matches!(answers[..], [Answer::ReadAt { id, .. }] if id == ask), "{kind:?}");
+    }
+}
+
+/// Every read ends, and not later than its own messages may be.
+#[test]
+fn reads_end_on_a_slow_network_with_jitter() {
+    for kind in ProtocolKind::ALL {
+        let (delay, jitter) = (Duration::from_millis(250), Duration::from_millis(250));
+        for readers in [1, 16] {
+            let took = clients(far(*kind, 5, delay, jitter), 2, readers).took;
+            let worst = took.iter().max().expect("they have read");
+            assert!(*worst <= (delay + jitter) * 4 * 11 / 10, "{kind:?}, {readers}: {worst:?}");
+        }
+    }
+}
+
+/// On a fast network what arrives while a round is on its way shares the next: no more messages
+/// are sent than if only one ran at a time.
+#[test]
+fn many_reads_share_few_messages_on_a_fast_network() {
+    for kind in ProtocolKind::ALL {
+        for (members, node, most) in [(3, 1, 258), (3, 2, 129), (5, 1, 516), (5, 2, 641)] {
+            let net = far(*kind, members, Duration::from_micros(50), Duration::ZERO);
+            let Seen { took, sent } = clients(net, node, 64);
+            assert_eq!(took.len(), 2048);
+            assert!(sent <= most, "{kind:?}, n{node} of {members}: {sent} messages");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The properties of Zab, sentence by sentence (Junqueira, Reed and Serafini, "Zab:
+//! High-performance broadcast for primary-backup systems", DSN 2011, III-B and III-C), asked
+//! of runs that chance decides.
+
+use crate::world::choose_mutant;
+use crate::world::run::{Broadcast, Run};
+use consensus::entry::Entry;
+use consensus::protocol::ProtocolKind;
+
+/// Enough that every sentence is about something.
+fn runs() -> Vec<Run> {
+    choose_mutant();
+    let runs: Vec<Run> = (0..60).map(|seed| Run::new(ProtocolKind::Zab, seed)).collect();
+    let epochs = |run: &Run| {
+        let longest = run.delivered.iter().max_by_key(|it| it.len());
+        let mut epochs: Vec<u64> =
+            longest.into_iter().flatten().map(|entry| entry.ballot.round).collect();
+        epochs.dedup();
+        epochs.len()
+    };
+    assert!(runs.iter().filter(|run| epochs(run) > 1).count() > 20, "few outlive their primary");
+    runs
+}
+
+fn position(of: &Entry, all: &[Entry]) -> Option<usize> {
+    all.iter().position(|entry| entry == of)
+}
+
+/// "If some process delivers ⟨v, z⟩, then some process has broadcast ⟨v, z⟩."
+#[test]
+fn integrity() {
+    for run in runs() {
+        for entry in run.delivered.iter().flatten() {
+            let same =
+                |it: &&Broadcast| it.body.as_bytes() == entry.body && it.ballot == entry.ballot;
+            assert_eq!(run.broadcast.iter().filter(same).count(), 1, "{entry:?}");
+        }
+    }
+}
+
+/// Who delivers one thing before another is not contradicted by anybody who delivers the
+/// second.
+#[test]
+fn total_order() {
+    for run in runs() {
+        for (one, other) in
+            run.delivered.iter().flat_map(|it| run.delivered.iter().map(move |x| (it, x)))
+        {
+            for (at, entry) in one.iter().enumerate() {
+                if let Some(there) = position(entry, other) {
+                    assert_eq!(one[..at], other[..there], "before {entry:?}");
+                }
+            }
+        }
+    }
+}
+
+/// Of two processes that have each delivered something, one has delivered what the other has.
+#[test]
+fn agreement() {
+    for run in runs() {
+        for one in &run.delivered {
+            for other in &run.delivered {
+                let (few, many) = if one.len() < other.len() { (one, other) } else { (other, one) };
+                assert!(few.iter().all(|entry| many.contains(entry)), "{few:?} and {many:?}");
+            }
+        }
+    }
+}
+
+/// What a primary broadcasts is delivered in its order, and without a gap.
+#[test]
+fn local_primary_order() {
+    for run in runs() {
+        for delivered in &run.delivered {
+            for (at, entry) in delivered.iter().enumerate() {
+                let own = run.broadcast.iter().filter(|it| it.ballot == entry.ballot);
+                let before = own.take_while(|it| it.body.as_bytes() != entry.body);
+                for earlier in before {
+                    let there = |it: &Entry| earlier.body.as_bytes() == it.body;
+                    assert!(delivered[..at].iter().any(there), "{earlier:?} before {entry:?}");
+                }
+            }
+        }
+    }
+}
+
+/// What an earlier primary broadcast is delivered before what a later one did.
+#[test]
+fn global_primary_order() {
+    for run in runs() {
+        for delivered in &run.delivered {
+            assert!(delivered.is_sorted_by_key(|entry| entry.ballot.round), "{delivered:?}");
+        }
+    }
+}
+
+/// Who broadcasts has delivered everything of earlier primaries that anybody ever delivers.
+#[test]
+fn primary_integrity() {
+    for run in runs() {
+        for Broadcast { ballot, body, delivered } in &run.broadcast {
+            let earlier = |entry: &&Entry| entry.ballot.round < ballot.round;
+            for entry in run.delivered.iter().flatten().filter(earlier) {
+                assert!(delivered.contains(entry), "{body} was broadcast without {entry:?}");
+            }
+        }
+    }
+}

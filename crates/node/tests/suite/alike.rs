@@ -1,0 +1,238 @@
+//! The same script under Raft, Multi-Paxos and Zab ends alike, whatever crashes meanwhile.
+//!
+//! Each client owns its keys and numbers its writes, so nothing of the script depends on who is
+//! faster: a write that was not answered is sent again, to any node, and takes effect once.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::{Cluster, KEYSPACE, about};
+use base::RequestId;
+use base::prng::Prng;
+use bytes::Bytes;
+use consensus::kind::ProtocolKind;
+use kv::command::{
+    Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpReply, Put, Query,
+    RangeQuery, Txn, TxnOp,
+};
+use node::boot::BootOptions;
+use node::event::{self, Answer, Body, Level, Request, Response, StateQuery};
+use std::time::Duration;
+
+const SEEDS: u64 = 16;
+const CLIENTS: u64 = 4;
+const WRITES: u64 = 24;
+const KEYS: u64 = 3;
+
+/// What a client was told, without what depends on the others: revisions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum RemoteAnswer {
+    Put,
+    Deleted(u64),
+    Succeeded(bool),
+}
+
+/// How a script ended.
+#[derive(PartialEq, Eq, Debug)]
+struct End {
+    /// What each client heard of its writes, in order.
+    told: Vec<Vec<RemoteAnswer>>,
+    /// Key, value, and how often it was written since it was made.
+    pairs: Vec<(Bytes, Bytes, u64)>,
+}
+
+struct Client {
+    number: u64,
+    script: Vec<Command>,
+    told: Vec<RemoteAnswer>,
+    /// The question under way, and the node that it was put to.
+    asked: Option<(RequestId, usize)>,
+}
+
+#[test]
+fn one_script_ends_alike_under_all_protocols() {
+    let (mut crashes, mut again) = (0, 0);
+    for seed in 0..SEEDS {
+        let mut ends = Vec::new();
+        for (kind, options) in [
+            (ProtocolKind::Raft, raft as fn(&str, u64) -> BootOptions),
+            (ProtocolKind::Paxos, paxos),
+            (ProtocolKind::Zab, zab),
+        ] {
+            let mut run = Run::new(seed, options);
+            ends.push((kind, run.go()));
+            crashes += run.crashes;
+            again += run.again;
+        }
+        let (_, first) = ends.first().unwrap();
+        for (kind, end) in &ends {
+            assert_eq!(end, first, "seed {seed}: {kind:?} and Raft");
+        }
+    }
+    assert!(crashes > SEEDS && again > SEEDS, "{crashes} crashes, {again} writes sent again");
+}
+
+fn raft(name: &str, seed: u64) -> BootOptions {
+    BootOptions { protocol: Some(ProtocolKind::Raft), ..crate::harness::options(name, seed) }
+}
+
+fn paxos(name: &str, seed: u64) -> BootOptions {
+    BootOptions { protocol: Some(ProtocolKind::Paxos), ..crate::harness::options(name, seed) }
+}
+
+fn zab(name: &str, seed: u64) -> BootOptions {
+    BootOptions { protocol: Some(ProtocolKind::Zab), ..crate::harness::options(name, seed) }
+}
+
+struct Run {
+    cluster: Cluster,
+    /// Decides where questions go and who crashes, not what is asked.
+    prng: Prng,
+    clients: Vec<Client>,
+    off: Option<usize>,
+    crashes: u64,
+    again: u64,
+}
+
+impl Run {
+    fn new(seed: u64, options: fn(&str, u64) -> BootOptions) -> Self {
+        let mut script = Prng::new(seed);
+        let clients = (1..=CLIENTS).map(|number| Client::new(number, &mut script)).collect();
+        let (cluster, prng) = (Cluster::started(options), Prng::new(seed + 1000));
+        Self { cluster, prng, clients, off: None, crashes: 0, again: 0 }
+    }
+
+    fn go(&mut self) -> End {
+        while self.clients.iter().any(|client| client.told.len() < client.script.len()) {
+            self.ask();
+            let until = self.cluster.now + Duration::from_millis(self.prng.below(400));
+            let asked: Vec<RequestId> =
+                self.clients.iter().filter_map(|it| Some(it.asked?.0)).collect();
+            self.cluster
+                .run(|it| it.now >= until || asked.iter().any(|id| it.replies.contains_key(id)));
+            self.hear();
+            match self.prng.below(24) {
+                0 => self.crash(),
+                1..=4 => self.start(),
+                _ => {}
+            }
+        }
+        self.start();
+        let told = self.clients.iter().map(|client| client.told.clone()).collect();
+        End { told, pairs: self.pairs() }
+    }
+
+    fn ask(&mut self) {
+        let up: Vec<usize> = (0..3).filter(|at| self.off != Some(*at)).collect();
+        for client in self.clients.iter_mut().filter(|client| client.asked.is_none()) {
+            if let Some(command) = client.script.get(client.told.len()) {
+                let at = *self.prng.pick(&up).unwrap();
+                let number = client.told.len() as u64 + 1;
+                let sequence = Some((client.number, number));
+                let write = about(KEYSPACE, Body::Write(command.clone().into()));
+                let ask = Request { number: sequence, ..write };
+                client.asked = Some((self.cluster.ask(at, ask), at));
+            }
+        }
+    }
+
+    fn hear(&mut self) {
+        for client in &mut self.clients {
+            let Some(answer) = client.asked.and_then(|(id, _)| self.cluster.replies.get(&id))
+            else {
+                continue;
+            };
+            client.asked = None;
+            match answer {
+                Response::Service(Answer::Kv(reply)) => {
+                    client.told.push(told(reply.result.as_ref().unwrap()))
+                }
+                Response::Error(_) => self.again += 1,
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+
+    /// Whoever had asked there hears nothing, and asks another node.
+    fn crash(&mut self) {
+        if self.off.is_some() {
+            return;
+        }
+        let at = self.prng.below(3) as usize;
+        self.cluster.kill(at);
+        (self.off, self.crashes) = (Some(at), self.crashes + 1);
+        for client in &mut self.clients {
+            if client.asked.is_some_and(|(_, to)| to == at) {
+                client.asked = None;
+                self.again += 1;
+            }
+        }
+    }
+
+    fn start(&mut self) {
+        if let Some(at) = self.off.take() {
+            self.cluster.start(at);
+        }
+    }
+
+    fn pairs(&mut self) -> Vec<(Bytes, Bytes, u64)> {
+        let all = RangeQuery::of(KeyRange::From(Bytes::from_static(b"\0")));
+        let query = Query::Range(all);
+        let read = about(KEYSPACE, Body::Read(StateQuery::Service(event::Query::Kv(query))))
+            .with(Level::Linearizable);
+        let Response::Service(Answer::Kv(reply)) = self.cluster.answer(0, read) else {
+            panic!("no answer")
+        };
+        let Ok(OpReply::Range(range)) = reply.result else { panic!("{:?}", reply.result) };
+        range.kvs.into_iter().map(|kv| (kv.key, kv.value, kv.version)).collect()
+    }
+}
+
+impl Client {
+    fn new(number: u64, prng: &mut Prng) -> Self {
+        let mut value = 0;
+        let script = (0..WRITES).map(|_| {
+            let key: Bytes = format!("{number}/{}", prng.below(KEYS)).into();
+            value += prng.below(2);
+            match prng.below(6) {
+                0 => Command::DeleteRange(delete(key)),
+                1 | 2 => Command::Txn(swap(key, value)),
+                _ => Command::Put(put(key, value)),
+            }
+        });
+        Self { number, script: script.collect(), told: Vec::new(), asked: None }
+    }
+}
+
+fn put(key: Bytes, value: u64) -> Put {
+    Put { key, value: Some(value.to_string().into()), lease: Some(0), want_previous: false }
+}
+
+fn delete(key: Bytes) -> DeleteRange {
+    DeleteRange { range: KeyRange::One(key), want_previous: false }
+}
+
+/// Another value if this one is there; else the key goes.
+fn swap(key: Bytes, value: u64) -> Txn {
+    let is = Compare {
+        range: KeyRange::One(key.clone()),
+        how: CompareHow::Equal,
+        with: CompareWith::Value(value.to_string().into()),
+    };
+    Txn {
+        compare: vec![is],
+        success: vec![TxnOp::Put(put(key.clone(), value + 1))],
+        failure: vec![TxnOp::DeleteRange(delete(key))],
+    }
+}
+
+fn told(reply: &OpReply) -> RemoteAnswer {
+    match reply {
+        OpReply::Put { .. } => RemoteAnswer::Put,
+        OpReply::DeleteRange { deleted, .. } => RemoteAnswer::Deleted(*deleted),
+        OpReply::Txn(txn) => RemoteAnswer::Succeeded(txn.succeeded),
+        other => panic!("{other:?}"),
+    }
+}

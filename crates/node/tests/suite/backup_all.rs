@@ -1,0 +1,192 @@
+//! A cluster that begins with all keyspaces of another one.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::pair;
+use crate::harness::{Cluster, about, options, plain, protocol};
+use base::{GroupId, KeyspaceId, Revision};
+use bytes::Bytes;
+use journal::memory::MemoryDisk;
+use kv::command::{Command, KeyRange, LeaseGrant, OpReply, Put, Query, RangeQuery};
+use node::backup::{Found, Reading, Writing, shards};
+use node::boot::BootOptions;
+use node::bootstrap::QuorumSpec;
+use node::event::{self, Answer, Body, LeaseQuery, Level, Response, StateQuery};
+use node::import::{ImportError, ImportOptions, Importer};
+use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+
+const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
+
+fn write(cluster: &mut Cluster, command: Command) -> OpReply {
+    let answer = cluster.answer(0, about(KeyspaceId::named("orders"), Body::Write(command.into())));
+    let Response::Service(Answer::Kv(reply)) = answer else { panic!("{answer:?}") };
+    reply.result.unwrap()
+}
+
+/// A cluster with a keyspace of four shards: each key was written twice, and one hangs on the
+/// lease with this id.
+fn sharded() -> (Cluster, i64) {
+    let mut cluster = Cluster::new();
+    let new = NewKeyspace {
+        name: "orders".into(),
+        service: ServiceKind::Etcd,
+        shards: 4,
+        replicas: Some(2),
+        partition: Partition::default(),
+        protocol: None,
+    };
+    let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
+    for value in ["old", "new"] {
+        for key in KEYS {
+            write(&mut cluster, Command::Put(pair(key, value)));
+        }
+    }
+    let grant = LeaseGrant { id: 0, ttl_s: 30 };
+    let granted = write(&mut cluster, Command::LeaseGrant(grant));
+    let OpReply::LeaseGrant { id: lease, .. } = granted else { panic!("{granted:?}") };
+    let (key, value) = (Bytes::from_static(b"hangs"), Some(Bytes::from_static(b"x")));
+    let put = Put { key, value, lease: Some(lease), want_previous: false };
+    write(&mut cluster, Command::Put(put));
+    cluster.put(0, "k", "default's");
+    (cluster, lease)
+}
+
+/// The backups of the directory, of `default` and of all shards, each from a node that has it.
+fn backups(cluster: &mut Cluster) -> Vec<Vec<Found>> {
+    let directory = backup(cluster, GroupId::METADATA);
+    let Found::Chunk(chunk) = &directory[1] else { panic!("{directory:?}") };
+    let groups: Vec<GroupId> = shards(chunk).unwrap().0.iter().map(|shard| shard.group).collect();
+    assert_eq!(groups.len(), 4);
+    let mut all = vec![directory, backup(cluster, GroupId::DEFAULT)];
+    all.extend(groups.into_iter().map(|group| backup(cluster, group)));
+    all
+}
+
+/// All but the sum that a file ends with.
+fn backup(cluster: &mut Cluster, group: GroupId) -> Vec<Found> {
+    let has = |at: &usize| cluster.nodes[*at].as_ref().unwrap().lane.applied(group).is_some();
+    let at = (0..3).find(has).unwrap();
+    let keyspace = KeyspaceId(group.0);
+    let saved =
+        cluster.answer(at, about(keyspace, Body::Read(StateQuery::Snapshot { partial: false })));
+    let Response::Snapshot(snapshot) = saved else { panic!("no snapshot: {saved:?}") };
+    let made_in = cluster.nodes[at].as_ref().unwrap().cluster;
+    let (mut writing, mut reading) = (Writing::new(made_in, keyspace, snapshot), Reading::new());
+    let mut file = Vec::new();
+    while let Some(part) = writing.next_part() {
+        file.extend_from_slice(&part);
+    }
+    let (mut rest, mut found) = (Bytes::from(file), Vec::new());
+    while rest.len() >= reading.wants() && !rest.is_empty() {
+        found.extend(reading.take(&rest.split_to(reading.wants())).unwrap());
+    }
+    found
+}
+
+fn restore(
+    backups: &[Vec<Found>],
+    name: &str,
+    only: Option<&str>,
+) -> Result<MemoryDisk, ImportError> {
+    let BootOptions { members, segment_bytes, .. } = options(name, 1);
+    let options = ImportOptions {
+        name: name.into(),
+        token: "restored".into(),
+        members,
+        protocol: protocol(),
+        quorums: QuorumSpec::default(),
+        segment_bytes,
+        incarnation: 70 + u64::from(name.as_bytes()[0]),
+        keyspace: only.map(str::to_owned),
+        users: true,
+    };
+    let mut disk = MemoryDisk::new();
+    let mut founding = Importer::begin(&mut disk, &options)?;
+    for backup in backups {
+        for found in backup {
+            match found {
+                Found::Head(head) => founding.open(*head)?,
+                Found::Chunk(chunk) => founding.add(&mut disk, chunk)?,
+                Found::End(_) => {}
+            }
+        }
+        founding.close(&mut disk)?;
+    }
+    founding.finish(&mut disk)?;
+    Ok(disk)
+}
+
+fn restored(backups: &[Vec<Found>], only: Option<&str>) -> Cluster {
+    let disks = ["a", "b", "c"].map(|name| restore(backups, name, only).unwrap());
+    Cluster::with(disks.into(), |name, seed| BootOptions {
+        token: "restored".into(),
+        ..options(name, seed)
+    })
+}
+
+/// What all nodes say of a key, at a revision or now.
+fn get(
+    cluster: &mut Cluster,
+    at: usize,
+    key: &str,
+    revision: Option<Revision>,
+) -> Vec<(Bytes, u64)> {
+    let range = KeyRange::One(Bytes::copy_from_slice(key.as_bytes()));
+    let query = Query::Range(RangeQuery { revision, ..RangeQuery::of(range) });
+    let (keyspace, level) = (KeyspaceId::named("orders"), Level::Linearizable);
+    let answer = cluster.answer(
+        at,
+        about(keyspace, Body::Read(StateQuery::Service(event::Query::Kv(query)))).with(level),
+    );
+    let Response::Service(Answer::Kv(reply)) = answer else { panic!("{answer:?}") };
+    let Ok(OpReply::Range(range)) = reply.result else { panic!("{reply:?}") };
+    range.kvs.into_iter().map(|kv| (kv.value, kv.modified.0)).collect()
+}
+
+#[test]
+fn every_keyspace_comes_back_with_its_shards_history_and_leases() {
+    let (mut old, lease) = sharded();
+    let backups = backups(&mut old);
+    let mut new = restored(&backups, None);
+    for key in KEYS {
+        let [(value, modified)] = &get(&mut old, 0, key, None)[..] else { panic!("{key}") };
+        assert_eq!(value, "new");
+        for at in 0..3 {
+            assert_eq!(get(&mut new, at, key, None), [(value.clone(), *modified)], "{key}");
+        }
+        let before = Some(Revision(modified - 1));
+        assert_eq!(get(&mut new, 0, key, before), get(&mut old, 0, key, before), "{key}");
+    }
+    let ask = LeaseQuery { id: lease, renew: false };
+    let lease = new.answer(
+        1,
+        about(
+            KeyspaceId::named("orders"),
+            Body::Read(StateQuery::Service(event::Query::Lease(ask))),
+        ),
+    );
+    let Response::Service(Answer::Lease { status, keys }) = lease else { panic!("{lease:?}") };
+    assert_eq!((status.ttl_s, &keys[..]), (30, &[Bytes::from_static(b"hangs")][..]));
+    assert_eq!(new.get(2, "k").as_deref(), Some(b"default's".as_slice()));
+    // It goes on from there.
+    write(&mut new, Command::Put(pair("a", "newest")));
+    assert_eq!(get(&mut new, 2, "a", None)[0].0, "newest");
+}
+
+#[test]
+fn one_keyspace_alone_comes_back_too_and_half_of_one_does_not() {
+    let (mut old, _) = sharded();
+    let mut backups = backups(&mut old);
+    let mut new = restored(&backups, Some("orders"));
+    assert_eq!(get(&mut new, 1, "a", None)[0].0, "new");
+    assert_eq!(new.get(1, "k"), None, "default begins empty");
+    let none = restore(&backups, "a", Some("invoices")).map(drop);
+    assert_eq!(none, Err(ImportError::Nothing("invoices".into())));
+    backups.pop();
+    let half = restore(&backups, "a", None).map(drop);
+    assert!(matches!(half, Err(ImportError::Missing(_))), "{half:?}");
+}

@@ -1,0 +1,109 @@
+//! What was deleted costs nothing, however much of it there ever was.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::pair;
+use crate::harness::{Cluster, plain};
+use base::KeyspaceId;
+use journal::disk::Disk;
+use kv::command::{Command, Put};
+use node::event::{Body, Response};
+use node::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
+
+const NAME: &str = "passing";
+
+/// Makes a keyspace of so many shards, waits until all nodes have it, and deletes it.
+fn make_and_delete(cluster: &mut Cluster, shards: usize) {
+    let (name, partition) = (NAME.into(), Partition { delimiter: b'/', depth: 1 });
+    let new = NewKeyspace {
+        name,
+        service: ServiceKind::Etcd,
+        shards,
+        replicas: None,
+        partition,
+        protocol: None,
+    };
+    for change in [KeyspaceChange::Create(new), KeyspaceChange::Remove(KeyspaceId::named(NAME))] {
+        let gone = matches!(change, KeyspaceChange::Remove(_));
+        let answer = cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
+        assert!(matches!(answer, Response::Keyspaces(_)), "{answer:?}");
+        let wanted = if gone { 0 } else { shards };
+        cluster.run(|cluster| {
+            let all = |disk: &journal::memory::MemoryDisk| disk.clone().list().unwrap();
+            let of_shard = |name: &str| {
+                name.ends_with(".manifest")
+                    && !["state-0-", "state-1-"].iter().any(|it| name.starts_with(it))
+            };
+            let count = |disk| all(disk).iter().filter(|(name, _)| of_shard(name)).count();
+            cluster.disks.iter().all(|disk| count(disk) == wanted)
+        });
+    }
+}
+
+/// Writes enough for the log to drop its oldest files.
+fn turn_the_log_over(cluster: &mut Cluster) {
+    for _ in 0..40 {
+        let put = Put { value: Some(vec![7; 5000].into()), ..pair("key", "") };
+        let answer = cluster.answer(0, plain(Body::Write(Command::Put(put).into())));
+        crate::harness::revision(&answer);
+    }
+}
+
+/// Each shard left its vote in the file that says where the log begins, until that file was too large
+/// to be written: then all nodes stopped, and did so again at every start.
+#[test]
+fn the_log_forgets_deleted_shards() {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    for _ in 0..4 {
+        make_and_delete(&mut cluster, 25);
+        turn_the_log_over(&mut cluster);
+    }
+    let floor =
+        |cluster: &Cluster, at: usize| cluster.disks[at].content("wal-0.floor").map(<[u8]>::len);
+    for at in 0..3 {
+        let bytes = floor(&cluster, at).expect("the log has dropped files");
+        assert!(bytes < 1000, "{at} remembers deleted shards: {bytes} bytes");
+    }
+    (0..3).for_each(|at| cluster.kill(at));
+    (0..3).for_each(|at| cluster.start(at));
+    make_and_delete(&mut cluster, 25);
+}
+
+/// A node that has not heard of a deletion answers for the old keyspace. If there were a new one of the same
+/// name by then, what its clients write would be lost.
+#[test]
+fn a_name_is_free_when_the_old_keyspace_is_gone_everywhere() {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    let (away, other) = ((cluster.leader() + 1) % 3, (cluster.leader() + 2) % 3);
+    let create = || {
+        let (name, partition) = (NAME.into(), Partition { delimiter: b'/', depth: 1 });
+        let new = NewKeyspace {
+            name,
+            service: ServiceKind::Etcd,
+            shards: 6,
+            replicas: Some(1),
+            partition,
+            protocol: None,
+        };
+        plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)))
+    };
+    assert!(matches!(cluster.answer(other, create()), Response::Keyspaces(_)));
+    cluster.run(|cluster| {
+        let held = cluster.disks.iter().map(|disk| disk.groups_with_checkpoints().len());
+        held.sum::<usize>() >= 6
+    });
+    cluster.cut = Some(away);
+    let remove = KeyspaceChange::Remove(KeyspaceId::named(NAME));
+    let answer = cluster.answer(other, plain(Body::ChangeKeyspaces(remove)));
+    assert!(matches!(answer, Response::Keyspaces(_)), "{answer:?}");
+    let holder = cluster.nodes[away].as_ref().unwrap().me;
+    let refused = Response::KeyspaceUnchanged(KeyspaceError::Deleted(holder));
+    assert_eq!(cluster.answer(other, create()), refused);
+    cluster.cut = None;
+    assert!(matches!(cluster.answer(other, create()), Response::Keyspaces(_)));
+}

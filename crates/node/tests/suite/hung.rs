@@ -1,0 +1,78 @@
+//! A follower whose disk does nothing has all that it needs in memory: its clients notice nothing.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::{Cluster, KEYSPACE, get, revision};
+use base::limits::INFLIGHT_MESSAGES_MAX;
+use base::{Revision, WatchKey};
+use kv::command::{KeyRange, OpReply};
+use kv::watch::WatchFilter;
+use node::event::{
+    Answer, Caller, Event, Filter, Level, Response, WatchChanges, WatchEvent, WatchOpen,
+};
+
+/// The revision of the key that a node answers with.
+fn seen(cluster: &mut Cluster, at: usize, level: Level) -> Revision {
+    let answer = cluster.answer(at, get("a", level));
+    let Response::Service(Answer::Kv(reply)) = answer else { panic!("{at} says {answer:?}") };
+    let Ok(OpReply::Range(range)) = reply.result else { panic!("no range from {at}") };
+    range.kvs[0].modified
+}
+
+/// What the watch of a node was told last.
+fn told(cluster: &Cluster) -> Revision {
+    let newest = |(_, event): &(WatchKey, WatchEvent)| match event {
+        WatchEvent::Changes { changes: WatchChanges::Etcd(batches), .. } => {
+            batches.last().map(|it| it.revision)
+        }
+        _ => None,
+    };
+    cluster.watched.iter().rev().find_map(newest).unwrap_or_default()
+}
+
+/// Its clients see every write, by reads at both levels and by watches.
+fn serves(cluster: &mut Cluster, hung: usize, leader: usize) {
+    // More than may be on its way to a follower that answers nothing.
+    for _ in 0..3 * INFLIGHT_MESSAGES_MAX {
+        let newest = revision(&cluster.put(leader, "a", "new"));
+        assert_eq!(seen(cluster, hung, Level::Linearizable), newest);
+        assert_eq!(seen(cluster, hung, Level::Serializable), newest);
+        cluster.run(|cluster| told(cluster) == newest);
+    }
+    assert_eq!(
+        revision(&cluster.put(hung, "a", "its own")),
+        seen(cluster, hung, Level::Linearizable)
+    );
+}
+
+#[test]
+fn a_follower_whose_disk_hangs_serves_reads_and_watches() {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    cluster.put(0, "a", "first");
+    let leader = cluster.leader();
+    let hung = (leader + 1) % 3;
+    assert!(seen(&mut cluster, hung, Level::Linearizable) > Revision::ZERO);
+    let open = WatchOpen {
+        caller: Caller::Anonymous,
+        keyspace: KEYSPACE,
+        filter: Filter::Etcd(WatchFilter {
+            range: KeyRange::One("a".into()),
+            no_put: false,
+            no_delete: false,
+            want_previous: false,
+        }),
+        from: None,
+        credit: 10_000,
+    };
+    cluster.step(hung, Event::Watch { key: WatchKey(1), open });
+    cluster.stalled.insert(hung);
+    serves(&mut cluster, hung, leader);
+
+    cluster.unstall();
+    serves(&mut cluster, hung, leader);
+}

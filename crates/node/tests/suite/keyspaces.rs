@@ -1,0 +1,625 @@
+//! Keyspaces of several shards: every node serves all keys, wherever they are.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::Cluster;
+use crate::harness::about;
+use crate::harness::pair;
+use crate::harness::plain;
+use base::{KeyspaceId, WatchKey};
+use bytes::Bytes;
+use cluster::plan::PlanError;
+use consensus::kind::ProtocolKind;
+use journal::disk::Disk;
+use journal::memory::MemoryDisk;
+use kv::command::{
+    Command, DeleteRange, KeyRange, KvError, LeaseGrant, OpReply, Put, Query, RangeQuery,
+    RangeReply, Reply, Txn, TxnOp,
+};
+use kv::watch::WatchFilter;
+use node::bootstrap::MemberSpec;
+use node::event::{
+    self, Answer, Body, Caller, Event, Filter, LeaseQuery, Level, MemberChange, Request,
+    RequestError, Response, StateQuery, WatchEvent, WatchOpen,
+};
+use node::keyspace::{
+    Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
+};
+use node::rescue::{self, RescueOptions, Survivor};
+
+const ORDERS: &str = "orders";
+
+fn wanted(shards: usize, replicas: Option<usize>) -> NewKeyspace {
+    let partition = Partition { delimiter: b'/', depth: 1 };
+    NewKeyspace {
+        name: ORDERS.into(),
+        service: ServiceKind::Etcd,
+        shards,
+        replicas,
+        partition,
+        protocol: None,
+    }
+}
+
+fn create(cluster: &mut Cluster, at: usize, new: NewKeyspace) -> Vec<Keyspace> {
+    match cluster.answer(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)))) {
+        Response::Keyspaces(all) => all,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn put(key: &str) -> Request {
+    let put = Put {
+        key: Bytes::copy_from_slice(key.as_bytes()),
+        value: Some("v".into()),
+        lease: Some(0),
+        want_previous: false,
+    };
+    write(Command::Put(put))
+}
+
+fn write(command: Command) -> Request {
+    let keyspace = KeyspaceId::named(ORDERS);
+    about(keyspace, Body::Write(command.into()))
+}
+
+fn range(range: KeyRange, limit: u64) -> RangeQuery {
+    RangeQuery { limit, ..RangeQuery::of(range) }
+}
+
+fn read(query: RangeQuery) -> Request {
+    let keyspace = KeyspaceId::named(ORDERS);
+    about(keyspace, Body::Read(StateQuery::Service(event::Query::Kv(Query::Range(query)))))
+        .with(Level::Linearizable)
+}
+
+fn found(answer: Response) -> RangeReply {
+    match answer {
+        Response::Service(Answer::Kv(Reply { result: Ok(OpReply::Range(found)), .. })) => found,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn is_done(answer: &Response) -> bool {
+    matches!(answer, Response::Service(Answer::Kv(Reply { result: Ok(_), .. })))
+}
+
+/// Four nodes, and twelve shards that three of them hold.
+fn sharded() -> (Cluster, Vec<String>) {
+    let mut cluster = Cluster::new();
+    let peer_urls = vec!["http://d:2380".into()];
+    let add = MemberChange::Add { peer_urls, learner: false };
+    let Response::Joined { node, members } = cluster.answer(0, plain(Body::ChangeMembers(add)))
+    else {
+        panic!("it is let in")
+    };
+    let fourth = cluster.join(node, members);
+    cluster.run(|cluster| {
+        let lane = &cluster.nodes[fourth].as_ref().unwrap().lane;
+        lane.members(base::GroupId::METADATA).is_some_and(|it| it.votes(node) && !it.is_joint())
+    });
+    let keyspaces = create(&mut cluster, 1, wanted(12, None));
+    let shards = &keyspaces[0].shards;
+    assert!(
+        shards.iter().all(|shard| shard.nodes.len() == 3 && shard.nodes.contains(&shard.leader))
+    );
+    let holds = |node| shards.iter().filter(|shard| shard.nodes.contains(&node)).count();
+    let nodes: Vec<_> = cluster.nodes.iter().flatten().map(|node| node.me).collect();
+    assert_eq!(nodes.into_iter().map(holds).collect::<Vec<_>>(), [9; 4]);
+    let keys = (0..40).map(|number| format!("customer-{number}/name")).collect();
+    (cluster, keys)
+}
+
+#[test]
+fn every_node_serves_every_key() {
+    let (mut cluster, keys) = sharded();
+    for (number, key) in keys.iter().enumerate() {
+        let answer = cluster.answer(number % 4, put(key));
+        assert!(is_done(&answer), "{key}: {answer:?}");
+    }
+    for at in 0..4 {
+        for key in &keys {
+            let one = KeyRange::One(Bytes::copy_from_slice(key.as_bytes()));
+            assert_eq!(found(cluster.answer(at, read(range(one, 0)))).count, 1, "{key} at {at}");
+        }
+        let all = found(cluster.answer(at, read(range(KeyRange::From("customer-".into()), 0))));
+        let mut sorted = keys.clone();
+        sorted.sort();
+        let got: Vec<_> = all.kvs.iter().map(|kv| kv.key.clone()).collect();
+        assert_eq!(
+            (got, all.count, all.more),
+            (sorted.iter().map(|it| Bytes::copy_from_slice(it.as_bytes())).collect(), 40, false)
+        );
+        let some = found(cluster.answer(at, read(range(KeyRange::From("customer-".into()), 7))));
+        assert_eq!((some.kvs.len(), some.count, some.more), (7, 40, true));
+    }
+}
+
+/// The watch was refused, though its client had seen that the keyspace was made.
+#[test]
+fn a_watch_waits_until_its_node_has_heard_of_the_keyspace() {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    let behind = (cluster.leader() + 1) % 3;
+    let other = (cluster.leader() + 2) % 3;
+    cluster.cut = Some(behind);
+    create(&mut cluster, other, wanted(1, None));
+    cluster.cut = None;
+    let open = |name| WatchOpen {
+        caller: Caller::Anonymous,
+        keyspace: KeyspaceId::named(name),
+        filter: Filter::Etcd(WatchFilter {
+            range: KeyRange::From("a".into()),
+            no_put: false,
+            no_delete: false,
+            want_previous: false,
+        }),
+        from: None,
+        credit: 1,
+    };
+    let names = [ORDERS, "order", ORDERS];
+    for (key, name) in (0..).map(WatchKey).zip(names) {
+        cluster.step(behind, Event::Watch { key, open: open(name) });
+    }
+    assert_eq!(cluster.watched, [], "it does not know yet");
+    cluster.step(behind, Event::Unwatch { key: WatchKey(2) });
+    cluster.run(|cluster| cluster.watched.len() == 2);
+    let until = cluster.now + std::time::Duration::from_secs(1);
+    cluster.run(|cluster| cluster.now >= until);
+    let nowhere = WatchEvent::Error(RequestError::NoSuchKeyspace);
+    let [(WatchKey(0), opened), (WatchKey(1), refused)] = &cluster.watched[..] else {
+        panic!("{:?}", cluster.watched)
+    };
+    assert!(*refused == nowhere && *opened != nowhere, "{opened:?}");
+}
+
+/// One cluster speaks all three: each keyspace its own, through crashes, checkpoints and starts.
+#[test]
+fn each_keyspace_speaks_its_own_protocol() {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    let mut groups = Vec::new();
+    for kind in ProtocolKind::ALL {
+        let new =
+            NewKeyspace { name: kind.name().into(), protocol: Some(*kind), ..wanted(2, None) };
+        let all = create(&mut cluster, 0, new);
+        let made = all.iter().find(|it| it.name == kind.name()).unwrap();
+        assert_eq!(made.protocol, *kind);
+        groups.extend(made.shards.iter().map(|shard| (shard.group, *kind)));
+    }
+    let write = |cluster: &mut Cluster, at, number: u64| {
+        for kind in ProtocolKind::ALL {
+            let key = format!("{number}/key");
+            let put = Put { value: Some(vec![7; 3000].into()), ..pair(&key, "") };
+            let keyspace = KeyspaceId::named(kind.name());
+            let answer = cluster.answer(at, about(keyspace, Body::Write(Command::Put(put).into())));
+            assert!(is_done(&answer), "{key} of {}: {answer:?}", kind.name());
+        }
+    };
+    let speak = |cluster: &Cluster, at: usize| {
+        let lane = &cluster.nodes[at].as_ref().unwrap().lane;
+        groups.iter().all(|(group, kind)| lane.protocol(*group) == Some(*kind))
+    };
+    (0..20).for_each(|number| write(&mut cluster, 0, number));
+    cluster.kill(0);
+    (20..40).for_each(|number| write(&mut cluster, 1, number));
+    cluster.start(0);
+    cluster.run(|cluster| (0..3).all(|at| speak(cluster, at)));
+    (0..3).for_each(|at| cluster.kill(at));
+    (0..3).for_each(|at| cluster.start(at));
+    assert!((0..3).all(|at| speak(&cluster, at)), "{}", cluster.summary());
+    (40..50).for_each(|number| write(&mut cluster, 2, number));
+    for kind in ProtocolKind::ALL {
+        let all = read(range(KeyRange::From("0".into()), 0));
+        let all = Request { keyspace: KeyspaceId::named(kind.name()), ..all };
+        assert_eq!(found(cluster.answer(0, all)).count, 50);
+    }
+}
+
+fn grant(id: i64, ttl_s: u64) -> Request {
+    write(Command::LeaseGrant(LeaseGrant { id, ttl_s }))
+}
+
+fn put_on(key: &str, lease: i64) -> Request {
+    write(Command::Put(Put { lease: Some(lease), ..pair(key, "v") }))
+}
+
+/// A lease, renewed or not; its keys if not.
+fn lease(id: i64, renew: bool) -> Request {
+    about(
+        KeyspaceId::named(ORDERS),
+        Body::Read(StateQuery::Service(event::Query::Lease(LeaseQuery { id, renew }))),
+    )
+}
+
+/// Goes on for so many seconds; a lease is renewed every half second, if one is.
+fn pass(cluster: &mut Cluster, seconds: u64, renewed: Option<i64>) {
+    for half in 0..2 * seconds {
+        if let Some(id) = renewed {
+            let answer = cluster.answer(half as usize % 4, lease(id, true));
+            assert!(
+                matches!(&answer, Response::Service(Answer::Lease { status, .. }) if status.ttl_s == 2),
+                "{answer:?}"
+            );
+        }
+        let until = cluster.now + std::time::Duration::from_millis(500);
+        cluster.run(|cluster| cluster.now >= until);
+    }
+}
+
+/// A lease lives in one shard, and keys of all shards live as long as it does.
+#[test]
+fn a_lease_reaches_all_shards() {
+    let (mut cluster, keys) = sharded();
+    let taken = cluster.answer(0, grant(7, 2));
+    assert_eq!(taken, Response::Error(RequestError::LeaseIdTaken));
+    let granted = |cluster: &mut Cluster, at| match cluster.answer(at, grant(0, 2)) {
+        Response::Service(Answer::Kv(Reply {
+            result: Ok(OpReply::LeaseGrant { id, ttl_s: 2 }),
+            ..
+        })) => id,
+        other => panic!("{other:?}"),
+    };
+    let mut ids = [granted(&mut cluster, 1), granted(&mut cluster, 2)];
+    let [renewed, revoked] = ids;
+    let gone = Err(KvError::LeaseNotFound);
+    let unknown = cluster.answer(3, put_on(&keys[0], 12345));
+    assert!(
+        matches!(&unknown, Response::Service(Answer::Kv(reply)) if reply.result == gone),
+        "{unknown:?}"
+    );
+    let (half, rest) = keys.split_at(20);
+    for (number, key) in keys.iter().enumerate() {
+        let id = if number < 20 { renewed } else { revoked };
+        let answer = cluster.answer(number % 4, put_on(key, id));
+        assert!(is_done(&answer), "{key}: {answer:?}");
+    }
+    ids.sort_unstable();
+    for at in 0..4 {
+        let all =
+            about(KeyspaceId::named(ORDERS), Body::Read(StateQuery::Service(event::Query::Leases)));
+        assert_eq!(cluster.answer(at, all), Response::Service(Answer::Leases(ids.to_vec())));
+        let Response::Service(Answer::Lease { status, keys }) =
+            cluster.answer(at, lease(revoked, false))
+        else {
+            panic!("a lease")
+        };
+        let mut sorted: Vec<_> = rest.iter().map(|key| key.clone().into_bytes()).collect();
+        sorted.sort();
+        assert!(status.ttl_s == 2 && status.remaining_ms <= 2000, "{status:?}");
+        assert_eq!(keys, sorted);
+    }
+    let revoke = write(Command::LeaseRevoke { id: revoked });
+    assert!(is_done(&cluster.answer(0, revoke)));
+    // One is renewed for longer than it was granted, through the crash of a node.
+    let whole = |cluster: &mut Cluster| {
+        found(cluster.answer(1, read(range(KeyRange::From("c".into()), 0)))).count
+    };
+    pass(&mut cluster, 4, Some(renewed));
+    assert_eq!(whole(&mut cluster), half.len() as u64);
+    cluster.kill(3);
+    cluster.start(3);
+    pass(&mut cluster, 4, Some(renewed));
+    assert_eq!(whole(&mut cluster), half.len() as u64);
+    pass(&mut cluster, 6, None);
+    assert_eq!(whole(&mut cluster), 0);
+    let late = cluster.answer(2, put_on(&keys[0], renewed));
+    assert!(
+        matches!(&late, Response::Service(Answer::Kv(reply)) if reply.result == gone),
+        "{late:?}"
+    );
+}
+
+#[test]
+fn what_one_shard_cannot_do_is_refused_and_what_it_can_is_done() {
+    let (mut cluster, keys) = sharded();
+    let delete = |range| Command::DeleteRange(DeleteRange { range, want_previous: false });
+    let of = |start: &'static str, end: &'static str| KeyRange::Span {
+        start: start.into(),
+        end: end.into(),
+    };
+    for at in 0..4 {
+        assert!(is_done(&cluster.answer(at, put(&keys[0]))));
+        assert!(is_done(&cluster.answer(at, put("customer-0/city"))));
+        let answer = cluster.answer(at, write(delete(KeyRange::From("customer-".into()))));
+        assert_eq!(answer, Response::Error(RequestError::SeveralShards));
+        // All keys of one customer are in one shard.
+        let answer = cluster.answer(at, write(delete(of("customer-0/", "customer-00"))));
+        let Response::Service(Answer::Kv(Reply {
+            result: Ok(OpReply::DeleteRange { deleted, .. }),
+            ..
+        })) = answer
+        else {
+            panic!("{answer:?}")
+        };
+        assert_eq!(deleted, 2);
+        let ops = |keys: [&'static str; 2]| {
+            let put = |key: &'static str| {
+                TxnOp::Put(Put {
+                    key: key.into(),
+                    value: Some("v".into()),
+                    lease: Some(0),
+                    want_previous: false,
+                })
+            };
+            write(Command::Txn(Txn {
+                compare: vec![],
+                success: keys.map(put).into(),
+                failure: vec![],
+            }))
+        };
+        assert!(is_done(&cluster.answer(at, ops(["customer-1/a", "customer-1/b"]))));
+        let answer = cluster.answer(at, ops(["customer-1/a", "customer-2/a"]));
+        assert_eq!(answer, Response::Error(RequestError::SeveralShards));
+    }
+}
+
+#[test]
+fn shards_outlive_crashes_and_are_led_where_they_should_be() {
+    let (mut cluster, keys) = sharded();
+    for key in &keys {
+        assert!(is_done(&cluster.answer(0, put(key))));
+    }
+    for at in 0..4 {
+        cluster.kill(at);
+        let all = found(cluster.answer((at + 1) % 4, read(range(KeyRange::From("c".into()), 0))));
+        assert_eq!(all.count, 40, "without {at}");
+        cluster.start(at);
+    }
+    (0..4).for_each(|at| cluster.kill(at));
+    (0..4).for_each(|at| cluster.start(at));
+    let all = found(cluster.answer(2, read(range(KeyRange::From("c".into()), 0))));
+    assert_eq!(all.count, 40, "after all were gone");
+    let Response::Keyspaces(keyspaces) =
+        cluster.answer(0, plain(Body::Read(StateQuery::Keyspaces)))
+    else {
+        panic!("a list")
+    };
+    cluster.run(|cluster| {
+        let nodes = || cluster.nodes.iter().flatten();
+        keyspaces[0].shards.iter().all(|shard| {
+            nodes().any(|node| node.me == shard.leader && node.lane.leads(shard.group))
+        })
+    });
+}
+
+#[test]
+fn a_keyspace_that_is_deleted_leaves_nothing() {
+    let (mut cluster, keys) = sharded();
+    assert!(is_done(&cluster.answer(3, put(&keys[0]))));
+    let files = |cluster: &mut Cluster| -> usize {
+        let list = |disk: &mut MemoryDisk| disk.list().unwrap();
+        let of_shards = |name: &str| {
+            name.starts_with("state-")
+                && !name.starts_with("state-0-")
+                && !name.starts_with("state-1-")
+        };
+        cluster.disks.iter_mut().flat_map(list).filter(|(name, _)| of_shards(name)).count()
+    };
+    assert!(files(&mut cluster) >= 36);
+    let remove = KeyspaceChange::Remove(KeyspaceId::named(ORDERS));
+    let answer = cluster.answer(0, plain(Body::ChangeKeyspaces(remove.clone())));
+    assert_eq!(answer, Response::Keyspaces(Vec::new()));
+    let none = |cluster: &Cluster| {
+        let groups = (2..14).map(base::GroupId);
+        cluster
+            .nodes
+            .iter()
+            .flatten()
+            .all(|node| groups.clone().all(|it| node.lane.applied(it).is_none()))
+    };
+    cluster.run(none);
+    assert_eq!(cluster.answer(1, put(&keys[0])), Response::Error(RequestError::NoSuchKeyspace));
+    cluster.run(|cluster| cluster.outgoing.is_empty());
+    assert_eq!(files(&mut cluster), 0);
+    // Another one of that name is another one.
+    assert_eq!(create(&mut cluster, 2, wanted(1, Some(1)))[0].shards[0].group, base::GroupId(14));
+    for at in 0..4 {
+        let one = KeyRange::One(Bytes::copy_from_slice(keys[0].as_bytes()));
+        assert_eq!(found(cluster.answer(at, read(range(one, 0)))).count, 0);
+    }
+    assert!((0..4).all(|at| is_done(&cluster.answer(at, put(&keys[0])))));
+}
+
+#[test]
+fn what_cannot_be_is_refused_with_the_reason() {
+    let mut cluster = Cluster::new();
+    cluster.put(0, "k", "v");
+    let mut ask = |change| cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
+    let refused = |why| Response::KeyspaceUnchanged(why);
+    let named = |name: &str| NewKeyspace { name: name.into(), ..wanted(2, None) };
+    for name in ["", "With Space", "UPPER", &"x".repeat(65)] {
+        assert_eq!(ask(KeyspaceChange::Create(named(name))), refused(KeyspaceError::Name));
+    }
+    assert_eq!(ask(KeyspaceChange::Create(named("default"))), refused(KeyspaceError::Exists));
+    for shards in [0, 4097] {
+        let why = KeyspaceError::Shards { wanted: shards, most: 4096 };
+        assert_eq!(ask(KeyspaceChange::Create(wanted(shards, None))), refused(why));
+    }
+    let answer = ask(KeyspaceChange::Create(wanted(2, Some(4))));
+    assert!(matches!(answer, Response::KeyspaceUnchanged(KeyspaceError::Plan(_))), "{answer:?}");
+    let remove = |name| KeyspaceChange::Remove(KeyspaceId::named(name));
+    assert_eq!(ask(remove("default")), refused(KeyspaceError::Default));
+    assert_eq!(ask(remove("nobody")), refused(KeyspaceError::Unknown));
+    assert!(matches!(ask(KeyspaceChange::Create(wanted(2, None))), Response::Keyspaces(_)));
+    assert_eq!(ask(KeyspaceChange::Create(wanted(2, None))), refused(KeyspaceError::Exists));
+}
+
+/// Found by a benchmark that made a keyspace as soon as the cluster answered: it was refused, or
+/// had one replica for ever, because no other member had said its name yet.
+#[test]
+fn a_keyspace_waits_for_members_that_are_about_to_start() {
+    let mut cluster = Cluster::new();
+    let keyspaces = create(&mut cluster, 0, wanted(4, None));
+    assert!(keyspaces[0].shards.iter().all(|shard| shard.nodes.len() == 3), "{keyspaces:?}");
+}
+
+/// Nobody waits for ever for a member that was let in and never comes.
+#[test]
+fn without_its_members_a_keyspace_says_how_many_replicas_it_can_have() {
+    let mut cluster = Cluster::new();
+    let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: false };
+    let answer = cluster.answer(0, plain(Body::ChangeMembers(add)));
+    assert!(matches!(answer, Response::Joined { .. }), "{answer:?}");
+    let make = |replicas| plain(Body::ChangeKeyspaces(KeyspaceChange::Create(wanted(4, replicas))));
+    let few = PlanError::TooFewNodes { replicas: 4, nodes: 3 };
+    let refused = Response::KeyspaceUnchanged(KeyspaceError::Plan(few));
+    assert_eq!(cluster.answer(0, make(Some(4))), refused);
+    assert!(matches!(cluster.answer(1, make(None)), Response::Keyspaces(_)));
+}
+
+/// How many shards each node holds, as the directory has it; nothing while any moves.
+fn spread(cluster: &mut Cluster, at: usize) -> Option<Vec<usize>> {
+    let Response::Keyspaces(keyspaces) =
+        cluster.answer(at, plain(Body::Read(StateQuery::Keyspaces)))
+    else {
+        return None;
+    };
+    let shards = &keyspaces[0].shards;
+    let there = |shard: &node::keyspace::Shard| {
+        let nodes = || cluster.nodes.iter().flatten();
+        let holds = |node: &&node::boot::Booted| node.lane.applied(shard.group).is_some();
+        let held: Vec<_> = nodes().filter(holds).map(|node| node.me).collect();
+        let gone = |id: &base::NodeId| nodes().all(|node| node.me != *id);
+        !shard.moving
+            && shard.nodes.iter().all(|id| held.contains(id) || gone(id))
+            && held.iter().all(|id| shard.nodes.contains(id))
+    };
+    let settled = shards.iter().all(there);
+    let holds = |node| shards.iter().filter(|shard| shard.nodes.contains(&node)).count();
+    let nodes: Vec<_> = cluster.nodes.iter().flatten().map(|node| node.me).collect();
+    settled.then(|| nodes.into_iter().map(holds).collect())
+}
+
+/// Goes on until so many nodes share the 36 replicas evenly, as the plan allows it, and those
+/// who run beside them hold none.
+fn until_spread(cluster: &mut Cluster, at: usize, nodes: usize) {
+    let (least, most) = ([9, 8, 6][nodes - 3], [12, 10, 8][nodes - 3]);
+    let even = |held: &Vec<usize>| {
+        let holding = held.iter().filter(|count| **count > 0);
+        holding.clone().count() == nodes && holding.clone().all(|it| (least..=most).contains(it))
+    };
+    let mut last = None;
+    for _ in 0..1000 {
+        last = spread(cluster, at);
+        if last.as_ref().is_some_and(even) {
+            return;
+        }
+        let until = cluster.now + std::time::Duration::from_millis(100);
+        cluster.run(|cluster| cluster.now >= until);
+    }
+    panic!("{last:?} of {nodes}:{}", cluster.summary());
+}
+
+fn all_is_there(cluster: &mut Cluster, at: usize, count: u64) {
+    let answer = cluster.answer(at, read(range(KeyRange::From("c".into()), 0)));
+    assert!(is_done(&answer), "{answer:?}:{}", cluster.summary());
+    assert_eq!(found(answer).count, count);
+}
+
+#[test]
+fn shards_move_to_who_comes_and_from_who_goes() {
+    let (mut cluster, keys) = sharded();
+    for key in &keys {
+        assert!(is_done(&cluster.answer(0, put(key))));
+    }
+    let add = MemberChange::Add { peer_urls: vec!["http://e:2380".into()], learner: false };
+    let Response::Joined { node: fifth, members } =
+        cluster.answer(0, plain(Body::ChangeMembers(add)))
+    else {
+        panic!("it is let in")
+    };
+    cluster.join(fifth, members);
+    until_spread(&mut cluster, 0, 5);
+    all_is_there(&mut cluster, 4, 40);
+    // One that is drained holds nothing, and serves everything.
+    let first = cluster.nodes[0].as_ref().unwrap().me;
+    let drain = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node: first, on }));
+    assert!(matches!(cluster.answer(1, drain(true)), Response::Keyspaces(_)));
+    until_spread(&mut cluster, 0, 4);
+    all_is_there(&mut cluster, 0, 40);
+    assert!(matches!(cluster.answer(0, drain(false)), Response::Keyspaces(_)));
+    // Back again, with the promises that it gave when it held them first.
+    until_spread(&mut cluster, 1, 5);
+    assert!(keys.iter().all(|key| is_done(&cluster.answer(0, put(key)))));
+    // One that is gone for good is replaced, sooner or later.
+    cluster.kill(3);
+    until_spread(&mut cluster, 1, 4);
+    all_is_there(&mut cluster, 2, 40);
+    cluster.start(3);
+    until_spread(&mut cluster, 1, 5);
+    all_is_there(&mut cluster, 3, 40);
+    let leaves = cluster.nodes[1].as_ref().unwrap().me;
+    let answer = cluster.answer(0, plain(Body::ChangeMembers(MemberChange::Remove(leaves))));
+    assert!(matches!(answer, Response::Members(_)), "{answer:?}");
+    until_spread(&mut cluster, 0, 4);
+    all_is_there(&mut cluster, 2, 40);
+}
+
+/// What is left when these nodes are all that there is, and which shards nobody has.
+fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<usize>) {
+    // What is on its way arrives: a majority has what was acknowledged, and not everybody.
+    let soon = cluster.now + std::time::Duration::from_secs(1);
+    cluster.run(|cluster| cluster.now >= soon);
+    let survivors: Vec<Survivor> = { left.iter() }
+        .map(|at| rescue::look(&mut cluster.disks[*at], 1 << 15).expect("it can be read"))
+        .collect();
+    let chosen = rescue::choose(&survivors).unwrap();
+    let lost = chosen.iter().filter(|it| it.keyspace == ORDERS && it.held.is_none());
+    let lost: Vec<usize> = lost.map(|it| it.shard).collect();
+    let mut disk = MemoryDisk::new();
+    let member = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:2380".into()] };
+    let options = RescueOptions { member, raise: 1_000_000, segment_bytes: 1 << 15, seed: 9 };
+    rescue::make(&mut disk, &survivors, &options).unwrap();
+    (Cluster::alone(disk), lost)
+}
+
+#[test]
+fn what_a_lost_majority_leaves_goes_on_alone_and_grows_again() {
+    let (mut cluster, keys) = sharded();
+    for key in &keys {
+        assert!(is_done(&cluster.answer(0, put(key))));
+    }
+    cluster.put(0, "k", "v");
+    let last = crate::harness::revision(&cluster.put(0, "k", "w"));
+    let before: Vec<_> = cluster.disks.iter_mut().map(Disk::list).collect();
+    let (mut alone, lost) = rescued(&mut cluster, &[1, 3]);
+    assert_eq!(lost, [0; 0], "two of four have every shard that three of them hold");
+    assert_eq!(cluster.disks.iter_mut().map(Disk::list).collect::<Vec<_>>(), before);
+    assert_eq!(alone.get(0, "k").as_deref(), Some(&b"w"[..]));
+    assert!(crate::harness::revision(&alone.put(0, "k", "x")).0 > last.0 + 1_000_000);
+    all_is_there(&mut alone, 0, 40);
+    for url in ["http://b:2380", "http://c:2380"] {
+        let add = MemberChange::Add { peer_urls: vec![url.into()], learner: false };
+        let Response::Joined { node, members } = alone.answer(0, plain(Body::ChangeMembers(add)))
+        else {
+            panic!("it is let in")
+        };
+        alone.join(node, members);
+        alone.run(|cluster| {
+            let lane = &cluster.nodes[0].as_ref().unwrap().lane;
+            lane.members(base::GroupId::METADATA).is_some_and(|it| it.votes(node))
+        });
+    }
+    until_spread(&mut alone, 0, 3);
+    alone.kill(0);
+    all_is_there(&mut alone, 1, 40);
+    assert_eq!(alone.get(2, "k").as_deref(), Some(&b"x"[..]));
+}
+
+#[test]
+fn a_shard_that_nobody_has_any_more_begins_empty() {
+    let (mut cluster, keys) = sharded();
+    for key in &keys {
+        assert!(is_done(&cluster.answer(0, put(key))));
+    }
+    let (mut alone, lost) = rescued(&mut cluster, &[2]);
+    assert_eq!(lost.len(), 3, "it held nine of twelve");
+    let all = found(alone.answer(0, read(range(KeyRange::From("c".into()), 0))));
+    assert!((1..40).contains(&all.count), "{}", all.count);
+    assert!(keys.iter().all(|key| is_done(&alone.answer(0, put(key)))));
+    all_is_there(&mut alone, 0, 40);
+}

@@ -1,0 +1,29 @@
+//! The integration tests of `node`, in one program so that they are compiled and linked once.
+//!
+//! Tests that read the counters of `sometimes!` are programs of their own, because the counters belong to the process.
+
+#[path = "../harness/mod.rs"]
+mod harness;
+
+mod alike;
+mod backup;
+mod backup_all;
+mod cluster;
+mod deleted;
+mod far;
+mod full;
+mod golden;
+mod healing;
+mod hung;
+mod keyspaces;
+mod leases;
+mod members;
+mod removal;
+mod rest;
+mod returns;
+mod services;
+mod stall;
+mod turnover;
+mod users;
+mod watches;
+mod writes;

@@ -1,0 +1,247 @@
+//! Nodes come and go while the cluster serves: each gets what was written, a vote when it
+//! has that, and hears when it is no member any more.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::{Cluster, get, options, plain, revision};
+use base::{GroupId, NodeId};
+use kv::command::OpReply;
+use node::boot::BootOptions;
+use node::event::{
+    Answer, Body, Event, Level, Member, MemberChange, MemberError, RequestError, Response,
+    StateQuery,
+};
+use std::time::Duration;
+
+fn add(cluster: &mut Cluster, at: usize, learner: bool) -> (NodeId, Vec<Member>) {
+    let name = ["d", "e", "f"][cluster.nodes.len() - 3];
+    let peer_urls = vec![format!("http://{name}:2380")];
+    match cluster.answer(at, plain(Body::ChangeMembers(MemberChange::Add { peer_urls, learner }))) {
+        Response::Joined { node, members } => (node, members),
+        other => panic!("not let in: {other:?}"),
+    }
+}
+
+/// A node is let in and started. Says where it is.
+fn join(cluster: &mut Cluster, at: usize) -> usize {
+    let (me, members) = add(cluster, at, false);
+    cluster.join(me, members)
+}
+
+fn change(cluster: &mut Cluster, at: usize, change: MemberChange) -> Response {
+    cluster.answer(at, plain(Body::ChangeMembers(change)))
+}
+
+fn id(cluster: &Cluster, at: usize) -> NodeId {
+    cluster.nodes[at].as_ref().unwrap().me
+}
+
+/// Waits until these decide in both groups, and no others, as all of them see it.
+fn until_voters(cluster: &mut Cluster, all: &[usize]) {
+    let mut ids: Vec<NodeId> = all.iter().map(|at| id(cluster, *at)).collect();
+    ids.sort_unstable();
+    cluster.run(|cluster| {
+        let agrees = |at: &usize, group| {
+            let members = cluster.nodes[*at].as_ref().unwrap().lane.members(group).unwrap();
+            !members.is_joint() && members.voters() == ids
+        };
+        all.iter().all(|at| agrees(at, GroupId::METADATA) && agrees(at, GroupId::DEFAULT))
+    });
+}
+
+#[test]
+fn a_node_that_joins_gets_everything_and_a_vote() {
+    let mut cluster = Cluster::new();
+    revision(&cluster.put(0, "k", "1"));
+    let d = join(&mut cluster, 0);
+    until_voters(&mut cluster, &[0, 1, 2, d]);
+    assert_eq!(cluster.get(d, "k").as_deref(), Some(&b"1"[..]));
+    // Four: without it, and one more, they are no majority.
+    let first = cluster.leader();
+    let second = (0..3).find(|at| *at != first).unwrap();
+    cluster.kill(second);
+    revision(&cluster.put(d, "k", "2"));
+    let Response::Members(members) =
+        cluster.answer(d, plain(Body::Read(StateQuery::Members)).with(Level::Linearizable))
+    else {
+        panic!("no members")
+    };
+    let me = id(&cluster, d);
+    let shown = members.iter().find(|member| member.id == me).unwrap();
+    assert_eq!((shown.name.as_str(), shown.learner), ("d", false));
+    assert_eq!(shown.client_urls, ["http://d:2379"]);
+}
+
+/// What a client hears at a node that has nothing yet is what the others have, and nothing that it
+/// hears there later is older.
+#[test]
+fn who_is_new_has_others_answer() {
+    let mut cluster = Cluster::new();
+    revision(&cluster.put(0, "k", "1"));
+    let d = join(&mut cluster, 0);
+    let me = id(&cluster, d);
+    let votes = |cluster: &Cluster| {
+        let lane = &cluster.nodes[d].as_ref().unwrap().lane;
+        lane.members(GroupId::DEFAULT).is_some_and(|members| members.votes(me))
+    };
+    revision(&cluster.put(d, "k", "2"));
+    assert!(!votes(&cluster), "it waited:{}", cluster.summary());
+    for _ in 0..20 {
+        let Response::Service(Answer::Kv(reply)) = cluster.answer(d, get("k", Level::Serializable))
+        else {
+            panic!("no reply")
+        };
+        let Ok(OpReply::Range(found)) = reply.result else { panic!("no range") };
+        assert_eq!(found.kvs[0].value, "2");
+        let until = cluster.now + Duration::from_millis(20);
+        cluster.run(|cluster| cluster.now >= until);
+    }
+    assert!(votes(&cluster), "it was looked at before and after");
+}
+
+#[test]
+fn what_is_only_in_a_checkpoint_comes_along_too() {
+    let mut cluster = Cluster::started(|name, seed| BootOptions {
+        checkpoint_bytes: 500,
+        held_bytes: 500,
+        ..options(name, seed)
+    });
+    for _ in 0..200 {
+        revision(&cluster.put(0, "k", "a value of some length, so that there is a checkpoint"));
+    }
+    let d = join(&mut cluster, 1);
+    until_voters(&mut cluster, &[0, 1, 2, d]);
+    assert!(cluster.get(d, "k").is_some());
+    let state = |at: usize| cluster.nodes[at].as_ref().unwrap().lane.state_hash(GroupId::DEFAULT);
+    assert_eq!(state(0), state(d));
+}
+
+#[test]
+fn a_cluster_whose_nodes_are_all_replaced_is_the_same_cluster() {
+    let mut cluster = Cluster::new();
+    revision(&cluster.put(0, "k", "1"));
+    for old in 0..3 {
+        let new = join(&mut cluster, old);
+        let gone = id(&cluster, old);
+        let through = if old == 0 { 1 } else { new };
+        let all: Vec<usize> = (old..=new).collect();
+        until_voters(&mut cluster, &all);
+        let left = change(&mut cluster, through, MemberChange::Remove(gone));
+        assert!(matches!(left, Response::Members(_)), "{left:?}");
+        cluster.run(|cluster| cluster.removed.contains(&old));
+        until_voters(&mut cluster, &all[1..]);
+    }
+    assert_eq!(cluster.get(4, "k").as_deref(), Some(&b"1"[..]));
+    assert_eq!(revision(&cluster.put(5, "k", "2")).0, 3);
+    // All of them start again from what their disks say.
+    let mut names = Vec::new();
+    for at in 3..6 {
+        cluster.kill(at);
+        names.push(at);
+    }
+    names.iter().for_each(|at| cluster.start(*at));
+    assert_eq!(cluster.get(3, "k").as_deref(), Some(&b"2"[..]));
+}
+
+#[test]
+fn a_dead_node_is_replaced() {
+    let mut cluster = Cluster::new();
+    revision(&cluster.put(0, "k", "1"));
+    // One that leads nothing: what goes to a leader that dies may or may not be done.
+    let leads = |at: &usize| {
+        let lane = &cluster.nodes[*at].as_ref().unwrap().lane;
+        lane.leads(GroupId::METADATA) || lane.leads(GroupId::DEFAULT)
+    };
+    let dead = (0..3).find(|at| !leads(at)).unwrap();
+    let [one, two] = [(dead + 1) % 3, (dead + 2) % 3];
+    let gone = id(&cluster, dead);
+    cluster.kill(dead);
+    let left = change(&mut cluster, one, MemberChange::Remove(gone));
+    assert!(matches!(left, Response::Members(_)), "{left:?}");
+    until_voters(&mut cluster, &[one, two]);
+    let d = join(&mut cluster, one);
+    until_voters(&mut cluster, &[one, two, d]);
+    cluster.kill(one);
+    revision(&cluster.put(two, "k", "2"));
+    // The dead one comes back, and hears that it has been replaced.
+    cluster.start(dead);
+    cluster.run(|cluster| cluster.removed == [dead]);
+    assert_eq!(cluster.get(d, "k").as_deref(), Some(&b"2"[..]));
+}
+
+#[test]
+fn who_was_away_while_all_others_changed_finds_them() {
+    let mut cluster = Cluster::new();
+    let (b, c) = (id(&cluster, 1), id(&cluster, 2));
+    revision(&cluster.put(0, "k", "1"));
+    let d = join(&mut cluster, 0);
+    until_voters(&mut cluster, &[0, 1, 2, d]);
+    cluster.kill(0);
+    let e = join(&mut cluster, 1);
+    cluster.run(|cluster| {
+        let lane = &cluster.nodes[e].as_ref().unwrap().lane;
+        lane.members(GroupId::DEFAULT).unwrap().votes(cluster.nodes[e].as_ref().unwrap().me)
+    });
+    for gone in [b, c] {
+        let left = change(&mut cluster, d, MemberChange::Remove(gone));
+        assert!(matches!(left, Response::Members(_)), "{left:?}");
+        if gone == b {
+            cluster.run(|cluster| cluster.removed == [1]);
+            // Its place must be filled before another one goes: one of three is away.
+        }
+    }
+    cluster.start(0);
+    until_voters(&mut cluster, &[0, d, e]);
+    assert_eq!(cluster.get(0, "k").as_deref(), Some(&b"1"[..]));
+}
+
+#[test]
+fn a_learner_has_no_vote_until_it_is_promoted() {
+    let mut cluster = Cluster::new();
+    revision(&cluster.put(0, "k", "1"));
+    let (me, members) = add(&mut cluster, 0, true);
+    let early = change(&mut cluster, 0, MemberChange::Promote(me));
+    assert_eq!(early, Response::Error(RequestError::LearnerBehind));
+    let d = cluster.join(me, members);
+    assert_eq!(cluster.get(d, "k").as_deref(), Some(&b"1"[..]), "it serves");
+    let learns = |cluster: &Cluster| {
+        let lane = &cluster.nodes[0].as_ref().unwrap().lane;
+        lane.members(GroupId::DEFAULT).unwrap().learns(me)
+    };
+    cluster.run(learns);
+    let end = cluster.now + std::time::Duration::from_secs(3);
+    cluster.run(|cluster| cluster.now > end);
+    assert!(learns(&cluster), "nobody has promoted it");
+    let promoted = change(&mut cluster, 1, MemberChange::Promote(me));
+    assert!(matches!(promoted, Response::Members(_)), "{promoted:?}");
+    until_voters(&mut cluster, &[0, 1, 2, d]);
+    let again = change(&mut cluster, 1, MemberChange::Promote(me));
+    assert_eq!(again, Response::Unchanged(MemberError::NotLearner));
+}
+
+#[test]
+fn what_would_stop_the_cluster_is_refused() {
+    let mut cluster = Cluster::new();
+    revision(&cluster.put(0, "k", "1"));
+    let (b, c) = (id(&cluster, 1), id(&cluster, 2));
+    let leader = cluster.leader();
+    // One of three is silent: of the two that would be left, both are needed.
+    let silent = (0..3).find(|at| *at != leader).unwrap();
+    let other = (0..3).find(|at| *at != leader && *at != silent).unwrap();
+    let other = id(&cluster, other);
+    cluster.kill(silent);
+    let end = cluster.now + std::time::Duration::from_secs(2);
+    cluster.run(|cluster| cluster.now > end);
+    let refused = change(&mut cluster, leader, MemberChange::Remove(other));
+    assert_eq!(refused, Response::Error(RequestError::AtRisk));
+    revision(&cluster.put(leader, "k", "2"));
+    let unknown = change(&mut cluster, leader, MemberChange::Remove(NodeId(5)));
+    assert_eq!(unknown, Response::Unchanged(MemberError::Unknown));
+    assert_ne!(b, c);
+    cluster.start(silent);
+    cluster.step(silent, Event::Timeout);
+    assert!(cluster.get(silent, "k").is_some());
+}

@@ -1,0 +1,232 @@
+//! A member that is removed leaves no shard with fewer copies than it had, unless it is dead; and it stops
+//! when members that it knows confirm that it was, not when anybody says so.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::Cluster;
+use crate::harness::plain;
+use base::{GroupId, KeyspaceId, NodeId};
+use bytes::Bytes;
+use node::event::{Body, Event, MemberChange, MemberError, Request, Response};
+use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const REPLICAS: usize = 3;
+
+/// So many nodes, and a keyspace of some shards.
+fn sharded(nodes: usize) -> (Cluster, Vec<GroupId>) {
+    let mut cluster = Cluster::new();
+    for at in 3..nodes {
+        let peer_urls = vec![format!("http://{at}:2380")];
+        let add = plain(Body::ChangeMembers(MemberChange::Add { peer_urls, learner: false }));
+        let Response::Joined { node, members } = cluster.answer(0, add) else {
+            panic!("it is let in")
+        };
+        cluster.join(node, members);
+        cluster.run(|cluster| {
+            let lane = &cluster.nodes[0].as_ref().unwrap().lane;
+            lane.members(GroupId::METADATA).is_some_and(|it| it.votes(node) && !it.is_joint())
+        });
+    }
+    let new = NewKeyspace {
+        name: "orders".into(),
+        service: ServiceKind::Etcd,
+        shards: 5,
+        replicas: Some(REPLICAS),
+        partition: Partition::default(),
+        protocol: None,
+    };
+    let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    let Response::Keyspaces(keyspaces) = made else { panic!("{made:?}") };
+    let groups: Vec<GroupId> = keyspaces[0].shards.iter().map(|shard| shard.group).collect();
+    cluster.run(|cluster| groups.iter().all(|group| copies(cluster, *group) == Some(REPLICAS)));
+    (cluster, groups)
+}
+
+/// How many nodes hold a shard with a vote, as whoever leads it says.
+fn copies(cluster: &Cluster, group: GroupId) -> Option<usize> {
+    let leader = cluster.nodes.iter().flatten().find(|node| node.lane.leads(group))?;
+    let members = leader.lane.members(group)?;
+    (!members.is_joint()).then(|| members.voters().len())
+}
+
+fn id(cluster: &Cluster, at: usize) -> NodeId {
+    cluster.nodes[at].as_ref().unwrap().me
+}
+
+fn removal(node: NodeId) -> Request {
+    plain(Body::ChangeMembers(MemberChange::Remove(node)))
+}
+
+/// Asks until a node is no member, as callers do; says what they heard meanwhile.
+fn remove(cluster: &mut Cluster, by: usize, node: NodeId) -> BTreeSet<String> {
+    let (mut heard, mut tries) = (BTreeSet::new(), 0);
+    loop {
+        match cluster.answer(by, removal(node)) {
+            Response::Members(members) => {
+                assert!(members.iter().all(|member| member.id != node));
+                return heard;
+            }
+            other => heard.insert(format!("{other:?}")),
+        };
+        let later = cluster.now + Duration::from_millis(100);
+        cluster.run(|cluster| cluster.now >= later);
+        tries += 1;
+        assert!(tries < 100, "{node} stays: {heard:?}{}", cluster.summary());
+    }
+}
+
+#[test]
+fn two_members_go_one_after_the_other_and_every_shard_keeps_its_copies() {
+    let (mut cluster, groups) = sharded(5);
+    for at in [3, 4] {
+        let (node, done) = (id(&cluster, at), &mut false);
+        while !*done {
+            let ask = cluster.ask(0, removal(node));
+            cluster.run(|cluster| {
+                for group in &groups {
+                    let fewer = copies(cluster, *group).is_some_and(|count| count < REPLICAS);
+                    assert!(!fewer, "{group} has lost a copy:{}", cluster.summary());
+                }
+                cluster.replies.contains_key(&ask)
+            });
+            *done = matches!(cluster.replies[&ask], Response::Members(_));
+        }
+        cluster.run(|cluster| cluster.removed.contains(&at));
+    }
+    assert!(groups.iter().all(|group| copies(&cluster, *group) == Some(REPLICAS)));
+}
+
+#[test]
+fn who_asks_somebody_else_goes_on_where_the_removal_stood() {
+    let (mut cluster, groups) = sharded(4);
+    let node = id(&cluster, 3);
+    let leads = |cluster: &Cluster, at: usize| {
+        cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(GroupId::METADATA))
+    };
+    let leader = (0..4).find(|at| leads(&cluster, *at)).unwrap();
+    cluster.ask(leader, removal(node));
+    let end = cluster.now + Duration::from_millis(200);
+    cluster.run(|cluster| cluster.now >= end);
+    // Neither who was asked nor who leads is there any more.
+    cluster.kill(leader);
+    let by = (0..3).find(|at| *at != leader).unwrap();
+    if leader != 3 {
+        cluster.start(leader);
+    }
+    remove(&mut cluster, by, node);
+    cluster.run(|cluster| groups.iter().all(|group| copies(cluster, *group) == Some(REPLICAS)));
+}
+
+#[test]
+fn a_member_stays_if_the_others_are_too_few() {
+    let (mut cluster, _) = sharded(3);
+    let node = id(&cluster, 2);
+    let answer = cluster.answer(0, removal(node));
+    assert_eq!(answer, Response::Unchanged(MemberError::TooFewHolders));
+}
+
+#[test]
+fn a_removal_is_called_off_by_letting_the_member_hold_shards_again() {
+    let (mut cluster, groups) = sharded(4);
+    let node = id(&cluster, 3);
+    // Its shards stay where they are while one of the others does nothing.
+    cluster.cut = Some(1);
+    let ask = cluster.ask(0, removal(node));
+    let undrain = plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: false }));
+    let end = cluster.now + Duration::from_millis(300);
+    cluster.run(|cluster| cluster.now >= end);
+    assert!(!cluster.replies.contains_key(&ask), "its shards are there: {:?}", cluster.replies);
+    cluster.answer(0, undrain);
+    cluster.run(|cluster| cluster.replies.contains_key(&ask));
+    assert_eq!(cluster.replies[&ask], Response::Unchanged(MemberError::CalledOff));
+    cluster.cut = None;
+    cluster.run(|cluster| groups.iter().all(|group| copies(cluster, *group) == Some(REPLICAS)));
+}
+
+#[test]
+fn a_dead_member_goes_at_once() {
+    let (mut cluster, _) = sharded(4);
+    let (dead, other) = (id(&cluster, 3), id(&cluster, 2));
+    cluster.kill(3);
+    assert_eq!(remove(&mut cluster, 0, dead), BTreeSet::new(), "the first answer is yes");
+    // Now the others are too few.
+    assert_eq!(cluster.answer(0, removal(other)), Response::Unchanged(MemberError::TooFewHolders));
+}
+
+#[test]
+fn a_dead_member_stays_while_a_shard_has_no_majority_without_it() {
+    let (mut cluster, groups) = sharded(5);
+    let holds = |at: usize| {
+        let lane = &cluster.nodes[at].as_ref().unwrap().lane;
+        groups.iter().filter(|group| lane.applied(**group).is_some()).collect::<BTreeSet<_>>()
+    };
+    let pairs = (1..5).flat_map(|one| (1..one).map(move |other| (one, other)));
+    let (one, other) =
+        { pairs }.find(|(one, other)| !holds(*one).is_disjoint(&holds(*other))).unwrap();
+    let node = id(&cluster, one);
+    cluster.kill(one);
+    cluster.kill(other);
+    let answer = cluster.answer(0, removal(node));
+    assert_eq!(answer, Response::Unchanged(MemberError::NoMajority));
+    cluster.start(other);
+    remove(&mut cluster, 0, node);
+    cluster.run(|cluster| groups.iter().all(|group| copies(cluster, *group) == Some(REPLICAS)));
+}
+
+/// What a leader of these groups would say to a node that was removed, in a frame of its own.
+fn farewells(nonce: Option<u64>) -> Bytes {
+    let mut frame = vec![1, 0];
+    for group in [GroupId::METADATA, GroupId::DEFAULT] {
+        let mut body = vec![u8::try_from(group.0).unwrap(), 1];
+        body.extend([0; 8]);
+        body.extend(nonce.into_iter().flat_map(u64::to_le_bytes));
+        frame.push(19);
+        frame.extend(u32::try_from(body.len()).unwrap().to_le_bytes());
+        frame.extend(body);
+    }
+    frame.into()
+}
+
+#[test]
+fn nobody_stops_a_member_by_saying_that_it_was_removed() {
+    let mut cluster = Cluster::new();
+    cluster.put(0, "key", "value");
+    for nonce in [None, Some(0), Some(7)] {
+        for from in [id(&cluster, 0), id(&cluster, 1), NodeId(99)] {
+            cluster.step(2, Event::Frame { from, frame: farewells(nonce) });
+        }
+        let end = cluster.now + Duration::from_secs(2);
+        cluster.run(|cluster| cluster.now >= end);
+    }
+    assert_eq!(cluster.removed, []);
+    cluster.put(2, "key", "value");
+    // One that was removed is told, and believes the members that it knows.
+    let node = id(&cluster, 2);
+    remove(&mut cluster, 0, node);
+    cluster.run(|cluster| cluster.removed == [2]);
+}
+
+/// Nobody has a replica of a deleted shard who could say that it goes on without the member.
+#[test]
+fn a_member_that_was_removed_stops_though_its_shards_were_deleted_since() {
+    let (mut cluster, groups) = sharded(4);
+    let here = |cluster: &Cluster, at: usize| {
+        let lane = &cluster.nodes[at].as_ref().unwrap().lane;
+        groups.iter().any(|group| lane.members(*group).is_some())
+    };
+    cluster.run(|cluster| here(cluster, 3));
+    let node = id(&cluster, 3);
+    cluster.cut = Some(3);
+    remove(&mut cluster, 0, node);
+    let delete = KeyspaceChange::Remove(KeyspaceId::named("orders"));
+    let deleted = cluster.answer(0, plain(Body::ChangeKeyspaces(delete)));
+    assert!(matches!(deleted, Response::Keyspaces(_)), "{deleted:?}");
+    cluster.run(|cluster| (0..3).all(|at| !here(cluster, at)));
+    cluster.cut = None;
+    cluster.run(|cluster| cluster.removed.contains(&3));
+}

@@ -1,0 +1,104 @@
+//! Groups in which nothing happens rest: nobody pays for them, and nobody waits longer for that.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::{Cluster, options, revision};
+use base::{GroupId, Time};
+use node::event::Event;
+use node::frame_summary::{What, frame_summary};
+use std::time::Duration;
+
+/// A cluster whose groups all rest; who led the keyspace; and since when they do.
+fn resting() -> (Cluster, usize, Time) {
+    let mut cluster = Cluster::new();
+    revision(&cluster.put(0, "k", "v"));
+    let leader = cluster.leader();
+    let all = |cluster: &Cluster| cluster.nodes.iter().flatten().all(|it| it.lane.quiescent() == 2);
+    cluster.run(all);
+    let long = cluster.now + Duration::from_secs(20);
+    cluster.run(|cluster| cluster.now >= long);
+    assert!(all(&cluster) && leads(&cluster, leader), "they go on resting");
+    let now = cluster.now;
+    (cluster, leader, now)
+}
+
+fn leads(cluster: &Cluster, at: usize) -> bool {
+    cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(GroupId::DEFAULT))
+}
+
+/// How long it takes until another node leads.
+fn change(cluster: &mut Cluster, old: usize, since: Time) -> Duration {
+    let others = [(old + 1) % 3, (old + 2) % 3];
+    cluster.run(|cluster| others.iter().any(|at| leads(cluster, *at)));
+    cluster.now.since(since)
+}
+
+#[test]
+fn nodes_of_groups_that_rest_tell_each_other_only_that_they_are_there() {
+    let (mut cluster, ..) = resting();
+    let (mut frames, end) = (0, cluster.now + Duration::from_secs(5));
+    cluster.run(|cluster| {
+        for (_, event) in &cluster.outgoing {
+            let Event::Frame { frame, .. } = event else { continue };
+            let seen = frame_summary(frame);
+            assert!(seen.iter().all(|it| it.what == What::Heartbeat && it.bytes < 40), "{seen:?}");
+            frames += 1;
+        }
+        cluster.now >= end
+    });
+    assert!(frames > 0);
+}
+
+#[test]
+fn whatever_is_wanted_wakes_them() {
+    let (mut cluster, leader, _) = resting();
+    let before = cluster.now;
+    for at in [leader, (leader + 1) % 3, (leader + 2) % 3] {
+        assert_eq!(cluster.get(at, "k").as_deref(), Some(&b"v"[..]));
+        revision(&cluster.put(at, "k", "v"));
+    }
+    assert_eq!(cluster.now.since(before), Duration::ZERO, "nobody waits for a beat");
+    assert!(leads(&cluster, leader));
+}
+
+#[test]
+fn a_leader_that_dies_while_it_rests_is_missed_as_soon_as_ever() {
+    let (mut cluster, leader, _) = resting();
+    cluster.kill(leader);
+    let died = cluster.now;
+    let took = change(&mut cluster, leader, died);
+    assert!(took < options("a", 1).timing.election / 2, "{took:?}");
+    assert_eq!(cluster.get((leader + 1) % 3, "k").as_deref(), Some(&b"v"[..]));
+}
+
+#[test]
+fn one_that_falls_silent_is_missed_after_an_election_timeout() {
+    let (mut cluster, leader, _) = resting();
+    cluster.cut = Some(leader);
+    let cut = cluster.now;
+    let took = change(&mut cluster, leader, cut);
+    let timing = options("a", 1).timing;
+    assert!(took >= timing.election - timing.heartbeat, "{took:?}: that is no silence yet");
+    assert!(took < timing.election + timing.heartbeat * 4, "{took:?}");
+}
+
+#[test]
+fn as_long_as_one_lacks_something_its_leader_goes_on_telling_it() {
+    let (mut cluster, leader, _) = resting();
+    let late = (leader + 1) % 3;
+    cluster.cut = Some(late);
+    revision(&cluster.put(leader, "k", "w"));
+    let end = cluster.now + Duration::from_secs(20);
+    cluster.run(|cluster| {
+        // The directory rests: nothing was written there.
+        assert!(cluster.nodes[leader].as_ref().unwrap().lane.quiescent() < 2, "at {}", cluster.now);
+        cluster.now >= end
+    });
+    cluster.cut = None;
+    cluster.run(|cluster| cluster.nodes.iter().flatten().all(|it| it.lane.quiescent() == 2));
+    let applied = |at: usize| cluster.nodes[at].as_ref().unwrap().lane.applied(GroupId::DEFAULT);
+    assert_eq!(applied(late), applied(leader));
+}

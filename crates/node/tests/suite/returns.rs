@@ -1,0 +1,121 @@
+//! A node that comes back to a shard is another one there: it has nothing of what it had said it
+//! has, and whoever still counts it among the voters must not count it.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::{Cluster, plain, put};
+use base::{GroupId, KeyspaceId};
+use node::event::{Answer, Body, MemberChange, Request, Response};
+use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use std::time::Duration;
+
+const ORDERS: &str = "orders";
+
+/// Four nodes.
+fn four() -> Cluster {
+    let mut cluster = Cluster::new();
+    let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: false };
+    let Response::Joined { node, members } = cluster.answer(0, plain(Body::ChangeMembers(add)))
+    else {
+        panic!("it is let in")
+    };
+    let fourth = cluster.join(node, members);
+    cluster.run(|cluster| {
+        let lane = &cluster.nodes[fourth].as_ref().unwrap().lane;
+        lane.members(GroupId::METADATA).is_some_and(|it| it.votes(node) && !it.is_joint())
+    });
+    cluster
+}
+
+/// The same with a shard of three replicas, in which something was written.
+fn sharded() -> (Cluster, GroupId) {
+    let mut cluster = four();
+    let new = NewKeyspace {
+        name: ORDERS.into(),
+        service: ServiceKind::Etcd,
+        shards: 1,
+        replicas: Some(3),
+        partition: Partition::default(),
+        protocol: None,
+    };
+    let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    let Response::Keyspaces(keyspaces) = made else { panic!("{made:?}") };
+    let group = keyspaces[0].shards[0].group;
+    write(&mut cluster, 0, "first");
+    (cluster, group)
+}
+
+/// Nobody gets shards of it any more, or again.
+fn drain(cluster: &mut Cluster, by: usize, at: usize, on: bool) {
+    let node = cluster.nodes[at].as_ref().unwrap().me;
+    let done = cluster.answer(by, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })));
+    assert!(matches!(done, Response::Keyspaces(_)), "{done:?}");
+}
+
+fn write(cluster: &mut Cluster, at: usize, key: &'static str) {
+    let keyspace = KeyspaceId::named(ORDERS);
+    let answer = cluster.answer(at, Request { keyspace, ..put(key, "v") });
+    assert!(
+        matches!(&answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok()),
+        "{answer:?}"
+    );
+}
+
+#[test]
+fn who_came_back_does_not_vote_as_the_one_that_it_was() {
+    let (mut cluster, group) = sharded();
+    let holds =
+        |cluster: &Cluster, at: usize| cluster.nodes[at].as_ref().unwrap().lane.applied(group);
+    let leads = |cluster: &Cluster, at: usize| {
+        cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(group))
+    };
+    let leader = (0..4).find(|at| leads(&cluster, *at)).unwrap();
+    let spare = (0..4).find(|at| holds(&cluster, *at).is_none()).unwrap();
+    let others: Vec<usize> = (0..4).filter(|at| ![leader, spare].contains(at)).collect();
+    let (late, remote_lease) = (others[0], others[1]);
+
+    // One hears nothing while another goes, something is written without both, and the other comes back.
+    cluster.cut = Some(late);
+    drain(&mut cluster, leader, remote_lease, true);
+    cluster.run(|cluster| holds(cluster, remote_lease).is_none());
+    write(&mut cluster, leader, "second");
+    drain(&mut cluster, leader, remote_lease, false);
+    drain(&mut cluster, leader, spare, true);
+    cluster.run(|cluster| holds(cluster, remote_lease).is_some());
+
+    // Before it has anything the two are alone. The late one knows no other change than its own.
+    cluster.kill(leader);
+    cluster.kill(spare);
+    cluster.cut = None;
+    let end = cluster.now + Duration::from_secs(10);
+    cluster.run(|cluster| {
+        assert!(!leads(cluster, late), "without what was acknowledged:{}", cluster.summary());
+        cluster.now >= end
+    });
+    cluster.start(leader);
+    cluster.start(spare);
+    write(&mut cluster, late, "third");
+}
+
+#[test]
+fn who_has_nothing_yet_has_others_answer() {
+    let (mut cluster, group) = sharded();
+    let holds =
+        |cluster: &Cluster, at: usize| cluster.nodes[at].as_ref().unwrap().lane.applied(group);
+    let spare = (0..4).find(|at| holds(&cluster, *at).is_none()).unwrap();
+    let others: Vec<usize> = (0..4).filter(|at| *at != spare).collect();
+    drain(&mut cluster, spare, others[0], true);
+    cluster.run(|cluster| holds(cluster, spare).is_some());
+    // What it needs to take part is on its way, and the write does not wait for that.
+    write(&mut cluster, spare, "second");
+    let members = |cluster: &Cluster| {
+        let node = cluster.nodes[spare].as_ref().unwrap();
+        node.lane.members(group).is_some_and(|members| members.votes(node.me))
+    };
+    assert!(!members(&cluster), "it waited:{}", cluster.summary());
+    cluster.run(members);
+    write(&mut cluster, spare, "third");
+}

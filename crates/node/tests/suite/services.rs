@@ -1,0 +1,107 @@
+//! A node hosts any service: a counter is replicated, watched, kept in checkpoints and restored like etcd's
+//! data, and `node` knows nothing of it.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::{Cluster, about, pair, plain};
+use base::{GroupId, KeyspaceId, Revision, WatchKey};
+use kv::command::Command;
+use node::event::{
+    self, Answer, Body, Caller, Event, Filter, Query, Request, RequestError, Response,
+    WatchChanges, WatchEvent, WatchOpen,
+};
+use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use service::counter::Add;
+
+const VISITS: &str = "visits";
+
+fn created() -> (Cluster, GroupId) {
+    let mut cluster = Cluster::new();
+    let new = NewKeyspace {
+        name: VISITS.into(),
+        service: ServiceKind::Counter,
+        shards: 1,
+        replicas: Some(3),
+        partition: Partition::default(),
+        protocol: None,
+    };
+    let create = plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
+    let Response::Keyspaces(all) = cluster.answer(0, create) else { panic!("it is created") };
+    assert_eq!(all[0].service, ServiceKind::Counter);
+    (cluster, all[0].shards[0].group)
+}
+
+fn of_counter(body: Body) -> Request {
+    about(KeyspaceId::named(VISITS), body)
+}
+
+fn add(cluster: &mut Cluster, at: usize, more: i64) -> i64 {
+    let add = Body::Write(event::Command::Counter(Add(more)));
+    sum(&cluster.answer(at, of_counter(add)))
+}
+
+fn read(cluster: &mut Cluster, at: usize) -> i64 {
+    sum(&cluster.answer(at, of_counter(Body::Read(Query::Count.into()))))
+}
+
+fn sum(response: &Response) -> i64 {
+    let Response::Service(Answer::Count(count)) = response else { panic!("{response:?}") };
+    count.sum
+}
+
+#[test]
+fn a_counter_is_replicated_and_watched() {
+    let (mut cluster, _) = created();
+    assert_eq!((add(&mut cluster, 0, 5), add(&mut cluster, 1, -2)), (5, 3));
+    let (key, keyspace) = (WatchKey(1), KeyspaceId::named(VISITS));
+    let (caller, from) = (Caller::Anonymous, Some(Revision(2)));
+    let open = WatchOpen { caller, keyspace, filter: Filter::Counter, from, credit: 9 };
+    cluster.step(2, Event::Watch { key, open });
+    add(&mut cluster, 2, 10);
+    let sums = |cluster: &Cluster| {
+        let changes = cluster.watched.iter().filter_map(|(_, event)| match event {
+            WatchEvent::Changes { changes: WatchChanges::Counter(changes), .. } => Some(changes),
+            _ => None,
+        });
+        changes.flat_map(|changes| changes.iter().map(|it| it.sum)).collect::<Vec<_>>()
+    };
+    cluster.run(|cluster| sums(cluster).len() >= 2);
+    assert_eq!(sums(&cluster), [3, 13]);
+}
+
+#[test]
+fn a_counter_is_restored_from_its_log_and_from_a_checkpoint() {
+    let (mut cluster, group) = created();
+    let mut total = 0;
+    for round in 0..3 {
+        for _ in 0..2_000 {
+            total += 1;
+            assert_eq!(add(&mut cluster, round, 1), total);
+        }
+        cluster.run(|cluster| {
+            let lane = &cluster.nodes[round].as_ref().unwrap().lane;
+            lane.checkpoint_hash(group).is_some_and(|(index, _)| index.0 > 1_000)
+        });
+        cluster.kill(round);
+        cluster.start(round);
+        let report = &cluster.nodes[round].as_ref().unwrap().report;
+        assert!(report.contains(&format!("{group} from a checkpoint")), "{report}");
+    }
+    assert_eq!(read(&mut cluster, 1), total);
+}
+
+#[test]
+fn what_is_for_another_service_is_refused() {
+    let (mut cluster, _) = created();
+    let put = Body::Write(Command::Put(pair("a", "b")).into());
+    let refused = Response::Error(RequestError::NoSuchKeyspace);
+    assert_eq!(cluster.answer(0, of_counter(put)), refused);
+    assert_eq!(cluster.answer(0, of_counter(Body::Read(Query::Alarms.into()))), refused);
+    let numbered = Body::Write(event::Command::Counter(Add(1)));
+    let numbered = Request { number: Some((1, 1)), ..of_counter(numbered) };
+    assert_eq!(cluster.answer(0, numbered), refused, "it does not remember write numbers");
+    assert_eq!(read(&mut cluster, 2), 0);
+}

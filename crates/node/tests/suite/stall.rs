@@ -1,0 +1,254 @@
+//! Disks that do not answer for a while: people are told, and the others go on.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::links::Links;
+use crate::harness::{Cluster, get, options, plain, put};
+use base::GroupId;
+use node::event::{Answer, Body, Class, Level, Note, Response, ShardStatus};
+use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The election timeout is half a second here.
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn is_done(answer: &Response) -> bool {
+    matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok())
+}
+
+fn settled() -> (Cluster, usize) {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    assert!(is_done(&cluster.put(0, "a", "first")));
+    let leader = cluster.leader();
+    cluster.notes.clear();
+    (cluster, leader)
+}
+
+fn wait(cluster: &mut Cluster, span: Duration) {
+    let until = cluster.now + span;
+    cluster.run(|cluster| cluster.now >= until);
+}
+
+/// What was said of disks, and by whom.
+fn disks(cluster: &Cluster) -> Vec<(usize, bool, u64)> {
+    let said = |(at, note): &(usize, Note)| match note {
+        Note::DiskStalled { silent_for } => Some((*at, true, silent_for.as_secs())),
+        Note::DiskAnswers { lasted } => Some((*at, false, lasted.as_secs())),
+        _ => None,
+    };
+    cluster.notes.iter().filter_map(said).collect()
+}
+
+/// What the leader says of the keyspace `default`.
+fn shard(cluster: &mut Cluster, at: usize) -> ShardStatus {
+    let Response::Shards(shards) = cluster.answer(at, plain(Body::Shards)) else {
+        panic!("no shards")
+    };
+    shards.into_iter().find(|it| it.group == GroupId::DEFAULT).unwrap()
+}
+
+/// Nobody said anything, and the node was called healthy.
+#[test]
+fn a_disk_that_does_not_answer_is_told_once_and_once_again_when_it_does() {
+    let (mut cluster, leader) = settled();
+    let ill = (leader + 1) % 3;
+    let id = cluster.nodes[ill].as_ref().unwrap().me;
+    cluster.stalled.insert(ill);
+    assert!(is_done(&cluster.put(leader, "a", "second")));
+    wait(&mut cluster, Duration::from_secs(1));
+    assert_eq!((disks(&cluster), cluster.status(ill).disk_stalled), (vec![], None), "it is slow");
+    wait(&mut cluster, Duration::from_secs(11));
+    assert_eq!(disks(&cluster), [(ill, true, 1)]);
+    let status = cluster.status(ill);
+    assert_eq!(status.disk_stalled, Some(status.disk_wait));
+    assert!((11..=12).contains(&status.disk_wait.as_secs()), "{status:?}");
+    assert_eq!(shard(&mut cluster, leader).stalled, [id]);
+    assert_eq!(cluster.status(leader).stalled_disks, [], "writes do without it");
+    assert!(is_done(&cluster.put(leader, "a", "third")));
+
+    cluster.unstall();
+    wait(&mut cluster, Duration::from_secs(1));
+    let told = disks(&cluster);
+    assert!(matches!(told[..], [_, (at, false, 12..)] if at == ill), "{told:?}");
+    assert_eq!(
+        (cluster.status(ill).disk_stalled, shard(&mut cluster, leader).stalled),
+        (None, vec![])
+    );
+}
+
+/// Two of three hang: no write can succeed, and every node knows why.
+#[test]
+fn every_node_knows_which_disks_keep_writes_waiting() {
+    let (mut cluster, leader) = settled();
+    let ill = [(leader + 1) % 3, (leader + 2) % 3];
+    let mut ids = ill.map(|at| cluster.nodes[at].as_ref().unwrap().me);
+    ids.sort_unstable();
+    cluster.stalled.extend(ill);
+    assert!(!is_done(&cluster.put(leader, "a", "in vain")));
+    for at in 0..3 {
+        assert_eq!(cluster.status(at).stalled_disks, ids, "at {at}");
+    }
+    assert_eq!(shard(&mut cluster, leader).stalled, ids);
+    cluster.unstall();
+    assert!(is_done(&cluster.put(leader, "a", "after")));
+}
+
+/// The disk of a leader is one vote among three.
+#[test]
+fn a_leader_whose_disk_hangs_for_a_minute_goes_on_and_nothing_changes_after_it() {
+    let (mut cluster, leader) = settled();
+    cluster.stalled.insert(leader);
+    for _ in 0..30 {
+        wait(&mut cluster, MINUTE / 30);
+        for at in 0..3 {
+            assert!(is_done(&cluster.put(at, "a", "meanwhile")), "at {at}");
+            assert!(is_done(&cluster.answer(at, get("a", Level::Linearizable))), "at {at}");
+        }
+    }
+    cluster.unstall();
+    wait(&mut cluster, MINUTE / 2);
+    let changes = cluster.notes.iter().filter(|(_, note)| matches!(note, Note::Lead { .. }));
+    assert_eq!((changes.count(), cluster.leader()), (0, leader));
+}
+
+/// A follower has in memory what its disk does not take, but only so much of it.
+#[test]
+fn clients_of_a_follower_whose_disk_hangs_are_served() {
+    let mut cluster = Cluster::started(options);
+    cluster.run(Cluster::led);
+    let leader = cluster.leader();
+    let ill = (leader + 1) % 3;
+    cluster.stalled.insert(ill);
+    wait(&mut cluster, Duration::from_secs(5));
+    let value: &'static str = Box::leak("x".repeat(1 << 20).into_boxed_str());
+    for count in 0..12 {
+        assert!(is_done(&cluster.answer(leader, put("large", value))), "{count}");
+        assert!(is_done(&cluster.put(ill, "a", "small")), "{count}");
+        assert!(is_done(&cluster.answer(ill, get("a", Level::Linearizable))), "{count}");
+    }
+}
+
+/// Writes to the shard waited for an election timeout each time it was handed over in vain.
+#[test]
+fn a_shard_is_not_handed_to_a_node_whose_disk_hangs() {
+    let (mut cluster, _) = settled();
+    let partition = Partition { delimiter: b'/', depth: 0 };
+    let (name, shards, replicas, protocol) = ("orders".into(), 3, None, None);
+    let new =
+        NewKeyspace { name, service: ServiceKind::Etcd, shards, replicas, partition, protocol };
+    let create = plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
+    let Response::Keyspaces(all) = cluster.answer(0, create) else { panic!("it is made") };
+    let (group, wanted) = (all[0].shards[0].group, all[0].shards[0].leader);
+    let ill = cluster.nodes.iter().position(|it| it.as_ref().unwrap().me == wanted).unwrap();
+    cluster.run(|cluster| cluster.nodes[ill].as_ref().unwrap().lane.leads(group));
+    cluster.kill(ill);
+    cluster.stalled.insert(ill);
+    cluster.start(ill);
+    wait(&mut cluster, Duration::from_secs(15));
+    assert!(cluster.status(ill).disk_stalled.is_some());
+    cluster.notes.clear();
+    wait(&mut cluster, Duration::from_secs(30));
+    let of_it = |note: &Note| matches!(note, Note::Lead { group: of, .. } if *of == group);
+    assert_eq!(cluster.notes.iter().filter(|(_, note)| of_it(note)).count(), 0);
+    assert!((0..3).any(|at| cluster.nodes[at].as_ref().unwrap().lane.leads(group)));
+}
+
+/// A follower counted as current for five seconds after each entry that it confirmed, however old that was.
+#[test]
+fn a_follower_that_lags_is_reported_once_and_until_it_has_caught_up() {
+    let (mut cluster, leader) = settled();
+    cluster.links = Some(Links::new(Duration::from_millis(1), 10_000));
+    let value = "v".repeat(10_000);
+    for second in 0..20 {
+        // Twice as much as the links carry.
+        for _ in 0..2 {
+            cluster.ask(leader, put("a", &value));
+            wait(&mut cluster, Duration::from_millis(500));
+        }
+        assert!(second < 15 || cluster.status(leader).lagging == 2, "after {second} s");
+    }
+    wait(&mut cluster, MINUTE);
+    assert_eq!(cluster.status(leader).lagging, 0);
+    let reports = cluster.notes.iter().filter(|(_, note)| matches!(note, Note::Lagging { .. }));
+    assert_eq!(reports.count(), 2, "one for each follower");
+}
+
+/// The clock of a quiescent group stands still. Its times were compared with the clock of the node.
+#[test]
+fn no_follower_lags_because_its_group_was_idle() {
+    let (mut cluster, leader) = settled();
+    wait(&mut cluster, MINUTE);
+    cluster.links = Some(Links::new(Duration::from_millis(50), 1_000_000));
+    cluster.ask(leader, put("a", "second"));
+    assert_eq!(shard(&mut cluster, leader).behind, []);
+}
+
+/// The leader kept its place, and then the follower kept waiting for its checkpoint: two healthy nodes took no write.
+#[test]
+fn writes_go_on_when_a_follower_needs_a_checkpoint_from_a_disk_that_hangs() {
+    let (mut cluster, leader) = settled();
+    let (behind, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.kill(behind);
+    wait(&mut cluster, Duration::from_secs(2));
+    for _ in 0..40 {
+        cluster.answer(leader, put("a", &"v".repeat(10_000)));
+    }
+    // Neither its log is written nor its chunks are read.
+    cluster.stalled.insert(leader);
+    cluster.start(behind);
+    let mut links = Links::new(Duration::from_millis(1), 10_000_000);
+    links.occupy((leader, behind, Class::Checkpoints), cluster.now + MINUTE);
+    cluster.links = Some(links);
+    assert!(is_done(&cluster.put(other, "a", "second")));
+    assert!(
+        cluster
+            .notes
+            .iter()
+            .any(|(at, note)| *at == behind && matches!(note, Note::Installed { .. }))
+    );
+}
+
+/// The leader took no writes for four times as long as its successor had lagged.
+#[test]
+fn a_handover_to_a_node_whose_disk_hangs_is_called_off() {
+    let (mut cluster, leader) = settled();
+    let hung = (leader + 1) % 3;
+    cluster.stalled.insert(hung);
+    assert!(is_done(&cluster.put(leader, "a", "second")));
+    wait(&mut cluster, Duration::from_secs(4));
+    let id = cluster.nodes[hung].as_ref().unwrap().me;
+    cluster.ask(leader, plain(Body::MoveLeader(id)));
+    assert!(is_done(&cluster.put(leader, "a", "third")));
+}
+
+/// While one candidate wrote its vote, the two others agreed on a higher ballot.
+#[test]
+fn nobody_overtakes_a_candidate_that_waits_for_its_slow_disk() {
+    let (mut cluster, _) = settled();
+    let sync = |cluster: &mut Cluster| {
+        cluster.stalled.extend(0..3);
+        wait(cluster, Duration::from_millis(1_400));
+        cluster.unstall();
+    };
+    for failover in 0..20 {
+        let leader = cluster.leader();
+        cluster.ask(leader, put("a", "the nodes learn how slow their disks are"));
+        (0..3).for_each(|_| sync(&mut cluster));
+        cluster.kill(leader);
+        cluster.start(leader);
+        cluster.notes.clear();
+        (0..10).for_each(|_| sync(&mut cluster));
+        let term = |(_, note): &(usize, Note)| match note {
+            Note::Lead { group: GroupId::DEFAULT, term, .. } => Some(*term),
+            _ => None,
+        };
+        let terms: BTreeSet<u64> = cluster.notes.iter().filter_map(term).collect();
+        assert!(cluster.led() && terms.len() <= 2, "failover {failover}: {terms:?}");
+    }
+}

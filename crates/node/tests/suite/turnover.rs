@@ -1,0 +1,347 @@
+//! Nodes come, go, are drained and crash in an order that chance decides, while clients write to
+//! a keyspace of one shard and to one of several: nothing that was acknowledged is lost, and in
+//! the end all who are left have the same.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::pair;
+use crate::harness::{Cluster, about, get, plain};
+use base::prng::Prng;
+use base::{GroupId, KeyspaceId, NodeId};
+use consensus::kind::ProtocolKind;
+use consensus::quorum::Quorum;
+use kv::command::{Command, KeyRange, KvError, LeaseGrant, OpReply, Put, Query, RangeQuery, Reply};
+use node::boot::Booted;
+use node::event::{
+    self, Answer, Body, Level, Member, MemberChange, Request, RequestError, Response, StateQuery,
+};
+use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const SEEDS: u64 = 50;
+const STEPS: usize = 72;
+const ORDERS: &str = "orders";
+/// Of the names that the harness has, three are there from the beginning.
+const NODES_MAX: usize = 12;
+
+struct Run {
+    cluster: Cluster,
+    prng: Prng,
+    /// Who is off, and not because it was removed.
+    off: Option<usize>,
+    acknowledged: Vec<(KeyspaceId, &'static str)>,
+    /// On which keys of all shards hang. It is revoked in the end.
+    lease: i64,
+    leased: usize,
+    /// Keys beside them that do not.
+    unleased: usize,
+    changes: usize,
+    /// How often a member was removed while another that was needed had just died, which
+    /// the leader could not know yet: nothing goes on until the dead one is back.
+    stuck: usize,
+}
+
+impl Run {
+    fn new(seed: u64) -> Self {
+        let (mut cluster, mut prng) = (Cluster::new(), Prng::new(seed));
+        cluster.put(0, "first", "v");
+        let new = NewKeyspace {
+            name: ORDERS.into(),
+            service: ServiceKind::Etcd,
+            shards: 1 + prng.below(6) as usize,
+            replicas: Some(1 + prng.below(3) as usize),
+            partition: Partition::default(),
+            protocol: prng.pick(ProtocolKind::ALL).copied(),
+        };
+        let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
+        let grant = Command::LeaseGrant(LeaseGrant { id: 0, ttl_s: 100_000 });
+        let granted = cluster.answer(0, in_orders(grant));
+        let Response::Service(Answer::Kv(Reply {
+            result: Ok(OpReply::LeaseGrant { id: lease, .. }),
+            ..
+        })) = granted
+        else {
+            panic!("{granted:?}")
+        };
+        let (off, acknowledged) = Default::default();
+        Self {
+            cluster,
+            prng,
+            off,
+            acknowledged,
+            lease,
+            leased: 0,
+            unleased: 0,
+            changes: 0,
+            stuck: 0,
+        }
+    }
+
+    /// How many changes of members there were, and how often nothing went on.
+    fn go(mut self) -> (usize, usize) {
+        for step in 0..STEPS {
+            match self.prng.below(12) {
+                0..=3 => self.write(step),
+                4 => self.join(),
+                5 => self.remove(),
+                6 | 7 => self.crash(),
+                8 => self.drain(),
+                9 => self.pass_time(),
+                _ => self.start(),
+            }
+        }
+        self.start();
+        self.settle();
+        (self.changes, self.stuck)
+    }
+
+    /// Nodes that run, those that begin to join among them.
+    fn alive(&self) -> Vec<usize> {
+        (0..self.cluster.nodes.len()).filter(|at| self.cluster.nodes[*at].is_some()).collect()
+    }
+
+    fn any(&mut self) -> usize {
+        let alive = self.alive();
+        *self.prng.pick(&alive).unwrap()
+    }
+
+    fn write(&mut self, step: usize) {
+        let key: &'static str = format!("k{step}").leak();
+        let at = self.any();
+        let keyspace = *self.prng.pick(&[KeyspaceId::DEFAULT, KeyspaceId::named(ORDERS)]).unwrap();
+        let hangs = keyspace != KeyspaceId::DEFAULT && self.prng.below(3) == 0;
+        let lease = Some(if hangs { self.lease } else { 0 });
+        let command = Command::Put(Put { lease, ..pair(key, "v") });
+        let answer = self.cluster.answer_or_gone(at, about(keyspace, Body::Write(command.into())));
+        if let Response::Service(Answer::Kv(reply)) = answer {
+            assert!(reply.result.is_ok(), "{key} on {lease:?}: {reply:?}");
+            self.leased += usize::from(hangs);
+            self.unleased += usize::from(!hangs && keyspace != KeyspaceId::DEFAULT);
+            self.acknowledged.push((keyspace, key));
+        }
+    }
+
+    /// Shards move meanwhile, and those who are away for long are replaced.
+    fn pass_time(&mut self) {
+        let until = self.cluster.now + Duration::from_secs(1 + self.prng.below(30));
+        self.cluster.run(|cluster| cluster.now >= until);
+    }
+
+    fn drain(&mut self) {
+        let members = self.members();
+        let (node, on) = (self.prng.pick(&members).unwrap().id, self.prng.below(2) == 0);
+        let at = self.any();
+        let drain = KeyspaceChange::Drain { node, on };
+        self.cluster.answer_or_gone(at, plain(Body::ChangeKeyspaces(drain)));
+    }
+
+    fn members(&mut self) -> Vec<Member> {
+        for attempt in 0..40 {
+            if attempt == 20 && self.off.is_some() {
+                self.stuck += 1;
+                self.start();
+            }
+            let at = self.any();
+            let ask = plain(Body::Read(StateQuery::Members)).with(Level::Linearizable);
+            if let Response::Members(members) = self.cluster.answer_or_gone(at, ask) {
+                return members;
+            }
+        }
+        panic!("nobody says who belongs to the cluster:{}", self.cluster.summary());
+    }
+
+    fn change(&mut self, change: MemberChange) -> Response {
+        let at = self.any();
+        let answer = self.cluster.answer_or_gone(at, plain(Body::ChangeMembers(change)));
+        self.changes +=
+            usize::from(matches!(answer, Response::Members(_) | Response::Joined { .. }));
+        answer
+    }
+
+    fn join(&mut self) {
+        let count = self.cluster.nodes.len();
+        if count == NODES_MAX || self.members().len() > 4 {
+            return;
+        }
+        let peer_urls = vec![format!("http://joiner-{count}:2380")];
+        if let Response::Joined { node, members } =
+            self.change(MemberChange::Add { peer_urls, learner: false })
+        {
+            self.cluster.join(node, members);
+        }
+    }
+
+    fn remove(&mut self) {
+        let members = self.members();
+        if members.len() > 2 {
+            let node = self.prng.pick(&members).unwrap().id;
+            self.change(MemberChange::Remove(node));
+        }
+    }
+
+    /// One at a time is off, and only where the others are enough.
+    fn crash(&mut self) {
+        let (members, at) = (self.members(), self.any());
+        let nodes = || self.cluster.nodes.iter().flatten();
+        let dying = self.cluster.nodes[at].as_ref().unwrap().me;
+        let stays = |id| id != dying && nodes().any(|node| node.me == id);
+        let enough = |group| {
+            let leader = nodes().find(|node| node.lane.leads(group));
+            let members = leader.and_then(|node| node.lane.members(group));
+            members.is_some_and(|members| members.are_enough(Quorum::Lead, stays))
+        };
+        // The groups may be about to follow a change.
+        let staying = members.iter().filter(|member| stays(member.id)).count();
+        let shards = nodes().flat_map(|node| (2..8).map(GroupId).filter(|it| node.lane.leads(*it)));
+        let groups: BTreeSet<GroupId> =
+            shards.chain([GroupId::METADATA, GroupId::DEFAULT]).collect();
+        // A shard without a leader may be about to get one.
+        let held =
+            (2..8).map(GroupId).filter(|it| nodes().any(|node| node.lane.applied(*it).is_some()));
+        let all_led = held.collect::<BTreeSet<_>>().is_subset(&groups);
+        let enough = all_led && groups.into_iter().all(enough);
+        if self.off.is_none() && enough && 2 * staying > members.len() {
+            self.cluster.kill(at);
+            self.off = Some(at);
+        }
+    }
+
+    fn start(&mut self) {
+        if let Some(at) = self.off.take() {
+            self.cluster.start(at);
+        }
+    }
+
+    /// Everybody who is a member has everything. A node that was removed while it was off
+    /// may know nobody who could tell it so; one that was let in may never have been told.
+    fn settle(&mut self) {
+        let members: Vec<NodeId> = self.members().iter().map(|member| member.id).collect();
+        let runs = |id: &NodeId| self.cluster.nodes.iter().flatten().any(|node| node.me == *id);
+        let members: Vec<NodeId> = members.into_iter().filter(runs).collect();
+        self.cluster.run(|cluster| {
+            let all = cluster.nodes.iter().flatten().filter(|node| members.contains(&node.me));
+            let all: Vec<_> = all.collect();
+            let same = |group| {
+                let mut states = all.iter().map(|it| it.lane.state_hash(group));
+                let first = states.next();
+                states.all(|state| Some(state) == first)
+            };
+            let votes = |group| {
+                all.iter().all(|it| {
+                    let now = it.lane.members(group).unwrap();
+                    !now.is_joint() && now.voters() == members
+                })
+            };
+            let groups = [GroupId::METADATA, GroupId::DEFAULT];
+            all.len() == members.len() && groups.into_iter().all(|it| same(it) && votes(it))
+        });
+        let is_member = |node: &Option<Booted>| node.as_ref().is_some_and(|it| it.me == members[0]);
+        let at = self.cluster.nodes.iter().position(is_member).unwrap();
+        for (keyspace, key) in std::mem::take(&mut self.acknowledged) {
+            let ask = Request { keyspace, ..get(key, Level::Linearizable) };
+            let answer = patient(&mut self.cluster, at, &ask);
+            let Response::Service(Answer::Kv(Reply { result: Ok(OpReply::Range(found)), .. })) =
+                &answer
+            else {
+                panic!("{key} of {keyspace}: {answer:?}{}", self.cluster.summary())
+            };
+            assert_eq!(found.count, 1, "{key} of {keyspace} was acknowledged and is lost");
+        }
+        self.end_lease(at);
+        self.end_moves(at);
+    }
+
+    /// Every shard gets to those who are to hold it, also from nodes that were removed.
+    fn end_moves(&mut self, at: usize) {
+        for _ in 0..120 {
+            let Response::Keyspaces(all) =
+                patient(&mut self.cluster, at, &plain(Body::Read(StateQuery::Keyspaces)))
+            else {
+                panic!("nobody knows the keyspaces:{}", self.cluster.summary())
+            };
+            if all.iter().flat_map(|keyspace| &keyspace.shards).all(|shard| !shard.moving) {
+                return;
+            }
+            let until = self.cluster.now + Duration::from_millis(500);
+            self.cluster.run(|cluster| cluster.now >= until);
+        }
+        panic!("a shard moves for ever:{}", self.cluster.summary());
+    }
+
+    /// Its keys go with it, from all shards, and no others.
+    fn end_lease(&mut self, at: usize) {
+        let orders = KeyspaceId::named(ORDERS);
+        let count = |cluster: &mut Cluster| {
+            let query = Query::Range(RangeQuery::of(KeyRange::From("k".into())));
+            let ask = about(orders, Body::Read(StateQuery::Service(event::Query::Kv(query))));
+            match patient(cluster, at, &ask) {
+                Response::Service(Answer::Kv(Reply {
+                    result: Ok(OpReply::Range(found)), ..
+                })) => found.count as usize,
+                other => panic!("{other:?}"),
+            }
+        };
+        let before = count(&mut self.cluster);
+        let revoke = in_orders(Command::LeaseRevoke { id: self.lease });
+        let first = self.cluster.answer(at, revoke.clone());
+        let again = is_unknown(&first);
+        let revoked = if again { patient(&mut self.cluster, at, &revoke) } else { first };
+        let Response::Service(Answer::Kv(Reply { result, .. })) = &revoked else {
+            panic!("{revoked:?}")
+        };
+        // Only who asks again may find that it was done the first time.
+        let done = again && *result == Err(KvError::LeaseNotFound);
+        assert!(done || result.is_ok(), "{revoked:?}");
+        let mut left = before;
+        for _ in 0..20 {
+            left = count(&mut self.cluster);
+            let until = self.cluster.now + Duration::from_millis(500);
+            self.cluster.run(|cluster| cluster.now >= until);
+        }
+        // A write of unknown fate may hang on it too.
+        assert!(left <= before - self.leased, "{left} of {before}, {} hung", self.leased);
+        let free = self.unleased;
+        assert!(left >= free, "{left} are left, {free} did not hang on it");
+    }
+}
+
+/// Whether it may have been done: another node led, or was to do it and has gone.
+fn is_unknown(answer: &Response) -> bool {
+    matches!(answer, Response::Error(RequestError::LeaderChanged | RequestError::OutcomeLost))
+}
+
+/// The answer to what is asked as clients do: again, if a shard got another leader meanwhile.
+fn patient(cluster: &mut Cluster, at: usize, ask: &Request) -> Response {
+    for _ in 0..5 {
+        let answer = cluster.answer(at, ask.clone());
+        if !is_unknown(&answer) {
+            return answer;
+        }
+    }
+    panic!("shards move all the time")
+}
+
+fn in_orders(command: Command) -> Request {
+    about(KeyspaceId::named(ORDERS), Body::Write(command.into()))
+}
+
+#[test]
+fn nothing_is_lost_while_nodes_come_and_go() {
+    let first = std::env::var("FIRST").map_or(0, |it| it.parse().unwrap());
+    let (mut changes, mut stuck) = (0, 0);
+    for seed in first..first + SEEDS {
+        let run = std::panic::catch_unwind(|| Run::new(seed).go());
+        assert!(run.is_ok(), "seed {seed}");
+        let run = run.unwrap_or_default();
+        changes += run.0;
+        stuck += run.1;
+    }
+    println!("{changes} changes of members, {stuck} times nothing went on");
+    assert!(stuck <= 1 + SEEDS as usize / 100, "{stuck} times nothing went on");
+    assert!(changes > 5 * SEEDS as usize, "{changes} changes");
+}

@@ -1,0 +1,331 @@
+//! Users over whole clusters: what somebody has lost the right to is done nowhere any more.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::links::Links;
+use crate::harness::{Cluster, KEYSPACE, about, get, put};
+use base::{GroupId, KeyspaceId, WatchKey};
+use bytes::Bytes;
+use kv::command::{Command, DeleteRange, KeyRange, LeaseGrant, Level, Put, Txn, TxnOp};
+use kv::watch::WatchFilter;
+use node::event::{
+    Answer, Body, Caller, Class, Event, Filter, MemberChange, Request, RequestError, Response,
+    StateQuery, WatchEvent, WatchOpen,
+};
+use node::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersError, UsersQuery};
+use std::time::Duration;
+
+fn user(name: &'static str) -> Caller {
+    Caller::User { name: name.into(), since: u64::MAX }
+}
+
+fn of(caller: &Caller, request: Request) -> Request {
+    Request { caller: caller.clone(), ..request }
+}
+
+fn change(cluster: &mut Cluster, at: usize, change: UsersChange) {
+    let request = of(&user("root"), about(KEYSPACE, Body::ChangeUsers(change)));
+    assert_eq!(cluster.answer(at, request), Response::Users(Ok(UsersAnswer::Done)));
+}
+
+fn permission(keyspace: KeyspaceId) -> Permission {
+    let scope = Scope { keyspace, key: "a".into(), range_end: "b".into() };
+    Permission { scope, access: Access::ReadWrite }
+}
+
+/// `ann` may use what begins with an a.
+fn secured() -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    let add = |name: &'static str| UsersChange::AddUser { name: name.into(), password: None };
+    let grant = |user: &'static str, role: &'static str| UsersChange::GrantRole {
+        user: user.into(),
+        role: role.into(),
+    };
+    for (at, made) in [
+        add("root"),
+        grant("root", "root"),
+        add("ann"),
+        UsersChange::AddRole("a".into()),
+        UsersChange::GrantPermission { role: "a".into(), permission: permission(KEYSPACE) },
+        grant("ann", "a"),
+        UsersChange::Enable { secret: "secret".into() },
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        change(&mut cluster, at % 3, made);
+    }
+    cluster
+}
+
+fn revoke() -> UsersChange {
+    UsersChange::RevokeRole { user: "ann".into(), role: "a".into() }
+}
+
+fn is_done(answer: &Response) -> bool {
+    matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok())
+}
+
+fn live(cluster: &mut Cluster, time: Duration) {
+    let until = cluster.now + time;
+    cluster.run(|cluster| cluster.now >= until);
+}
+
+#[test]
+fn everybody_may_do_what_their_roles_permit_and_nothing_else() {
+    let mut cluster = secured();
+    let (ann, root) = (user("ann"), user("root"));
+    for at in 0..3 {
+        assert!(is_done(&cluster.answer(at, of(&ann, put("a1", "x")))));
+        assert!(is_done(&cluster.answer(at, of(&root, put("b1", "x")))));
+        for level in [Level::Linearizable, Level::Serializable] {
+            assert!(is_done(&cluster.answer(at, of(&ann, get("a1", level)))));
+            let denied = cluster.answer(at, of(&ann, get("b1", level)));
+            assert_eq!(denied, Response::Error(RequestError::Denied));
+            assert_eq!(
+                cluster.answer(at, get("a1", level)),
+                Response::Error(RequestError::Unauthenticated)
+            );
+        }
+        let denied = cluster.answer(at, of(&ann, put("b1", "y")));
+        assert_eq!(denied, Response::Error(RequestError::Denied));
+        let snapshot = about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: false }));
+        let denied = cluster.answer(at, of(&ann, snapshot));
+        assert_eq!(denied, Response::Error(RequestError::Denied));
+    }
+    let nobody = cluster.answer(0, of(&user("bob"), put("a1", "x")));
+    assert_eq!(nobody, Response::Error(RequestError::Denied));
+}
+
+/// Which branch is taken is not known when the caller's rights are looked at.
+#[test]
+fn a_transaction_needs_the_rights_to_both_branches() {
+    let mut cluster = secured();
+    let delete = |key: &'static str| {
+        let range = KeyRange::One(key.into());
+        TxnOp::DeleteRange(DeleteRange { range, want_previous: false })
+    };
+    for (success, failure, may) in [("a1", "a2", true), ("a1", "b1", false), ("b1", "a1", false)] {
+        let (success, failure) = (vec![delete(success)], vec![delete(failure)]);
+        let txn = Command::Txn(Txn { compare: Vec::new(), success, failure });
+        let answer = cluster.answer(0, of(&user("ann"), about(KEYSPACE, Body::Write(txn.into()))));
+        assert_eq!(is_done(&answer), may, "{answer:?}");
+    }
+}
+
+/// A node asks whether the members can do without the one that is to go, before that is written down: also if the
+/// rights of whoever wants it were checked.
+#[test]
+fn members_are_kept_from_harm_while_there_are_users() {
+    let mut cluster = secured();
+    let leader = cluster.leader();
+    let gone = (leader + 1) % 3;
+    let id = cluster.nodes[gone].as_ref().unwrap().me;
+    cluster.kill((leader + 2) % 3);
+    live(&mut cluster, Duration::from_secs(2));
+    let remove = about(KEYSPACE, Body::ChangeMembers(MemberChange::Remove(id)));
+    let answer = cluster.answer(leader, of(&user("root"), remove));
+    assert_eq!(answer, Response::Error(RequestError::AtRisk), "one of two would be left");
+}
+
+/// The node has not heard of it, and its clients go on.
+#[test]
+fn a_right_that_was_taken_away_is_worth_nothing_at_a_node_that_was_cut_off() {
+    let mut cluster = secured();
+    let ann = user("ann");
+    let behind = (cluster.leader() + 1) % 3;
+    let other = (behind + 1) % 3;
+    cluster.cut = Some(behind);
+    change(&mut cluster, other, revoke());
+    let denied = cluster.answer(other, of(&ann, put("a1", "late")));
+    assert_eq!(denied, Response::Error(RequestError::Denied));
+    let late = [put("a1", "late"), get("a1", Level::Linearizable)];
+    let late = late.map(|request| cluster.ask(behind, of(&ann, request)));
+    live(&mut cluster, Duration::from_millis(200));
+    cluster.cut = None;
+    cluster.run(|cluster| late.iter().all(|id| cluster.replies.contains_key(id)));
+    for id in late {
+        assert!(!is_done(&cluster.replies[&id]), "{:?}", cluster.replies[&id]);
+    }
+    live(&mut cluster, Duration::from_secs(2));
+    let read = cluster.answer(behind, of(&user("root"), get("a1", Level::Linearizable)));
+    assert!(!format!("{read:?}").contains("late"), "{read:?}");
+    let denied = cluster.answer(behind, of(&ann, put("a1", "late")));
+    assert_eq!(denied, Response::Error(RequestError::Denied));
+}
+
+#[test]
+fn who_asks_again_for_a_right_to_be_taken_away_waits_until_all_shards_know() {
+    let mut cluster = secured();
+    change(&mut cluster, 0, revoke());
+    let request = of(&user("root"), about(KEYSPACE, Body::ChangeUsers(revoke())));
+    let answer = cluster.answer(1, request);
+    assert_eq!(answer, Response::Users(Err(UsersError::RoleNotGranted)));
+}
+
+fn watch(cluster: &mut Cluster, at: usize, key: u64, caller: &Caller) {
+    let range = KeyRange::One(Bytes::from_static(b"a1"));
+    let filter = WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
+    let (caller, keyspace, filter) = (caller.clone(), KEYSPACE, Filter::Etcd(filter));
+    let open = WatchOpen { caller, keyspace, filter, from: None, credit: 9 };
+    cluster.step(at, Event::Watch { key: WatchKey(key), open });
+}
+
+#[test]
+fn what_reads_a_node_s_own_state_ends_within_five_seconds() {
+    let mut cluster = secured();
+    let ann = user("ann");
+    let behind = (cluster.leader() + 1) % 3;
+    let other = (behind + 1) % 3;
+    live(&mut cluster, Duration::from_secs(1));
+    watch(&mut cluster, behind, 1, &ann);
+    watch(&mut cluster, other, 2, &ann);
+    watch(&mut cluster, other, 3, &user("root"));
+    watch(&mut cluster, other, 4, &Caller::Anonymous);
+    let ended = |cluster: &Cluster, key| {
+        let mut all = cluster.watched.iter().filter(|it| it.0 == WatchKey(key));
+        all.find_map(|(_, event)| match event {
+            WatchEvent::Error(why) => Some(*why),
+            _ => None,
+        })
+    };
+    cluster.run(|cluster| cluster.watched.len() == 4);
+    assert_eq!([1, 2, 3].map(|key| ended(&cluster, key)), [None; 3]);
+    assert_eq!(ended(&cluster, 4), Some(RequestError::Unauthenticated));
+    assert!(is_done(&cluster.answer(behind, of(&ann, get("a1", Level::Serializable)))));
+    cluster.cut = Some(behind);
+    change(&mut cluster, other, revoke());
+    live(&mut cluster, Duration::from_secs(5));
+    assert_eq!(
+        ended(&cluster, 1),
+        Some(RequestError::RightsUnconfirmed),
+        "it cannot know any more"
+    );
+    assert_eq!(ended(&cluster, 2), Some(RequestError::Denied));
+    assert_eq!(ended(&cluster, 3), None);
+    let weak = cluster.answer(behind, of(&ann, get("a1", Level::Serializable)));
+    assert_eq!(weak, Response::Error(RequestError::RightsUnconfirmed));
+}
+
+/// Heartbeats have a connection of their own and overtake entries. A node once took them as proof that it knew
+/// the current rights, and served a user for as long as the revocation was queued behind other entries.
+#[test]
+fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds() {
+    let mut cluster = secured();
+    let ann = user("ann");
+    live(&mut cluster, Duration::from_secs(1));
+    let leads = |at: usize, group| cluster.nodes[at].as_ref().unwrap().lane.leads(group);
+    let follows = |at: &usize| !leads(*at, GroupId::METADATA) && !leads(*at, GroupId::DEFAULT);
+    let behind = (0..3).find(follows).unwrap();
+    watch(&mut cluster, behind, 1, &ann);
+    let read = of(&ann, get("a1", Level::Serializable));
+    assert!(is_done(&cluster.answer(behind, read.clone())));
+    let mut links = Links::new(Duration::from_millis(1), 1_000_000);
+    for from in 0..3 {
+        links.occupy((from, behind, Class::Bulk), cluster.now + Duration::from_secs(8));
+    }
+    cluster.links = Some(links);
+    change(&mut cluster, (behind + 1) % 3, revoke());
+    live(&mut cluster, Duration::from_secs(5));
+    assert_eq!(
+        cluster.answer(behind, read.clone()),
+        Response::Error(RequestError::RightsUnconfirmed)
+    );
+    let ended = (WatchKey(1), WatchEvent::Error(RequestError::RightsUnconfirmed));
+    assert_eq!(cluster.watched.last(), Some(&ended));
+    live(&mut cluster, Duration::from_secs(5));
+    assert_eq!(cluster.answer(behind, read), Response::Error(RequestError::Denied));
+}
+
+/// A process that stood still finds old heartbeats of its leader when it goes on.
+#[test]
+fn a_node_that_stood_still_knows_nothing_of_rights_until_it_hears_something_new() {
+    let mut cluster = secured();
+    let ann = user("ann");
+    let behind = (cluster.leader() + 1) % 3;
+    live(&mut cluster, Duration::from_secs(1));
+    watch(&mut cluster, behind, 1, &ann);
+    let read =
+        |cluster: &mut Cluster| cluster.answer(behind, of(&ann, get("a1", Level::Serializable)));
+    assert!(is_done(&read(&mut cluster)));
+    let heartbeat =
+        |event: &(usize, Event)| event.0 == behind && matches!(event.1, Event::Frame { .. });
+    cluster.run(|cluster| cluster.outgoing.iter().any(heartbeat));
+    cluster.now += Duration::from_secs(6);
+    cluster.run(|cluster| !cluster.outgoing.iter().any(heartbeat));
+    assert_eq!(read(&mut cluster), Response::Error(RequestError::RightsUnconfirmed));
+    let ended = (WatchKey(1), WatchEvent::Error(RequestError::RightsUnconfirmed));
+    assert_eq!(cluster.watched.last(), Some(&ended));
+    live(&mut cluster, Duration::from_secs(2));
+    assert!(is_done(&read(&mut cluster)));
+}
+
+#[test]
+fn a_lease_is_its_keys() {
+    let mut cluster = secured();
+    let (ann, root) = (user("ann"), user("root"));
+    let write = |command: Command| about(KEYSPACE, Body::Write(command.into()));
+    let hang = |key: &'static str, lease| {
+        let value = Some(Bytes::from_static(b"v"));
+        let put = Put { key: key.into(), value, lease: Some(lease), want_previous: false };
+        write(Command::Put(put))
+    };
+    for id in [7, 8] {
+        let grant = write(Command::LeaseGrant(LeaseGrant { id, ttl_s: 600 }));
+        assert!(is_done(&cluster.answer(0, of(&ann, grant))));
+        assert!(is_done(&cluster.answer(1, of(&ann, hang("a1", id)))));
+    }
+    assert!(is_done(&cluster.answer(2, of(&root, hang("b1", 8)))));
+    for (id, may) in [(7, true), (8, false)] {
+        let more = cluster.answer(0, of(&ann, hang("a2", id)));
+        assert_eq!(is_done(&more), may, "{more:?}");
+        let revoked = cluster.answer(1, of(&ann, write(Command::LeaseRevoke { id })));
+        assert_eq!(is_done(&revoked), may, "{revoked:?}");
+    }
+}
+
+/// What was put on it meanwhile would have been deleted.
+#[test]
+fn a_lease_that_got_a_key_after_the_rights_were_checked_stays() {
+    let mut cluster = secured();
+    let write = |command: Command| of(&user("root"), about(KEYSPACE, Body::Write(command.into())));
+    let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 600 });
+    assert!(is_done(&cluster.answer(0, write(grant))));
+    let checked = Some(u64::MAX);
+    for (lease_keys, may) in [(Some(1), false), (Some(0), true)] {
+        let request = Request { checked, lease_keys, ..write(Command::LeaseRevoke { id: 7 }) };
+        assert_eq!(is_done(&cluster.answer(0, request)), may);
+    }
+}
+
+/// Whoever reads a backup could sign tokens with it, also for `root`.
+#[test]
+fn a_backup_has_the_users_and_not_what_makes_tokens() {
+    let mut cluster = secured();
+    let everything = Body::Read(StateQuery::Snapshot { partial: false });
+    let metadata = KeyspaceId(GroupId::METADATA.0);
+    let saved = cluster.answer(0, of(&user("root"), about(metadata, everything)));
+    let Response::Snapshot(mut snapshot) = saved else { panic!("{saved:?}") };
+    let chunk = snapshot.next_chunk().unwrap();
+    let has = |text: &[u8]| chunk.windows(text.len()).any(|some| some == text);
+    assert!(has(b"ann") && !has(b"secret"));
+}
+
+#[test]
+fn users_survive_a_start() {
+    let mut cluster = secured();
+    for at in 0..3 {
+        cluster.kill(at);
+    }
+    (0..3).for_each(|at| cluster.start(at));
+    cluster.run(Cluster::led);
+    let query = Body::Read(StateQuery::Users(UsersQuery::User("ann".into())));
+    let answer = cluster.answer(0, of(&user("ann"), about(KEYSPACE, query)));
+    assert_eq!(answer, Response::Users(Ok(UsersAnswer::Names(vec!["a".into()]))));
+    assert_eq!(cluster.answer(1, put("a1", "x")), Response::Error(RequestError::Unauthenticated));
+}

@@ -1,0 +1,75 @@
+//! Writes that are under way when the leader changes: those that were not committed go to the next
+//! leader by themselves, and none is done twice.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::harness::{Cluster, put, revision};
+use base::{GroupId, RequestId, Revision};
+use node::event::{Event, RequestError, Response};
+
+/// A cluster, the revision that it has, who leads it, and the others.
+fn led() -> (Cluster, Revision, usize, [usize; 2]) {
+    let mut cluster = Cluster::new();
+    let before = revision(&cluster.put(0, "k", "before"));
+    let leader = cluster.leader();
+    cluster.run(|cluster| cluster.outgoing.is_empty());
+    (cluster, before, leader, [(leader + 1) % 3, (leader + 2) % 3])
+}
+
+fn answered(cluster: &mut Cluster, id: RequestId) -> Response {
+    cluster.run(|cluster| cluster.replies.contains_key(&id));
+    cluster.replies[&id].clone()
+}
+
+fn leads(cluster: &Cluster, at: usize) -> bool {
+    cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(GroupId::DEFAULT))
+}
+
+/// All of them failed with "leader changed", though their node saw other entries in their places.
+#[test]
+fn what_a_leader_took_and_nobody_else_got_is_done_by_the_next_one() {
+    let (mut cluster, before, old, others) = led();
+    cluster.cut = Some(old);
+    let asks: Vec<RequestId> = (0..5).map(|_| cluster.ask(old, put("k", "after"))).collect();
+    cluster.run(|cluster| others.iter().any(|at| leads(cluster, *at)));
+    revision(&cluster.put(others[0], "k", "meanwhile"));
+    assert!(asks.iter().all(|id| !cluster.replies.contains_key(id)), "it is not known yet");
+    cluster.cut = None;
+    let mut done: Vec<u64> =
+        asks.iter().map(|id| revision(&answered(&mut cluster, *id)).0).collect();
+    done.sort_unstable();
+    assert_eq!(done, (before.0 + 2..before.0 + 7).collect::<Vec<_>>());
+    assert_eq!(revision(&cluster.put(old, "k", "last")), Revision(before.0 + 7), "done twice");
+}
+
+/// It failed with "leader changed". Nobody else writes: the log must show it all the same.
+#[test]
+fn what_a_dead_leader_never_got_is_done_by_the_next_one() {
+    let (mut cluster, before, old, [at, _]) = led();
+    let id = cluster.ask(at, put("k", "after"));
+    cluster.kill(old);
+    assert_eq!(revision(&answered(&mut cluster, id)), Revision(before.0 + 1));
+    assert_eq!(revision(&cluster.put(at, "k", "last")), Revision(before.0 + 2), "done twice");
+}
+
+/// The log does not say whose an entry is, so the client must hear that nobody knows.
+#[test]
+fn what_a_dead_leader_got_into_the_log_is_not_done_again() {
+    let (mut cluster, before, old, [at, other]) = led();
+    let id = cluster.ask(at, put("k", "after"));
+    let leader = cluster.nodes[old].as_ref().unwrap().me;
+    while let Some((to, event)) = cluster.outgoing.pop_front() {
+        // The other one gets the entry, and whoever forwarded it hears nothing.
+        let unheard = matches!(event, Event::Frame { from, .. } if from == leader) && to == at;
+        if !unheard {
+            cluster.step(to, event);
+        }
+    }
+    cluster.kill(old);
+    assert_eq!(answered(&mut cluster, id), Response::Error(RequestError::LeaderChanged));
+    assert_eq!(revision(&cluster.put(other, "k", "last")), Revision(before.0 + 2));
+}

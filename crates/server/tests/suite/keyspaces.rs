@@ -1,0 +1,164 @@
+//! Keyspaces beside `default`, as clients of etcd meet them.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::world::stub::lease_client::LeaseClient;
+use crate::world::stub::watch_client::WatchClient;
+use crate::world::{World, put, range};
+use api::etcd::wire::etcdserverpb as wire;
+use api::etcd::wire::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use api::etcd::wire::etcdserverpb::request_op::Request::RequestPut;
+use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
+use api::own::KEYSPACE;
+use api::own::wire::CreateKeyspaceRequest;
+use own_stub::keyspaces_client::KeyspacesClient;
+use tokio_stream::Stream;
+use tonic::codec::CompressionEncoding;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Request};
+
+#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
+mod own_stub {
+    include!("../../../api/generated/client/trimaranpb.rs");
+}
+
+/// A node with a keyspace of so many shards.
+fn world(name: &str, keyspace: &'static str, shards: u32) -> World {
+    let world = World::new(name, 1);
+    world.ready();
+    let new = CreateKeyspaceRequest { name: keyspace.into(), shards, ..Default::default() };
+    world.run(async {
+        KeyspacesClient::new(world.channel(0)).create(new).await.unwrap();
+    });
+    world
+}
+
+/// The same call about a keyspace.
+fn about<T>(keyspace: &'static str, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert(KEYSPACE, MetadataValue::from_static(keyspace));
+    request
+}
+
+fn watch(key: &str, start_revision: i64) -> impl Stream<Item = wire::WatchRequest> + use<> {
+    let key = key.to_owned().into();
+    let create = wire::WatchCreateRequest { key, start_revision, ..Default::default() };
+    let create = Some(RequestUnion::CreateRequest(create));
+    tokio_stream::iter([wire::WatchRequest { request_union: create }])
+}
+
+#[test]
+fn who_lists_several_shards_and_watches_from_there_misses_nothing_in_silence() {
+    let world = world("several", "many", 4);
+    let mut kv = world.kv(0);
+    let mut watches = WatchClient::new(world.channel(0));
+    let keys: Vec<String> = (0..12).map(|n| format!("k{n}")).collect();
+    world.run(async {
+        for key in &keys {
+            kv.put(about("many", put(key, "v"))).await.unwrap();
+        }
+        let all = wire::RangeRequest { key: "k".into(), range_end: "l".into(), ..range("k") };
+        let listed = kv.range(about("many", all)).await.unwrap().into_inner();
+        assert_eq!(listed.count, 12);
+        let shown = listed.header.unwrap().revision;
+        for key in &keys {
+            let told = watches.watch(about("many", watch(key, shown + 1))).await.unwrap();
+            let told = told.into_inner().message().await.unwrap().unwrap();
+            assert!(told.canceled && told.cancel_reason.contains("several shards"), "{told:?}");
+            let then = wire::RangeRequest { revision: shown, ..range(key) };
+            let newer = wire::RangeRequest { min_mod_revision: shown + 1, ..range(key) };
+            for used in [then, newer] {
+                let refused = kv.range(about("many", used)).await.unwrap_err();
+                assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
+            }
+            let compare = wire::Compare {
+                key: key.clone().into(),
+                target: CompareTarget::Mod as i32,
+                target_union: Some(TargetUnion::ModRevision(shown)),
+                ..Default::default()
+            };
+            let txn = wire::TxnRequest { compare: vec![compare], ..Default::default() };
+            let refused = kv.txn(about("many", txn)).await.unwrap_err();
+            assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
+            // The way out: what is said of the key alone.
+            let found = kv.range(about("many", range(key))).await.unwrap().into_inner();
+            let next = found.header.unwrap().revision + 1;
+            let told = watches.watch(about("many", watch(key, next))).await.unwrap();
+            let mut told = told.into_inner();
+            kv.put(about("many", put(key, "w"))).await.unwrap();
+            while told.message().await.unwrap().unwrap().events.is_empty() {}
+        }
+    });
+}
+
+#[test]
+fn headers_of_default_show_nothing_of_other_keyspaces() {
+    let world = world("headers", "busy", 1);
+    let mut kv = world.kv(0);
+    let mut leases = LeaseClient::new(world.channel(0));
+    world.run(async {
+        for _ in 0..9 {
+            kv.put(about("busy", put("k", "v"))).await.unwrap();
+        }
+        let written = kv.put(put("k", "v")).await.unwrap().into_inner().header.unwrap().revision;
+        let all = leases.lease_leases(wire::LeaseLeasesRequest {}).await.unwrap().into_inner();
+        assert_eq!(all.header.unwrap().revision, written);
+    });
+}
+
+#[test]
+fn a_lease_that_is_asked_for_in_the_wrong_keyspace_is_refused_by_name() {
+    let world = world("stray", "orders", 4);
+    let mut leases = LeaseClient::new(world.channel(0));
+    world.run(async {
+        let grant = || wire::LeaseGrantRequest { ttl: 60, id: 0 };
+        let theirs = leases.lease_grant(about("orders", grant())).await.unwrap().into_inner().id;
+        let ours = leases.lease_grant(grant()).await.unwrap().into_inner().id;
+        let renew = |id| tokio_stream::iter([wire::LeaseKeepAliveRequest { id }]);
+        let mut said = leases.lease_keep_alive(renew(theirs)).await.unwrap().into_inner();
+        let stray = [
+            said.message().await.unwrap_err(),
+            leases.lease_revoke(wire::LeaseRevokeRequest { id: theirs }).await.unwrap_err(),
+        ];
+        for refused in stray {
+            assert_eq!(refused.code(), Code::NotFound);
+            assert!(refused.message().contains("one of the keyspace orders"), "{refused:?}");
+        }
+        let look = wire::LeaseTimeToLiveRequest { id: ours, keys: false };
+        let refused = leases.lease_time_to_live(about("orders", look)).await.unwrap_err();
+        assert!(refused.message().contains("one of the keyspace default"), "{refused:?}");
+        // So is a key that is to hang on it, however it comes.
+        let hang = || wire::PutRequest { lease: theirs, ..put("k", "v") };
+        let op = wire::RequestOp { request: Some(RequestPut(hang())) };
+        let txn = wire::TxnRequest { success: vec![op], ..Default::default() };
+        for mut kv in [world.kv(0), world.kv(0).send_compressed(CompressionEncoding::Gzip)] {
+            let stray = [kv.put(hang()).await.unwrap_err(), kv.txn(txn.clone()).await.unwrap_err()];
+            for refused in stray {
+                assert_eq!(refused.code(), Code::NotFound);
+                assert!(refused.message().contains("one of the keyspace orders"), "{refused:?}");
+            }
+            let nowhere = kv.put(wire::PutRequest { lease: 77, ..put("k", "v") }).await;
+            assert_eq!(nowhere.unwrap_err().message(), "etcdserver: requested lease not found");
+        }
+        // One that is nowhere is no error, as ever.
+        let mut said = leases.lease_keep_alive(renew(77)).await.unwrap().into_inner();
+        assert_eq!(said.message().await.unwrap().unwrap().ttl, 0);
+    });
+}
+
+/// It only heard that its watch was canceled.
+#[test]
+fn who_watches_a_keyspace_that_is_not_there_hears_so() {
+    let world = world("nowhere", "orders", 1);
+    let mut watches = WatchClient::new(world.channel(0));
+    let told = world.run(async {
+        let told = watches.watch(about("order", watch("k", 0))).await.unwrap();
+        told.into_inner().message().await.unwrap().unwrap()
+    });
+    assert!(told.created && told.canceled, "{told:?}");
+    assert_eq!(told.cancel_reason, "etcdserver: requested keyspace not found");
+}

@@ -1,0 +1,125 @@
+//! Connections that are open and dead: nobody is told of their end.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::world::World;
+use crate::world::relay::Relay;
+use crate::world::stub::watch_client::WatchClient;
+use api::etcd::wire::etcdserverpb as wire;
+use server::config::Keepalive;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Endpoint;
+use wire::watch_request::RequestUnion;
+
+/// A cluster whose nodes reach each other through firewalls.
+fn behind_firewalls(name: &str) -> (World, Vec<Relay>) {
+    let mut relays = Vec::new();
+    let world = World::reached_by(name, 3, |address, runtime| {
+        relays.push(Relay::new(address, runtime));
+        relays.last().unwrap().address
+    });
+    world.ready();
+    (world, relays)
+}
+
+/// Writes at every node and reads it at every other one.
+fn serves_everywhere(world: &World, value: &str) {
+    for at in 0..3 {
+        let key = format!("k{at}");
+        world.put(at, &key, value);
+        for reader in 0..3 {
+            assert_eq!(world.get(reader, &key).as_deref(), Some(value));
+        }
+    }
+}
+
+#[test]
+fn a_cluster_whose_connections_were_forgotten_opens_new_ones() {
+    let (world, relays) = behind_firewalls("forgotten");
+    serves_everywhere(&world, "before");
+    for value in ["once", "again"] {
+        relays.iter().for_each(Relay::forget);
+        serves_everywhere(&world, value);
+    }
+}
+
+/// Each node hears the others of two, and nobody hears it: or the other way round.
+#[test]
+fn a_node_that_only_hears_or_is_only_heard_is_reached_again() {
+    let (world, relays) = behind_firewalls("one-way");
+    for (node, relay) in relays.iter().enumerate() {
+        serves_everywhere(&world, &format!("before {node}"));
+        relay.forget();
+        serves_everywhere(&world, &format!("after {node}"));
+    }
+}
+
+/// A number of `/metrics`.
+fn number(world: &World, name: &str) -> f64 {
+    let (_, numbers) = world.get_page("/metrics");
+    let line = numbers.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    line.unwrap().parse().unwrap()
+}
+
+/// The client is there no more, and its connection is open.
+#[test]
+fn a_client_that_is_gone_without_a_word_leaves_no_watch() {
+    let mut world = World::new("gone", 1);
+    world.nodes[0].kill();
+    let (interval, timeout) = (Duration::from_millis(200), Duration::from_millis(500));
+    world.nodes[0].config.keepalive = Keepalive { interval, timeout, ..Keepalive::default() };
+    world.nodes[0].start();
+    world.ready();
+    let relay = Relay::new(world.nodes[0].config.listen_client[0].address, &world.runtime);
+    let (_requests, _told) = world.run(async {
+        let url = format!("http://{}", relay.address);
+        let channel = Endpoint::from_shared(url).unwrap().connect().await.unwrap();
+        let (requests, sent) = mpsc::channel(1);
+        let create = wire::WatchCreateRequest { key: "k".into(), ..Default::default() };
+        let create = Some(RequestUnion::CreateRequest(create));
+        requests.send(wire::WatchRequest { request_union: create }).await.unwrap();
+        let mut told =
+            WatchClient::new(channel).watch(ReceiverStream::new(sent)).await.unwrap().into_inner();
+        assert!(told.message().await.unwrap().unwrap().created);
+        (requests, told)
+    });
+    let watches = || number(&world, "etcd_debugging_mvcc_watcher_total");
+    assert_eq!(watches(), 1.0);
+    relay.forget();
+    let begun = Instant::now();
+    while watches() > 0.0 {
+        assert!(begun.elapsed() < crate::world::LONG, "it is there for ever");
+    }
+}
+
+/// gRPC's clients know this answer by its words.
+#[test]
+fn a_client_that_asks_all_the_time_whether_the_server_is_there_is_sent_away() {
+    let world = World::new("pings", 1);
+    world.ready();
+    let said = world.run(async {
+        let address = world.nodes[0].config.listen_client[0].address;
+        let mut socket = TcpStream::connect(address).await.unwrap();
+        let settings = b"\0\0\0\x04\0\0\0\0\0";
+        let ping = b"\0\0\x08\x06\0\0\0\0\0anybody?";
+        let start = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], settings].concat();
+        socket.write_all(&start).await.unwrap();
+        for _ in 0..4 {
+            socket.write_all(ping).await.unwrap();
+        }
+        let mut said = Vec::new();
+        // Whether it ends with a reset depends on what was read before.
+        let _ = socket.read_to_end(&mut said).await;
+        said
+    });
+    let words = b"too_many_pings";
+    assert!(said.windows(words.len()).any(|part| part == words), "{said:?}");
+}

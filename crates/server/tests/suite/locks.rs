@@ -1,0 +1,257 @@
+//! Locks and elections over real sockets: leaders and callers go while others wait.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::world::World;
+use crate::world::stub::kv_client::KvClient;
+use crate::world::stub::lease_client::LeaseClient;
+use api::etcd::wire::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest, RangeRequest};
+use api::etcd::wire::v3electionpb::{CampaignRequest, LeaderRequest};
+use api::etcd::wire::v3lockpb::{LockRequest, UnlockRequest};
+use api::own::KEYSPACE;
+use api::own::wire::{CreateKeyspaceRequest, Partition};
+use election_stub::election_client::ElectionClient;
+use lock_stub::lock_client::LockClient;
+use own_stub::keyspaces_client::KeyspacesClient;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tonic::metadata::MetadataValue;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+
+#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
+mod lock_stub {
+    include!("../../../api/generated/client/v3lockpb.rs");
+}
+
+#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
+mod election_stub {
+    include!("../../../api/generated/client/v3electionpb.rs");
+}
+
+#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
+mod own_stub {
+    include!("../../../api/generated/client/trimaranpb.rs");
+}
+
+/// A keyspace, and a member that is asked about it.
+#[derive(Clone)]
+struct At {
+    channel: Channel,
+    keyspace: &'static str,
+}
+
+impl At {
+    fn ask<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        request.metadata_mut().insert(KEYSPACE, MetadataValue::from_static(self.keyspace));
+        request
+    }
+
+    async fn lease(&self) -> i64 {
+        let grant = self.ask(LeaseGrantRequest { ttl: 60, id: 0 });
+        LeaseClient::new(self.channel.clone()).lease_grant(grant).await.unwrap().into_inner().id
+    }
+
+    async fn leases(&self) -> usize {
+        let all = self.ask(LeaseLeasesRequest {});
+        let mut client = LeaseClient::new(self.channel.clone());
+        client.lease_leases(all).await.unwrap().into_inner().leases.len()
+    }
+
+    async fn lock(&self, name: &str, lease: i64, patience: Duration) -> Result<Vec<u8>, Status> {
+        let mut request = self.ask(LockRequest { name: name.to_owned().into(), lease });
+        request.set_timeout(patience);
+        let mut client = LockClient::new(self.channel.clone());
+        Ok(client.lock(request).await?.into_inner().key.into())
+    }
+
+    async fn unlock(&self, key: Vec<u8>) {
+        let request = self.ask(UnlockRequest { key: key.into() });
+        LockClient::new(self.channel.clone()).unlock(request).await.unwrap();
+    }
+
+    /// Waits until so many stand in the queue for a name.
+    async fn queued(&self, name: &str, count: i64) {
+        let [key, range_end] = ["/", "0"].map(|end| format!("{name}{end}").into());
+        let all = RangeRequest { key, range_end, count_only: true, ..Default::default() };
+        loop {
+            let answer = KvClient::new(self.channel.clone()).range(self.ask(all.clone())).await;
+            if answer.is_ok_and(|answer| answer.into_inner().count == count) {
+                return;
+            }
+        }
+    }
+}
+
+impl World {
+    fn at(&self, node: usize, keyspace: &'static str) -> At {
+        At { channel: self.channel(node), keyspace }
+    }
+}
+
+/// A protocol's leader: whoever says that it leads.
+fn leader(world: &World) -> usize {
+    use crate::world::stub::maintenance_client::MaintenanceClient;
+    use api::etcd::wire::etcdserverpb::StatusRequest;
+    world.run(async {
+        loop {
+            for node in 0..world.nodes.len() {
+                let mut asked = MaintenanceClient::new(world.channel(node));
+                let Ok(status) = asked.status(StatusRequest::default()).await else { continue };
+                let status = status.into_inner();
+                if status.leader == status.header.expect("a header").member_id {
+                    return node;
+                }
+            }
+        }
+    })
+}
+
+#[test]
+fn who_waits_gets_the_lock_though_the_leader_dies() {
+    let mut world = World::new("lock-leader", 3);
+    world.ready();
+    let dies = leader(&world);
+    let [first, second] = [1, 2].map(|more| world.at((dies + more) % 3, "default"));
+    let (key, waits) = world.run(async {
+        let key = first.lock("job", first.lease().await, crate::world::LONG).await.unwrap();
+        let lease = second.lease().await;
+        let waits = tokio::spawn({
+            let second = second.clone();
+            async move { second.lock("job", lease, crate::world::LONG).await }
+        });
+        first.queued("job", 2).await;
+        (key, waits)
+    });
+    world.nodes[dies].kill();
+    world.run(async {
+        first.queued("job", 2).await;
+        assert!(!waits.is_finished());
+        first.unlock(key).await;
+        assert!(waits.await.unwrap().unwrap().starts_with(b"job/"));
+    });
+}
+
+#[test]
+fn one_at_a_time_has_it_wherever_they_ask() {
+    let world = World::new("lock-crowd", 3);
+    world.ready();
+    let (held, turns) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    world.run(async {
+        let mut crowd = JoinSet::new();
+        for node in 0..9 {
+            let (at, held, turns) = (world.at(node % 3, "default"), held.clone(), turns.clone());
+            crowd.spawn(async move {
+                let lease = at.lease().await;
+                for round in 0..10 {
+                    // Some give up, and come back at once with the same lease.
+                    if (node + round) % 3 == 0 {
+                        let some = Duration::from_millis(5);
+                        if let Ok(key) = at.lock("job", lease, some).await {
+                            at.unlock(key).await;
+                        }
+                    }
+                    let key = at.lock("job", lease, crate::world::LONG).await.unwrap();
+                    assert!(!held.swap(true, Ordering::SeqCst), "somebody else has it");
+                    tokio::task::yield_now().await;
+                    turns.fetch_add(1, Ordering::SeqCst);
+                    held.store(false, Ordering::SeqCst);
+                    at.unlock(key).await;
+                }
+            });
+        }
+        crowd.join_all().await;
+        world.at(0, "default").queued("job", 0).await;
+    });
+    assert_eq!(turns.load(Ordering::SeqCst), 90);
+}
+
+#[test]
+fn who_waits_at_a_member_that_stops_leaves_the_queue() {
+    let mut world = World::new("lock-stop", 3);
+    world.ready();
+    let [stays, stops] = [0, 1].map(|node| world.at(node, "default"));
+    let (key, waits) = world.run(async {
+        let key = stays.lock("job", stays.lease().await, crate::world::LONG).await.unwrap();
+        let lease = stops.lease().await;
+        let waits = tokio::spawn(async move { stops.lock("job", lease, crate::world::LONG).await });
+        stays.queued("job", 2).await;
+        (key, waits)
+    });
+    world.nodes[1].stop();
+    world.run(async {
+        assert_eq!(waits.await.unwrap().unwrap_err().code(), Code::Unavailable);
+        stays.queued("job", 1).await;
+        stays.unlock(key).await;
+    });
+}
+
+#[test]
+fn who_stops_waiting_leaves_nothing() {
+    let world = World::new("lock-patience", 1);
+    world.ready();
+    let at = world.at(0, "default");
+    world.run(async {
+        let key = at.lock("job", at.lease().await, crate::world::LONG).await.unwrap();
+        for lease in [0, at.lease().await] {
+            let late = at.lock("job", lease, Duration::from_millis(100)).await.unwrap_err();
+            assert!(matches!(late.code(), Code::DeadlineExceeded | Code::Cancelled), "{late:?}");
+            at.queued("job", 1).await;
+        }
+        while at.leases().await > 2 {}
+        at.unlock(key).await;
+    });
+}
+
+#[test]
+fn a_name_that_is_spread_over_shards_cannot_be_locked() {
+    let world = World::new("lock-shards", 3);
+    world.ready();
+    let whole = Partition { delimiter: u32::from(b'/'), depth: 1 };
+    world.run(async {
+        for (name, partition) in [("spread", None), ("together", Some(whole))] {
+            let name = name.to_owned();
+            let create = CreateKeyspaceRequest { name, shards: 4, partition, ..Default::default() };
+            KeyspacesClient::new(world.channel(0)).create(create).await.unwrap();
+        }
+        let spread = world.at(1, "spread");
+        for lease in [0, spread.lease().await] {
+            let refused = spread.lock("job", lease, crate::world::LONG).await.unwrap_err();
+            assert_eq!(refused.code(), Code::FailedPrecondition);
+            assert!(refused.message().contains("--partition /"), "{refused:?}");
+        }
+        assert_eq!(spread.leases().await, 1, "what was made for the lock is gone");
+        let mut elections = ElectionClient::new(spread.channel.clone());
+        let leader = elections.leader(spread.ask(LeaderRequest { name: "boss".into() })).await;
+        assert_eq!(leader.unwrap_err().code(), Code::FailedPrecondition);
+
+        // Whoever asks, wherever the shard is.
+        let mut holds = None;
+        for node in 0..3 {
+            let at = world.at(node, "together");
+            let lease = at.lease().await;
+            let waits = tokio::spawn({
+                let at = at.clone();
+                async move { at.lock("job", lease, crate::world::LONG).await }
+            });
+            if let Some(key) = holds {
+                at.queued("job", 2).await;
+                at.unlock(key).await;
+            }
+            holds = Some(waits.await.unwrap().unwrap());
+        }
+        let at = world.at(0, "together");
+        let campaign = CampaignRequest { name: "boss".into(), lease: 0, value: "n1".into() };
+        let mut elections = ElectionClient::new(at.channel.clone());
+        elections.campaign(at.ask(campaign)).await.unwrap();
+        let leader = elections.leader(at.ask(LeaderRequest { name: "boss".into() })).await;
+        assert_eq!(&leader.unwrap().into_inner().kv.unwrap().value[..], b"n1");
+    });
+}

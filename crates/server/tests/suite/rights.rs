@@ -1,0 +1,415 @@
+//! Every call of every service, asked by everybody: who may have it, and who is refused.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::world::http2::{connect, frame, header, request, send};
+use crate::world::{World, put, range};
+use api::etcd::wire::authpb::{Permission, UserAddOptions};
+use api::etcd::wire::etcdserverpb::request_op::Request as Operation;
+use api::etcd::wire::etcdserverpb::{self as wire, watch_request::RequestUnion};
+use api::etcd::wire::{v3electionpb, v3lockpb};
+use api::own::wire as own;
+use bytes::Bytes;
+use h2::client::SendRequest;
+use prost::Message;
+use std::collections::BTreeSet;
+
+/// All calls that there are; one that is missing in the table below fails.
+const CALLS: &[(&str, &str, &str)] = include!("../../../api/generated/server/calls.rs");
+
+/// Who may have a call as it is asked for in the table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum For {
+    /// Also whoever is not authenticated.
+    Everybody,
+    Users,
+    /// Whoever may read and write the keys from b on: `root`.
+    KeysFromB,
+    Root,
+}
+
+/// Nobody, a user without roles, one who may do everything with the keys from a to b, and root.
+const CALLERS: [Option<&str>; 4] = [None, Some("none"), Some("few"), Some("root")];
+
+/// How a call was refused for who made it; nothing if that was not the reason.
+async fn refusal(
+    client: &mut SendRequest<Bytes>,
+    path: &str,
+    token: Option<&str>,
+    body: Bytes,
+) -> Option<&'static str> {
+    let request = request(path);
+    let request = match token {
+        Some(token) => request.header("token", token),
+        None => request,
+    };
+    let response = send(client, request.body(()).unwrap(), body).await.await.unwrap();
+    let (parts, mut stream) = response.into_parts();
+    // Some calls go on: their first message shows whether they were permitted.
+    let mut said = header(&parts.headers, "grpc-message");
+    if said.is_empty() {
+        match stream.data().await {
+            Some(data) => said = String::from_utf8_lossy(&data.unwrap()).into_owned(),
+            None => {
+                let trailers = stream.trailers().await.unwrap().unwrap_or_default();
+                said = header(&trailers, "grpc-message");
+            }
+        }
+    }
+    let said = said.replace("%20", " ");
+    ["permission denied", "user name is empty"].into_iter().find(|text| said.contains(text))
+}
+
+async fn token(client: &mut SendRequest<Bytes>, name: &str) -> String {
+    let login = wire::AuthenticateRequest { name: name.into(), password: "pw".into() };
+    let done =
+        crate::world::http2::call(client, "/etcdserverpb.Auth/Authenticate", frame(&login)).await;
+    assert_eq!(done.code, 0, "{done:?}");
+    wire::AuthenticateResponse::decode(&done.body[5..]).unwrap().token
+}
+
+async fn done(client: &mut SendRequest<Bytes>, call: &str, message: &impl Message) {
+    let path = format!("/etcdserverpb.Auth/{call}");
+    let done = crate::world::http2::call(client, &path, frame(message)).await;
+    assert_eq!(done.code, 0, "{call}: {done:?}");
+}
+
+async fn prepare(client: &mut SendRequest<Bytes>) {
+    for name in ["none", "few", "root"] {
+        let (name, password) = (name.into(), "pw".into());
+        let user = wire::AuthUserAddRequest { name, password, ..Default::default() };
+        done(client, "UserAdd", &user).await;
+    }
+    for (user, role) in [("few", "few"), ("root", "root")] {
+        done(client, "RoleAdd", &wire::AuthRoleAddRequest { name: role.into() }).await;
+        let granted = wire::AuthUserGrantRoleRequest { user: user.into(), role: role.into() };
+        done(client, "UserGrantRole", &granted).await;
+    }
+    // Reading and writing from a to b, and only writing from w to x.
+    for (perm_type, key, end) in [(2, "a", "b"), (1, "w", "x")] {
+        let perm = Some(Permission { perm_type, key: key.into(), range_end: end.into() });
+        let permitted = wire::AuthRoleGrantPermissionRequest { name: "few".into(), perm };
+        done(client, "RoleGrantPermission", &permitted).await;
+    }
+    for (call, body) in [
+        ("Lease/LeaseGrant", frame(&wire::LeaseGrantRequest { ttl: 600, id: 7 })),
+        ("KV/Put", frame(&wire::PutRequest { lease: 7, ..put("b1", "leased") })),
+    ] {
+        let done = crate::world::http2::call(client, &format!("/etcdserverpb.{call}"), body).await;
+        assert_eq!(done.code, 0, "{done:?}");
+    }
+    done(client, "AuthEnable", &wire::AuthEnableRequest {}).await;
+}
+
+/// Each call with a message that needs the right. Those that end something come last.
+fn table() -> Vec<(&'static str, For, Bytes)> {
+    let b = || Bytes::from_static(b"b1");
+    let name = || String::from("few");
+    let delete = wire::DeleteRangeRequest { key: "b9".into(), ..Default::default() };
+    // What is read only if the comparison does not hold.
+    let read = Operation::RequestRange(range("b1"));
+    let txn = wire::TxnRequest {
+        failure: vec![wire::RequestOp { request: Some(read) }],
+        ..Default::default()
+    };
+    let create = wire::WatchCreateRequest { key: b(), start_revision: 1, ..Default::default() };
+    let watch = wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let leader = || v3electionpb::LeaderKey { name: b(), key: "b1/x".into(), rev: 1, lease: 7 };
+    let learner =
+        wire::MemberAddRequest { peer_urls: vec!["http://127.0.0.1:9".into()], is_learner: true };
+    let moved = wire::MemberUpdateRequest { id: 1, peer_urls: vec!["http://127.0.0.1:8".into()] };
+    let user = wire::AuthUserAddRequest {
+        name: "new".into(),
+        options: Some(UserAddOptions { no_password: true }),
+        ..Default::default()
+    };
+    let new_password = wire::AuthUserChangePasswordRequest {
+        name: "new".into(),
+        password: "x".into(),
+        ..Default::default()
+    };
+    let perm = Some(Permission { perm_type: 0, key: "z".into(), range_end: Bytes::new() });
+    let permission = wire::AuthRoleGrantPermissionRequest { name: "other".into(), perm };
+    let revoked = wire::AuthRoleRevokePermissionRequest {
+        role: "other".into(),
+        key: "z".into(),
+        ..Default::default()
+    };
+    let role = wire::AuthUserGrantRoleRequest { user: "new".into(), role: "other".into() };
+    let no_role = wire::AuthUserRevokeRoleRequest { name: "new".into(), role: "other".into() };
+    vec![
+        ("etcdserverpb.KV/Range", For::KeysFromB, frame(&range("b1"))),
+        ("etcdserverpb.KV/Put", For::KeysFromB, frame(&put("b2", "x"))),
+        ("etcdserverpb.KV/DeleteRange", For::KeysFromB, frame(&delete)),
+        ("etcdserverpb.KV/Txn", For::KeysFromB, frame(&txn)),
+        (
+            "etcdserverpb.KV/Compact",
+            For::Root,
+            frame(&wire::CompactionRequest { revision: 1, physical: false }),
+        ),
+        ("etcdserverpb.Watch/Watch", For::KeysFromB, frame(&watch)),
+        (
+            "etcdserverpb.Lease/LeaseGrant",
+            For::Users,
+            frame(&wire::LeaseGrantRequest { ttl: 60, id: 0 }),
+        ),
+        (
+            "etcdserverpb.Lease/LeaseKeepAlive",
+            For::KeysFromB,
+            frame(&wire::LeaseKeepAliveRequest { id: 7 }),
+        ),
+        (
+            "etcdserverpb.Lease/LeaseTimeToLive",
+            For::KeysFromB,
+            frame(&wire::LeaseTimeToLiveRequest { id: 7, keys: true }),
+        ),
+        ("etcdserverpb.Lease/LeaseLeases", For::KeysFromB, frame(&wire::LeaseLeasesRequest {})),
+        (
+            "v3lockpb.Lock/Lock",
+            For::KeysFromB,
+            frame(&v3lockpb::LockRequest { name: "b2".into(), lease: 0 }),
+        ),
+        (
+            "v3lockpb.Lock/Unlock",
+            For::KeysFromB,
+            frame(&v3lockpb::UnlockRequest { key: "b2/x".into() }),
+        ),
+        (
+            "v3electionpb.Election/Campaign",
+            For::KeysFromB,
+            frame(&v3electionpb::CampaignRequest { name: "b3".into(), lease: 0, value: b() }),
+        ),
+        (
+            "v3electionpb.Election/Proclaim",
+            For::KeysFromB,
+            frame(&v3electionpb::ProclaimRequest { leader: Some(leader()), value: b() }),
+        ),
+        (
+            "v3electionpb.Election/Leader",
+            For::KeysFromB,
+            frame(&v3electionpb::LeaderRequest { name: "b3".into() }),
+        ),
+        (
+            "v3electionpb.Election/Observe",
+            For::KeysFromB,
+            frame(&v3electionpb::LeaderRequest { name: "b3".into() }),
+        ),
+        (
+            "v3electionpb.Election/Resign",
+            For::KeysFromB,
+            frame(&v3electionpb::ResignRequest { leader: Some(leader()) }),
+        ),
+        (
+            "grpc.health.v1.Health/Check",
+            For::Everybody,
+            frame(&api::etcd::wire::health::HealthCheckRequest::default()),
+        ),
+        (
+            "grpc.health.v1.Health/Watch",
+            For::Everybody,
+            frame(&api::etcd::wire::health::HealthCheckRequest::default()),
+        ),
+        (
+            "etcdserverpb.Cluster/MemberList",
+            For::Users,
+            frame(&wire::MemberListRequest { linearizable: true }),
+        ),
+        ("etcdserverpb.Cluster/MemberAdd", For::Root, frame(&learner)),
+        (
+            "etcdserverpb.Cluster/MemberRemove",
+            For::Root,
+            frame(&wire::MemberRemoveRequest { id: 1 }),
+        ),
+        ("etcdserverpb.Cluster/MemberUpdate", For::Root, frame(&moved)),
+        (
+            "etcdserverpb.Cluster/MemberPromote",
+            For::Root,
+            frame(&wire::MemberPromoteRequest { id: 1 }),
+        ),
+        ("etcdserverpb.Maintenance/Alarm", For::Users, frame(&wire::AlarmRequest::default())),
+        ("etcdserverpb.Maintenance/Status", For::Users, frame(&wire::StatusRequest {})),
+        ("etcdserverpb.Maintenance/Defragment", For::Root, frame(&wire::DefragmentRequest {})),
+        ("etcdserverpb.Maintenance/Hash", For::Root, frame(&wire::HashRequest {})),
+        ("etcdserverpb.Maintenance/HashKV", For::Root, frame(&wire::HashKvRequest { revision: 0 })),
+        ("etcdserverpb.Maintenance/Snapshot", For::Root, frame(&wire::SnapshotRequest {})),
+        (
+            "etcdserverpb.Maintenance/MoveLeader",
+            For::Root,
+            frame(&wire::MoveLeaderRequest { target_id: 1 }),
+        ),
+        (
+            "etcdserverpb.Maintenance/Downgrade",
+            For::Root,
+            frame(&wire::DowngradeRequest::default()),
+        ),
+        ("trimaranpb.Events/Recent", For::Users, frame(&own::RecentEventsRequest {})),
+        ("trimaranpb.Keyspaces/List", For::Users, frame(&own::ListKeyspacesRequest::default())),
+        (
+            "trimaranpb.Keyspaces/Create",
+            For::Root,
+            frame(&own::CreateKeyspaceRequest {
+                name: "k".into(),
+                shards: 1,
+                ..Default::default()
+            }),
+        ),
+        ("trimaranpb.Keyspaces/Replicate", For::Root, frame(&own::ReplicateRequest::default())),
+        ("trimaranpb.Keyspaces/Place", For::Root, frame(&own::PlaceRequest::default())),
+        ("trimaranpb.Keyspaces/Drain", For::Root, frame(&own::DrainRequest::default())),
+        (
+            "trimaranpb.Keyspaces/Remove",
+            For::Root,
+            frame(&own::RemoveKeyspaceRequest { name: "k".into() }),
+        ),
+        (
+            "etcdserverpb.Auth/Authenticate",
+            For::Everybody,
+            frame(&wire::AuthenticateRequest { name: name(), password: "pw".into() }),
+        ),
+        ("etcdserverpb.Auth/AuthStatus", For::Root, frame(&wire::AuthStatusRequest {})),
+        ("etcdserverpb.Auth/AuthEnable", For::Root, frame(&wire::AuthEnableRequest {})),
+        ("etcdserverpb.Auth/UserAdd", For::Root, frame(&user)),
+        (
+            "etcdserverpb.Auth/UserGet",
+            For::Root,
+            frame(&wire::AuthUserGetRequest { name: "new".into() }),
+        ),
+        ("etcdserverpb.Auth/UserList", For::Root, frame(&wire::AuthUserListRequest {})),
+        ("etcdserverpb.Auth/UserChangePassword", For::Root, frame(&new_password)),
+        (
+            "etcdserverpb.Auth/RoleAdd",
+            For::Root,
+            frame(&wire::AuthRoleAddRequest { name: "other".into() }),
+        ),
+        (
+            "etcdserverpb.Auth/RoleGet",
+            For::Root,
+            frame(&wire::AuthRoleGetRequest { role: "other".into() }),
+        ),
+        ("etcdserverpb.Auth/RoleList", For::Root, frame(&wire::AuthRoleListRequest {})),
+        ("etcdserverpb.Auth/RoleGrantPermission", For::Root, frame(&permission)),
+        ("etcdserverpb.Auth/RoleRevokePermission", For::Root, frame(&revoked)),
+        ("etcdserverpb.Auth/UserGrantRole", For::Root, frame(&role)),
+        ("etcdserverpb.Auth/UserRevokeRole", For::Root, frame(&no_role)),
+        (
+            "etcdserverpb.Auth/RoleDelete",
+            For::Root,
+            frame(&wire::AuthRoleDeleteRequest { role: "other".into() }),
+        ),
+        (
+            "etcdserverpb.Auth/UserDelete",
+            For::Root,
+            frame(&wire::AuthUserDeleteRequest { name: "new".into() }),
+        ),
+        (
+            "etcdserverpb.Lease/LeaseRevoke",
+            For::KeysFromB,
+            frame(&wire::LeaseRevokeRequest { id: 7 }),
+        ),
+        ("etcdserverpb.Auth/AuthDisable", For::Root, frame(&wire::AuthDisableRequest {})),
+    ]
+}
+
+#[test]
+fn everybody_gets_what_they_may_have_and_no_call_is_forgotten() {
+    let table = table();
+    let known: BTreeSet<String> = table.iter().map(|(path, ..)| (*path).to_owned()).collect();
+    let all = CALLS.iter().map(|(service, method, _)| format!("{service}/{method}")).collect();
+    assert_eq!(known, all, "each call needs a line in the table");
+    let world = World::new("matrix", 1);
+    world.ready();
+    world.run(async {
+        let mut client = connect(&world).await;
+        prepare(&mut client).await;
+        let mut tokens = Vec::new();
+        for name in CALLERS {
+            tokens.push(match name {
+                Some(name) => Some(token(&mut client, name).await),
+                None => None,
+            });
+        }
+        for (path, who, body) in table {
+            for (caller, token) in CALLERS.iter().zip(&tokens) {
+                let wanted = match (who, caller) {
+                    (For::Everybody, _) | (_, Some("root")) | (For::Users, Some(_)) => None,
+                    (_, None) => Some("user name is empty"),
+                    (For::KeysFromB | For::Root, Some(_)) => Some("permission denied"),
+                };
+                let path = format!("/{path}");
+                let got = refusal(&mut client, &path, token.as_deref(), body.clone()).await;
+                assert_eq!(got, wanted, "{path} by {caller:?}");
+            }
+        }
+    });
+}
+
+/// Pages tell how a node is and nothing of what it keeps.
+#[test]
+fn pages_are_for_everybody_and_have_no_keys() {
+    let world = World::new("pages", 1);
+    world.ready();
+    world.run(async {
+        let mut client = connect(&world).await;
+        prepare(&mut client).await;
+    });
+    for page in ["/health", "/livez", "/readyz", "/version", "/metrics"] {
+        let (head, body) = world.get_page(page);
+        assert!(head.contains("200"), "{page}: {head}");
+        for secret in ["b1", "leased", "few"] {
+            assert!(!body.contains(secret), "{page} has {secret}: {body}");
+        }
+    }
+    for page in ["/", "/v3/kv/range", "/v2/keys", "/debug/pprof/"] {
+        assert!(world.get_page(page).0.contains("404"), "{page}");
+    }
+}
+
+/// A transaction whose only operation is in the second branch of a nested one.
+fn nested(request: Operation) -> Bytes {
+    let only = |request| vec![wire::RequestOp { request: Some(request) }];
+    let inner = wire::TxnRequest { failure: only(request), ..Default::default() };
+    frame(&wire::TxnRequest { success: only(Operation::RequestTxn(inner)), ..Default::default() })
+}
+
+/// Each request that once bypassed etcd's authorization, after a similar one that is permitted.
+#[test]
+fn published_bypasses_of_authorization_are_refused() {
+    let put_in_txn = |key: &str, prev_kv, lease| {
+        nested(Operation::RequestPut(wire::PutRequest { prev_kv, lease, ..put(key, "x") }))
+    };
+    let watch = |range_end: &'static str| {
+        let (key, range_end) = ("a".into(), range_end.into());
+        let create = wire::WatchCreateRequest { key, range_end, ..Default::default() };
+        frame(&wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
+    };
+    let alarm = |action| frame(&wire::AlarmRequest { action, member_id: 1, alarm: 1 });
+    let cases = [
+        ("CVE-2026-33413", "Maintenance/Alarm", alarm(0), alarm(1)),
+        ("CVE-2026-33413", "Maintenance/Alarm", alarm(0), alarm(2)),
+        ("CVE-2026-33343", "KV/Txn", put_in_txn("a", false, 0), put_in_txn("b", false, 0)),
+        ("CVE-2026-44283", "KV/Txn", put_in_txn("w", false, 0), put_in_txn("w", true, 0)),
+        ("CVE-2026-44283", "KV/Txn", put_in_txn("a", true, 0), put_in_txn("a", true, 7)),
+        ("GHSA-xg4h-6gfc-h4m8", "Watch/Watch", watch("b"), watch("\0")),
+    ];
+    let world = World::new("bypasses", 1);
+    world.ready();
+    world.run(async {
+        let mut client = connect(&world).await;
+        prepare(&mut client).await;
+        let token = token(&mut client, "few").await;
+        for (advisory, call, permitted, bypass) in cases {
+            for (body, wanted) in [(permitted, None), (bypass, Some("permission denied"))] {
+                let path = format!("/etcdserverpb.{call}");
+                assert_eq!(
+                    refusal(&mut client, &path, Some(&token), body).await,
+                    wanted,
+                    "{advisory}"
+                );
+            }
+        }
+    });
+}

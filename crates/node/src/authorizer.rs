@@ -45,8 +45,8 @@ impl Authorizer {
         mut request: Box<Request>,
     ) -> Result<Option<Box<Request>>, RequestError> {
         let users = host.users().ok_or(RequestError::NoLeader)?;
-        let checked = match request.checked {
-            Some(checked) => checked,
+        let auth_revision = match request.auth_revision {
+            Some(auth_revision) => auth_revision,
             None if !users.enabled() => users.revision(),
             None => {
                 let granted = self.rights.of_request(users, &request)?;
@@ -64,11 +64,11 @@ impl Authorizer {
             }
         };
         // A shard that was created after a revocation has no fence for it.
-        if checked < users.restricted() {
+        if auth_revision < users.restricted() {
             return Err(RequestError::RightsChanged);
         }
-        request.checked = Some(checked);
-        host.requests.checked_by(checked);
+        request.auth_revision = Some(auth_revision);
+        host.requests.set_auth_revision(auth_revision);
         Ok(Some(request))
     }
 
@@ -136,7 +136,7 @@ fn check_next_lease(
     granted: Granted,
 ) -> Result<(), RequestError> {
     let Some((lease, _)) = granted.leases.last().copied() else {
-        request.checked = Some(granted.revision);
+        request.auth_revision = Some(granted.revision);
         subrequests.resume(id, request, None);
         return Ok(());
     };

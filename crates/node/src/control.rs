@@ -14,7 +14,7 @@ pub(crate) mod shards;
 
 use crate::eligibility::Eligibility;
 use crate::event::{Action, Member, MemberChange, Note, Response};
-use crate::execute::{Execution, write_metadata};
+use crate::execute::{ExecuteResult, write_metadata};
 use crate::groups::Selection;
 use crate::host::ReplicaHost;
 use crate::job::{Job, StoredCheckpoint};
@@ -91,7 +91,7 @@ impl ControlPlane {
         id: RequestId,
         change: MemberChange,
         out: &mut Vec<Action>,
-    ) -> Execution {
+    ) -> ExecuteResult {
         let change = match change {
             MemberChange::Add { peer_urls, learner } => {
                 let (name, client_urls) = (String::new(), Vec::new());
@@ -119,7 +119,7 @@ impl ControlPlane {
         id: RequestId,
         change: KeyspaceChange,
         out: &mut Vec<Action>,
-    ) -> Execution {
+    ) -> ExecuteResult {
         let change = match change {
             KeyspaceChange::Remove(keyspace) => Change::DeleteKeyspace(keyspace),
             KeyspaceChange::Drain { node, on } => Change::Drain { node, on },
@@ -237,7 +237,7 @@ impl ControlPlane {
 fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<Action>) {
     match step {
         PlannerStep::Change(id, change) if host.requests.has(id) => {
-            let body = change.encode_checked(host.requests.checked(id));
+            let body = change.encode_authorized(host.requests.auth_revision(id));
             host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
                 replica.write(turn, WriteOrigin::Client(id), body);
             });

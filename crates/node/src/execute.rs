@@ -15,7 +15,7 @@ use service::request::{Command, Envelope, Query};
 use service::state::Summary;
 
 /// The response if it is known at once; `Ok(None)` if the request was admitted and is answered later.
-pub(crate) type Execution = Result<Option<Response>, RequestError>;
+pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;
 
 /// Starts a write. A command that is invalid in every state, or has no space, costs no log entry.
 pub(crate) fn write(
@@ -25,7 +25,7 @@ pub(crate) fn write(
     envelope: &Envelope,
     mut command: Command,
     out: &mut Vec<Action>,
-) -> Execution {
+) -> ExecuteResult {
     let (group, numbered) = (GroupId(envelope.keyspace.0), envelope.sequence.is_some());
     command.complete(&mut host.prng, host.factory.lease_ttl_min_s);
     let started = host.with_replica(now, out, group, |replica, turn| {
@@ -68,8 +68,8 @@ pub(crate) fn write_metadata(
     id: RequestId,
     change: &Change,
     out: &mut Vec<Action>,
-) -> Execution {
-    let body = change.encode_checked(host.requests.checked_now());
+) -> ExecuteResult {
+    let body = change.encode_authorized(host.requests.current_auth_revision());
     host.requests.admit(now, id, GroupId::METADATA, body.len())?;
     host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.write(turn, WriteOrigin::Client(id), body);
@@ -85,7 +85,7 @@ pub(crate) fn read(
     group: GroupId,
     query: StateQuery,
     consistency: Level,
-) -> Execution {
+) -> ExecuteResult {
     let replica = host.groups.get(group).ok_or(RequestError::NoSuchKeyspace)?;
     let origin = match consistency {
         Level::Linearizable => ReadOrigin::Client(id),
@@ -118,7 +118,7 @@ fn read_locally(
     replica: &Replica,
     query: &StateQuery,
 ) -> Result<Response, RequestError> {
-    if host.requests.checked_now() < replica.state.fence() {
+    if host.requests.current_auth_revision() < replica.state.fence() {
         return Err(RequestError::RightsChanged);
     }
     Ok(match replica.machine().query(query) {
@@ -138,7 +138,7 @@ pub(crate) fn query_leader(
     group: GroupId,
     query: Query,
     out: &mut Vec<Action>,
-) -> Execution {
+) -> ExecuteResult {
     let service = host.groups.get(group).and_then(|it| it.state.service());
     if !service.is_some_and(|state| state.answers(&query)) {
         return Err(RequestError::NoSuchKeyspace);
@@ -157,12 +157,12 @@ pub(crate) fn move_leader(
     id: RequestId,
     to: NodeId,
     out: &mut Vec<Action>,
-) -> Execution {
+) -> ExecuteResult {
     if !host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) {
         return Err(RequestError::NotLeader);
     }
     if to == host.own.me {
-        return Ok(Some(Response::Moved));
+        return Ok(Some(Response::Done));
     }
     if !host.peers.has(to) {
         return Err(RequestError::BadTransferee);
@@ -179,7 +179,7 @@ pub(crate) fn move_leader(
 }
 
 /// The status of this node and its replica of `default`. `damage` describes data that is being repaired.
-pub(crate) fn status(host: &ReplicaHost, now: Time, damage: Option<&str>) -> Execution {
+pub(crate) fn status(host: &ReplicaHost, now: Time, damage: Option<&str>) -> ExecuteResult {
     let replica = host.groups.get(GroupId::DEFAULT).ok_or(RequestError::NoSuchKeyspace)?;
     let (asks, request_bytes) = host.requests.pending();
     let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());

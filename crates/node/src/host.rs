@@ -14,7 +14,7 @@ use crate::replica::Replica;
 use crate::requests::Requests;
 use crate::round_trip::RoundTrips;
 use crate::stall::Stall;
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use crate::users::Users;
 use crate::wire::PeerMessage;
 use alloc::vec::Vec;
@@ -84,8 +84,12 @@ impl ReplicaHost {
         }
     }
 
-    fn split<'a>(&'a mut self, now: Time, out: &'a mut Vec<Action>) -> (&'a mut Groups, Turn<'a>) {
-        let turn = Turn {
+    fn split<'a>(
+        &'a mut self,
+        now: Time,
+        out: &'a mut Vec<Action>,
+    ) -> (&'a mut Groups, TurnContext<'a>) {
+        let turn = TurnContext {
             now,
             clock: now,
             durable: self.durable,
@@ -110,7 +114,7 @@ impl ReplicaHost {
         now: Time,
         out: &mut Vec<Action>,
         group: GroupId,
-        work: impl FnOnce(&mut Replica, &mut Turn<'_>) -> T,
+        work: impl FnOnce(&mut Replica, &mut TurnContext<'_>) -> T,
     ) -> Option<T> {
         let (groups, mut turn) = self.split(now, out);
         let replica = groups.wake(now, group, |node| turn.connectivity.heard(node))?;
@@ -124,7 +128,7 @@ impl ReplicaHost {
         selection: Selection,
         now: Time,
         out: &mut Vec<Action>,
-        mut work: impl FnMut(&mut Replica, &mut Turn<'_>),
+        mut work: impl FnMut(&mut Replica, &mut TurnContext<'_>),
     ) {
         let (groups, mut turn) = self.split(now, out);
         groups.for_each_selected(selection, |replica| {
@@ -138,7 +142,7 @@ impl ReplicaHost {
         &mut self,
         now: Time,
         out: &mut Vec<Action>,
-        work: impl FnMut(&mut Replica, &mut Turn<'_>),
+        work: impl FnMut(&mut Replica, &mut TurnContext<'_>),
     ) {
         self.wake_if(now, |_| true);
         self.for_replicas(Selection::Awake, now, out, work);

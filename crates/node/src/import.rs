@@ -14,7 +14,7 @@ use crate::boot::new_identity;
 use crate::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
 use crate::factory::FIRST_ERA;
 use crate::job::StateRestore;
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::metadata::Metadata;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -204,11 +204,11 @@ impl Importer {
         let Some(open) = self.open.take() else { return Ok(()) };
         let PendingState { revision, mut contents, incarnation, promise, restoring, .. } = open;
         let mut state = match restoring.finish(contents.index)? {
-            Machine::Metadata(metadata) => {
+            GroupMachine::Metadata(metadata) => {
                 self.metadata = metadata.refounded(self.bootstrap.clone(), self.users);
                 return Ok(());
             }
-            Machine::Service(state) => state,
+            GroupMachine::Service(state) => state,
         };
         if state.revision() != revision {
             return Err(ImportError::State("its revision is not that of the head".into()));

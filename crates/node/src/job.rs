@@ -20,7 +20,7 @@ pub(crate) use plan::{PlanScope, Planning};
 pub(crate) use state_restore::{StateRestore, StateRestoreError};
 pub(crate) use transfer::{ChunkSearch, Load, Save};
 
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -55,7 +55,7 @@ enum JobKind {
     /// Removes a quarantined log and its marker file.
     Healed(Option<VecDeque<DiskOp>>),
     /// Frees the memory of an obsolete state.
-    Drop(Option<Box<Machine>>),
+    Drop(Option<Box<GroupMachine>>),
     /// Removes the checkpoints of removed groups.
     Clear(BTreeSet<GroupId>, Option<VecDeque<DiskOp>>),
     /// Computes shard placement.
@@ -111,7 +111,7 @@ impl Job {
         Self::new(JobKind::Plan(Box::new(planning)))
     }
 
-    pub(crate) fn drop_state(machine: Machine) -> Self {
+    pub(crate) fn drop_state(machine: GroupMachine) -> Self {
         Self::new(JobKind::Drop(Some(Box::new(machine))))
     }
 

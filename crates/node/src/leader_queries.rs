@@ -21,7 +21,7 @@ pub(crate) struct LeaderQueries {
 struct Sent {
     id: RequestId,
     /// The auth revision at which the caller was authorized.
-    checked: u64,
+    auth_revision: u64,
     query: Query,
     to: NodeId,
 }
@@ -35,19 +35,19 @@ impl LeaderQueries {
     /// Notes a query that is sent to the leader; its answer has this id.
     pub(crate) fn send(
         &mut self,
-        (id, checked): (RequestId, u64),
+        (id, auth_revision): (RequestId, u64),
         query: Query,
         to: NodeId,
     ) -> CallId {
         self.last.number += 1;
-        self.sent.insert(self.last, Sent { id, checked, query, to });
+        self.sent.insert(self.last, Sent { id, auth_revision, query, to });
         self.last
     }
 
     /// The queries that a node has not answered.
     pub(crate) fn sent_to(&self, node: NodeId) -> Vec<(CallId, u64, Query)> {
         let sent = self.sent.iter().filter(|(_, sent)| sent.to == node);
-        sent.map(|(call_id, sent)| (*call_id, sent.checked, sent.query.clone())).collect()
+        sent.map(|(call_id, sent)| (*call_id, sent.auth_revision, sent.query.clone())).collect()
     }
 
     /// Takes the answered query, if it is still pending.

@@ -8,18 +8,19 @@ use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, mutant};
 use bytes::Bytes;
 use consensus::entry::{Entry, EntryKind};
 use service::request::Envelope;
-use service::state::{ServiceKind, State, UnknownCommand};
+use service::request::ServiceKind;
+use service::state::{State, UnknownCommand};
 
 /// The state machine of one group.
 #[derive(Clone, Debug)]
-pub(crate) enum Machine {
+pub(crate) enum GroupMachine {
     /// Group 0.
     Metadata(Metadata),
     /// Every other group.
     Service(State),
 }
 
-impl Machine {
+impl GroupMachine {
     /// An empty state machine. Only shards of named keyspaces can have a service other than etcd.
     pub(crate) fn new(group: GroupId, kind: ServiceKind) -> Self {
         match group {
@@ -41,10 +42,11 @@ impl Machine {
         let command = entry.kind == EntryKind::Command;
         match self {
             Self::Metadata(metadata) => {
-                let change = command.then(|| Change::decode_checked(&entry.body)).transpose();
+                let change = command.then(|| Change::decode_authorized(&entry.body)).transpose();
                 let change = change.map_err(|_| UnknownCommand)?;
-                let checked = change.as_ref().map_or(Envelope::OF_NODE, |(checked, _)| *checked);
-                let late = checked < metadata.users().restricted();
+                let auth_revision =
+                    change.as_ref().map_or(Envelope::OF_NODE, |(auth_revision, _)| *auth_revision);
+                let late = auth_revision < metadata.users().restricted();
                 if mutant!(OldRightsApplied, late, false) {
                     metadata.apply(entry.index, None);
                     return Ok(Some(Response::Error(RequestError::RightsChanged)));
@@ -62,7 +64,7 @@ impl Machine {
         }
     }
 
-    /// Whether a command is allowed when space is short; `None` if [`Machine::apply`] cannot decode it.
+    /// Whether a command is allowed when space is short; `None` if [`GroupMachine::apply`] cannot decode it.
     pub(crate) fn frees(&self, body: &Bytes) -> Option<bool> {
         match self {
             Self::Metadata(_) => Change::decode(body).ok().map(|_| true),

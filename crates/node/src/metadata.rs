@@ -318,14 +318,14 @@ mod tests {
         ];
         for change in records.into_iter().chain([publish, incarnation]).chain(members) {
             let bytes = change.encode();
-            let checked = change.encode_checked(5);
+            let checked = change.encode_authorized(5);
             assert_eq!(
                 Change::decode(&checked),
                 Ok(change.clone()),
                 "whoever looks for it finds it"
             );
-            assert_eq!(Change::decode_checked(&checked), Ok((5, change.clone())));
-            assert_eq!(change.encode_checked(0), bytes, "there are no users");
+            assert_eq!(Change::decode_authorized(&checked), Ok((5, change.clone())));
+            assert_eq!(change.encode_authorized(0), bytes, "there are no users");
             assert_eq!(Change::decode(&bytes), Ok(change));
             for cut in 0..bytes.len() {
                 assert!(Change::decode(&bytes.slice(..cut)).is_err(), "cut at {cut}");

@@ -21,7 +21,7 @@ const NODE: &[u8] = &[0];
 pub(crate) fn is_idempotent(group: GroupId, request: &Request) -> bool {
     match &request.body {
         Body::Write(command) if command.is_fence() => true,
-        Body::Write(_) => group != GroupId::DEFAULT && request.number.is_some(),
+        Body::Write(_) => group != GroupId::DEFAULT && request.sequence.is_some(),
         _ => true,
     }
 }
@@ -78,12 +78,21 @@ pub(crate) fn decode_request(body: &Bytes) -> Result<Request, CodecError> {
             (level, Body::Read(query.into()))
         }
     };
-    let Envelope { keyspace, caller, auth_revision, wall_ms, sequence: number, extension } =
-        envelope;
-    let (caller, checked) = (decode_caller(caller), Some(auth_revision));
+    let Envelope { keyspace, caller, auth_revision, wall_ms, sequence, extension } = envelope;
+    let (caller, auth_revision) = (decode_caller(caller), Some(auth_revision));
     let lease_keys = <[u8; 8]>::try_from(&extension[..]).ok().map(u64::from_le_bytes);
     let from = None;
-    Ok(Request { caller, keyspace, consistency, number, wall_ms, from, checked, lease_keys, body })
+    Ok(Request {
+        caller,
+        keyspace,
+        consistency,
+        sequence,
+        wall_ms,
+        from,
+        auth_revision,
+        lease_keys,
+        body,
+    })
 }
 
 /// The response to a forwarded request.
@@ -199,7 +208,7 @@ mod tests {
             Txn { compare: Vec::new(), success: vec![TxnOp::Range(range())], failure: Vec::new() };
         let caller = Caller::User { name: "ann".into(), since: u64::MAX };
         let new = |body| Request {
-            checked: Some(3),
+            auth_revision: Some(3),
             ..Request::new(caller.clone(), KeyspaceId(5), body)
         };
         let read = |query| new(Body::Read(query));
@@ -210,7 +219,7 @@ mod tests {
         ));
         let write = new(Body::Write(Command::Put(put).into()));
         for request in [
-            Request { number: Some((7, 8)), wall_ms: 9, ..write.clone() },
+            Request { sequence: Some((7, 8)), wall_ms: 9, ..write.clone() },
             Request { caller: Caller::Anonymous, ..write },
             Request { caller: Caller::Node, ..read(lease(true)) },
             read(lease(false)),
@@ -258,7 +267,7 @@ mod tests {
             }
         }
         assert_eq!(
-            decode_answer(encode_answer(&remote(Response::Moved))),
+            decode_answer(encode_answer(&remote(Response::Done))),
             Ok(remote(Response::Error(RequestError::Elsewhere)))
         );
     }

@@ -19,13 +19,13 @@ mod write_path;
 use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response, Status};
 use crate::fetch::Fetch;
 use crate::job::{InstallError, Job, StoredCheckpoint};
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::quiescence::Quiescence;
 use crate::reads::ReadOrigin;
 use crate::restore::Restored;
 use crate::retained_vote::RetainedVote;
 use crate::snapshot::Snapshot;
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use crate::watches::Watches;
 use crate::writes::{WriteOrigin, WriteOutcome};
 use alloc::boxed::Box;
@@ -109,21 +109,21 @@ impl Replica {
     }
 
     /// Writes a command to the group's log, through the leader. `owner` gets the outcome.
-    pub(crate) fn write(&mut self, turn: &mut Turn<'_>, owner: WriteOrigin, body: Bytes) {
+    pub(crate) fn write(&mut self, turn: &mut TurnContext<'_>, owner: WriteOrigin, body: Bytes) {
         self.writes.write(turn, &mut self.log, &self.state.machine, owner, body);
         self.advance(turn);
     }
 
     /// Steps the protocol and handles its output.
-    pub(crate) fn step(&mut self, turn: &mut Turn<'_>, input: Input) {
+    pub(crate) fn step(&mut self, turn: &mut TurnContext<'_>, input: Input) {
         self.log.step(turn, input);
         self.advance(turn);
     }
 
     /// Handles the output of the protocol, if it was stepped, and the writes that have an outcome.
-    fn advance(&mut self, turn: &mut Turn<'_>) {
+    fn advance(&mut self, turn: &mut TurnContext<'_>) {
         if self.log.has_output() {
-            self.log.persist(turn, |bytes| self.checkpoints.stored.on_entry(bytes));
+            self.log.drain_outbox(turn, |bytes| self.checkpoints.stored.on_entry(bytes));
             if let Some(lead) = self.log.outbox.lead.take() {
                 self.on_leader_change(turn, lead);
             }
@@ -147,7 +147,7 @@ impl Replica {
         }
     }
 
-    fn on_leader_change(&mut self, turn: &mut Turn<'_>, lead: Lead) {
+    fn on_leader_change(&mut self, turn: &mut TurnContext<'_>, lead: Lead) {
         (self.log.lead, self.log.lead_since) = (lead, turn.clock);
         self.writes.on_leader_change(&self.log);
         let (group, term, leader) = (self.log.sender.group, self.log.term(), lead.leader);
@@ -158,7 +158,7 @@ impl Replica {
         }
     }
 
-    fn apply(&mut self, turn: &mut Turn<'_>, commit: Index) {
+    fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
         let Self { log, state, writes, .. } = self;
         let group = log.sender.group;
         turn.wal.committed(turn.clock, group, log.retained.incarnation, commit);
@@ -177,13 +177,12 @@ impl Replica {
         writes.resolve_old_writes(turn.now, log, state);
     }
 
-    fn complete_writes(&mut self, turn: &mut Turn<'_>) {
+    fn complete_writes(&mut self, turn: &mut TurnContext<'_>) {
         let Self { log, state, writes, reads, .. } = self;
         for WriteOutcome { owner, result } in core::mem::take(&mut writes.outcomes) {
             match (owner, result) {
                 (WriteOrigin::Client(id), Ok(response)) => {
-                    let response = response.unwrap_or(Response::Members(Vec::new()));
-                    writes.respond(turn, log, state, id, response);
+                    writes.respond(turn, log, state, id, response.unwrap_or(Response::Done));
                 }
                 (WriteOrigin::Client(id), Err(why)) => {
                     writes.respond(turn, log, state, id, Response::Error(why));
@@ -202,13 +201,13 @@ impl Replica {
     }
 
     /// Writes up to `turn.durable` are on disk.
-    pub(crate) fn on_durable(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn on_durable(&mut self, turn: &mut TurnContext<'_>) {
         self.log.on_durable(turn);
         self.advance(turn);
     }
 
     /// Ends a turn: retries what waited for a leader, sends the batched messages and serves the reads that are ready.
-    pub(crate) fn end_turn(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn end_turn(&mut self, turn: &mut TurnContext<'_>) {
         if !self.log.dirty {
             return;
         }
@@ -237,7 +236,7 @@ impl Replica {
 
     /// Begins a leadership with an empty entry if the protocol does not. Once it is applied, every node knows the
     /// outcome of the writes that it sent to former leaders.
-    fn propose_first_entry(&mut self, turn: &mut Turn<'_>) {
+    fn propose_first_entry(&mut self, turn: &mut TurnContext<'_>) {
         let (protocol, ballot) = (self.log.protocol(), self.log.lead.ballot);
         if self.log.leads()
             && self.state.place.ballot < ballot
@@ -250,7 +249,7 @@ impl Replica {
     }
 
     /// Proposes the next command that the service of a leader wants, such as the expiry of a lease.
-    fn propose_for_service(&mut self, turn: &mut Turn<'_>) {
+    fn propose_for_service(&mut self, turn: &mut TurnContext<'_>) {
         let lag = self.clock_lag();
         let Self { log, state: AppliedState { machine, volatile, .. }, writes, reads, .. } = self;
         if !log.leads() || !log.protocol().status().serves {
@@ -276,27 +275,31 @@ impl Replica {
     }
 
     /// Proposes a membership change. Returns whether the protocol accepted it.
-    pub(crate) fn change_members(&mut self, turn: &mut Turn<'_>, change: members::Change) -> bool {
+    pub(crate) fn change_members(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        change: members::Change,
+    ) -> bool {
         let accepted = self.log.submit(turn, |id| Input::Change { id, change }).is_ok();
         self.advance(turn);
         accepted
     }
 
     /// If this replica leads, begins a transfer to `to`, or to the most up-to-date follower.
-    pub(crate) fn transfer_leadership(&mut self, turn: &mut Turn<'_>, to: Option<NodeId>) {
+    pub(crate) fn transfer_leadership(&mut self, turn: &mut TurnContext<'_>, to: Option<NodeId>) {
         if self.log.leads() {
             self.step(turn, Input::Transfer { to });
         }
     }
 
     /// Makes this replica an ordinary voter: the node has established that it has lost no vote.
-    pub(crate) fn regain_vote(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn regain_vote(&mut self, turn: &mut TurnContext<'_>) {
         (self.non_voting, self.healing) = (false, None);
         self.step(turn, Input::RegainVote);
     }
 
     /// Answers requests whose deadline has passed. Only a write that was never proposed is known to have failed.
-    pub(crate) fn expire(&mut self, turn: &mut Turn<'_>, expired: &BTreeSet<RequestId>) {
+    pub(crate) fn expire(&mut self, turn: &mut TurnContext<'_>, expired: &BTreeSet<RequestId>) {
         self.reads.expire_snapshots(turn, &self.log, &self.state, expired);
         self.reads.forget(expired);
         self.state
@@ -312,7 +315,7 @@ impl Replica {
     }
 
     /// A checkpoint of this replica is on disk.
-    pub(crate) fn on_checkpoint(&mut self, turn: &mut Turn<'_>, kept: StoredCheckpoint) {
+    pub(crate) fn on_checkpoint(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
         base::sometimes!(CheckpointMade);
         let Contents { group, index, .. } = kept.contents;
         let (chunks, bytes) = (kept.contents.chunks.len(), kept.contents.bytes());
@@ -322,7 +325,11 @@ impl Replica {
     }
 
     /// Passes news to the running checkpoint fetch, if there is one, and continues it.
-    pub(crate) fn update_fetch(&mut self, turn: &mut Turn<'_>, update: impl FnOnce(&mut Fetch)) {
+    pub(crate) fn update_fetch(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        update: impl FnOnce(&mut Fetch),
+    ) {
         if let Some(fetch) = &mut self.checkpoints.fetch {
             update(fetch);
             self.checkpoints.continue_fetch(turn, &self.log, self.state.machine.applied());
@@ -333,8 +340,8 @@ impl Replica {
     /// log change together.
     pub(crate) fn install(
         &mut self,
-        turn: &mut Turn<'_>,
-        built: Result<(StoredCheckpoint, Box<Machine>), InstallError>,
+        turn: &mut TurnContext<'_>,
+        built: Result<(StoredCheckpoint, Box<GroupMachine>), InstallError>,
     ) {
         let Self { log, state, checkpoints, writes, .. } = self;
         let (kept, machine) = match built {
@@ -366,7 +373,7 @@ impl Replica {
         turn.out.push(Action::Note(Note::Installed { group, index, bytes }));
     }
 
-    pub(crate) const fn machine(&self) -> &Machine {
+    pub(crate) const fn machine(&self) -> &GroupMachine {
         &self.state.machine
     }
 
@@ -423,7 +430,7 @@ impl Replica {
     }
 
     /// Retires the replica. Returns its vote, which must outlive it, and its state.
-    pub(crate) fn into_parts(self) -> (RetainedVote, Machine) {
+    pub(crate) fn into_parts(self) -> (RetainedVote, GroupMachine) {
         (self.log.retained, self.state.machine)
     }
 }

@@ -38,14 +38,14 @@ pub struct Request {
     /// The consistency level of a read.
     pub consistency: Level,
     /// The (client, sequence) pair of a write. Retries with the same pair take effect once.
-    pub number: Option<(u64, u64)>,
+    pub sequence: Option<(u64, u64)>,
     /// The caller's Unix time in milliseconds. Informational only.
     pub wall_ms: u64,
     /// The caller's address; `None` for a node. Informational only.
     pub from: Option<IpAddr>,
     /// The auth revision at which the request was authorized. The serving replica verifies that no permission was
     /// revoked since.
-    pub checked: Option<u64>,
+    pub auth_revision: Option<u64>,
     /// For a lease revocation, identifies the keys that were attached to the lease at authorization.
     pub lease_keys: Option<u64>,
     /// The operation.
@@ -142,11 +142,21 @@ impl Request {
     #[must_use]
     pub const fn new(caller: Caller, keyspace: KeyspaceId, body: Body) -> Self {
         let consistency = Level::Linearizable;
-        let (number, wall_ms, from, lease_keys) = (None, 0, None, None);
+        let (sequence, wall_ms, from, lease_keys) = (None, 0, None, None);
         // A node's own request needs no authorization, however it is routed.
         let of_node = matches!(caller, Caller::Node);
-        let checked = if of_node { Some(Envelope::OF_NODE) } else { None };
-        Self { caller, keyspace, consistency, number, wall_ms, from, checked, lease_keys, body }
+        let auth_revision = if of_node { Some(Envelope::OF_NODE) } else { None };
+        Self {
+            caller,
+            keyspace,
+            consistency,
+            sequence,
+            wall_ms,
+            from,
+            auth_revision,
+            lease_keys,
+            body,
+        }
     }
 
     /// Sets the consistency level.
@@ -213,8 +223,8 @@ impl Request {
             Caller::User { name, .. } => name.clone(),
             Caller::Anonymous | Caller::Node => Bytes::new(),
         };
-        let auth_revision = self.checked.unwrap_or_default();
-        let (keyspace, wall_ms, sequence) = (self.keyspace, self.wall_ms, self.number);
+        let auth_revision = self.auth_revision.unwrap_or_default();
+        let (keyspace, wall_ms, sequence) = (self.keyspace, self.wall_ms, self.sequence);
         let keys = self.lease_keys.map(|keys| Bytes::copy_from_slice(&keys.to_le_bytes()));
         let extension = keys.unwrap_or_default();
         Envelope { keyspace, caller, auth_revision, wall_ms, sequence, extension }

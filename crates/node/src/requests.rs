@@ -28,7 +28,7 @@ pub(crate) struct Requests {
     /// The responses produced in this step.
     answers: VecDeque<QueuedResponse>,
     /// The auth revision of the request that is being admitted.
-    checked: u64,
+    auth_revision: u64,
 }
 
 #[derive(Debug)]
@@ -38,14 +38,14 @@ struct PendingRequest {
     /// Its client is gone. The group may hold it until it times out.
     abandoned: bool,
     /// The auth revision at which it was authorized.
-    checked: u64,
+    auth_revision: u64,
 }
 
 impl Requests {
     /// No requests yet; each may take `timeout`.
     pub(crate) fn new(timeout: Duration) -> Self {
         let (held, deadlines, answers) = Default::default();
-        Self { timeout, held, bytes: 0, deadlines, answers, checked: 0 }
+        Self { timeout, held, bytes: 0, deadlines, answers, auth_revision: 0 }
     }
 
     pub(crate) const fn timeout(&self) -> Duration {
@@ -53,18 +53,18 @@ impl Requests {
     }
 
     /// Sets the auth revision for the requests admitted next.
-    pub(crate) const fn checked_by(&mut self, revision: u64) {
-        self.checked = revision;
+    pub(crate) const fn set_auth_revision(&mut self, revision: u64) {
+        self.auth_revision = revision;
     }
 
     /// The auth revision of the request that is being admitted.
-    pub(crate) const fn checked_now(&self) -> u64 {
-        self.checked
+    pub(crate) const fn current_auth_revision(&self) -> u64 {
+        self.auth_revision
     }
 
     /// The auth revision of a pending request.
-    pub(crate) fn checked(&self, id: RequestId) -> u64 {
-        self.held.get(&id).map_or(0, |held| held.checked)
+    pub(crate) fn auth_revision(&self, id: RequestId) -> u64 {
+        self.held.get(&id).map_or(0, |held| held.auth_revision)
     }
 
     /// Admits a request, unless a limit is reached.
@@ -79,8 +79,8 @@ impl Requests {
             return Err(RequestError::TooManyRequests);
         }
         self.bytes += bytes;
-        let checked = self.checked;
-        self.held.insert(id, PendingRequest { group, bytes, abandoned: false, checked });
+        let auth_revision = self.auth_revision;
+        self.held.insert(id, PendingRequest { group, bytes, abandoned: false, auth_revision });
         self.deadlines.push_back((now + self.timeout, id));
         Ok(())
     }
@@ -213,7 +213,7 @@ mod tests {
         requests.abandon(RequestId(1));
         assert_eq!((requests.has(RequestId(1)), requests.pending()), (false, (1, 10)));
         assert_eq!(requests.expired(Time(1) + SECOND), [(GroupId(1), RequestId(1))]);
-        requests.answer(RequestId(1), 1, Response::Moved);
+        requests.answer(RequestId(1), 1, Response::Done);
         assert!(requests.next_answer().is_none());
         assert_eq!(requests.pending(), (0, 0));
     }

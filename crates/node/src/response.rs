@@ -73,8 +73,8 @@ pub enum Response {
     Status(Box<Status>),
     /// A whole state.
     Snapshot(Snapshot),
-    /// Leadership was handed over.
-    Moved,
+    /// The request succeeded and has no data to return.
+    Done,
     /// The request failed, or its outcome is unknown.
     Error(RequestError),
 }

@@ -2,7 +2,7 @@
 
 use crate::job::{StateRestore, StoredCheckpoint};
 use crate::keyspace::ServiceKind;
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::stored_checkpoints::StoredCheckpoints;
 use alloc::format;
 use alloc::string::String;
@@ -19,7 +19,7 @@ use journal::record::Owner;
 #[derive(Debug)]
 pub(crate) struct Restored {
     /// The state; the empty one if there is no checkpoint.
-    pub(crate) machine: Machine,
+    pub(crate) machine: GroupMachine,
     /// The log position of the state.
     pub(crate) place: Place,
     /// The log time there.
@@ -67,7 +67,7 @@ pub(crate) fn restore(
         }
     }
     let (machine, place) = (
-        Machine::new(group, ServiceKind::Etcd),
+        GroupMachine::new(group, ServiceKind::Etcd),
         Place { ballot: Ballot::ZERO, index: Index::ZERO },
     );
     let (clock, protocol, members, stored) = Default::default();
@@ -76,7 +76,7 @@ pub(crate) fn restore(
 
 /// The state of the checkpoint `kept`.
 pub(crate) fn restored(
-    machine: Machine,
+    machine: GroupMachine,
     kept: StoredCheckpoint,
     older: Option<StoredCheckpoint>,
     damaged: Vec<String>,
@@ -93,7 +93,7 @@ fn read(
     disk: &mut dyn Disk,
     owner: &Owner,
     kept: &StoredCheckpoint,
-) -> Result<Result<Machine, String>, DiskError> {
+) -> Result<Result<GroupMachine, String>, DiskError> {
     let StoredCheckpoint { contents, slot } = kept;
     let mut restoring = StateRestore::new(contents.group);
     for chunk in &contents.chunks {

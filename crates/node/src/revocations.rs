@@ -3,14 +3,14 @@
 //! Each shard gets a log entry, the *fence*, that names the new revision of the users. After it the shard rejects
 //! every request that was authorized against an older revision, whichever node it comes from.
 
-use crate::event::{Answer, Response};
+use crate::event::Response;
 use crate::host::ReplicaHost;
 use crate::request::{Body, Request};
 use crate::subrequests::{Continuation, Subrequests};
 use crate::users::Users;
 use alloc::collections::BTreeMap;
 use base::{GroupId, RequestId, mutant};
-use service::request::Command;
+use service::request::{Command, ServiceKind};
 
 /// The changes of the users that are applied but not acknowledged. Each is an admitted request.
 #[derive(Debug, Default)]
@@ -27,8 +27,14 @@ struct PendingRevocation {
     term: u64,
     response: Response,
     revision: u64,
-    /// The shards that lack the fence, and whether it is in flight to them.
-    shards: BTreeMap<GroupId, bool>,
+    /// The shards that lack the fence.
+    shards: BTreeMap<GroupId, MissingFence>,
+}
+
+#[derive(Debug)]
+struct MissingFence {
+    command: Command,
+    in_flight: bool,
 }
 
 impl Revocations {
@@ -46,13 +52,7 @@ impl Revocations {
         if !matches!(response, Response::Users(_)) || fenced >= revision {
             return host.requests.answer(client, term, response);
         }
-        let all = host.metadata().into_iter().flat_map(|it| it.keyspaces().all());
-        let all = all.filter(|it| it.service.has_clients()).flat_map(|it| &it.shards);
-        let groups = all.map(|shard| shard.group).chain([GroupId::DEFAULT]);
-        // An attempt that has timed out may have set some. On slow disks no single one has the time for all.
-        let lacks =
-            |group: &GroupId| host.groups.get(*group).is_none_or(|it| it.state.fence() < revision);
-        let shards: BTreeMap<_, _> = groups.filter(lacks).map(|group| (group, false)).collect();
+        let shards = missing_fences(host, revision);
         if shards.is_empty() {
             return host.requests.answer(client, term, response);
         }
@@ -66,11 +66,11 @@ impl Revocations {
     pub(crate) fn send_fences(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests) {
         // The client of an expired request was told that its outcome is unknown.
         self.pending.retain(|_, it| host.requests.has(it.client));
-        for (number, PendingRevocation { revision, shards, .. }) in &mut self.pending {
-            for (group, in_flight) in shards.iter_mut().filter(|(_, in_flight)| !**in_flight) {
-                *in_flight = true;
-                let fence = Request::of_node(*group, Body::Write(Command::fence(*revision)));
-                subrequests.submit_to(*group, fence, Continuation::Fence(*number, *group));
+        for (number, PendingRevocation { shards, .. }) in &mut self.pending {
+            for (group, fence) in shards.iter_mut().filter(|(_, fence)| !fence.in_flight) {
+                fence.in_flight = true;
+                let request = Request::of_node(*group, Body::Write(fence.command.clone()));
+                subrequests.submit_to(*group, request, Continuation::Fence(*number, *group));
             }
         }
     }
@@ -84,13 +84,12 @@ impl Revocations {
         response: &Response,
     ) {
         let Some(PendingRevocation { shards, .. }) = self.pending.get_mut(&number) else { return };
-        let applied =
-            matches!(response, Response::Service(Answer::Kv(reply)) if reply.result.is_ok());
+        let applied = matches!(response, Response::Service(answer) if answer.is_ok());
         // "No such keyspace" proves nothing: the other node may not know of the shard yet.
         if applied || host.metadata().is_some_and(|it| it.keyspaces().is_gone(group)) {
             shards.remove(&group);
-        } else {
-            shards.insert(group, false);
+        } else if let Some(fence) = shards.get_mut(&group) {
+            fence.in_flight = false;
         }
         if shards.is_empty()
             && let Some(done) = self.pending.remove(&number)
@@ -99,4 +98,19 @@ impl Revocations {
             host.requests.answer(done.client, done.term, done.response);
         }
     }
+}
+
+/// The fences that shards are not known to have. An attempt that has timed out may have set some, and on slow disks
+/// no single attempt has the time for all.
+fn missing_fences(host: &ReplicaHost, revision: u64) -> BTreeMap<GroupId, MissingFence> {
+    let keyspaces = host.metadata().into_iter().flat_map(|it| it.keyspaces().all());
+    keyspaces
+        .flat_map(|keyspace| keyspace.shards.iter().map(|shard| (shard.group, keyspace.service)))
+        .chain([(GroupId::DEFAULT, ServiceKind::default())])
+        .filter(|(group, _)| host.groups.get(*group).is_none_or(|it| it.state.fence() < revision))
+        .filter_map(|(group, service)| {
+            let command = Command::fence(service, revision)?;
+            Some((group, MissingFence { command, in_flight: false }))
+        })
+        .collect()
 }

@@ -14,7 +14,7 @@ use journal::wal::Wal;
 
 /// The time, and everything that the replicas of a lane share. See [`crate::host::ReplicaHost`] for the fields.
 #[derive(Debug)]
-pub(crate) struct Turn<'a> {
+pub(crate) struct TurnContext<'a> {
     /// The group's time. It stands still while the group is quiescent.
     pub(crate) now: Time,
     /// The node's time.

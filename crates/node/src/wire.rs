@@ -89,8 +89,8 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_call_id(frame, *call_id);
             put_byte(frame, *why as u8, KIND_NOT_PROPOSED)
         }
-        PeerMessage::LeaderQuery { call_id, checked, query } => {
-            put_leader_query(frame, (*call_id, *checked), query)
+        PeerMessage::LeaderQuery { call_id, auth_revision, query } => {
+            put_leader_query(frame, (*call_id, *auth_revision), query)
         }
         PeerMessage::LeaderAnswer { call_id, answer } => {
             put_call_id(frame, *call_id);
@@ -140,17 +140,21 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
     }
 }
 
-fn put_leader_query(frame: &mut Vec<u8>, (call_id, checked): (CallId, u64), query: &Query) -> u8 {
+fn put_leader_query(
+    frame: &mut Vec<u8>,
+    (call_id, auth_revision): (CallId, u64),
+    query: &Query,
+) -> u8 {
     put_call_id(frame, call_id);
-    frame.put_varint(checked);
+    frame.put_varint(auth_revision);
     query.put_for_leader(frame);
     KIND_LEADER_QUERY
 }
 
 fn take_leader_query(body: &mut Reader) -> Result<PeerMessage, CodecError> {
-    let (call_id, checked) = (take_call_id(body)?, body.varint()?);
+    let (call_id, auth_revision) = (take_call_id(body)?, body.varint()?);
     let query = Box::new(Query::take_for_leader(body)?);
-    Ok(PeerMessage::LeaderQuery { call_id, checked, query })
+    Ok(PeerMessage::LeaderQuery { call_id, auth_revision, query })
 }
 
 fn put_leader_answer(frame: &mut Vec<u8>, answer: Option<&Answer>) -> u8 {
@@ -405,7 +409,7 @@ mod tests {
             envelope(PeerMessage::RemoteAnswer { call_id, body: Bytes::from_static(b"told") }),
             envelope(PeerMessage::LeaderQuery {
                 call_id,
-                checked: 3,
+                auth_revision: 3,
                 query: Box::new(Query::Lease(LeaseQuery { id: -7, renew: true })),
             }),
             envelope(PeerMessage::LeaderAnswer {

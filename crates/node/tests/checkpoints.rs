@@ -113,7 +113,7 @@ fn a_node_that_is_behind_takes_over_a_checkpoint_while_the_others_go_on() {
     cluster.kill(lost);
     cluster.start(lost);
     cluster.run(in_step);
-    assert!(cluster.answer(lost, get("a", Level::Serializable)) != node::event::Response::Moved);
+    assert!(cluster.answer(lost, get("a", Level::Serializable)) != node::event::Response::Done);
 }
 
 /// The log in memory holds next to nothing, and no checkpoint is due: one is
@@ -187,7 +187,7 @@ fn leadership_moves_to_whom_it_is_given_and_away_from_who_leaves() {
         Response::Error(RequestError::NotLeader)
     );
     assert_eq!(cluster.answer(leader, nobody), Response::Error(RequestError::BadTransferee));
-    assert_eq!(cluster.answer(leader, plain(Body::MoveLeader(to))), Response::Moved);
+    assert_eq!(cluster.answer(leader, plain(Body::MoveLeader(to))), Response::Done);
     assert_eq!(cluster.leader(), next);
     cluster.step(next, Event::Leave);
     cluster.run(|cluster| {

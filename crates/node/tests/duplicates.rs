@@ -36,7 +36,7 @@ fn a_write_that_meets_a_handover_is_done_by_the_next_leader() {
         cluster.replies.contains_key(&moved)
             && asks.iter().all(|id| cluster.replies.contains_key(id))
     });
-    assert_eq!(cluster.replies[&moved], Response::Moved);
+    assert_eq!(cluster.replies[&moved], Response::Done);
     let mut revisions: Vec<Revision> =
         asks.iter().map(|id| revision(&cluster.replies[id])).collect();
     revisions.sort();

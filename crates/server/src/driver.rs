@@ -66,7 +66,7 @@ impl EventLoop for Driver {
     fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
         let now = clock::now();
         for item in batch.drain(..) {
-            let Some(event) = self.waiting.admit(item) else { return Ok(LoopControl::Stop) };
+            let Some(event) = self.waiting.register(item) else { return Ok(LoopControl::Stop) };
             if let Event::Disk(_) = event {
                 self.writing = 0;
             }
@@ -208,7 +208,7 @@ impl Driver {
 
 impl Waiters {
     /// Converts an item to an event and registers the receiver of its response.
-    pub(crate) fn admit(&mut self, item: InboxItem) -> Option<Event> {
+    pub(crate) fn register(&mut self, item: InboxItem) -> Option<Event> {
         Some(match item {
             InboxItem::Event(event) => event,
             InboxItem::Request { id, request, answer, .. } => {

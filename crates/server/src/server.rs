@@ -7,6 +7,7 @@ use crate::config::ServerConfig;
 use crate::disk::RealDisk;
 use crate::driver::{Driver, Waiters};
 use crate::error::ServerError;
+use crate::handlers::{self, Dispatcher, Endpoint, ServeOptions};
 use crate::inbox::Inbox;
 use crate::inbox::turns::LaneEnd;
 use crate::item::InboxItem;
@@ -17,7 +18,6 @@ use crate::metrics::Metrics;
 use crate::node_view::NodeView;
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::process::raise_file_limit;
-use crate::service::{self, Dispatcher, Endpoint, ServeOptions};
 use crate::socket;
 use crate::threads::{self, Breakdown, Handle};
 use crate::transport::TlsContexts;
@@ -308,5 +308,5 @@ fn open_sockets(
             Ok((TcpListener::from_std(socket)?, Endpoint { security, metrics_only }))
         };
     let endpoints = clients.chain(metrics).map(endpoint).collect::<io::Result<Vec<_>>>()?;
-    Ok(tokio::spawn(service::serve(endpoints, dispatcher, options)))
+    Ok(tokio::spawn(handlers::serve(endpoints, dispatcher, options)))
 }

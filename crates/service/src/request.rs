@@ -17,6 +17,17 @@ use kv::scan::Scan;
 pub use kv::touch::{Access, Need};
 use kv::watch::WatchFilter;
 
+/// The service that a keyspace runs. The discriminants are stored in the cluster metadata.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[repr(u8)]
+pub enum ServiceKind {
+    /// etcd's data model.
+    #[default]
+    Etcd = 0,
+    /// A counter.
+    Counter = 1,
+}
+
 /// A change to a service's state: the content of a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
@@ -110,6 +121,18 @@ pub enum WatchChanges {
     Counter(Arc<[Count]>),
 }
 
+impl ServiceKind {
+    /// The kind with this discriminant.
+    #[must_use]
+    pub const fn from_u8(number: u8) -> Option<Self> {
+        match number {
+            0 => Some(Self::Etcd),
+            1 => Some(Self::Counter),
+            _ => None,
+        }
+    }
+}
+
 impl Command {
     /// The body of the log entry.
     #[must_use]
@@ -162,16 +185,23 @@ impl Command {
         }
     }
 
-    /// A command that rejects all later requests that were authorised before this auth revision.
+    /// The command after which a shard of `service` rejects all requests that were authorized before this auth
+    /// revision. `None` only for a service that no client API exposes.
     #[must_use]
-    pub const fn fence(revision: u64) -> Self {
-        Self::Etcd(kv::command::Command::Fence { revision })
+    pub const fn fence(service: ServiceKind, revision: u64) -> Option<Self> {
+        match service {
+            ServiceKind::Etcd => Some(Self::Etcd(kv::command::Command::Fence { revision })),
+            ServiceKind::Counter => None,
+        }
     }
 
     /// Whether this is a [`Command::fence`].
     #[must_use]
     pub const fn is_fence(&self) -> bool {
-        matches!(self, Self::Etcd(kv::command::Command::Fence { .. }))
+        match self {
+            Self::Etcd(command) => matches!(command, kv::command::Command::Fence { .. }),
+            Self::Counter(_) => false,
+        }
     }
 
     /// The lease that the command revokes, if any.
@@ -210,7 +240,38 @@ fn new_lease(prng: &mut Prng) -> i64 {
     (prng.next() >> 1).max(1).cast_signed()
 }
 
+impl Answer {
+    /// Whether the service executed the request, as opposed to rejecting it.
+    #[must_use]
+    pub const fn is_ok(&self) -> bool {
+        match self {
+            Self::Kv(reply) => reply.result.is_ok(),
+            Self::HashKv { hash, .. } => hash.is_ok(),
+            Self::Scan(_)
+            | Self::Lease { .. }
+            | Self::Leases(_)
+            | Self::Alarms(_)
+            | Self::Count(_) => true,
+        }
+    }
+}
+
 impl Query {
+    /// The service that answers it.
+    #[must_use]
+    pub const fn service(&self) -> ServiceKind {
+        match self {
+            Self::Kv(_)
+            | Self::Lease(_)
+            | Self::LeaseKeys(..)
+            | Self::Leases
+            | Self::EndedLeases(_)
+            | Self::Alarms
+            | Self::HashKv(_) => ServiceKind::Etcd,
+            Self::Count => ServiceKind::Counter,
+        }
+    }
+
     /// Calls `need` for each required permission.
     pub fn each_need(&self, mut need: impl FnMut(Need)) {
         match self {

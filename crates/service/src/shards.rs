@@ -60,8 +60,10 @@ impl Shards {
             }
             Query::Kv(query) => self.one(&query.ranges()),
             Query::Count => Ok(Route::One(0)),
-            // The remaining keyspace-wide queries cannot be merged across shards.
-            _ => Err(RequestError::SeveralShards),
+            // These cannot be merged across shards.
+            Query::LeaseKeys(..) | Query::EndedLeases(_) | Query::Alarms | Query::HashKv(_) => {
+                Err(RequestError::SeveralShards)
+            }
         }
     }
 

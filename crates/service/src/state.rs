@@ -2,7 +2,7 @@
 
 use crate::counter::{self, Counter};
 use crate::etcd;
-use crate::request::{Answer, Command, Filter, Query, WatchChanges};
+use crate::request::{Answer, Command, Filter, Query, ServiceKind, WatchChanges};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,17 +14,6 @@ use kv::command::{Alarm, AlarmKind, KvError, Reply};
 use kv::machine::Machine;
 use kv::snapshot::SnapshotError;
 pub use kv::watch::Compacted;
-
-/// The service that a keyspace runs. The discriminants are stored in the cluster metadata.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-#[repr(u8)]
-pub enum ServiceKind {
-    /// etcd's data model.
-    #[default]
-    Etcd = 0,
-    /// A counter.
-    Counter = 1,
-}
 
 /// The state of one shard.
 #[derive(Clone, Debug)]
@@ -72,27 +61,6 @@ impl Summary {
         all.sort_unstable();
         all.dedup();
         all
-    }
-}
-
-impl ServiceKind {
-    /// Whether an API serves it. Its shards then need a fence whenever a right is revoked.
-    #[must_use]
-    pub const fn has_clients(self) -> bool {
-        match self {
-            Self::Etcd => true,
-            Self::Counter => false,
-        }
-    }
-
-    /// The kind with this discriminant.
-    #[must_use]
-    pub const fn from_u8(number: u8) -> Option<Self> {
-        match number {
-            0 => Some(Self::Etcd),
-            1 => Some(Self::Counter),
-            _ => None,
-        }
     }
 }
 
@@ -186,10 +154,9 @@ impl State {
     /// Whether the command is for this service and, if it is `numbered`, the service supports sequence numbers.
     #[must_use]
     pub const fn takes(&self, command: &Command, numbered: bool) -> bool {
-        match (self, command) {
-            (Self::Etcd(_), Command::Etcd(_)) => true,
-            (Self::Counter(_), Command::Counter(_)) => !numbered,
-            _ => false,
+        match self {
+            Self::Etcd(_) => matches!(command, Command::Etcd(_)),
+            Self::Counter(_) => matches!(command, Command::Counter(_)) && !numbered,
         }
     }
 
@@ -220,17 +187,20 @@ impl State {
 
     /// Whether this is a query for this service.
     #[must_use]
-    pub const fn answers(&self, query: &Query) -> bool {
-        matches!(self, Self::Counter(_)) == matches!(query, Query::Count)
+    pub fn answers(&self, query: &Query) -> bool {
+        match self {
+            Self::Etcd(_) => query.service() == ServiceKind::Etcd,
+            Self::Counter(_) => query.service() == ServiceKind::Counter,
+        }
     }
 
     /// Whether a watch with this filter can be opened here.
     #[must_use]
     pub const fn can_watch(&self, filter: &Filter) -> bool {
-        matches!(
-            (self, filter),
-            (Self::Etcd(_), Filter::Etcd(_)) | (Self::Counter(_), Filter::Counter)
-        )
+        match self {
+            Self::Etcd(_) => matches!(filter, Filter::Etcd(_)),
+            Self::Counter(_) => matches!(filter, Filter::Counter),
+        }
     }
 
     /// The minimum auth revision at which a request must have been authorised.
@@ -297,8 +267,9 @@ impl State {
 
     /// Resets the auth fence when this state seeds a new cluster with its own users.
     pub fn lift_fence(&mut self) {
-        if let Self::Etcd(machine) = self {
-            machine.lift_fence();
+        match self {
+            Self::Etcd(machine) => machine.lift_fence(),
+            Self::Counter(_) => {}
         }
     }
 

@@ -120,10 +120,10 @@ pub(crate) fn refused(why: &Status) -> Read<Outcome> {
 }
 
 /// What the API understood, as the lane's request.
-fn lane_request(ask: kv::KvRequest, wall_ms: u64, number: Option<(u64, u64)>) -> Request {
+fn lane_request(ask: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) -> Request {
     match ask {
         kv::KvRequest::Write(command) => {
-            Request { wall_ms, number, ..request(Body::Write(command.into())) }
+            Request { wall_ms, sequence, ..request(Body::Write(command.into())) }
         }
         kv::KvRequest::Read { query, level } => {
             request(Body::Read(StateQuery::Service(event::Query::Kv(query)))).with(level)

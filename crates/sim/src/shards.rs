@@ -440,7 +440,7 @@ fn count(times: u64) -> Request {
         lease: Some(0),
         want_previous: false,
     };
-    Request { number: Some((1, times)), ..write(Command::Put(put)) }
+    Request { sequence: Some((1, times)), ..write(Command::Put(put)) }
 }
 
 fn read_all() -> Request {

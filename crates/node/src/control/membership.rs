@@ -9,7 +9,7 @@ use crate::peers::{Peer, PeerRef};
 use crate::replica::Replica;
 use crate::replica::log::ReplicatedLog;
 use crate::replica::pending_changes::pending_changes;
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use crate::wire::PeerMessage;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -205,7 +205,7 @@ impl MembershipReconciler {
 }
 
 /// Passes a changed configuration to the election coordinator, the repair and the node's log.
-fn publish_members(replica: &mut Replica, turn: &mut Turn<'_>) {
+fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>) {
     let (group, members) = (replica.log.sender.group, replica.log.members());
     if replica.leadership.coordinator.on_members(members) {
         if let Some(healing) = &mut replica.healing {
@@ -226,7 +226,7 @@ pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool 
 }
 
 /// If the replica leads, proposes one change towards the wanted configuration.
-fn propose_next_change(replica: &mut Replica, turn: &mut Turn<'_>, wanted: &DesiredMembers) {
+fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted: &DesiredMembers) {
     if !replica.log.protocol().status().serves {
         return;
     }

@@ -5,7 +5,7 @@ use crate::factory::{FIRST_ERA, NewReplica};
 use crate::host::ReplicaHost;
 use crate::job::{self, Job, StoredCheckpoint};
 use crate::keyspace::{ServiceKind, Shard};
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::metadata::Metadata;
 use crate::replica::Replica;
 use crate::restore::restored;
@@ -165,7 +165,7 @@ impl ShardReconciler {
             let protocol = creation.protocol as u8;
             let (index, ballot, chunks) = (Index::ZERO, Ballot::ZERO, Vec::new());
             let contents = Contents { group, index, ballot, clock: 0, chunks, protocol, members };
-            let source = Machine::new(group, creation.service).freeze();
+            let source = GroupMachine::new(group, creation.service).freeze();
             let job = job::Checkpoint::new(host.own.owner, (Slot::A, None), contents, source);
             out.push(Action::Job(Job::checkpoint(job)));
         }
@@ -189,7 +189,7 @@ impl ShardReconciler {
         let group = kept.contents.group;
         let Some(Creation { retained, service, .. }) = self.creating.remove(&group) else { return };
         let first = Members::new(Voters::majority([]));
-        let state = restored(Machine::new(group, service), kept, None, Vec::new());
+        let state = restored(GroupMachine::new(group, service), kept, None, Vec::new());
         let vote = retained.promise.as_ref().map(|(_, body)| body.clone());
         let stable = Stable { vote, durable: host.durable(), ..Stable::default() };
         let new = NewReplica { group, state, stable, first, non_voting, healing: false, retained };

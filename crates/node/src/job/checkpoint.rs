@@ -145,7 +145,7 @@ mod tests {
     use super::*;
     use crate::job::{Job, JobDone};
     use crate::keyspace::ServiceKind;
-    use crate::machine::Machine;
+    use crate::machine::GroupMachine;
     use base::{Ballot, ClusterId, GroupId, Incarnation, Index, NodeId};
     use bytes::Bytes;
     use journal::disk::Disk;
@@ -167,7 +167,7 @@ mod tests {
             protocol: 0,
             members: Bytes::new(),
         };
-        let source = Machine::new(GROUP, ServiceKind::Etcd).freeze();
+        let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
         let mut job = Job::checkpoint(Checkpoint::new(OWNER, (Slot::A, older), contents, source));
         while let Some(op) = job.next_op() {
             job.on_done(disk.perform(op));
@@ -187,7 +187,8 @@ mod tests {
         let mut disk = MemoryDisk::new();
         let Outcome::Checkpoint(kept) = make(&mut disk, None) else { panic!("there is room") };
         let before = files(&mut disk);
-        let (contents, source) = (kept.contents, Machine::new(GROUP, ServiceKind::Etcd).freeze());
+        let (contents, source) =
+            (kept.contents, GroupMachine::new(GROUP, ServiceKind::Etcd).freeze());
         let place = (kept.slot, Some(contents.chunks.clone()));
         let cancelled = Arc::default();
         let job = Checkpoint::new(OWNER, place, contents, source).unless(Arc::clone(&cancelled));

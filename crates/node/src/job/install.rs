@@ -3,7 +3,7 @@
 
 use super::outcome::{InstallError, Outcome, StoredCheckpoint};
 use super::state_restore::{StateRestore, StateRestoreError};
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::GroupId;
@@ -29,7 +29,7 @@ enum InstallStage {
     Building(StateRestore),
     Unreadable(StateRestoreError),
     /// Built; the manifest makes it current.
-    Built(Box<Machine>),
+    Built(Box<GroupMachine>),
     Failed,
 }
 

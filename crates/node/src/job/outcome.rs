@@ -2,7 +2,7 @@
 
 use super::state_restore::StateRestoreError;
 use crate::keyspace::NewKeyspace;
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -29,7 +29,10 @@ pub(crate) enum Outcome {
     /// A fetched chunk was written, or (unless `good`) did not match its id.
     Saved { group: GroupId, chunk: Chunk, good: bool },
     /// A fetched checkpoint was installed, or could not be.
-    Installed { group: GroupId, result: Result<(StoredCheckpoint, Box<Machine>), InstallError> },
+    Installed {
+        group: GroupId,
+        result: Result<(StoredCheckpoint, Box<GroupMachine>), InstallError>,
+    },
     /// The disk is full. No retained data has changed.
     DiskFull { wanted: FailedWrite, why: DiskError },
     /// This node may vote again.

@@ -1,6 +1,6 @@
 //! Rebuilds a group's state from checkpoint chunks.
 
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::metadata::Metadata;
 use base::codec::CodecError;
 use base::{GroupId, Index, KeyspaceId};
@@ -63,11 +63,11 @@ impl StateRestore {
     }
 
     /// The state, which must have applied everything up to `expected` and no more.
-    pub(crate) fn finish(self, expected: Index) -> Result<Machine, StateRestoreError> {
+    pub(crate) fn finish(self, expected: Index) -> Result<GroupMachine, StateRestoreError> {
         let machine = match self {
-            Self::Metadata(metadata) => Machine::Metadata(metadata.unwrap_or_default()),
+            Self::Metadata(metadata) => GroupMachine::Metadata(metadata.unwrap_or_default()),
             Self::Service(_, restore) => {
-                Machine::Service(restore.finish().map_err(StateRestoreError::Service)?)
+                GroupMachine::Service(restore.finish().map_err(StateRestoreError::Service)?)
             }
         };
         let got = machine.applied();

@@ -3,7 +3,7 @@
 
 use super::Lane;
 use crate::event::{Action, RequestError, Response, WatchEvent, WatchOpen};
-use crate::execute::{self, Execution};
+use crate::execute::{self, ExecuteResult};
 use crate::metadata::Change;
 use crate::remote_request::RemoteAnswer;
 use crate::request::{Body, Request, StateQuery};
@@ -51,7 +51,7 @@ impl Lane {
         group: GroupId,
         request: &mut Request,
         out: &mut Vec<Action>,
-    ) -> Execution {
+    ) -> ExecuteResult {
         let Self { host, control, subrequests, .. } = self;
         // The rest of the request is still needed, so a body without data takes the place of the real one.
         match core::mem::replace(&mut request.body, Body::Status) {

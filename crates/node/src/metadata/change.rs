@@ -258,11 +258,11 @@ impl Change {
 
     /// Reads an entry's bytes.
     pub(crate) fn decode(body: &Bytes) -> Result<Self, CodecError> {
-        Self::decode_checked(body).map(|(_, change)| change)
+        Self::decode_authorized(body).map(|(_, change)| change)
     }
 
     /// Decodes a change and the auth revision at which it was authorized. A node's own changes need none.
-    pub(crate) fn decode_checked(body: &Bytes) -> Result<(u64, Self), CodecError> {
+    pub(crate) fn decode_authorized(body: &Bytes) -> Result<(u64, Self), CodecError> {
         let mut reader = Reader::new(body.clone());
         if reader.u8()? != VERSION || reader.u8()? != KIND_CHECKED {
             return Ok((Envelope::OF_NODE, Self::take(body)?));
@@ -271,7 +271,7 @@ impl Change {
     }
 
     /// Encodes the change with its auth revision. Revision 0 (no users yet) keeps the original format.
-    pub(crate) fn encode_checked(&self, revision: u64) -> Bytes {
+    pub(crate) fn encode_authorized(&self, revision: u64) -> Bytes {
         if revision == 0 {
             return self.encode();
         }

@@ -7,7 +7,7 @@ use crate::event::{Action, Note};
 use crate::fetch::{Fetch, FetchStep, FetchedPart, Offer};
 use crate::job::{self, InstallError, Job, StoredCheckpoint};
 use crate::stored_checkpoints::StoredCheckpoints;
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use crate::wire::PeerMessage;
 use alloc::vec::Vec;
 use base::{ChunkId, Index, NodeId, Time};
@@ -59,7 +59,7 @@ impl Checkpointer {
     /// Returns whether it did.
     pub(crate) fn maybe_begin(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         state: &AppliedState,
     ) -> bool {
@@ -96,7 +96,7 @@ impl Checkpointer {
     }
 
     /// A checkpoint is on disk, so the log up to the older one can be released.
-    pub(super) fn on_written(&mut self, turn: &mut Turn<'_>, kept: StoredCheckpoint) {
+    pub(super) fn on_written(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
         let group = kept.contents.group;
         self.stored.on_written(kept);
         turn.wal.release(group, self.stored.released());
@@ -105,7 +105,7 @@ impl Checkpointer {
     /// Offers the newest checkpoint to followers that need trimmed entries, if the log continues from it.
     pub(super) fn offer(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         behind: Vec<(NodeId, Index)>,
     ) {
@@ -127,7 +127,7 @@ impl Checkpointer {
     /// Another node requests a chunk, or the list of a checkpoint's chunks.
     pub(super) fn on_want(
         &self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         from: NodeId,
         id: ChunkId,
@@ -153,7 +153,7 @@ impl Checkpointer {
     /// Another node offers its checkpoint. Its contents are committed, so the sender need not be the leader.
     pub(super) fn on_offer(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         coordinator: &ElectionCoordinator,
         applied: Index,
@@ -190,7 +190,7 @@ impl Checkpointer {
     /// A chunk, or the list of chunks, has arrived.
     pub(super) fn on_part(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         applied: Index,
         from: NodeId,
@@ -235,7 +235,7 @@ impl Checkpointer {
     /// No state could be built from the fetched chunks.
     pub(super) fn on_install_failed(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         applied: Index,
         why: InstallError,
@@ -259,7 +259,7 @@ impl Checkpointer {
     /// Requests the missing chunks, or starts the job that builds the state once none is missing.
     pub(super) fn continue_fetch(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         applied: Index,
     ) {

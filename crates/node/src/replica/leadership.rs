@@ -3,7 +3,7 @@
 use super::log::ReplicatedLog;
 use crate::event::{RequestError, Response};
 use crate::stall::STALL_ELECTIONS;
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use alloc::vec::Vec;
 use base::{Index, NodeId, RequestId, Time};
 use consensus::contract::{Input, Setup};
@@ -41,7 +41,11 @@ impl LeadershipPolicy {
     ///
     /// A leader whose disk has stalled commits with the disks of its followers. If it does not reach one, or cannot
     /// read the checkpoint that one needs, they may still be able to commit among themselves.
-    pub(super) fn check_commit_stuck(&mut self, turn: &Turn<'_>, log: &ReplicatedLog) -> bool {
+    pub(super) fn check_commit_stuck(
+        &mut self,
+        turn: &TurnContext<'_>,
+        log: &ReplicatedLog,
+    ) -> bool {
         let status = log.leads().then(|| log.protocol().status());
         let waits = status.filter(|it| it.commit < it.last).map(|it| it.commit);
         self.commit_since.take_if(|(commit, _)| Some(*commit) != waits);
@@ -55,7 +59,7 @@ impl LeadershipPolicy {
     /// The input for a replica that begins or ceases to defer to another candidate.
     pub(super) fn update_deferral(
         &mut self,
-        turn: &Turn<'_>,
+        turn: &TurnContext<'_>,
         log: &ReplicatedLog,
         own: &LocalStatus,
     ) -> Option<Input> {
@@ -73,7 +77,7 @@ impl LeadershipPolicy {
     /// Responds to `id` when the transfer to `to` ends, or at once if the protocol did not begin it.
     pub(crate) fn await_transfer(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         id: RequestId,
         to: NodeId,
@@ -85,11 +89,11 @@ impl LeadershipPolicy {
         }
     }
 
-    pub(super) fn on_new_leader(&mut self, turn: &mut Turn<'_>, log: &ReplicatedLog) {
+    pub(super) fn on_new_leader(&mut self, turn: &mut TurnContext<'_>, log: &ReplicatedLog) {
         for (id, to) in self.transfers.drain(..) {
             let response = if log.leader() == Some(to) {
                 base::sometimes!(LeadershipMoved);
-                Response::Moved
+                Response::Done
             } else {
                 Response::Error(RequestError::TimedOut)
             };

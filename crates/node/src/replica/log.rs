@@ -4,7 +4,7 @@ use crate::event::{Action, Note, Response};
 use crate::outgoing::Sender;
 use crate::retained_vote::RetainedVote;
 use crate::stall::STALL_ELECTIONS;
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use crate::wire::PeerMessage;
 use alloc::vec::Vec;
 use base::{Ballot, Incarnation, Index, Lsn, NodeId, RequestId, Time};
@@ -19,7 +19,7 @@ use journal::slot::{self, Slot};
 
 /// A consensus protocol and its pending output.
 ///
-/// Every step must be followed by [`ReplicatedLog::persist`] before the next one.
+/// Every step must be followed by [`ReplicatedLog::drain_outbox`] before the next one.
 #[derive(Debug)]
 pub(crate) struct ReplicatedLog {
     pub(crate) sender: Sender,
@@ -76,7 +76,7 @@ impl ReplicatedLog {
         }
     }
 
-    pub(super) fn step(&mut self, turn: &mut Turn<'_>, input: Input) {
+    pub(super) fn step(&mut self, turn: &mut TurnContext<'_>, input: Input) {
         base::invariant!(I74, !self.has_output, "the output of the last step is not persisted");
         let sender =
             if let Input::ProtocolMessage { from, .. } = &input { Some(*from) } else { None };
@@ -91,7 +91,7 @@ impl ReplicatedLog {
     /// Appends an entry if this replica leads. Returns its position.
     pub(super) fn propose(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         kind: EntryKind,
         body: Bytes,
     ) -> Result<(Index, Ballot), Refusal> {
@@ -107,7 +107,7 @@ impl ReplicatedLog {
     /// Steps the protocol with an input that it accepts or rejects at once.
     pub(super) fn submit(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         input: impl FnOnce(RequestId) -> Input,
     ) -> Result<(Index, Ballot), Refusal> {
         self.proposals += 1;
@@ -125,7 +125,11 @@ impl ReplicatedLog {
 
     /// Passes the writes of the last step to the write-ahead log, and its messages to the network, where each
     /// waits for the write that it depends on. `on_entry` gets the body size of each entry.
-    pub(super) fn persist(&mut self, turn: &mut Turn<'_>, mut on_entry: impl FnMut(usize)) {
+    pub(super) fn drain_outbox(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        mut on_entry: impl FnMut(usize),
+    ) {
         self.has_output = false;
         let (Sender { group, era, .. }, incarnation) = (self.sender, self.retained.incarnation);
         for write in self.outbox.writes.drain(..) {
@@ -149,7 +153,7 @@ impl ReplicatedLog {
     }
 
     /// Steps the protocol if some of its writes may have become durable.
-    pub(super) fn on_durable(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn on_durable(&mut self, turn: &mut TurnContext<'_>) {
         if self.waits_for_disk() && self.reported < turn.durable {
             self.reported = turn.durable;
             self.step(turn, Input::Durable(turn.durable));
@@ -162,7 +166,7 @@ impl ReplicatedLog {
 
     /// Whether the disk's queue has been full for long, with no write completed. A burst of writes fills it too,
     /// but a leader that handed over for a burst would only pass it on to the next leader.
-    pub(super) fn check_queue_stuck(&mut self, turn: &Turn<'_>) -> bool {
+    pub(super) fn check_queue_stuck(&mut self, turn: &TurnContext<'_>) -> bool {
         let Some((since, durable)) = self.queue_full else { return false };
         let advanced = turn.wal.durable() > durable;
         let late = turn.now.since(since) >= self.election_timeout * STALL_ELECTIONS;
@@ -177,13 +181,13 @@ impl ReplicatedLog {
     }
 
     /// Sends a message to another replica of the group.
-    pub(crate) fn send(&self, turn: &mut Turn<'_>, to: NodeId, message: PeerMessage) {
+    pub(crate) fn send(&self, turn: &mut TurnContext<'_>, to: NodeId, message: PeerMessage) {
         turn.outgoing.send(self.sender, to, message);
     }
 
     /// Responds to an admitted request, in the current term.
     #[inline]
-    pub(super) fn respond(&self, turn: &mut Turn<'_>, id: RequestId, response: Response) {
+    pub(super) fn respond(&self, turn: &mut TurnContext<'_>, id: RequestId, response: Response) {
         turn.requests.answer(id, self.term(), response);
     }
 

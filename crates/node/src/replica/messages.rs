@@ -4,7 +4,7 @@ use super::Replica;
 use crate::event::Class;
 use crate::fetch::Fetch;
 use crate::reads::ReadOrigin;
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use crate::wire::PeerMessage;
 use base::{Incarnation, NodeId};
 use consensus::contract::Input;
@@ -14,7 +14,7 @@ impl Replica {
     /// Handles a message from another replica of the group.
     pub(crate) fn on_message(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         from: NodeId,
         incarnation: Incarnation,
         message: PeerMessage,
@@ -39,8 +39,13 @@ impl Replica {
             PeerMessage::NotProposed { call_id, why } => {
                 writes.on_not_proposed(turn.now, log, (from, call_id), why);
             }
-            PeerMessage::LeaderQuery { call_id, checked, query } => {
-                reads.on_leader_query(turn, log, ReadOrigin::Peer(from, call_id, checked), *query);
+            PeerMessage::LeaderQuery { call_id, auth_revision, query } => {
+                reads.on_leader_query(
+                    turn,
+                    log,
+                    ReadOrigin::Peer(from, call_id, auth_revision),
+                    *query,
+                );
             }
             PeerMessage::LeaderAnswer { call_id, answer } => {
                 reads.on_leader_answer(turn, log, call_id, answer.map(|it| *it));
@@ -81,7 +86,7 @@ impl Replica {
     }
 
     /// The link to a peer went up or down. A peer that is down will answer nothing.
-    pub(crate) fn on_link(&mut self, turn: &mut Turn<'_>, peer: NodeId, up: bool) {
+    pub(crate) fn on_link(&mut self, turn: &mut TurnContext<'_>, peer: NodeId, up: bool) {
         self.step(turn, Input::Link { peer, up });
         if !up {
             self.writes.pending.on_lost(peer, &mut self.writes.outcomes);
@@ -91,7 +96,12 @@ impl Replica {
     }
 
     /// Messages to a peer on the connection `class` may be lost.
-    pub(crate) fn on_requests_lost(&mut self, turn: &mut Turn<'_>, peer: NodeId, class: Class) {
+    pub(crate) fn on_requests_lost(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        peer: NodeId,
+        class: Class,
+    ) {
         match class {
             Class::Urgent => {
                 self.step(turn, Input::Lost { peer, bulk: false });
@@ -109,7 +119,12 @@ impl Replica {
 
     /// Messages from a peer on the connection `class` may be lost. The urgent one also carries the notices
     /// about the others.
-    pub(crate) fn on_responses_lost(&mut self, turn: &mut Turn<'_>, peer: NodeId, class: Class) {
+    pub(crate) fn on_responses_lost(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        peer: NodeId,
+        class: Class,
+    ) {
         if class == Class::Urgent {
             self.step(turn, Input::Lost { peer, bulk: false });
             self.reads.resend(turn, &self.log, peer);
@@ -120,7 +135,7 @@ impl Replica {
         }
     }
 
-    fn request_chunks_again(&mut self, turn: &mut Turn<'_>, peer: NodeId) {
+    fn request_chunks_again(&mut self, turn: &mut TurnContext<'_>, peer: NodeId) {
         if self.checkpoints.fetch_from(peer).is_some() {
             self.update_fetch(turn, Fetch::on_lost);
         }

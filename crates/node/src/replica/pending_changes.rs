@@ -2,7 +2,7 @@
 
 use super::log::ReplicatedLog;
 use crate::metadata::{Change, Metadata};
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use crate::wire::NotProposed;
 use base::Index;
 use bytes::Bytes;
@@ -21,7 +21,7 @@ pub(crate) fn pending_changes(log: &ReplicatedLog, applied: Index) -> impl Itera
 /// Why the leader must not propose this membership change now: a group could not carry it out. Groups carry out
 /// one change at a time, so their members never differ from the metadata by more than one change.
 pub(super) fn reason_to_reject(
-    turn: &Turn<'_>,
+    turn: &TurnContext<'_>,
     log: &ReplicatedLog,
     metadata: &Metadata,
     body: &Bytes,

@@ -8,7 +8,7 @@ use crate::leader_queries::LeaderQueries;
 use crate::reads::{PendingRead, ReadOrigin, Reads};
 use crate::request::StateQuery;
 use crate::restart_guard::RestartGuard;
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use crate::wire::{CallId, PeerMessage};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -64,7 +64,7 @@ impl ReadPath {
     /// Retries the queries that waited for a leader, and requests a read index for the queued reads.
     pub(super) fn flush(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
     ) {
@@ -88,7 +88,7 @@ impl ReadPath {
     /// Serves the reads whose read index has been applied.
     pub(super) fn serve_ready(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
     ) {
@@ -100,7 +100,7 @@ impl ReadPath {
 
     fn serve(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
         read: &PendingRead,
@@ -108,12 +108,12 @@ impl ReadPath {
         let fence = state.fence();
         match (read.origin, &read.query) {
             (ReadOrigin::Client(id) | ReadOrigin::Weak(id), _)
-                if fence > 0 && turn.requests.checked(id) < fence =>
+                if fence > 0 && turn.requests.auth_revision(id) < fence =>
             {
                 log.respond(turn, id, Response::Error(RequestError::RightsChanged));
             }
             // The other node retries, and rejects the query itself once it has applied the fence.
-            (ReadOrigin::Peer(from, call_id, checked), _) if checked < fence => {
+            (ReadOrigin::Peer(from, call_id, auth_revision), _) if auth_revision < fence => {
                 log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer: None });
             }
             (origin, StateQuery::Service(query)) if query.is_for_leader() => {
@@ -133,7 +133,7 @@ impl ReadPath {
     /// waiting, because the missing entries are on their way.
     pub(super) fn on_timeout(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
     ) {
@@ -160,7 +160,7 @@ impl ReadPath {
     /// state, which may be all that is left.
     pub(super) fn expire_snapshots(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         state: &AppliedState,
         expired: &BTreeSet<RequestId>,
@@ -186,15 +186,15 @@ impl ReadPath {
     /// Starts a client's query that only the leader can answer.
     pub(crate) fn query_leader(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
         id: RequestId,
         query: Query,
     ) {
         log.dirty = true;
-        let checked = turn.requests.checked(id);
-        if checked < state.fence() {
+        let auth_revision = turn.requests.auth_revision(id);
+        if auth_revision < state.fence() {
             return log.respond(turn, id, Response::Error(RequestError::RightsChanged));
         }
         match log.leader() {
@@ -204,26 +204,26 @@ impl ReadPath {
                 self.serve_as_leader(turn, log, state, ReadOrigin::Client(id), &query)
             ),
             Some(leader) => {
-                let call_id = self.leader_queries.send((id, checked), query.clone(), leader);
+                let call_id = self.leader_queries.send((id, auth_revision), query.clone(), leader);
                 let query = Box::new(query);
-                log.send(turn, leader, PeerMessage::LeaderQuery { call_id, checked, query });
+                log.send(turn, leader, PeerMessage::LeaderQuery { call_id, auth_revision, query });
             }
             None => self.leader_queries.park(id, query),
         }
     }
 
     /// Sends the unanswered leader queries again.
-    pub(super) fn resend(&self, turn: &mut Turn<'_>, log: &ReplicatedLog, peer: NodeId) {
-        for (call_id, checked, query) in self.leader_queries.sent_to(peer) {
+    pub(super) fn resend(&self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, peer: NodeId) {
+        for (call_id, auth_revision, query) in self.leader_queries.sent_to(peer) {
             let query = Box::new(query);
-            log.send(turn, peer, PeerMessage::LeaderQuery { call_id, checked, query });
+            log.send(turn, peer, PeerMessage::LeaderQuery { call_id, auth_revision, query });
         }
     }
 
     /// Handles the query of a node that takes this replica for the leader.
     pub(super) fn on_leader_query(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         origin: ReadOrigin,
         query: Query,
@@ -238,7 +238,7 @@ impl ReadPath {
     /// Handles the leader's answer. `None` means that the query must be retried.
     pub(super) fn on_leader_answer(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         call_id: CallId,
         answer: Option<Answer>,
@@ -253,7 +253,7 @@ impl ReadPath {
     /// Answers a query for which a quorum has confirmed the leadership.
     fn serve_as_leader(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
         origin: ReadOrigin,
@@ -277,7 +277,7 @@ impl ReadPath {
     /// Has a leader query retried that cannot be answered here and now.
     pub(super) fn postpone(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         origin: ReadOrigin,
         query: &Query,
@@ -294,7 +294,7 @@ impl ReadPath {
     /// Responds with the leader's answer, after a linearizable read if the query also needs replicated state.
     fn complete(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         id: RequestId,
         query: &Query,
@@ -309,7 +309,7 @@ impl ReadPath {
     /// Answers the queries that waited for a command of the service itself.
     pub(super) fn on_service_command_applied(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
         number: u64,

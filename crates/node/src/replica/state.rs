@@ -1,7 +1,7 @@
 //! The state of one group: the result of applying its log.
 
 use crate::event::Response;
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::reads::ReadOrigin;
 use crate::snapshot::{Snapshot, Source};
 use base::Time;
@@ -13,7 +13,7 @@ use service::volatile::{Limits, Volatile};
 /// A state machine and the position up to which it has applied the log.
 #[derive(Debug)]
 pub(crate) struct AppliedState {
-    pub(super) machine: Machine,
+    pub(super) machine: GroupMachine,
     /// The position of the last applied entry.
     pub(super) place: Place,
     /// The log time of that entry.
@@ -24,7 +24,7 @@ pub(crate) struct AppliedState {
 }
 
 impl AppliedState {
-    pub(super) fn new(machine: Machine, place: Place, clock: u64, limits: Limits) -> Self {
+    pub(super) fn new(machine: GroupMachine, place: Place, clock: u64, limits: Limits) -> Self {
         let volatile = machine.service().map_or(Volatile::None, |it| Volatile::new(it, limits));
         Self { machine, place, clock, volatile, limits }
     }
@@ -44,7 +44,12 @@ impl AppliedState {
     }
 
     /// Replaces the state with that of a checkpoint. Returns the old one.
-    pub(super) fn replace(&mut self, machine: Machine, place: Place, clock: u64) -> Machine {
+    pub(super) fn replace(
+        &mut self,
+        machine: GroupMachine,
+        place: Place,
+        clock: u64,
+    ) -> GroupMachine {
         let old = base::mutant!(
             InstallKeepsMachine,
             core::mem::replace(&mut self.machine, machine),

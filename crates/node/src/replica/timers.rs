@@ -2,7 +2,7 @@
 
 use super::Replica;
 use crate::quiescence::{Activity, IdlePosition, QUIESCENCE_MAX};
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use base::time::earliest;
 use base::{NodeId, Time};
 use consensus::contract::{Input, Status};
@@ -31,7 +31,7 @@ impl Replica {
         deadlines.into_iter().fold(None, earliest)
     }
 
-    pub(crate) fn on_timeout(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn on_timeout(&mut self, turn: &mut TurnContext<'_>) {
         if self.log.protocol().deadline().is_some_and(|due| due <= turn.now) {
             self.step(turn, Input::Timeout);
         }
@@ -48,7 +48,7 @@ impl Replica {
     }
 
     /// Runs once per heartbeat interval. Returns this replica's part of the node's heartbeat.
-    pub(crate) fn tick(&mut self, turn: &mut Turn<'_>) -> (Activity, Heartbeat) {
+    pub(crate) fn tick(&mut self, turn: &mut TurnContext<'_>) -> (Activity, Heartbeat) {
         let activity = self.update_activity(turn);
         if activity != Activity::Quiescent {
             self.step(turn, Input::Tick);
@@ -73,7 +73,7 @@ impl Replica {
     /// Handles another replica's heartbeat. `both_ways`: the sender hears this node.
     pub(crate) fn on_heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         from: NodeId,
         both_ways: bool,
         activity: Activity,
@@ -98,7 +98,7 @@ impl Replica {
     }
 
     /// The end of the log, if all of it is committed and applied and the replica has no other work.
-    fn idle_position(&self, turn: &Turn<'_>) -> Option<IdlePosition> {
+    fn idle_position(&self, turn: &TurnContext<'_>) -> Option<IdlePosition> {
         let Self { log, state, checkpoints, .. } = self;
         let Status { ballot, last, commit, confirmed, transfer, serves, .. } =
             log.protocol().status();
@@ -120,7 +120,7 @@ impl Replica {
     }
 
     /// A leader quiesces once it and all other members have been idle at the same position.
-    fn update_activity(&mut self, turn: &Turn<'_>) -> Activity {
+    fn update_activity(&mut self, turn: &TurnContext<'_>) -> Activity {
         let (now, position, timeout) =
             (turn.now, self.idle_position(turn), self.log.election_timeout);
         let long_enough = self.quiescence.note(now, position, timeout);
@@ -136,7 +136,7 @@ impl Replica {
     }
 
     /// Quiesces at the end of a turn if that was decided and the replica is still idle. Returns when to wake it.
-    pub(crate) fn maybe_quiesce(&mut self, turn: &Turn<'_>) -> Option<Time> {
+    pub(crate) fn maybe_quiesce(&mut self, turn: &TurnContext<'_>) -> Option<Time> {
         let quiesces = self.quiescence.is_idle()
             && self.quiescence.maybe_begin(turn.clock, self.idle_position(turn));
         quiesces

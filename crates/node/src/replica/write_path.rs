@@ -5,9 +5,9 @@ use super::pending_changes::reason_to_reject;
 use super::state::AppliedState;
 use crate::duplicates::{Delivery, Duplicates};
 use crate::event::Response;
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::numbered::Numbered;
-use crate::turn::Turn;
+use crate::turn::TurnContext;
 use crate::wire::{CallId, NotProposed, PeerMessage};
 use crate::writes::{WriteOrigin, WriteOutcome, Writes};
 use alloc::collections::BTreeSet;
@@ -56,9 +56,9 @@ impl WritePath {
     /// Proposes a command, forwards it to the leader, or keeps it until there is one.
     pub(super) fn write(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
-        machine: &Machine,
+        machine: &GroupMachine,
         owner: WriteOrigin,
         body: Bytes,
     ) {
@@ -80,9 +80,9 @@ impl WritePath {
     /// Proposes a command. If the log already holds a write with its number, returns the position of that one.
     fn propose(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
-        machine: &Machine,
+        machine: &GroupMachine,
         body: &Bytes,
     ) -> Result<(Index, Ballot), NotProposed> {
         if let Some(place) = self.find_in_log(log, machine, body) {
@@ -101,7 +101,7 @@ impl WritePath {
     fn find_in_log(
         &mut self,
         log: &ReplicatedLog,
-        machine: &Machine,
+        machine: &GroupMachine,
         body: &Bytes,
     ) -> Option<(Index, Ballot)> {
         let number = machine.number(body)?;
@@ -117,9 +117,9 @@ impl WritePath {
     /// that is remembered. The sender retries elsewhere after "not proposed", so that response must be certain.
     pub(super) fn on_forward(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
-        machine: &Machine,
+        machine: &GroupMachine,
         (from, call_id): (NodeId, CallId),
         ballot: Ballot,
         body: &Bytes,
@@ -143,9 +143,9 @@ impl WritePath {
     /// Proposes a forwarded command if this replica leads under the ballot that the sender named.
     fn propose_forwarded(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
-        machine: &Machine,
+        machine: &GroupMachine,
         ballot: Ballot,
         body: &Bytes,
     ) -> Result<(Index, Ballot), NotProposed> {
@@ -187,7 +187,7 @@ impl WritePath {
     }
 
     /// Forwards commands again under their old ids. The leader filters duplicates.
-    pub(super) fn resend(&self, turn: &mut Turn<'_>, log: &ReplicatedLog, peer: NodeId) {
+    pub(super) fn resend(&self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, peer: NodeId) {
         for (call_id, ballot, body) in self.pending.forwarded_to(peer) {
             log.send(turn, peer, PeerMessage::Forward { call_id, ballot, body });
         }
@@ -216,7 +216,7 @@ impl WritePath {
         }
     }
 
-    pub(super) fn on_timeout(&mut self, turn: &Turn<'_>, log: &ReplicatedLog) {
+    pub(super) fn on_timeout(&mut self, turn: &TurnContext<'_>, log: &ReplicatedLog) {
         let times = (turn.now, turn.now + log.unknown_timeout());
         let is_heard = |node| turn.connectivity.hears(turn.clock, node);
         self.pending.on_timeout(times, is_heard, &mut self.outcomes);
@@ -225,7 +225,7 @@ impl WritePath {
     /// Writes the next command that the node itself needs in the log. Only one is in flight at a time.
     pub(super) fn housekeeping(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
     ) {
@@ -254,7 +254,7 @@ impl WritePath {
 
     pub(super) fn respond(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         state: &AppliedState,
         id: RequestId,
@@ -270,9 +270,9 @@ impl WritePath {
     /// Frees a bounded part of the compacted history.
     pub(super) fn sweep(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
-        machine: &mut Machine,
+        machine: &mut GroupMachine,
     ) {
         let Some(state) = machine.service_mut() else { return };
         if !state.is_swept() && state.sweep(self.sweep_per_turn) {

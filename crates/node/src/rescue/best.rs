@@ -4,7 +4,7 @@ use super::copy::{self, GroupCopy};
 use super::report::{Chosen, RescueError};
 use super::survivor::Survivor;
 use crate::keyspace::Shard;
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::metadata::Metadata;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -63,7 +63,7 @@ impl BestCopies {
 
     pub(super) fn metadata(&self) -> Result<&Metadata, RescueError> {
         let found = self.groups.get(&GroupId::METADATA).map(|(_, copy)| copy.machine());
-        let metadata = found.and_then(Machine::metadata);
+        let metadata = found.and_then(GroupMachine::metadata);
         metadata.filter(|it| !it.members().is_empty()).ok_or(RescueError::NoMetadata)
     }
 }

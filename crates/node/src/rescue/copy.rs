@@ -2,7 +2,7 @@
 
 use super::report::{CopySummary, RescueError};
 use crate::keyspace::ServiceKind;
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::restore::Restored;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -17,7 +17,7 @@ use consensus::kind::ProtocolKind;
 #[derive(Clone, Debug)]
 pub(super) struct GroupCopy {
     pub(super) protocol: ProtocolKind,
-    machine: Machine,
+    machine: GroupMachine,
     place: Place,
     clock: u64,
     /// Whether the replica was an initial member or has received the group's state since. A newly added replica that
@@ -47,7 +47,7 @@ impl GroupCopy {
 
     /// An empty state, for a group of which no copy survived.
     pub(super) fn empty(group: GroupId, service: ServiceKind, protocol: ProtocolKind) -> Self {
-        let mut machine = Machine::new(group, service);
+        let mut machine = GroupMachine::new(group, service);
         let index = machine.applied().next();
         machine.service_mut().into_iter().for_each(|it| it.skip(index));
         let place = Place { index, ..Place::default() };
@@ -60,11 +60,11 @@ impl GroupCopy {
         last.map_or(self.place, |(ballot, entry)| Place { ballot: *ballot, index: entry.index })
     }
 
-    pub(super) const fn machine(&self) -> &Machine {
+    pub(super) const fn machine(&self) -> &GroupMachine {
         &self.machine
     }
 
-    pub(super) fn into_state(self) -> (Machine, Index, u64) {
+    pub(super) fn into_state(self) -> (GroupMachine, Index, u64) {
         (self.machine, self.place.index, self.clock)
     }
 

@@ -7,7 +7,7 @@ use super::survivor::Survivor;
 use crate::boot::new_identity;
 use crate::bootstrap::Bootstrap;
 use crate::import::{ImportError, SLOT, begin_log};
-use crate::machine::Machine;
+use crate::machine::GroupMachine;
 use crate::metadata::Metadata;
 use crate::response::Member;
 use alloc::format;
@@ -107,8 +107,8 @@ fn write_chunks(
     let protocol = copy.protocol as u8;
     let (mut machine, index, clock) = copy.into_state();
     match &mut machine {
-        Machine::Metadata(state) => *state = metadata.clone(),
-        Machine::Service(state) => state.raise(raise),
+        GroupMachine::Metadata(state) => *state = metadata.clone(),
+        GroupMachine::Service(state) => state.raise(raise),
     }
     let mut chunks = Vec::new();
     let mut source = machine.freeze();

@@ -63,7 +63,7 @@ pub(crate) enum PeerMessage {
         /// Identifies the response.
         call_id: CallId,
         /// The auth revision at which the client was authorized.
-        checked: u64,
+        auth_revision: u64,
         /// Boxed to keep the enum small.
         query: Box<Query>,
     },

@@ -132,7 +132,7 @@ impl Run {
                 let number = client.told.len() as u64 + 1;
                 let sequence = Some((client.number, number));
                 let write = about(KEYSPACE, Body::Write(command.clone().into()));
-                let ask = Request { number: sequence, ..write };
+                let ask = Request { sequence, ..write };
                 client.asked = Some((self.cluster.ask(at, ask), at));
             }
         }

@@ -101,7 +101,7 @@ fn what_is_for_another_service_is_refused() {
     assert_eq!(cluster.answer(0, of_counter(put)), refused);
     assert_eq!(cluster.answer(0, of_counter(Body::Read(Query::Alarms.into()))), refused);
     let numbered = Body::Write(event::Command::Counter(Add(1)));
-    let numbered = Request { number: Some((1, 1)), ..of_counter(numbered) };
+    let numbered = Request { sequence: Some((1, 1)), ..of_counter(numbered) };
     assert_eq!(cluster.answer(0, numbered), refused, "it does not remember write numbers");
     assert_eq!(read(&mut cluster, 2), 0);
 }

@@ -296,9 +296,10 @@ fn a_lease_that_got_a_key_after_the_rights_were_checked_stays() {
     let write = |command: Command| of(&user("root"), about(KEYSPACE, Body::Write(command.into())));
     let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 600 });
     assert!(is_done(&cluster.answer(0, write(grant))));
-    let checked = Some(u64::MAX);
+    let auth_revision = Some(u64::MAX);
     for (lease_keys, may) in [(Some(1), false), (Some(0), true)] {
-        let request = Request { checked, lease_keys, ..write(Command::LeaseRevoke { id: 7 }) };
+        let request =
+            Request { auth_revision, lease_keys, ..write(Command::LeaseRevoke { id: 7 }) };
         assert_eq!(is_done(&cluster.answer(0, request)), may);
     }
 }

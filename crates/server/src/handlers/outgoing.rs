@@ -85,7 +85,7 @@ impl WatchOutput {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::trailers;
+    use crate::handlers::trailers;
     use api::etcd::error::Status;
     use api::etcd::wire::etcdserverpb::WatchResponse;
 

@@ -51,9 +51,9 @@ impl CallMetadata {
 
     /// Builds a request for the lane.
     pub(super) fn request(&self, body: Body) -> Request {
-        let number = self.number.map(|Number { client, sequence }| (client, sequence));
+        let sequence = self.number.map(|Number { client, sequence }| (client, sequence));
         let request = Request::new(self.caller.clone(), self.keyspace, body);
-        Request { number, wall_ms: clock::wall_ms(), from: self.from, ..request }
+        Request { sequence, wall_ms: clock::wall_ms(), from: self.from, ..request }
     }
 
     /// Builds a request for the lane from a parsed etcd request.

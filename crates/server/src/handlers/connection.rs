@@ -154,11 +154,11 @@ impl Connection {
         let revoked = self.client.revoked();
         let ending = tokio::select! {
             biased;
-            ending = poll_fn(|context| self.turn(context)) => ending,
+            ending = poll_fn(|context| self.poll(context)) => ending,
             () = revoked => ServeOutcome::Over,
             () = closing => {
                 self.http2.graceful_shutdown();
-                poll_fn(|context| self.turn(context)).await
+                poll_fn(|context| self.poll(context)).await
             }
         };
         match ending {
@@ -172,7 +172,7 @@ impl Connection {
 
     /// Does all work that is ready. Sending after the library was polled wakes this task again, so no output is
     /// stranded.
-    fn turn(&mut self, context: &mut Context<'_>) -> Poll<ServeOutcome> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<ServeOutcome> {
         self.take_answers(context);
         loop {
             match self.http2.poll_accept(context) {

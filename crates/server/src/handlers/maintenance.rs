@@ -108,7 +108,7 @@ impl Maintenance for MaintenanceService {
         let metadata = CallMetadata::of_call(&request);
         let to = etcd_api::move_leader(request.into_inner());
         match self.dispatcher.request(metadata.request(Body::MoveLeader(to)), 0).await? {
-            (event::Response::Moved, _) => Ok(Response::new(etcd_api::moved_leader())),
+            (event::Response::Done, _) => Ok(Response::new(etcd_api::moved_leader())),
             _ => Err(mismatch()),
         }
     }

@@ -1,5 +1,4 @@
 //! Answers of the KV service: what the keyspace says, in etcd's words.
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 use api::etcd::answer;
 use api::etcd::error::Status;

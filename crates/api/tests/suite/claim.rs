@@ -1,9 +1,4 @@
 //! Locks and campaigns: what a claim asks, watches and undoes, step by step.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use api::etcd::claim::{Claim, Won};
 use api::etcd::error::{Code, Status};

@@ -1,9 +1,4 @@
 //! Elections: what an observer sees, and what a leader may still say.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use api::etcd::election;
 use api::etcd::error::Status;

@@ -1,5 +1,4 @@
 //! Requests of the KV service: what they become, and why they are refused.
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 use ::kv::command::{
     Command, CompareHow, CompareWith, DeleteRange, KeyRange, Level, Put, Query, RangeQuery, Sort,

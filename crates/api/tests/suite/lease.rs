@@ -1,5 +1,4 @@
 //! Leases: what clients ask of them and what they are told.
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 use api::etcd::error::Status;
 use api::etcd::header::Header;

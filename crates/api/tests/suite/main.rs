@@ -1,5 +1,11 @@
 //! The integration tests of `api`, in one program so that they are compiled and linked once.
 
+#![allow(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "in a test a panic is the message"
+)]
+
 mod answer;
 mod claim;
 mod election;

@@ -1,5 +1,4 @@
 //! Alarms and compaction: what clients ask and what they are told.
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 use api::etcd::alarm::{self, AlarmOperation};
 use api::etcd::error::Status;

@@ -1,5 +1,4 @@
 //! One Watch stream: every rule of etcd's that this machine owns.
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 use api::etcd::encoded_events::EncodedEvents;
 use api::etcd::error::Status;

@@ -2,6 +2,8 @@
 //!
 //! Tests that read the counters of `sometimes!` are programs of their own, because the counters belong to the process.
 
+#![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
+
 #[path = "../world/mod.rs"]
 mod world;
 

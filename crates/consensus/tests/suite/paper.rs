@@ -1,8 +1,6 @@
 //! One test per sentence of the Raft paper's safety sections (extended
 //! version, 5.1 to 5.5), in our own words, section by section.
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the message")]
-
 use crate::world::{Flight, Output, World};
 use base::{Ballot, Index, Lsn, NodeId, Time};
 use consensus::contract::{Input, Write};

@@ -1,6 +1,5 @@
 //! What Multi-Paxos does and the other protocols do not (Lamport, "Paxos made
 //! simple"; each test says what Raft would do instead).
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 use crate::world::{Flight, TIMING, World, choose_mutant};
 use base::{Ballot, Index, NodeId};

@@ -1,9 +1,4 @@
 //! The files of a checkpoint: to the byte, and whatever becomes of their bytes.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use base::checksum::{content_id, crc32c};
 use base::prng::Prng;

@@ -1,10 +1,5 @@
 //! Damage is named, with its place, and never taken for a tear: whatever single
 //! bit of a record at or below the witness flips, recovery says which record.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::kit::{choose_mutant, drain, entry, model, vote, witness};
 use base::prng::Prng;

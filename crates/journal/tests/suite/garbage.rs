@@ -1,9 +1,4 @@
 //! Whatever bytes a disk hands up, reading them ends in an answer.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use bytes::Bytes;
 use journal::memory::MemoryDisk;

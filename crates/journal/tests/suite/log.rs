@@ -1,5 +1,4 @@
 //! The log as its callers use it: append, operations, recovery, and again.
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 use crate::kit::{again, cut, drain, entry, maintenance, options, slot, vote};
 use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};

@@ -1,10 +1,5 @@
 //! The front of the log goes when checkpoints hold it, and takes no promise with
 //! it; what is left of an old file is never believed.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::kit::{drain, entry, maintenance, restore, vote};
 use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};

@@ -2,11 +2,6 @@
 //!
 //! Each client owns its keys and numbers its writes, so nothing of the script depends on who is
 //! faster: a write that was not answered is sent again, to any node, and takes effect once.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::{Cluster, KEYSPACE, about};
 use base::RequestId;

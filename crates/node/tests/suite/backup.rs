@@ -1,11 +1,5 @@
 //! A cluster that begins with the state of another one.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::{Cluster, KEYSPACE, about, plain, revision};
 use base::sha256::Sha256;
 use base::{GroupId, Revision, WatchKey};

@@ -1,9 +1,4 @@
 //! A cluster that begins with all keyspaces of another one.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::pair;
 use crate::harness::{Cluster, about, options, plain, protocol};

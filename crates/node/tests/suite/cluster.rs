@@ -2,12 +2,6 @@
 //! at once, time moves from deadline to deadline. What the simulator shakes,
 //! these tests tell as stories.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::{Cluster, KEYSPACE, get, options, plain, put, revision};
 use base::{GroupId, RequestId, Revision, Time, WatchKey};
 use bytes::Bytes;

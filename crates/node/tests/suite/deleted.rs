@@ -1,9 +1,4 @@
 //! What was deleted costs nothing, however much of it there ever was.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::pair;
 use crate::harness::{Cluster, plain};

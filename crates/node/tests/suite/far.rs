@@ -1,11 +1,5 @@
 //! Nodes that are far from each other: how long their clients wait for reads.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::{Cluster, get, options};
 use base::Time;
 use node::boot::{BootOptions, Timing};

@@ -1,12 +1,6 @@
 //! A full disk is no death: writes are refused, everything else goes on, and so
 //! do writes when there is room again.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::{Cluster, KEYSPACE, about, get, put};
 use base::Time;
 use journal::disk::Disk;

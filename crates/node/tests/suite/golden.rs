@@ -5,12 +5,6 @@
 //! with history. `MAKE_GOLDEN=2 cargo test -p node --test suite golden::`
 //! makes a further one; those that are there are never written again.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::{Cluster, revision};
 use base::Revision;
 use journal::disk::{Disk, DiskDone, DiskOp};

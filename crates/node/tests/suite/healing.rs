@@ -1,12 +1,6 @@
 //! A log that lost something: its node is non-voting until it is whole, and healed by the
 //! others without a person.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::Cluster;
 use crate::harness::plain;
 use base::GroupId;

@@ -1,11 +1,5 @@
 //! A follower whose disk does nothing has all that it needs in memory: its clients notice nothing.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::{Cluster, KEYSPACE, get, revision};
 use base::limits::INFLIGHT_MESSAGES_MAX;
 use base::{Revision, WatchKey};

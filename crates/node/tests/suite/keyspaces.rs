@@ -1,9 +1,4 @@
 //! Keyspaces of several shards: every node serves all keys, wherever they are.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::Cluster;
 use crate::harness::about;

@@ -1,12 +1,6 @@
 //! Leases over whole clusters: never early, known to the leader alone, asked
 //! for anywhere.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::{Cluster, KEYSPACE, about};
 use base::Time;
 use bytes::Bytes;

@@ -2,6 +2,12 @@
 //!
 //! Tests that read the counters of `sometimes!` are programs of their own, because the counters belong to the process.
 
+#![allow(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "in a test a panic is the message"
+)]
+
 #[path = "../harness/mod.rs"]
 mod harness;
 

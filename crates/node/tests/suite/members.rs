@@ -1,10 +1,5 @@
 //! Nodes come and go while the cluster serves: each gets what was written, a vote when it
 //! has that, and hears when it is no member any more.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::{Cluster, get, options, plain, revision};
 use base::{GroupId, NodeId};

@@ -1,10 +1,5 @@
 //! A member that is removed leaves no shard with fewer copies than it had, unless it is dead; and it stops
 //! when members that it knows confirm that it was, not when anybody says so.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::Cluster;
 use crate::harness::plain;

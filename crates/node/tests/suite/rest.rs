@@ -1,9 +1,4 @@
 //! Groups in which nothing happens rest: nobody pays for them, and nobody waits longer for that.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::{Cluster, options, revision};
 use base::{GroupId, Time};

@@ -1,10 +1,5 @@
 //! A node that comes back to a shard is another one there: it has nothing of what it had said it
 //! has, and whoever still counts it among the voters must not count it.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::{Cluster, plain, put};
 use base::{GroupId, KeyspaceId};

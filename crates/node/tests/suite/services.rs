@@ -1,10 +1,5 @@
 //! A node hosts any service: a counter is replicated, watched, kept in checkpoints and restored like etcd's
 //! data, and `node` knows nothing of it.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::{Cluster, about, pair, plain};
 use base::{GroupId, KeyspaceId, Revision, WatchKey};

@@ -1,11 +1,5 @@
 //! Disks that do not answer for a while: people are told, and the others go on.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::links::Links;
 use crate::harness::{Cluster, get, options, plain, put};
 use base::GroupId;

@@ -1,11 +1,6 @@
 //! Nodes come, go, are drained and crash in an order that chance decides, while clients write to
 //! a keyspace of one shard and to one of several: nothing that was acknowledged is lost, and in
 //! the end all who are left have the same.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
 
 use crate::harness::pair;
 use crate::harness::{Cluster, about, get, plain};

@@ -1,11 +1,5 @@
 //! Users over whole clusters: what somebody has lost the right to is done nowhere any more.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::links::Links;
 use crate::harness::{Cluster, KEYSPACE, about, get, put};
 use base::{GroupId, KeyspaceId, WatchKey};

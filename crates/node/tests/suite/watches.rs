@@ -1,11 +1,5 @@
 //! Many watches at once: each is told everything, a bounded number in a turn.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::{Cluster, KEYSPACE, revision};
 use base::prng::Prng;
 use base::{Revision, WatchKey};

@@ -1,12 +1,6 @@
 //! Writes that are under way when the leader changes: those that were not committed go to the next
 //! leader by themselves, and none is done twice.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::harness::{Cluster, put, revision};
 use base::{GroupId, RequestId, Revision};
 use node::event::{Event, RequestError, Response};

@@ -1,11 +1,5 @@
 //! A backup as clients are sent it: whole, countable, and nobody's burden.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::stub::maintenance_client::MaintenanceClient;
 use crate::world::{World, put};
 use api::etcd::wire::etcdserverpb as wire;

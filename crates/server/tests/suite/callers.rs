@@ -1,11 +1,5 @@
 //! What client libraries of etcd do that no other client does, and etcd takes.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::http2::{connect, frame, outcome, request, send};
 use crate::world::stub::watch_client::WatchClient;
 use crate::world::{World, put};

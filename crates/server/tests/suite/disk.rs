@@ -1,11 +1,5 @@
 //! One suite for both disks: what the imagined one promises, the real one keeps.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use base::limits::DISK_FILE_BYTES_MAX;
 use base::prng::Prng;
 use bytes::Bytes;

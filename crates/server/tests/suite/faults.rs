@@ -1,11 +1,5 @@
 //! Bad input and bad manners, with etcd's codes and words; and a disk that was emptied.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::stub::maintenance_client::MaintenanceClient;
 use crate::world::stub::watch_client::WatchClient;
 use crate::world::{World, put, range};

@@ -1,12 +1,6 @@
 //! A disk that is really full: a small file system of its own, where the system
 //! allows this process to mount one.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::stub::maintenance_client::MaintenanceClient;
 use crate::world::{Node, World, any_ports, put, range, urls};
 use api::etcd::wire::etcdserverpb as wire;

@@ -1,11 +1,5 @@
 //! Keyspaces beside `default`, as clients of etcd meet them.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::stub::lease_client::LeaseClient;
 use crate::world::stub::watch_client::WatchClient;
 use crate::world::{World, put, range};

@@ -1,11 +1,5 @@
 //! Connections that are open and dead: nobody is told of their end.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::World;
 use crate::world::relay::Relay;
 use crate::world::stub::watch_client::WatchClient;

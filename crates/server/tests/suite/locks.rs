@@ -1,11 +1,5 @@
 //! Locks and elections over real sockets: leaders and callers go while others wait.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::World;
 use crate::world::stub::kv_client::KvClient;
 use crate::world::stub::lease_client::LeaseClient;

@@ -1,11 +1,5 @@
 //! One node, seen by clients of etcd.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::stub::cluster_client::ClusterClient;
 use crate::world::stub::kv_client::KvClient;
 use crate::world::stub::maintenance_client::MaintenanceClient;

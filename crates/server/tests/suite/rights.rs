@@ -1,11 +1,5 @@
 //! Every call of every service, asked by everybody: who may have it, and who is refused.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::http2::{connect, frame, header, request, send};
 use crate::world::{World, put, range};
 use api::etcd::wire::authpb::{Permission, UserAddOptions};

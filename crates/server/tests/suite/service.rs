@@ -1,11 +1,5 @@
 //! The client port under bytes that no well-kept client sends.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::http2::{call, connect, frame, outcome, raw_frame, request, send};
 use crate::world::{World, put, range};
 use api::etcd::wire::etcdserverpb as wire;

@@ -1,11 +1,5 @@
 //! Three nodes over real sockets: followers forward, one may die and come back.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::World;
 use crate::world::stub::cluster_client::ClusterClient;
 use crate::world::stub::maintenance_client::MaintenanceClient;

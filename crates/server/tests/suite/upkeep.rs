@@ -1,11 +1,5 @@
 //! Leases, compaction, alarms, progress and health, seen by clients of etcd.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::world::health_stub::health_client::HealthClient;
 use crate::world::stub::lease_client::LeaseClient;
 use crate::world::stub::maintenance_client::MaintenanceClient;

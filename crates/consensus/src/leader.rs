@@ -16,6 +16,7 @@ use alloc::vec::Vec;
 use base::limits::UNCOMMITTED_BYTES_MAX;
 use base::time::earliest;
 use base::{Index, NodeId, Time, invariant, mutant, sometimes};
+use core::time::Duration;
 
 /// Messages that every protocol has, each in its own encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +64,22 @@ pub(crate) trait ReplicaCore {
     fn may_win(&self, votes: &Tally, reaches: impl Fn(NodeId) -> bool) -> bool {
         let may = |id| votes.vote_of(id).unwrap_or_else(|| id == self.me() || reaches(id));
         self.members().are_enough(Quorum::Claim, may)
+    }
+
+    /// How long this replica waits before it campaigns when its connection to the leader `lost` has closed: between a
+    /// tenth and half of a heartbeat, in the order of the voters' ids, beginning after `lost`.
+    ///
+    /// A random delay would sometimes split the vote, which costs two syncs. It would also start the elections of a
+    /// node's groups at different times, so that on a slow disk each waits for the sync of another.
+    fn succession_delay(&self, lost: NodeId) -> Duration {
+        let order = |id: NodeId| (id < lost, id);
+        let (mut before_me, mut others) = (0, 0);
+        for id in self.members().voters().into_iter().filter(|id| ![lost, self.me()].contains(id)) {
+            others += 1;
+            before_me += u32::from(order(id) < order(self.me()));
+        }
+        let heartbeat = self.timing().heartbeat;
+        heartbeat / 10 + heartbeat * 2 / 5 * before_me / u32::max(others, 1)
     }
 
     /// The other members, including those whose removal is not committed yet, in ascending order.

@@ -37,6 +37,11 @@ pub(crate) fn writes(
 
 /// The leader is killed, and both others have slow disks: how long until one takes a write.
 pub(crate) fn leader_lost_on_slow_disks(members: &mut Members, sync: Duration) -> Option<Duration> {
+    // A cluster that has just been created still records its members, and the last one to start has no vote yet.
+    let all = (1..=MEMBERS).collect();
+    let warm_up =
+        Plan { ask: Operation::Put(100), count: 60, rate: 20, members: all, patience: USUAL };
+    Load::start(&members.runtime, &warm_up).join(&members.runtime);
     let leader = members.leader();
     let others = Members::others(leader);
     others.iter().for_each(|member| members.disk(*member).delay(sync));

@@ -104,14 +104,13 @@ impl Paxos {
         self.core.non_voting = false;
     }
 
-    /// If the link to the leader closed, forgets the leader and canvasses after a short random delay that avoids
-    /// simultaneous candidates. Only a hint: the leader is followed again if it makes contact.
+    /// If the link to the leader closed, forgets the leader and canvasses when it is this replica's turn.
+    /// Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
         let gone = !up && self.core.backoff.end_grace(peer);
         match &mut self.role {
             Role::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
-                let tick = self.core.timing.heartbeat;
-                let soon = now + self.core.prng.span(tick / 10, tick / 2);
+                let soon = now + self.core.succession_delay(peer);
                 follower.leader = None;
                 follower.heard = None;
                 follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));

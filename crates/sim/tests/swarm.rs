@@ -1,8 +1,9 @@
 //! Hundreds of worlds, each from its seed. `TRIMARAN_SEEDS=from..to` chooses others.
 
 use base::check::Mark;
-use sim::Options;
+use sim::draw::Theme;
 use sim::swarm::swarm_with;
+use sim::{Options, run};
 use std::io::Write;
 use std::ops::Range;
 
@@ -28,7 +29,6 @@ const REACHED: &[Mark] = &[
     Mark::ProgressTold,
     Mark::LeaseExpired,
     Mark::LeaseRenewed,
-    Mark::LeaseEnding,
     Mark::HistoryCompacted,
     Mark::HistoryCrowded,
     Mark::AlarmRaised,
@@ -76,4 +76,17 @@ fn no_seed_breaks_a_promise() {
     assert!(report.passed(), "{report}");
     let missed: Vec<_> = REACHED.iter().filter(|mark| report.marks.count(**mark) == 0).collect();
     assert!(missed.is_empty() || seeds().count() < 300, "never reached: {missed:?}");
+    run_until_a_renewal_races_with_the_expiry();
+}
+
+/// A renewal rarely arrives between the proposal of its lease's expiry and the commit, even in this theme. So the
+/// test runs seeds until one does, instead of trusting that a fixed range has such a seed after every change.
+fn run_until_a_renewal_races_with_the_expiry() {
+    let before = Mark::LeaseEnding.count();
+    let reached = (0..2_000).any(|seed| {
+        let report = run(Options { seed, theme: Some(Theme::Leases), ..Options::default() });
+        assert!(report.passed(), "{report}");
+        Mark::LeaseEnding.count() > before
+    });
+    assert!(reached, "no renewal arrived while its lease was ending");
 }

@@ -5,11 +5,13 @@ mod node;
 
 use crate::cluster_status::ClusterStatus;
 use crate::server::urls::is_loopback;
+use client::wire::Member;
 pub(crate) use keyspace::{HealthState, KeyspaceHealth};
 use keyspace::{default, served};
 pub(crate) use node::NodeHealth;
 use node::leader;
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// The health of a cluster.
 pub(crate) struct ClusterHealth {
@@ -28,6 +30,32 @@ pub(crate) struct ClusterHealth {
     pub(crate) cluster_status: Option<ClusterStatus>,
 }
 
+/// A way in which members are open to the network, with their names.
+pub(crate) enum Exposure {
+    /// There are no users, and clients need no certificate.
+    Anonymous(String),
+    /// There are users, and a client port without TLS.
+    PlainClients(String),
+    /// A peer port has no TLS.
+    PlainPeers(String),
+}
+
+impl fmt::Display for Exposure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Anonymous(names) => {
+                write!(f, "whoever reaches {names} can read and change everything")
+            }
+            Self::PlainClients(names) => {
+                write!(f, "clients of {names} send passwords and data without TLS")
+            }
+            Self::PlainPeers(names) => {
+                write!(f, "the peer port of {names} has no TLS and trusts every caller")
+            }
+        }
+    }
+}
+
 impl ClusterHealth {
     /// `protocol` is the consensus protocol of `default`.
     pub(crate) fn new(
@@ -43,6 +71,10 @@ impl ClusterHealth {
         let mut problems: Vec<String> =
             keyspaces.iter().flat_map(KeyspaceHealth::problems).collect();
         problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
+        let lags =
+            |node: &&NodeHealth| cluster_status.as_ref().is_some_and(|it| it.lags(node.member.id));
+        let lagging = nodes.iter().filter(|node| node.status.is_some()).filter(lags);
+        problems.extend(lagging.map(|node| format!("{} is more than 5 s behind", node.name())));
         problems.extend(errors(&nodes));
         if cluster_status.is_none() {
             problems.push("it is unknown how other keyspaces are".into());
@@ -58,19 +90,27 @@ impl ClusterHealth {
         Self { state, spare, problems, hint, has_users: None, nodes, keyspaces, cluster_status }
     }
 
-    /// A warning that names the members with a non-loopback client listener without TLS.
-    pub(crate) fn exposure(&self) -> Option<String> {
-        let plain = |url: &String| url.starts_with("http://") && !is_loopback(url);
-        let there = self.nodes.iter().filter(|node| node.status.is_some());
-        let plain =
-            there.filter(|node| node.member.client_urls.iter().any(plain)).map(NodeHealth::name);
-        let names = plain.collect::<Vec<String>>().join(", ");
-        let what = if self.has_users? {
-            format!("clients of {names} send passwords and data without TLS")
-        } else {
-            format!("whoever reaches {names} can read and change everything")
+    /// What other machines can do that they should not, as far as it is known.
+    pub(crate) fn exposures(&self) -> Vec<Exposure> {
+        let names = |is_open: &dyn Fn(&Member) -> bool| {
+            let open = self.nodes.iter().filter(|it| it.status.is_some() && is_open(&it.member));
+            Some(open.map(NodeHealth::name).collect::<Vec<_>>().join(", "))
+                .filter(|it| !it.is_empty())
         };
-        (!names.is_empty()).then_some(what)
+        let is_plain = |urls: &[String]| {
+            urls.iter().any(|url| url.starts_with("http://") && !is_loopback(url))
+        };
+        let unverified = self.cluster_status.as_ref().map_or(&[][..], |it| &it.unverified_clients);
+        let clients = match self.has_users {
+            Some(true) => names(&|it| is_plain(&it.client_urls)).map(Exposure::PlainClients),
+            Some(false) => names(&|it| is_plain(&it.client_urls) || unverified.contains(&it.id))
+                .map(Exposure::Anonymous),
+            None => None,
+        };
+        clients
+            .into_iter()
+            .chain(names(&|it| is_plain(&it.peer_urls)).map(Exposure::PlainPeers))
+            .collect()
     }
 
     /// The leader of `default`, if it answers.
@@ -125,7 +165,7 @@ fn errors(nodes: &[NodeHealth]) -> Vec<String> {
 mod tests {
     use super::*;
     use client::own::{Held, Keyspace, Shard};
-    use client::wire::{Member, StatusResponse};
+    use client::wire::StatusResponse;
     use keyspace::DEFAULT;
 
     /// So many members, of which the first answer; n1 leads.
@@ -283,6 +323,14 @@ mod tests {
         assert_eq!(problems[2..], [format!("n2, n3: {status}")]);
     }
 
+    /// A member that the leader heard, but that heard nothing itself, counted as a spare while nobody wrote.
+    #[test]
+    fn a_node_without_a_leader_is_no_spare() {
+        let mut nodes = nodes(3, 3);
+        nodes[1].status = Some(StatusResponse::default());
+        assert_eq!(judged(nodes, Some(cluster_status(&[1, 2, 3]))).1, 0);
+    }
+
     /// One member had 42 writes of 100 kB to get over a link of 50 kB/s, and counted as a spare.
     #[test]
     fn a_node_that_lacks_recent_writes_is_no_spare() {
@@ -291,7 +339,10 @@ mod tests {
         cluster_status.add(vec![held], Some(1));
         let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
         assert_eq!((state, spare), (HealthState::Degraded, 0));
-        assert_eq!(problems, ["orders: a replica lacks recent writes"]);
+        assert_eq!(
+            problems,
+            ["orders: a replica lacks recent writes", "n3 is more than 5 s behind"]
+        );
     }
 
     /// "any one node can be lost" was said while one disk was full, and the loss of another node stopped writes.

@@ -70,8 +70,17 @@ impl Client {
 
     /// Lists the keyspaces other than `default`, and what the responding member holds of them.
     pub async fn keyspaces(&self) -> Result<KeyspacesResponse, Error> {
+        self.list_keyspaces(false).await
+    }
+
+    /// Like [`Client::keyspaces`], from the member's own copy of the metadata. It may be stale, but needs no leader.
+    pub async fn local_keyspaces(&self) -> Result<KeyspacesResponse, Error> {
+        self.list_keyspaces(true).await
+    }
+
+    async fn list_keyspaces(&self, serializable: bool) -> Result<KeyspacesResponse, Error> {
         self.read(|connection| async move {
-            KeyspacesClient::new(connection).list(ListKeyspacesRequest {}).await
+            KeyspacesClient::new(connection).list(ListKeyspacesRequest { serializable }).await
         })
         .await
     }

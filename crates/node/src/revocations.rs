@@ -84,7 +84,7 @@ impl Revocations {
         response: &Response,
     ) {
         let Some(PendingRevocation { shards, .. }) = self.pending.get_mut(&number) else { return };
-        let applied = matches!(response, Response::Service(answer) if answer.is_ok());
+        let applied = matches!(response, Response::Service(answer) if answer.error().is_none());
         // "No such keyspace" proves nothing: the other node may not know of the shard yet.
         if applied || host.metadata().is_some_and(|it| it.keyspaces().is_gone(group)) {
             shards.remove(&group);

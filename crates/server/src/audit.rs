@@ -6,11 +6,14 @@
 use crate::clock;
 use crate::config::AuditConfig;
 use crate::error::ServerError;
+use base::KeyspaceId;
 use bytes::Bytes;
-use node::event::{Body, Caller, KeyRange, Need, Request, StateQuery, WatchOpen};
-use node::users::UsersChange;
+use node::event::{Body, Caller, KeyRange, MemberChange, Need, Request, StateQuery, WatchOpen};
+use node::keyspace::KeyspaceChange;
+use node::users::{Permission, Scope, UsersChange, UsersQuery};
 use prometheus_client::metrics::counter::Counter;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -73,12 +76,17 @@ impl Drop for PendingAudit {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct AuditRecord {
     user: Option<String>,
     from: Option<IpAddr>,
     operation: String,
+    /// The keyspace, unless it is `default`.
+    keyspace: Option<KeyspaceId>,
     keys: Vec<String>,
+    /// How many further key ranges the request names.
+    keys_omitted: usize,
+    leases: Vec<String>,
     /// Whether it is logged even if it succeeds.
     wanted: bool,
 }
@@ -105,7 +113,7 @@ impl Audit {
     /// Describes a request, to be logged once its result is known.
     pub(crate) fn record(self: &Arc<Self>, request: &Request) -> Option<PendingAudit> {
         let caller = (&request.caller, request.from);
-        self.begin(caller, operation(&request.body), |need| match &request.body {
+        self.begin(caller, request.keyspace, operation(&request.body), |need| match &request.body {
             Body::Write(command) => command.each_need(need),
             Body::Read(StateQuery::Service(query)) => query.each_need(need),
             _ => {}
@@ -119,12 +127,13 @@ impl Audit {
         from: Option<IpAddr>,
     ) -> Option<PendingAudit> {
         let watch = ("Watch".to_owned(), OperationKind::Read);
-        self.begin((&open.caller, from), watch, |need| open.filter.each_need(need))
+        self.begin((&open.caller, from), open.keyspace, watch, |need| open.filter.each_need(need))
     }
 
     fn begin(
         self: &Arc<Self>,
         (caller, from): (&Caller, Option<IpAddr>),
+        keyspace: KeyspaceId,
         (operation, kind): (String, OperationKind),
         each: impl FnOnce(&mut dyn FnMut(Need)),
     ) -> Option<PendingAudit> {
@@ -133,19 +142,23 @@ impl Audit {
             Caller::Anonymous => None,
             Caller::User { name, .. } => Some(String::from_utf8_lossy(name).into_owned()),
         };
-        let (mut keys, mut matches_prefix) = (Vec::new(), self.policy.prefix.is_empty());
-        let mut is_for_root = false;
+        let prefix = &self.policy.prefix;
+        let (mut ranges, mut leases, mut is_for_root) =
+            (BTreeMap::<_, bool>::new(), Vec::new(), false);
         each(&mut |need| match need {
-            Need::Keys(range, _) => {
-                let prefix = &self.policy.prefix;
-                matches_prefix |= range.start().starts_with(prefix) || range.contains(prefix);
-                if keys.len() < KEYS_MAX {
-                    keys.push(format_range(&range));
-                }
+            Need::Keys(range, access) => {
+                *ranges.entry(range.into_owned()).or_default() |= access.write
             }
+            Need::Lease(id, _) if leases.len() < KEYS_MAX => leases.push(format!("{id:x}")),
             Need::Root => is_for_root = true,
             _ => {}
         });
+        let is_audited =
+            |range: &KeyRange| range.start().starts_with(prefix) || range.contains(prefix);
+        let matches_prefix = prefix.is_empty() || ranges.keys().any(is_audited);
+        // Audited and written keys come first, so that padding a transaction cannot push them out of the line.
+        let mut ranges = Vec::from_iter(ranges);
+        ranges.sort_by_key(|(range, is_written)| (!is_audited(range), !is_written));
         let users = &self.policy.users;
         let matches_user =
             users.is_empty() || user.as_ref().is_some_and(|user| users.contains(user));
@@ -155,23 +168,37 @@ impl Audit {
             OperationKind::Read => self.policy.reads && matches_prefix && matches_user,
             OperationKind::Write => self.policy.writes && matches_prefix && matches_user,
         };
-        let record = Some(Box::new(AuditRecord { user, from, operation, keys, wanted }));
+        let record = Some(Box::new(AuditRecord {
+            user,
+            from,
+            operation,
+            keyspace: Some(keyspace).filter(|it| *it != KeyspaceId::DEFAULT),
+            keys: ranges.iter().take(KEYS_MAX).map(|(range, _)| format_range(range)).collect(),
+            keys_omitted: ranges.len().saturating_sub(KEYS_MAX),
+            leases,
+            wanted,
+        }));
         Some(PendingAudit { audit: Arc::clone(self), record })
     }
 
     /// Logs a login attempt.
     pub(crate) fn login(&self, user: &str, from: IpAddr, result: Result<(), &str>) {
         let (user, operation) = (Some(truncate(user.as_bytes())), "login".to_owned());
-        let record =
-            AuditRecord { user, from: Some(from), operation, keys: Vec::new(), wanted: true };
+        let record = AuditRecord {
+            user,
+            from: Some(from),
+            operation,
+            wanted: true,
+            ..AuditRecord::default()
+        };
         self.end(record, result);
     }
 
-    /// A call of this gRPC path was refused before its caller was known.
-    pub(crate) fn unauthenticated(&self, path: &str, from: IpAddr, why: &str) {
-        let operation = truncate(path.as_bytes());
+    /// Logs a call or a TLS handshake that was refused before its caller was known.
+    pub(crate) fn unauthenticated(&self, operation: &str, from: IpAddr, why: &str) {
+        let operation = truncate(operation.as_bytes());
         let record =
-            AuditRecord { user: None, from: Some(from), operation, keys: Vec::new(), wanted: true };
+            AuditRecord { from: Some(from), operation, wanted: true, ..AuditRecord::default() };
         self.end(record, Err(why));
     }
 
@@ -181,7 +208,8 @@ impl Audit {
         if !record.wanted && !is_refused {
             return;
         }
-        let AuditRecord { user, from, operation, keys, .. } = record;
+        let AuditRecord { user, from, operation, keyspace, keys, keys_omitted, leases, .. } =
+            record;
         let missing = self.lost.unreported.swap(0, Ordering::Relaxed);
         let mut line = json!({
             "ts_ms": clock::wall_ms(),
@@ -191,8 +219,16 @@ impl Audit {
             "keys": keys,
             "result": result.err().unwrap_or("ok"),
         });
-        if let Some(line) = line.as_object_mut().filter(|_| missing > 0) {
-            line.insert("missing_before".to_owned(), missing.into());
+        let optional = [
+            ("keyspace", keyspace.map(|id| json!(format_keyspace(id)))),
+            ("keys_omitted", (keys_omitted > 0).then(|| json!(keys_omitted))),
+            ("leases", (!leases.is_empty()).then(|| json!(leases))),
+            ("missing_before", (missing > 0).then(|| json!(missing))),
+        ];
+        if let Some(line) = line.as_object_mut() {
+            line.extend(
+                optional.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))),
+            );
         }
         if let Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) =
             self.lines.try_send(line.to_string())
@@ -225,11 +261,21 @@ fn operation(body: &Body) -> (String, OperationKind) {
         Body::Read(StateQuery::Snapshot { .. }) => {
             ("Snapshot".to_owned(), OperationKind::Administration)
         }
+        Body::Read(StateQuery::Users(UsersQuery::Right(_))) => {
+            ("Authorize".to_owned(), OperationKind::Read)
+        }
+        Body::Read(StateQuery::Users(_)) => ("ReadUsers".to_owned(), OperationKind::Read),
         Body::Read(_) | Body::Status | Body::Shards => ("Status".to_owned(), OperationKind::Read),
         Body::ChangeUsers(change) => (describe_users_change(change), OperationKind::Administration),
-        Body::ChangeMembers(change) => (format!("{change:?}"), OperationKind::Administration),
-        Body::ChangeKeyspaces(change) => (format!("{change:?}"), OperationKind::Administration),
-        Body::MoveLeader(node) => (format!("MoveLeader {node}"), OperationKind::Administration),
+        Body::ChangeMembers(change) => {
+            (describe_member_change(change), OperationKind::Administration)
+        }
+        Body::ChangeKeyspaces(change) => {
+            (describe_keyspace_change(change), OperationKind::Administration)
+        }
+        Body::MoveLeader(node) => {
+            (format!("MoveLeader {:x}", node.0), OperationKind::Administration)
+        }
     }
 }
 
@@ -239,6 +285,43 @@ fn truncate(name: &[u8]) -> String {
         Some(begin) if name.len() > NAME_BYTES_MAX => format!("{}…", begin.escape_ascii()),
         _ => name.escape_ascii().to_string(),
     }
+}
+
+fn describe_member_change(change: &MemberChange) -> String {
+    let urls = |urls: &[String]| truncate(urls.join(",").as_bytes());
+    match change {
+        MemberChange::Add { peer_urls, learner: false } => format!("AddMember {}", urls(peer_urls)),
+        MemberChange::Add { peer_urls, learner: true } => format!("AddLearner {}", urls(peer_urls)),
+        MemberChange::Promote(node) => format!("PromoteMember {:x}", node.0),
+        MemberChange::Remove(node) => format!("RemoveMember {:x}", node.0),
+        MemberChange::Update { node, peer_urls } => {
+            format!("UpdateMember {:x} {}", node.0, urls(peer_urls))
+        }
+    }
+}
+
+fn describe_keyspace_change(change: &KeyspaceChange) -> String {
+    match change {
+        KeyspaceChange::Create(new) => {
+            let id = format_keyspace(KeyspaceId::named(&new.name));
+            format!("CreateKeyspace {id} {}", truncate(new.name.as_bytes()))
+        }
+        KeyspaceChange::Remove(id) => format!("RemoveKeyspace {}", format_keyspace(*id)),
+        KeyspaceChange::Drain { node, on: true } => format!("Drain {:x}", node.0),
+        KeyspaceChange::Drain { node, on: false } => format!("Undrain {:x}", node.0),
+        KeyspaceChange::Replicate { keyspace, replicas } => {
+            format!("SetReplicas {} {replicas}", format_keyspace(*keyspace))
+        }
+        KeyspaceChange::Place { group, nodes } => {
+            let nodes: Vec<String> = nodes.iter().map(|node| format!("{:x}", node.0)).collect();
+            format!("PlaceShard {} {}", group.0, truncate(nodes.join(",").as_bytes()))
+        }
+    }
+}
+
+/// Requests carry only the id of a keyspace. The line of its creation has the name too.
+fn format_keyspace(id: KeyspaceId) -> String {
+    if id == KeyspaceId::DEFAULT { "default".to_owned() } else { format!("{:x}", id.0) }
 }
 
 /// Describes a change of users or roles, omitting secrets.
@@ -255,14 +338,24 @@ fn describe_users_change(change: &UsersChange) -> String {
         RevokeRole { user, role } => ("RevokeRole", &[user, role]),
         AddRole(name) => ("AddRole", &[name]),
         DeleteRole(name) => ("DeleteRole", &[name]),
-        GrantPermission { role, permission } => {
-            ("GrantPermission", &[role, &permission.scope.key, &permission.scope.range_end])
+        GrantPermission { role, permission: Permission { scope, access } } => {
+            return format!(
+                "GrantPermission {} {access:?} {}",
+                truncate(role),
+                format_scope(scope)
+            );
         }
         RevokePermission { role, scope } => {
-            ("RevokePermission", &[role, &scope.key, &scope.range_end])
+            return format!("RevokePermission {} {}", truncate(role), format_scope(scope));
         }
     };
     names.iter().fold(verb.to_owned(), |text, name| text + " " + &truncate(name))
+}
+
+fn format_scope(Scope { keyspace, key, range_end }: &Scope) -> String {
+    let end =
+        if range_end.is_empty() { String::new() } else { format!("..{}", truncate(range_end)) };
+    format!("{}{end} in {}", truncate(key), format_keyspace(*keyspace))
 }
 
 fn format_range(range: &KeyRange) -> String {
@@ -325,7 +418,7 @@ fn write(mut to: impl Write, lines: &Receiver<String>, lost: &Lost) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::KeyspaceId;
+    use kv::touch::Access;
     use kv::watch::WatchFilter;
     use node::event::Filter;
 
@@ -404,6 +497,21 @@ mod tests {
             "it does not begin so"
         );
         assert!(record(KeyRange::From("0".into())).1, "the range covers the prefix");
+    }
+
+    /// Sixteen reads at the beginning of a transaction kept its write out of the line.
+    #[test]
+    fn padding_hides_no_key() {
+        let audit = Arc::new(Audit::open(AuditConfig::default(), Counter::default()).unwrap());
+        let operation = ("Txn".to_owned(), OperationKind::Write);
+        let key = |name: String| std::borrow::Cow::Owned(KeyRange::One(name.into()));
+        let pending = audit.begin((&Caller::Anonymous, None), KeyspaceId(9), operation, |need| {
+            (0..40).for_each(|at| need(Need::Keys(key(format!("pad{}", at / 2)), Access::READ)));
+            need(Need::Keys(key("secret".into()), Access::WRITE));
+        });
+        let record = pending.unwrap().record.take().unwrap();
+        assert_eq!((&*record.keys[0], record.keys_omitted), ("secret", 5));
+        assert_eq!(record.keyspace, Some(KeyspaceId(9)));
     }
 
     #[test]

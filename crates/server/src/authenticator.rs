@@ -18,6 +18,7 @@ use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// Size of the token cache. Verifying a token takes longer than a put.
 const TOKENS_MAX: usize = 16_384;
@@ -30,6 +31,7 @@ pub(crate) struct Authenticator {
     cluster: ClusterId,
     keys: Keys,
     state: RwLock<AuthState>,
+    changed: Notify,
 }
 
 /// The cluster's authentication settings and the tokens verified under them.
@@ -75,13 +77,24 @@ impl std::fmt::Debug for Authenticator {
 impl Authenticator {
     /// Authentication is disabled until the lane enables it.
     pub(crate) fn new(cluster: ClusterId, kind: &TokenKind) -> Result<Self, ServerError> {
-        Ok(Self { cluster, keys: Keys::read(kind)?, state: RwLock::default() })
+        Ok(Self {
+            cluster,
+            keys: Keys::read(kind)?,
+            state: RwLock::default(),
+            changed: Notify::new(),
+        })
     }
 
     /// Installs new settings from the lane and clears the token cache.
     pub(crate) fn set(&self, identity: Identity) {
         *self.state.write().unwrap_or_else(PoisonError::into_inner) =
             AuthState { identity, tokens: HashMap::new() };
+        self.changed.notify_one();
+    }
+
+    /// Completes when the settings have changed since the last call. For one waiter only.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
     }
 
     /// Identifies the caller from the request headers or, without a token, from the client certificate's common name.

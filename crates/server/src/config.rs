@@ -185,6 +185,13 @@ pub fn holder(data_dir: &Path) -> Option<String> {
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
 impl ServerConfig {
+    /// Whether a client listener beyond loopback accepts connections without a client certificate.
+    pub(crate) fn accepts_unverified_clients(&self) -> bool {
+        let verifies = self.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+        let mut remote = self.listen_client.iter().filter(|it| !it.address.ip().is_loopback());
+        remote.any(|it| !(it.secure && verifies))
+    }
+
     /// The password of the user `root`: the first line of the configured file, if any.
     pub fn root_password(&self) -> Result<Option<String>, ServerError> {
         let Some(path) = &self.root_password else { return Ok(None) };

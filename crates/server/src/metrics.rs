@@ -3,7 +3,7 @@
 mod queues;
 
 use crate::inbox::InboxDepth;
-use crate::process::{ProcessStats, process};
+use crate::process::{DiskSampler, DiskUsage, ProcessStats, process};
 use base::NodeId;
 use node::event::Status;
 use prometheus_client::encoding::{EncodeLabelSet, text};
@@ -14,7 +14,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use queues::QueueGauges;
 pub(crate) use queues::{LiveMetrics, PeerMeter};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -50,7 +50,7 @@ struct ShownTo {
 #[derive(Debug)]
 pub(crate) struct Metrics {
     me: NodeId,
-    data_dir: PathBuf,
+    disk: DiskSampler,
     certificates: Vec<(&'static str, Arc<Security>)>,
     registry: Registry,
     gauges: ScrapeGauges,
@@ -103,7 +103,7 @@ impl Metrics {
     ) -> Self {
         let mut metrics = Self {
             me,
-            data_dir: data_dir.to_owned(),
+            disk: DiskSampler::new(data_dir),
             certificates,
             registry: Registry::default(),
             gauges: ScrapeGauges::default(),
@@ -236,8 +236,9 @@ impl Metrics {
     }
 
     /// Renders all metrics in the Prometheus text format.
-    pub(crate) fn text(&self, status: &Status, waits: InboxDepth) -> String {
-        self.update(status, process(&self.data_dir));
+    pub(crate) async fn text(&self, status: &Status, waits: InboxDepth) -> String {
+        let disk = self.disk.sample().await;
+        self.update(status, process(), disk);
         self.queues.update(&status.queues, waits);
         let mut text = String::new();
         // Writing to a string never fails.
@@ -245,7 +246,7 @@ impl Metrics {
         text
     }
 
-    fn update(&self, status: &Status, process: ProcessStats) {
+    fn update(&self, status: &Status, process: ProcessStats, disk: DiskUsage) {
         let gauges = &self.gauges;
         let protocol = status.protocol.name();
         gauges.protocol.get_or_create(&ProtocolLabel { protocol }).set(1);
@@ -264,8 +265,8 @@ impl Metrics {
         gauges.memory.set(process.memory);
         gauges.descriptors.set(process.descriptors);
         gauges.descriptors_max.set(process.descriptors_max);
-        gauges.disk.set(process.disk);
-        gauges.disk_free.set(process.disk_free);
+        gauges.disk.set(disk.size);
+        gauges.disk_free.set(disk.free);
         gauges.started.set(process.started);
         gauges.clock.set(process.clock);
         gauges.disk_wait.set(status.disk_wait.as_secs_f64());

@@ -5,7 +5,15 @@ use rustix::fs::statvfs;
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+use tokio::sync::{Mutex, watch};
+use tokio::time::timeout;
+
+/// How long a scrape waits for the file system before it reports the previous sample.
+const DISK_USAGE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Field positions: the start time in `/proc/self/stat`, counted after the name, and the resident pages in
 /// `/proc/self/statm`.
@@ -20,19 +28,70 @@ pub(crate) struct ProcessStats {
     pub(crate) descriptors_max: u64,
     pub(crate) started: f64,
     pub(crate) clock: f64,
-    /// Bytes of the disk that has the data directory, and those that are free.
-    pub(crate) disk: u64,
-    pub(crate) disk_free: u64,
 }
 
-/// Collects the statistics; `data_dir` selects the disk.
-pub(crate) fn process(data_dir: &Path) -> ProcessStats {
-    let disk = statvfs(data_dir).map_or((0, 0), |it| {
-        (it.f_blocks.saturating_mul(it.f_frsize), it.f_bavail.saturating_mul(it.f_frsize))
-    });
+/// The size of a file system and its free space, in bytes.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct DiskUsage {
+    pub(crate) size: u64,
+    pub(crate) free: u64,
+}
+
+/// Samples the disk of the data directory. A hung file system can block `statvfs` for ever, so the call has a thread
+/// of its own, and only one runs at a time.
+#[derive(Debug)]
+pub(crate) struct DiskSampler {
+    data_dir: PathBuf,
+    running: Arc<Mutex<()>>,
+    last: watch::Sender<DiskUsage>,
+}
+
+impl DiskSampler {
+    pub(crate) fn new(data_dir: &Path) -> Self {
+        Self {
+            data_dir: data_dir.to_owned(),
+            running: Arc::default(),
+            last: watch::Sender::default(),
+        }
+    }
+
+    /// The current usage, or the last one known if the file system does not answer.
+    pub(crate) async fn sample(&self) -> DiskUsage {
+        self.sample_with(disk_usage).await
+    }
+
+    async fn sample_with(
+        &self,
+        read: impl FnOnce(&Path) -> DiskUsage + Send + 'static,
+    ) -> DiskUsage {
+        let mut sampled = self.last.subscribe();
+        if let Ok(running) = Arc::clone(&self.running).try_lock_owned() {
+            let (data_dir, last) = (self.data_dir.clone(), self.last.clone());
+            // If no thread can be started, the previous sample is reported.
+            let _ = thread::Builder::new().name("disk-usage".into()).spawn(move || {
+                let usage = read(&data_dir);
+                drop(running);
+                last.send_replace(usage);
+            });
+        }
+        let _ = timeout(DISK_USAGE_TIMEOUT, sampled.changed()).await;
+        *sampled.borrow()
+    }
+}
+
+fn disk_usage(path: &Path) -> DiskUsage {
+    statvfs(path).map_or_else(
+        |_| DiskUsage::default(),
+        |it| DiskUsage {
+            size: it.f_blocks.saturating_mul(it.f_frsize),
+            free: it.f_bavail.saturating_mul(it.f_frsize),
+        },
+    )
+}
+
+/// Collects the statistics.
+pub(crate) fn process() -> ProcessStats {
     ProcessStats {
-        disk: disk.0,
-        disk_free: disk.1,
         memory: memory().unwrap_or(0),
         descriptors: fs::read_dir("/proc/self/fd").map_or(0, |all| all.count() as u64),
         descriptors_max: files_max(),
@@ -76,11 +135,23 @@ mod tests {
     use super::*;
     use std::time::{SystemTime, UNIX_EPOCH};
 
+    /// Two scrapes blocked both socket threads in `statvfs`, and the node answered nothing any more.
+    #[tokio::test]
+    async fn a_hung_file_system_blocks_one_thread_and_no_scrape() {
+        let sampler = DiskSampler::new(".".as_ref());
+        let (resume, hung) = std::sync::mpsc::channel();
+        assert_eq!(sampler.sample_with(move |_| hung.recv().unwrap()).await.size, 0);
+        assert_eq!(sampler.sample_with(|_| DiskUsage { size: 1, free: 1 }).await.size, 0);
+        let mut last = sampler.last.subscribe();
+        resume.send(DiskUsage { size: 7, free: 3 }).unwrap();
+        last.wait_for(|usage| usage.size == 7).await.unwrap();
+    }
+
     #[test]
     #[cfg(target_os = "linux")]
     fn a_process_knows_itself() {
-        let process = process(".".as_ref());
-        assert!((1..process.disk).contains(&process.disk_free), "{process:?}");
+        let (process, disk) = (process(), disk_usage(".".as_ref()));
+        assert!((1..disk.size).contains(&disk.free), "{disk:?}");
         assert!(process.memory > 0 && process.descriptors >= 3, "{process:?}");
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
         assert!(process.started > 0.0 && process.started <= now + 60.0, "{process:?} at {now}");

@@ -241,17 +241,17 @@ fn new_lease(prng: &mut Prng) -> i64 {
 }
 
 impl Answer {
-    /// Whether the service executed the request, as opposed to rejecting it.
+    /// Why the service rejected the request, if it did.
     #[must_use]
-    pub const fn is_ok(&self) -> bool {
+    pub fn error(&self) -> Option<KvError> {
         match self {
-            Self::Kv(reply) => reply.result.is_ok(),
-            Self::HashKv { hash, .. } => hash.is_ok(),
+            Self::Kv(reply) => reply.result.as_ref().err().copied(),
+            Self::HashKv { hash, .. } => hash.err(),
             Self::Scan(_)
             | Self::Lease { .. }
             | Self::Leases(_)
             | Self::Alarms(_)
-            | Self::Count(_) => true,
+            | Self::Count(_) => None,
         }
     }
 }

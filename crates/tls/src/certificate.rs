@@ -27,7 +27,8 @@ impl Certificate {
     #[must_use]
     pub fn read(der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
-        let common_name = parsed.subject().iter_common_name().next();
+        // Go, and therefore etcd and many CAs, take the last of several.
+        let common_name = parsed.subject().iter_common_name().last();
         let common_name = common_name.and_then(|name| name.as_str().ok()).map(str::to_owned);
         let names = parsed.subject_alternative_name().ok().flatten();
         let names = names.iter().flat_map(|names| &names.value.general_names);

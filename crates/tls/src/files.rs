@@ -29,22 +29,45 @@ pub struct KeyPair {
 
 /// The contents of the files. They are compared to detect changes, because modification times are unreliable when a
 /// whole directory is swapped. Never print this: it contains a private key.
-#[derive(Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct FileContents {
     own: Option<(Vec<u8>, Vec<u8>)>,
     pub(crate) authorities: Option<Vec<u8>>,
     revoked: Option<Vec<u8>>,
 }
 
+/// The files that are reloaded together.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FilePart {
+    Own,
+    Authorities,
+    Revoked,
+}
+
+impl FilePart {
+    pub(crate) const ALL: [Self; 3] = [Self::Own, Self::Authorities, Self::Revoked];
+}
+
 impl Files {
     pub(crate) fn read(&self) -> Result<FileContents, Error> {
+        let read = |contents, part| self.read_part(part, contents);
+        FilePart::ALL.into_iter().try_fold(FileContents::default(), read)
+    }
+
+    /// `contents`, with one part read again.
+    pub(crate) fn read_part(
+        &self,
+        part: FilePart,
+        mut contents: FileContents,
+    ) -> Result<FileContents, Error> {
         let optional = |path: &Option<PathBuf>| path.as_deref().map(read).transpose();
-        let own = self.own.as_ref();
-        Ok(FileContents {
-            own: own.map(|own| Ok((read(&own.certificate)?, read(&own.key)?))).transpose()?,
-            authorities: optional(&self.authorities)?,
-            revoked: optional(&self.revoked)?,
-        })
+        let pair = |own: &KeyPair| Ok((read(&own.certificate)?, read(&own.key)?));
+        match part {
+            FilePart::Own => contents.own = self.own.as_ref().map(pair).transpose()?,
+            FilePart::Authorities => contents.authorities = optional(&self.authorities)?,
+            FilePart::Revoked => contents.revoked = optional(&self.revoked)?,
+        }
+        Ok(contents)
     }
 
     /// The certificate chain and key that this side presents.

@@ -90,15 +90,12 @@ impl Authority {
         self.list(&[])
     }
 
-    /// Creates a CRL with `certificate` and all entries of `older`.
-    pub fn revoke(&self, certificate: &str, older: Option<&str>) -> Result<String, String> {
-        let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(text)?;
-        let (_, parsed) = X509Certificate::from_der(&der).map_err(text)?;
+    /// Creates a CRL with all `certificates` (PEM) and all entries of `older`.
+    pub fn revoke(&self, certificates: &str, older: Option<&str>) -> Result<String, String> {
         let mut serials = older.map(serials).transpose()?.unwrap_or_default();
-        let own = parsed.raw_serial().to_vec();
-        if !serials.contains(&own) {
-            serials.push(own);
-        }
+        serials.extend(serials_of(certificates)?);
+        serials.sort();
+        serials.dedup();
         self.list(&serials)
     }
 
@@ -144,6 +141,24 @@ fn params(name: &str, hosts: &[String], days: Days) -> Result<CertificateParams,
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)
+}
+
+/// Whether the CRL `list` contains all of `certificates`. Both are PEM.
+pub fn is_revoked(certificates: &str, list: &str) -> Result<bool, String> {
+    let revoked = serials(list)?;
+    Ok(serials_of(certificates)?.iter().all(|serial| revoked.contains(serial)))
+}
+
+/// The serial numbers of one or more certificates.
+fn serials_of(certificates: &str) -> Result<Vec<Vec<u8>>, String> {
+    let serial = |der: Result<CertificateDer<'_>, _>| {
+        let der = der.map_err(text)?;
+        Ok(X509Certificate::from_der(&der).map_err(text)?.1.raw_serial().to_vec())
+    };
+    let all: Vec<_> = CertificateDer::pem_slice_iter(certificates.as_bytes())
+        .map(serial)
+        .collect::<Result<_, String>>()?;
+    if all.is_empty() { Err("there is no certificate in PEM".into()) } else { Ok(all) }
 }
 
 /// The serial numbers in a CRL.

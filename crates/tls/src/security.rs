@@ -2,12 +2,13 @@
 
 use crate::certificate::{Certificate, server_name};
 use crate::error::{Error, TlsFailure, explained};
-use crate::files::FileContents;
+use crate::files::{FileContents, FilePart};
 use crate::options::{Loaded, Options};
 use crate::plaintext;
 use crate::stream::Stream;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -23,12 +24,14 @@ pub struct Security {
     options: Options,
     read: Mutex<ReloadState>,
     loaded: watch::Sender<Arc<Loaded>>,
+    /// Whether [`Self::keep_fresh`] runs. A dial then reads no file, because a hung disk would block its thread.
+    kept_fresh: AtomicBool,
 }
 
-/// The last usable file contents, and the last reload error.
+/// The last usable file contents, and the errors of the last reload.
 struct ReloadState {
     contents: FileContents,
-    last_error: String,
+    errors: Vec<String>,
 }
 
 impl std::fmt::Debug for ReloadState {
@@ -68,7 +71,9 @@ pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> 
     }
     let security =
         security.ok_or_else(|| fault("it needs TLS, and there are no certificates for it"))?;
-    security.refresh();
+    if !security.kept_fresh.load(Ordering::Relaxed) {
+        security.refresh();
+    }
     let mut receiver = security.loaded.subscribe();
     let loaded = Arc::clone(&receiver.borrow_and_update());
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -89,27 +94,28 @@ impl Security {
     pub fn new(options: Options) -> Result<Arc<Self>, Error> {
         let contents = options.files.read()?;
         let loaded = watch::Sender::new(Arc::new(options.load(&contents)?));
-        let read = Mutex::new(ReloadState { contents, last_error: String::new() });
-        Ok(Arc::new(Self { options, read, loaded }))
+        let read = Mutex::new(ReloadState { contents, errors: Vec::new() });
+        Ok(Arc::new(Self { options, read, loaded, kept_fresh: AtomicBool::new(false) }))
     }
 
     /// The authorities that are trusted, if a file names them.
     #[must_use]
     pub fn authorities(&self) -> Vec<Certificate> {
-        let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = self.state();
         read.contents.authorities.as_deref().map(Certificate::read_pem).unwrap_or_default()
     }
 
     /// The earliest expiry in this side's certificate chain, in seconds since 1970.
     #[must_use]
     pub fn expires(&self) -> Option<i64> {
-        let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = self.state();
         let (chain, _) = self.options.files.own(&read.contents).ok()??;
         chain.iter().filter_map(|it| Some(Certificate::read(it)?.not_after)).min()
     }
 
     /// Reads the files again whenever they change.
     pub async fn keep_fresh(self: Arc<Self>) {
+        self.kept_fresh.store(true, Ordering::Relaxed);
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let security = Arc::clone(&self);
@@ -117,26 +123,36 @@ impl Security {
         }
     }
 
-    /// Reloads the files. If they are unusable, perhaps because only one has been replaced so far, the previous
-    /// configuration stays active.
+    /// Reloads the key pair, the CAs and the revocation lists, each on its own: an unusable one keeps its previous
+    /// contents, and a half-replaced key pair does not hold back a revocation. No lock is held while a file is read.
     fn refresh(&self) {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        let loaded = match self.options.files.read() {
-            Ok(contents) if contents == read.contents => return,
-            Ok(contents) => self.options.load(&contents).map(|loaded| (contents, loaded)),
-            Err(why) => Err(why),
-        };
-        match loaded {
-            Ok((contents, loaded)) => {
-                *read = ReloadState { contents, last_error: String::new() };
-                self.loaded.send_replace(Arc::new(loaded));
-                info!(role = ?self.options.role, "certificates have changed and were read again");
-            }
-            Err(why) if why.to_string() == read.last_error => {}
-            Err(why) => {
-                warn!(%why, "certificates have changed and cannot be used; those of before stay");
-                read.last_error = why.to_string();
-            }
+        let before = self.state().contents.clone();
+        let (mut contents, mut loaded, mut errors) = (before.clone(), None, Vec::new());
+        for part in FilePart::ALL {
+            let reloaded = self.options.files.read_part(part, contents.clone()).and_then(|next| {
+                if next != contents {
+                    (loaded, contents) = (Some(self.options.load(&next)?), next);
+                }
+                Ok(())
+            });
+            errors.extend(reloaded.err().map(|why| why.to_string()));
         }
+        let mut state = self.state();
+        if state.contents != before {
+            // A concurrent reload was faster.
+            return;
+        }
+        for why in errors.iter().filter(|why| !state.errors.contains(why)) {
+            warn!(%why, "certificates have changed and cannot be used; those of before stay");
+        }
+        *state = ReloadState { contents, errors };
+        if let Some(loaded) = loaded {
+            self.loaded.send_replace(Arc::new(loaded));
+            info!(role = ?self.options.role, "certificates have changed and were read again");
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, ReloadState> {
+        self.read.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -197,11 +197,9 @@ async fn files_are_read_again_and_only_who_is_revoked_is_cut_off() {
     let good = meet(&security(&good), &server, LOCAL).await.1.unwrap();
     let bad = meet(&security(&bad), &server, LOCAL).await.1.unwrap();
     assert!(meet(&security(&other), &server, LOCAL).await.1.is_err());
-    // A half-written pair is no reason to stop.
+    // A half-written key pair holds back no revocation.
     fs::write(home.dir.join("server.key"), "half").unwrap();
     fs::write(home.dir.join("crl.pem"), revoke("bad", Some(&list))).unwrap();
-    let renewed = home.authority.issue("renewed", Purpose::Node(&[LOCAL.into()]), YEAR).unwrap();
-    home.write("server", &renewed);
     let good = good.peer().unwrap().clone().revoked();
     tokio::select! {
         () = good => panic!("nobody has revoked this one"),
@@ -209,9 +207,15 @@ async fn files_are_read_again_and_only_who_is_revoked_is_cut_off() {
     }
     let met = meet(&security(&other), &server, LOCAL).await;
     assert!(met.0.is_err(), "the new list has what the old one had");
+    let renewed = home.authority.issue("renewed", Purpose::Node(&[LOCAL.into()]), YEAR).unwrap();
+    home.write("server", &renewed);
     let client = security(&home.options("good", Role::Peer));
-    let certificate = meet(&client, &server, LOCAL).await.0.unwrap().peer().unwrap().certificate();
-    assert_eq!(certificate.unwrap().common_name.as_deref(), Some("renewed"));
+    let shown = async || {
+        let certificate =
+            meet(&client, &server, LOCAL).await.0.unwrap().peer().unwrap().certificate();
+        certificate.unwrap().common_name.unwrap()
+    };
+    timeout(LONG, async { while shown().await != "renewed" {} }).await.unwrap();
 }
 
 #[test]

@@ -49,7 +49,11 @@ pub struct RemoveKeyspaceRequest {
     pub name: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListKeyspacesRequest {}
+pub struct ListKeyspacesRequest {
+    /// Answer from the member's own copy of the metadata, which may be stale but needs no leader.
+    #[prost(bool, tag = "1")]
+    pub serializable: bool,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainRequest {
     #[prost(uint64, tag = "1")]
@@ -83,6 +87,9 @@ pub struct KeyspacesResponse {
     /// Members that are to hold no shards.
     #[prost(uint64, repeated, tag = "3")]
     pub drained: ::prost::alloc::vec::Vec<u64>,
+    /// The responding member listens beyond loopback for clients that show no certificate.
+    #[prost(bool, tag = "4")]
+    pub accepts_unverified_clients: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Keyspace {

@@ -57,10 +57,13 @@ pub(crate) enum CertsVerb {
     },
     /// List all certificates, with the days until they expire
     Ls,
-    /// Add a certificate to the revocation list (CRL), crl.pem
+    /// Add all certificates of a name to the revocation list (CRL), crl.pem
     Revoke {
         /// The name of its files
         name: String,
+        /// Only those that were replaced with --force; the current one stays valid
+        #[arg(long)]
+        replaced: bool,
     },
 }
 

@@ -10,7 +10,6 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 pub(crate) use store::CertStore;
-use tls::Certificate;
 
 /// Default validity of a CA and of the certificates that it signs.
 const AUTHORITY_DAYS: u16 = 3650;
@@ -39,10 +38,11 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
             store.client(&name, making.days.unwrap_or(DAYS), making.force)?;
             made(&store, &name)
         }
-        CertsVerb::Ls => table(&store.all()?),
-        CertsVerb::Revoke { name } => {
-            let list = store.revoke(&name)?;
-            format!("revoked {name}: copy {} to every node\n", list.display())
+        CertsVerb::Ls => table(&store)?,
+        CertsVerb::Revoke { name, replaced } => {
+            let list = store.revoke(&name, replaced)?;
+            let which = if replaced { "the replaced certificates of " } else { "" };
+            format!("revoked {which}{name}: copy {} to every node\n", list.display())
         }
     };
     std::io::stdout().write_all(text.as_bytes()).map_err(|why| Failure::io("write", &why))
@@ -59,16 +59,22 @@ fn made(store: &CertStore, name: &str) -> String {
     format!("{dir}/{name}.crt\n{dir}/{name}.key\n")
 }
 
-fn table(all: &[(String, Certificate)]) -> String {
+fn table(store: &CertStore) -> Result<String, Failure> {
+    let all = store.all()?;
     let width = all.iter().map(|(name, _)| name.len()).max().unwrap_or_default().max(4);
     let mut text = format!("{:<width$}  DAYS LEFT  FOR\n", "NAME");
-    for (name, certificate) in all {
+    for (name, certificate) in &all {
         let purpose = match (certificate.is_authority, certificate.hosts.as_slice()) {
             (true, _) => "the CA".to_owned(),
             (false, []) => "a client".to_owned(),
             (false, hosts) => format!("a node at {}", hosts.join(", ")),
         };
-        text.push_str(&format!("{name:<width$}  {:<9}  {purpose}\n", certificate.days_left()));
+        let left = if store.is_revoked(name) {
+            "revoked".into()
+        } else {
+            certificate.days_left().to_string()
+        };
+        text.push_str(&format!("{name:<width$}  {left:<9}  {purpose}\n"));
     }
-    text
+    Ok(text)
 }

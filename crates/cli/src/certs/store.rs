@@ -7,12 +7,14 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use tls::Certificate;
-use tls::issue::{Authority, Days, Issued, Purpose};
+use tls::issue::{Authority, Days, Issued, Purpose, is_revoked};
 
 /// The name of the authority's own files.
 const AUTHORITY: &str = "ca";
 /// The list of revoked certificates.
 const REVOKED: &str = "crl.pem";
+/// The extension of the file that keeps a name's earlier certificates, so that they can still be revoked.
+const REPLACED: &str = "replaced";
 /// Added to every node certificate, so that local clients can connect.
 const HERE: [&str; 2] = ["localhost", "127.0.0.1"];
 
@@ -71,12 +73,21 @@ impl CertStore {
         Ok(all)
     }
 
-    /// Adds a certificate to the list of those that are not accepted any more.
-    pub(crate) fn revoke(&self, name: &str) -> Result<PathBuf, Failure> {
-        let certificate = read(&self.file(name, "crt"))?;
+    /// Whether the current certificate of a name is in the revocation list.
+    pub(crate) fn is_revoked(&self, name: &str) -> bool {
+        let files = read(&self.file(name, "crt")).ok().zip(read(&self.dir.join(REVOKED)).ok());
+        files.is_some_and(|(certificate, list)| is_revoked(&certificate, &list) == Ok(true))
+    }
+
+    /// Revokes the replaced certificates of a name and, unless `keep_current`, its current one.
+    pub(crate) fn revoke(&self, name: &str, keep_current: bool) -> Result<PathBuf, Failure> {
+        let certificates = match keep_current {
+            true => read(&self.file(name, REPLACED))?,
+            false => self.all_issued(name)?,
+        };
         let list = self.dir.join(REVOKED);
         let older = list.exists().then(|| read(&list)).transpose()?;
-        let revoked = self.authority()?.revoke(&certificate, older.as_deref());
+        let revoked = self.authority()?.revoke(&certificates, older.as_deref());
         key_file::replace(&list, &revoked.map_err(Failure::error)?)?;
         Ok(list)
     }
@@ -105,7 +116,22 @@ impl CertStore {
         }
         let issued =
             authority.issue(name, purpose, lasting(days.min(left))).map_err(Failure::error)?;
+        if force && self.file(name, "crt").exists() {
+            key_file::replace(&self.file(name, REPLACED), &self.all_issued(name)?)?;
+            if !self.is_revoked(name) {
+                note!(
+                    "the previous certificate stays valid until: trimaran certs revoke {name} --replaced"
+                );
+            }
+        }
         self.write(name, &issued, force)
+    }
+
+    /// The replaced certificates of a name and its current one, in PEM.
+    fn all_issued(&self, name: &str) -> Result<String, Failure> {
+        let replaced = self.file(name, REPLACED);
+        let replaced = replaced.exists().then(|| read(&replaced)).transpose()?;
+        Ok(replaced.unwrap_or_default() + &read(&self.file(name, "crt"))?)
     }
 
     fn authority(&self) -> Result<Authority, Failure> {

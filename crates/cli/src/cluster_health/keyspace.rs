@@ -73,6 +73,8 @@ struct Replicas {
     stalled: usize,
     /// Reachable voters that lag, and need time before they can replace another.
     behind: usize,
+    /// Voters that can acknowledge a write now: they hear a leader, keep up, and have a working disk with space.
+    in_sync: usize,
     /// Reachable voters whose disks are full.
     full: usize,
     /// Whether the loss of one replica can leave no replica that reaches a majority.
@@ -110,8 +112,10 @@ impl Replicas {
         let is_full = |id: &&u64| reported.is_some_and(|held| held.full.contains(id));
         let full = there.clone().filter(|id| is_full(id) && !is_stalled(id)).count();
         let is_behind = |id: &&u64| reported.is_some_and(|held| held.behind.contains(id));
-        let is_behind = |id: &&u64| is_behind(id) && !is_full(id) && !is_stalled(id);
-        let behind = there.clone().filter(is_behind).count();
+        let usable = there.clone().filter(|id| !is_full(id) && !is_stalled(id));
+        let behind = usable.clone().filter(is_behind).count();
+        let is_deaf = |id: &&u64| nodes.iter().any(|it| it.member.id == **id && it.has_no_leader());
+        let in_sync = usable.filter(|id| !is_behind(id) && !is_deaf(id)).count();
         let there = there.count() - stalled;
         let unknown = match reported {
             Some(_) => 0,
@@ -128,6 +132,7 @@ impl Replicas {
             unknown,
             stalled,
             behind,
+            in_sync,
             full,
             divided,
             led: leader != 0 && is_there(leader),
@@ -156,8 +161,7 @@ impl KeyspaceHealth {
         self.behind += usize::from(it.behind > 0);
         self.full += usize::from(it.full > 0);
         self.divided += usize::from(it.divided);
-        let spare =
-            if it.divided { 0 } else { (it.there - it.behind - it.full).saturating_sub(needed) };
+        let spare = if it.divided { 0 } else { it.in_sync.saturating_sub(needed) };
         self.spare = self.spare.min(spare);
     }
 

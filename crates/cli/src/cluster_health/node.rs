@@ -48,6 +48,11 @@ impl NodeHealth {
         self.misrouted_url.as_ref().map(|_| format!("start {name} {remedy}"))
     }
 
+    /// Whether it responds and knows no leader.
+    pub(crate) fn has_no_leader(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.leader == 0)
+    }
+
     /// Whether it has no client URL yet, or its URL leads to another member. It may still be healthy.
     pub(super) fn has_no_usable_url(&self) -> bool {
         self.status.is_none()

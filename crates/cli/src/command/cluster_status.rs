@@ -13,7 +13,7 @@ pub(super) async fn cluster_status(caller: &ClientContext) -> Result<ClusterStat
     of(caller, caller.client.members().await?.members).await
 }
 
-/// The same of these members. A member without a leader cannot list the keyspaces; any other one can.
+/// The same of these members. One that gets no current list of keyspaces in time still reports its own replicas.
 pub(super) async fn of(
     caller: &ClientContext,
     members: Vec<Member>,
@@ -21,19 +21,26 @@ pub(super) async fn of(
     // A member without a leader would wait for one and delay the whole command.
     let time_limit = caller.timeouts.dial;
     let query = move |it: Reached| async move {
-        timeout(time_limit, it.client.keyspaces()).await.ok()?.ok()
+        match timeout(time_limit, it.client.keyspaces()).await {
+            Ok(Ok(report)) => Some((true, report)),
+            _ => Some((false, timeout(time_limit, it.client.local_keyspaces()).await.ok()?.ok()?)),
+        }
     };
     let answers = query_members(caller, &members, query).await;
-    let listed = match answers.iter().flatten().next() {
-        Some(answer) => answer.clone(),
+    let listed = match answers.iter().flatten().find(|(is_current, _)| *is_current) {
+        Some((_, report)) => report.clone(),
         None => caller.client.keyspaces().await?,
     };
-    let KeyspacesResponse { keyspaces, held, drained } = listed;
+    let KeyspacesResponse { keyspaces, held, drained, .. } = listed;
     let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
     let mut cluster_status = ClusterStatus::new(keyspaces, members, drained);
     cluster_status.add(held, None);
     for (member, answer) in ids.into_iter().zip(answers) {
-        cluster_status.add(answer.map(|it| it.held).unwrap_or_default(), Some(member));
+        let Some((_, report)) = answer else { continue };
+        cluster_status.add(report.held, Some(member));
+        cluster_status
+            .unverified_clients
+            .extend(report.accepts_unverified_clients.then_some(member));
     }
     Ok(cluster_status)
 }

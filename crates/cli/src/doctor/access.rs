@@ -2,28 +2,32 @@
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
+use crate::cluster_health::Exposure;
 
 /// Certificates that end sooner should have been replaced.
 const DAYS_LEFT_MIN: i64 = 14;
 
 /// Listeners that are exposed without authentication or without TLS.
 pub(super) fn open(cluster: &Cluster) -> Found {
-    let has_users = cluster.cluster_health.has_users?;
-    let Some(what) = cluster.cluster_health.exposure() else {
-        return Some(Vec::new());
+    let finding = |exposure: Exposure| {
+        let (why, remedy) = match exposure {
+            Exposure::Anonymous(_) => (
+                "there are no users, and no certificate is asked for",
+                "trimaran user add root, then: trimaran auth enable",
+            ),
+            Exposure::PlainClients(_) => (
+                "whoever can listen on the way can read them, and log in",
+                "--cert-file and --key-file, and https:// in --listen-client-urls",
+            ),
+            Exposure::PlainPeers(_) => (
+                "whoever reaches it can act as a node, and read and change everything",
+                "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, and https:// in the peer URLs",
+            ),
+        };
+        Finding::new(When::OneDay, exposure.to_string(), why, remedy)
     };
-    Some(vec![if has_users {
-        let why = "whoever can listen on the way can read them, and log in";
-        Finding::new(
-            When::OneDay,
-            what,
-            why,
-            "--cert-file and --key-file, and https:// in --listen-client-urls",
-        )
-    } else {
-        let why = "there are no users, and no certificate is asked for";
-        Finding::new(When::OneDay, what, why, "trimaran user add root, then: trimaran auth enable")
-    }])
+    let found: Vec<_> = cluster.cluster_health.exposures().into_iter().map(finding).collect();
+    (cluster.cluster_health.has_users.is_some() || !found.is_empty()).then_some(found)
 }
 
 /// Users who can log in and do nothing.
@@ -82,6 +86,9 @@ mod tests {
     #[test]
     fn what_is_open_is_told() {
         let mut cluster = cluster(nodes(3));
+        for node in &mut cluster.cluster_health.nodes {
+            node.member.peer_urls = vec!["https://10.0.0.1:2380".into()];
+        }
         assert_eq!(open(&cluster), None, "it is not known");
         cluster.cluster_health.has_users = Some(false);
         assert!(says(open(&cluster)).contains("whoever reaches n1, n2, n3"));
@@ -92,6 +99,15 @@ mod tests {
                 vec!["https://10.0.0.1:2379".into(), "http://127.0.0.1:1".into()];
         }
         assert_eq!(open(&cluster), Some(Vec::new()));
+        // TLS without users and client certificates, and a plain peer port, were called "all well".
+        let health = &mut cluster.cluster_health;
+        let mut status =
+            crate::cluster_status::ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
+        status.unverified_clients.push(health.nodes[1].member.id);
+        (health.has_users, health.cluster_status) = (Some(false), Some(status));
+        health.nodes[2].member.peer_urls = vec!["http://10.0.0.3:2380".into()];
+        let found = says(open(&cluster));
+        assert!(found.contains("reaches n2 can") && found.contains("peer port of n3"), "{found}");
     }
 
     #[test]

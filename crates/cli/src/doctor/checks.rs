@@ -44,7 +44,7 @@ const MACHINE: &[Check<MachineFacts>] = &[
 
 /// Runs the cluster checks.
 pub(crate) fn cluster(facts: &Cluster) -> DoctorReport {
-    let remark = "all nodes are on this machine, which is for development";
+    let remark = "all nodes are on one machine, which is for development";
     DoctorReport::new(CLUSTER, facts, facts.is_for_development().then(|| remark.to_owned()))
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn headline(cluster_health: &ClusterHealth) -> String {
     if let Some(hint) = &cluster_health.hint {
         let _ = writeln!(out, "  try: {hint}");
     }
-    if let Some(exposure) = cluster_health.exposure() {
+    for exposure in cluster_health.exposures() {
         let _ = writeln!(out, "open: {exposure}");
     }
     out
@@ -47,8 +47,9 @@ pub(crate) fn cluster_health(format: Format, cluster_health: &ClusterHealth) -> 
             object.string("state", word(cluster_health.state));
             object.raw("spare", &cluster_health.spare.to_string());
             object.list("problems", cluster_health.problems.iter().map(|text| escaped(text)));
-            if let Some(exposure) = cluster_health.exposure() {
-                object.string("open", &exposure);
+            let open = Vec::from_iter(cluster_health.exposures().iter().map(ToString::to_string));
+            if !open.is_empty() {
+                object.string("open", &open.join("; "));
             }
             object.list("nodes", rows::objects(NODE_TITLES, &nodes));
             object.list("keyspaces", rows::objects(KEYSPACE_TITLES, &keyspaces));
@@ -93,6 +94,7 @@ fn node_row(node: &NodeHealth, cluster_health: &ClusterHealth) -> [String; 6] {
     };
     let state = match cluster_health.leader() {
         _ if node.member.is_learner => "learns",
+        _ if node.has_no_leader() => "has no leader",
         Some(leader) if leader == id => "leads",
         _ => "follows",
     };

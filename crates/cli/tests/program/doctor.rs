@@ -28,7 +28,7 @@ fn what_is_wrong_is_told_and_nothing_else() {
     at(&cluster, &["keyspace", "create", "orders", "--shards", "6"]).ok();
     wait_until("all is well", || found(&cluster).is_empty());
     let output = at(&cluster, &["doctor"]).ok();
-    assert!(output.contains("all nodes are on this machine, which is for development"), "{output}");
+    assert!(output.contains("all nodes are on one machine, which is for development"), "{output}");
 
     let value = "x".repeat(100_000);
     let mut keys = 0;

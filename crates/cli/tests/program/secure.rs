@@ -332,7 +332,21 @@ fn large_reads_and_failed_writes_are_audited() {
     wait_until("it serves", || call(&["put", "large", &"v".repeat(10_000)]).code == Some(0));
     call(&["get", "large"]).ok();
     assert_ne!(call(&["put", "leased", "v", "--lease", "1234"]).code, Some(0));
-    for parts in [["\"Read\"", "\"large\"", "\"ok\""], ["Put", "\"leased\"", "lease not found"]] {
+    // Rejections by a state machine were logged as "ok".
+    call(&["keyspace", "create", "twice"]).ok();
+    for words in
+        ["user delete nobody", "member remove 1234", "compaction 999", "keyspace create twice"]
+    {
+        assert_ne!(call(&Vec::from_iter(words.split(' '))).code, Some(0), "{words}");
+    }
+    for parts in [
+        ["\"Read\"", "\"large\"", "\"ok\""],
+        ["Put", "\"leased\"", "lease not found"],
+        ["DeleteUser", "nobody", "user name not found"],
+        ["RemoveMember", "1234", "member not found"],
+        ["Compact", "result", "future revision"],
+        ["CreateKeyspace", "twice", "there is a keyspace"],
+    ] {
         wait_until("the request is audited", || {
             let lines = fs::read_to_string(&audit).unwrap_or_default();
             lines.lines().any(|line| parts.iter().all(|part| line.contains(part)))

@@ -135,7 +135,21 @@ fn a_revoked_client_is_cut_off_while_the_server_runs() {
     for name in ["old", "good", "bad"] {
         certs(&dir, &["client", name]).ok();
     }
+    // After --force, only the new certificate was revoked, and the leaked one stayed valid.
+    let replace = |name: &str| {
+        for end in ["crt", "key"] {
+            std::fs::copy(
+                dir.join(format!("{name}.{end}")),
+                dir.join(format!("leaked-{name}.{end}")),
+            )
+            .expect("a copy");
+        }
+        certs(&dir, &["client", name, "--force"]).ok();
+    };
+    ["old", "good"].into_iter().for_each(replace);
     certs(&dir, &["revoke", "old"]).ok();
+    certs(&dir, &["revoke", "good", "--replaced"]).ok();
+    assert_eq!(certs(&dir, &["ls"]).out.matches("revoked").count(), 3);
     let file = |flag: &str, name: &str| format!("--{flag}={}", text(&dir.join(name)));
     let [address, _] = free();
     let (_server, log) = server(
@@ -152,7 +166,9 @@ fn a_revoked_client_is_cut_off_while_the_server_runs() {
     let at = format!("https://{address}");
     let get = |name| output(showing(command(), &dir, name), &["--endpoints", &at, "get", "k"]);
     assert_eq!((get("good").code, get("bad").code), (Some(0), Some(0)));
-    assert!(get("old").err.contains("it says that ours is revoked"));
+    for name in ["old", "leaked-old", "leaked-good"] {
+        assert!(get(name).err.contains("it says that ours is revoked"), "{name}");
+    }
     logged(&log, "its certificate is revoked");
     let mut watch = showing(command(), &dir, "bad");
     watch.args(["--endpoints", &at, "watch", "k"]);

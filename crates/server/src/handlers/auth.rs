@@ -1,6 +1,7 @@
 //! The Auth service: users, roles and login.
 
 use super::dispatcher::Dispatcher;
+use super::failure::users_status;
 use super::grpc::stub::auth_server::Auth;
 use super::grpc::{mismatch, refusal};
 use super::metadata::CallMetadata;
@@ -11,12 +12,12 @@ use api::etcd::wire::etcdserverpb as wire;
 use base::KeyspaceId;
 use bytes::Bytes;
 use node::event::{self, Body, Level, Need, StateQuery};
-use node::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersError, UsersQuery};
+use node::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersQuery};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
-use tracing::info;
+use tracing::{info, warn};
 
 pub(super) struct AuthService {
     pub(super) dispatcher: Dispatcher,
@@ -49,6 +50,23 @@ pub(super) async fn begin(dispatcher: &Dispatcher, password: String) {
             info!("clients are served when a majority is there and has a user root");
         }
         sleep(PAUSE).await;
+    }
+}
+
+/// Logs a warning whenever authentication is found to be disabled on a node that verifies no client certificates.
+pub(super) async fn warn_when_open(dispatcher: Dispatcher) {
+    loop {
+        let status = Body::Read(StateQuery::Users(UsersQuery::Status));
+        let Some(status) = request_as_node(&dispatcher, status, Level::Linearizable).await else {
+            sleep(PAUSE).await;
+            continue;
+        };
+        if matches!(status, UsersAnswer::Status { enabled: false, .. }) {
+            warn!(
+                "authentication is disabled: anyone who reaches the client port can read and change everything"
+            );
+        }
+        dispatcher.authenticator().changed().await;
     }
 }
 
@@ -318,28 +336,10 @@ impl AuthService {
     async fn dispatched(&self, request: event::Request) -> Result<(UsersAnswer, Header), Status> {
         match self.dispatcher.request(request, 0).await? {
             (event::Response::Users(answer), header) => {
-                Ok((answer.map_err(|why| refusal(status_of(why)))?, header))
+                Ok((answer.map_err(|why| refusal(users_status(why)))?, header))
             }
             _ => Err(mismatch()),
         }
-    }
-}
-
-const fn status_of(why: UsersError) -> error::Status {
-    match why {
-        UsersError::NoRoot => error::Status::ROOT_USER_MISSING,
-        UsersError::RootWithoutRole => error::Status::ROOT_ROLE_MISSING,
-        UsersError::UserUnnamed => error::Status::USER_EMPTY,
-        UsersError::UserExists => error::Status::USER_EXISTS,
-        UsersError::UserUnknown => error::Status::USER_NOT_FOUND,
-        UsersError::RoleUnnamed => error::Status::ROLE_EMPTY,
-        UsersError::RoleExists => error::Status::ROLE_EXISTS,
-        UsersError::RoleUnknown => error::Status::ROLE_NOT_FOUND,
-        UsersError::RoleNotGranted => error::Status::ROLE_NOT_GRANTED,
-        UsersError::PermissionNotGranted => error::Status::PERMISSION_NOT_GRANTED,
-        UsersError::Invalid => error::Status::INVALID_AUTH_MANAGEMENT,
-        UsersError::Disabled => error::Status::AUTH_NOT_ENABLED,
-        UsersError::TooMany => error::Status::TOO_MANY_USERS,
     }
 }
 

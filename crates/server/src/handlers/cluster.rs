@@ -1,15 +1,15 @@
 //! The Cluster service.
 
 use super::dispatcher::Dispatcher;
+use super::failure::member_status;
 use super::grpc::stub::cluster_server::Cluster;
 use super::grpc::{mismatch, refusal};
 use super::metadata::CallMetadata;
 use api::etcd::cluster::{self as etcd_api, Member};
-use api::etcd::error;
 use api::etcd::header::Header;
 use api::etcd::wire::etcdserverpb as wire;
 use base::NodeId;
-use node::event::{self, Body, Level, MemberChange, MemberError, StateQuery};
+use node::event::{self, Body, Level, MemberChange, StateQuery};
 use tonic::{Request, Response, Status};
 
 pub(super) struct ClusterService {
@@ -90,27 +90,10 @@ impl ClusterService {
         let (node, members) = match answer {
             event::Response::Joined { node, members } => (Some(node), members),
             event::Response::Members(members) => (None, members),
-            event::Response::Unchanged(why) => return Err(refusal(status_of(why))),
+            event::Response::Unchanged(why) => return Err(refusal(member_status(why))),
             _ => return Err(mismatch()),
         };
         Ok((node, members.into_iter().map(to_api).collect(), header))
-    }
-}
-
-const fn status_of(why: MemberError) -> error::Status {
-    match why {
-        MemberError::Unknown => error::Status::MEMBER_NOT_FOUND,
-        MemberError::IdTaken => error::Status::MEMBER_ID_TAKEN,
-        MemberError::UrlsTaken => error::Status::PEER_URLS_TAKEN,
-        MemberError::NotLearner => error::Status::NOT_LEARNER,
-        MemberError::TooManyLearners => error::Status::TOO_MANY_LEARNERS,
-        MemberError::TooManyVoters => error::Status::TOO_MANY_VOTERS,
-        MemberError::LastVoter => error::Status::LAST_VOTER,
-        MemberError::LastCopy => error::Status::LAST_COPY,
-        MemberError::HoldsShards => error::Status::HOLDS_SHARDS,
-        MemberError::TooFewHolders => error::Status::TOO_FEW_HOLDERS,
-        MemberError::CalledOff => error::Status::REMOVAL_CALLED_OFF,
-        MemberError::NoMajority => error::Status::NO_MAJORITY,
     }
 }
 

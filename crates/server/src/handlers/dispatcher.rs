@@ -1,6 +1,7 @@
 //! Submits requests from the services to the lane. Each request gets an id and one response, and is forgotten if its
 //! client leaves.
 
+use super::failure::failure;
 use super::grpc::{mismatch, refused};
 use super::metadata::CallMetadata;
 use crate::audit::Audit;
@@ -54,6 +55,7 @@ pub(crate) struct Dispatcher {
     authenticator: Arc<Authenticator>,
     logins: Arc<Logins>,
     audit: Option<Arc<Audit>>,
+    accepts_unverified_clients: bool,
 }
 
 impl Dispatcher {
@@ -84,6 +86,7 @@ impl Dispatcher {
             authenticator,
             logins,
             audit: None,
+            accepts_unverified_clients: false,
         }
     }
 
@@ -100,6 +103,16 @@ impl Dispatcher {
     /// Sets the audit log.
     pub(crate) fn with_audit(self, audit: Option<Audit>) -> Self {
         Self { audit: audit.map(Arc::new), ..self }
+    }
+
+    /// Sets [`Self::accepts_unverified_clients`].
+    pub(crate) fn with_unverified_clients(self, accepts_unverified_clients: bool) -> Self {
+        Self { accepts_unverified_clients, ..self }
+    }
+
+    /// Whether other machines can connect without a client certificate, so that only users protect the data.
+    pub(crate) const fn accepts_unverified_clients(&self) -> bool {
+        self.accepts_unverified_clients
     }
 
     /// The audit log, if enabled.
@@ -181,18 +194,15 @@ impl Dispatcher {
         let mut waiting = ForgetGuard { inbox: &self.inbox, id, answered: false };
         let outcome = answered.await;
         waiting.answered = true;
-        let outcome = match outcome {
-            Ok(response) => match response.answer {
-                Response::Error(why) => Err(why),
-                answer => Ok((answer, self.node_view.header_in(response.term))),
-            },
-            Err(_) => Err(RequestError::Stopped),
-        };
+        let stopped = (0, Response::Error(RequestError::Stopped));
+        let (term, response) = outcome.map_or(stopped, |it| (it.term, it.answer));
         if let Some(record) = &mut record {
-            let why = outcome.as_ref().err().map(|why| Status::from(*why).text);
-            record.end(why.as_deref().map_or(Ok(()), Err));
+            record.end(failure(&response).as_ref().map_or(Ok(()), |why| Err(&why.text)));
         }
-        outcome
+        match response {
+            Response::Error(why) => Err(why),
+            response => Ok((response, self.node_view.header_in(term))),
+        }
     }
 
     /// Builds a request whose response goes to `replies`, without submitting it.

@@ -73,7 +73,7 @@ async fn metrics(dispatcher: &Dispatcher) -> HttpResponse {
         Ok((Response::Status(status), _)) => response_of(
             StatusCode::OK,
             METRICS,
-            dispatcher.metrics().text(&status, dispatcher.waits()),
+            dispatcher.metrics().text(&status, dispatcher.waits()).await,
         ),
         _ => text(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n"),
     }

@@ -1,17 +1,15 @@
 //! The Keyspaces service: creates, lists and removes keyspaces, and places their shards.
 
 use super::dispatcher::Dispatcher;
+use super::failure::keyspace_status;
 use super::grpc::own_stub::keyspaces_server::Keyspaces;
 use super::grpc::{mismatch, refusal};
 use super::metadata::CallMetadata;
-use api::etcd::error;
 use api::own::wire;
 use base::{GroupId, KeyspaceId, NodeId};
 use node::boot::ProtocolKind;
 use node::event::{self, Body, Level, ShardStatus, StateQuery};
-use node::keyspace::{
-    Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
-};
+use node::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use tonic::{Request, Response, Status};
 
 pub(super) struct KeyspacesService {
@@ -66,19 +64,28 @@ impl Keyspaces for KeyspacesService {
     }
 
     async fn list(&self, request: Request<wire::ListKeyspacesRequest>) -> KeyspacesResult {
-        self.execute(&CallMetadata::of_call(&request), Body::Read(StateQuery::Keyspaces)).await
+        let metadata = CallMetadata::of_call(&request);
+        let level =
+            if request.get_ref().serializable { Level::Serializable } else { Level::Linearizable };
+        self.respond(&metadata, metadata.request(Body::Read(StateQuery::Keyspaces)).with(level))
+            .await
     }
 }
 
 impl KeyspacesService {
     async fn execute(&self, metadata: &CallMetadata, body: Body) -> KeyspacesResult {
-        let request = |body| self.dispatcher.request(metadata.request(body), 0);
-        let keyspaces = match request(body).await?.0 {
+        self.respond(metadata, metadata.request(body)).await
+    }
+
+    /// Runs a request whose response lists the keyspaces, and adds the state of this node.
+    async fn respond(&self, metadata: &CallMetadata, request: event::Request) -> KeyspacesResult {
+        let keyspaces = match self.dispatcher.request(request, 0).await?.0 {
             event::Response::Keyspaces(all) => all.into_iter().map(to_wire).collect(),
-            event::Response::KeyspaceUnchanged(why) => return Err(status_of(why)),
+            event::Response::KeyspaceUnchanged(why) => return Err(refusal(keyspace_status(why))),
             _ => return Err(mismatch()),
         };
-        let event::Response::Shards(held) = request(Body::Shards).await?.0 else {
+        let shards = metadata.request(Body::Shards);
+        let event::Response::Shards(held) = self.dispatcher.request(shards, 0).await?.0 else {
             return Err(mismatch());
         };
         // This node has applied the change. If it needed a leader now, a change that is done could look failed.
@@ -88,28 +95,14 @@ impl KeyspacesService {
         };
         let held = held.into_iter().map(held_to_wire).collect();
         let drained = drained.into_iter().map(|node| node.0).collect();
-        Ok(Response::new(wire::KeyspacesResponse { keyspaces, held, drained }))
+        let accepts_unverified_clients = self.dispatcher.accepts_unverified_clients();
+        Ok(Response::new(wire::KeyspacesResponse {
+            keyspaces,
+            held,
+            drained,
+            accepts_unverified_clients,
+        }))
     }
-}
-
-fn status_of(why: KeyspaceError) -> Status {
-    let code = match why {
-        KeyspaceError::Exists => error::Code::AlreadyExists,
-        KeyspaceError::Unknown | KeyspaceError::NoShard => error::Code::NotFound,
-        KeyspaceError::TooMany => error::Code::ResourceExhausted,
-        KeyspaceError::Name | KeyspaceError::Shards { .. } | KeyspaceError::Nodes => {
-            error::Code::InvalidArgument
-        }
-        // This code guarantees that nothing was changed.
-        KeyspaceError::Changed
-        | KeyspaceError::Away(_)
-        | KeyspaceError::Default
-        | KeyspaceError::Deleted(_)
-        | KeyspaceError::Plan(_)
-        | KeyspaceError::Drain
-        | KeyspaceError::Moving => error::Code::FailedPrecondition,
-    };
-    refusal(error::Status { code, text: why.to_string().into() })
 }
 
 fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {

@@ -14,6 +14,7 @@ mod deadline;
 mod dispatcher;
 mod election;
 mod events;
+mod failure;
 mod frame;
 mod grpc;
 mod grpc_health;

@@ -105,9 +105,12 @@ pub(crate) async fn serve(
             drop(tokio::spawn(serve_connection(socket, from, endpoint, shared, slots)));
         })
     });
-    let accepting: JoinSet<()> = accepting.collect();
+    let mut tasks: JoinSet<()> = accepting.collect();
+    if shared.dispatcher.accepts_unverified_clients() {
+        tasks.spawn(auth::warn_when_open(shared.dispatcher.clone()));
+    }
     closing.await;
-    drop((accepting, slots));
+    drop((tasks, slots));
     let _ = closed.recv().await;
 }
 
@@ -127,7 +130,7 @@ async fn serve_connection(
     let (socket, start, protocol) = tokio::select! {
         sniffed = sniffed => match sniffed {
             Some(Ok(Ok(sniffed))) => sniffed,
-            Some(Ok(Err(why))) => return log_tls_failure(from, &why),
+            Some(Ok(Err(why))) => return log_tls_failure(&shared.dispatcher, from, &why),
             // Silent for too long.
             Some(Err(_)) => return,
             None => {
@@ -151,7 +154,7 @@ async fn serve_connection(
             debug!(%from, "a client of gRPC where only metrics and health are served");
         }
         WireProtocol::Http2 => {
-            stream.slot = slots.client();
+            stream.slot = slots.client(from.ip());
             if stream.slot.is_some() {
                 http2(stream, from, client, shared).await;
             } else {
@@ -177,9 +180,12 @@ async fn accept_and_sniff(
 }
 
 /// Logs certificate errors, but not closed connections.
-fn log_tls_failure(from: SocketAddr, why: &io::Error) {
+fn log_tls_failure(dispatcher: &Dispatcher, from: SocketAddr, why: &io::Error) {
     if let Some(why) = tls::TlsFailure::of(why) {
         warn!(%from, %why, "refused a client");
+        if let Some(audit) = dispatcher.audit() {
+            audit.unauthenticated("TLS handshake", from.ip(), &why.to_string());
+        }
     }
 }
 

@@ -29,7 +29,7 @@ const COUNTED: [u64; 2] = [20_000, 40_000];
 const HELP: &str = "\
 Usage: bench cores [--pairs N]
 
-  --pairs N  runs of each core for each load, in turn (5)
+  --pairs N  alternating runs of each implementation for each load (5)
 ";
 
 /// What one entry costs all three replicas of a core.

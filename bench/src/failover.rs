@@ -20,9 +20,9 @@ const HELP: &str = "\
 Usage: bench failover [--times N] [--steady SECONDS] [--trimaran PROGRAM]
                                   [--etcd PROGRAM]
 
-  --times N         so many faults of each kind to each (20); 0: none
-  --steady SECONDS  then so long as much load on ours as 256 clients make; nobody
-                    else may begin to lead meanwhile (0)
+  --times N         faults of each kind for each system (20); 0: none
+  --steady SECONDS  then run 256 clients against Trimaran for this long; the leader
+                    must not change (0)
 ";
 
 /// What a gap may be, in milliseconds.

@@ -29,38 +29,38 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 const HELP: &str = "\
-Measurements of Trimaran beside other systems. They need a machine that does nothing else.
+Benchmarks of Trimaran and other systems. Run them on an otherwise idle machine.
 
-Usage: cargo run --release --manifest-path bench/Cargo.toml -- <WORD>
+Usage: cargo run --release --manifest-path bench/Cargo.toml -- <COMMAND>
 
   peers [--pairs N] [--seconds N] ...
-                       three nodes of ours and three of etcd in turn under the same load
+                       three Trimaran nodes and three etcd nodes, alternately under the same load
   failover [--times N] [--steady SECONDS]
-                       how long writes are out after kill -9 and SIGSTOP of the leader, ours and
-                       etcd's; whether full load ever makes another one lead
+                       write outage after kill -9 and SIGSTOP of the leader, for Trimaran and
+                       etcd; whether full load causes a leader change
   links [SCENE,...] [--of raft,etcd]
-                       far and narrow links, slow and hung disks: what clients see of them, ours and
-                       etcd's; needs root
+                       effect of high latency, low bandwidth, and slow and hung disks on clients,
+                       for Trimaran and etcd; needs root
   watch [--watchers N] [--rate N] [--seconds N] ...
-                       many watchers beside an open loop of puts, ours and etcd's: what they cost the
-                       puts, in memory, and how far they are behind
+                       many watchers with open-loop puts, for Trimaran and etcd: put latency,
+                       memory and watcher lag
   restart [--keys N] [--seconds N] ...
-                       a million keys, ours and etcd's: memory, puts beside checkpoints, the first read
-                       after a restart
-  cost [lane]          what one put costs, counted: system calls, switches, syncs, bytes beside etcd's;
+                       a million keys in Trimaran and etcd: memory, puts during checkpoints, time
+                       to the first read after a restart
+  cost [lane]          system calls, context switches, syncs and bytes per put, compared with etcd;
                        instructions and allocations of three nodes in one thread
   protocols [--rounds N] [--times N] ...
-                       Raft, Multi-Paxos and Zab in turn: the CPU of a put, and how long writes are out
-                       when the leader dies or hangs
+                       Raft, Multi-Paxos and Zab: CPU per put, and write outage when the leader
+                       dies or hangs
   replace [--keys N] [--seconds N]
-                       a node with a gibibyte is lost for good: how soon others hold what it held, and
-                       what callers feel of that
+                       permanent loss of a node with a gibibyte: time to restore its replicas, and
+                       the effect on client latency
   shards [--shards N] [--rounds N] ...
-                       what a put costs in a keyspace of 200 shards beside one of one
-  cores [--pairs N]    our protocols beside the crates raft, openraft and omnipaxos in one thread: time,
-                       allocations and instructions of an entry
-  rings [NODES]        our hash ring and our plan beside others' crates
-  load <WORDS>         the load alone, against any server that speaks etcd's API; see `load --help`
+                       cost of a put in a keyspace with 200 shards and in one with a single shard
+  cores [--pairs N]    our protocols and the crates raft, openraft and omnipaxos in one thread: time,
+                       allocations and instructions per entry
+  rings [NODES]        our hash ring and placement plan, compared with other crates
+  load <ARGS>          the load generator alone, for any server with etcd's API; see `load --help`
 ";
 
 /// What a word comes to: an error is in words.

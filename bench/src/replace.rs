@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 const HELP: &str = "\
 Usage: bench replace [--keys N] [--seconds N] [--trimaran PROGRAM]
 
-  --keys N     so many keys of 1 KiB in 12 shards, three of four nodes hold each (1400000)
-  --seconds N  so long each load (40)
+  --keys N     keys of 1 KiB in 12 shards, each shard on three of four nodes (1400000)
+  --seconds N  duration of each load phase (40)
 ";
 
 /// How long the cluster waits for a node that is away.

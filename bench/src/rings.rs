@@ -9,7 +9,7 @@ const MANIFEST: &str = "bench/rings/Cargo.toml";
 const HELP: &str = "\
 Usage: bench rings [NODES …]
 
-  NODES  of how many nodes (3 16 100)
+  NODES  cluster sizes to measure (3 16 100)
 ";
 
 pub(crate) fn run(words: &[&str]) -> Outcome {

@@ -14,9 +14,9 @@ use crate::peers::{Place, bench, prepare};
 const HELP: &str = "\
 Usage: bench protocols [--rounds N] [--seconds N] [--times N] [--trimaran PROGRAM]
 
-  --rounds N   so many rounds of puts to each protocol (5); 0: none
-  --seconds N  so long each (4)
-  --times N    then so many leaders of each killed, and as many frozen (50); 0: none
+  --rounds N   rounds of puts for each protocol (5); 0: none
+  --seconds N  duration of each round (4)
+  --times N    then kill the leader N times and freeze it N times, for each protocol (50); 0: none
 ";
 
 /// Raft first: beside it stand the others.

@@ -13,9 +13,9 @@ use crate::peers::{bench, prepare};
 const HELP: &str = "\
 Usage: bench shards [--shards N] [--rounds N] [--seconds N] [--trimaran PROGRAM]
 
-  --shards N   beside a keyspace of one shard, one of so many (200)
-  --rounds N   so many rounds of puts to each (5)
-  --seconds N  so long each (6)
+  --shards N   shards in the keyspace that is compared with a single-shard keyspace (200)
+  --rounds N   rounds of puts for each keyspace (5)
+  --seconds N  duration of each round (6)
 ";
 
 /// How much more a put may cost.

@@ -24,45 +24,44 @@ mod verify;
 use std::process::ExitCode;
 
 const HELP: &str = "\
-The workbench of this repository.
+Development tasks for this repository.
 
-Usage: cargo xtask <WORD>
+Usage: cargo xtask <COMMAND>
 
-  verify [--no-tests]  only reads: format, tidy, licences, advisories, clippy, tests;
-                       stops at the first fault and prints how to repeat it
-  fix                  writes: format, lints that apply themselves, transcripts
-  tidy                 the walls of the house: arrows, circles, sizes, banned calls,
-                       invariants, words
-  protos               generates the Rust code of the .proto files (crates/api/generated)
-  licences             the licences of everything that is linked or built
+  verify [--no-tests]  read-only checks: format, tidy, licences, advisories, clippy, tests;
+                       stops at the first failure and prints how to reproduce it
+  fix                  applies formatting and automatic lint fixes, and updates transcripts
+  tidy                 repository rules: crate dependencies, import cycles, sizes, banned
+                       calls, invariants, banned words
+  protos               generates the Rust code for the .proto files (crates/api/generated)
+  licences             checks the licences of everything that is linked or built
   advisories [--update DIR]
-                       known vulnerabilities of dependencies, offline; `--update` takes
-                       them from a clone of the RustSec database first
-  docs [FILE]...       runs the `console` blocks of README.md, docs/guides and
-                       the simulator.md, protocols.md and placement.md of docs
+                       checks dependencies for known vulnerabilities, offline; `--update`
+                       first imports advisories from a clone of the RustSec database
+  docs [FILE]...       runs the `console` blocks of README.md, docs/guides, and
+                       simulator.md, protocols.md and placement.md in docs
   mutants [--write] [NAME]...
-                       builds the deliberate bugs in and lets the simulator, the explorer
-                       and the rooms catch all or those that are named; `--write` keeps
-                       in which worlds they died, where the next hunt begins
-  protocols [ROOM]...  the tests of node, server and cli once more under Multi-Paxos and Zab
-  traces               a seed of the simulator is the same run in debug and in release
-  explore [WORLD]...   every state of small worlds of three replicas, the production
-                       code itself; prints what was looked at and what was left out.
-                       `paxos` names all worlds of a protocol, `paxos/parted` one
+                       checks that the simulator, the explorer or the crates' tests detect
+                       every deliberate bug, or the named ones; `--write` records which
+                       runs detected them, so that the next check starts there
+  protocols [CRATE]... runs the tests of node, server and cli under Multi-Paxos and Zab
+  traces               checks that a seed gives the same run in debug and release builds
+  explore [WORLD]...   model-checks the production code with three replicas; prints what was
+                       covered and what was not. `paxos` selects all start states (worlds)
+                       of a protocol, `paxos/parted` selects one
   partitions [--seeds A..B]
-                       links that are cut in part, in the simulator: does the cluster
-                       settle, and how fast
-  interop              strangers' programs against our servers: etcdctl beside our verbs,
-                       and the crate etcd-client; needs PyPI the first time
-  soak --minutes N       ordinary work on real processes that are killed; fails if memory,
-                         files, threads, metrics, disk or latency grow
+                       simulates partial partitions: whether and how fast the cluster settles
+  interop              runs third-party clients against our servers: etcdctl, compared with
+                       our commands, and the crate etcd-client; needs PyPI the first time
+  soak --minutes N       runs a mixed load on real processes and kills them; fails if memory,
+                         files, threads, metrics, disk use or latency grow
   soak WHAT [--times N]  other long runs: `failover`, `stop` and `torture` on real processes,
                          `sim` with many seeds
-  swarm --minutes M      many worlds of the simulator, or `--seeds A..B`; one table
+  swarm --minutes M      runs many simulator seeds, or `--seeds A..B`; prints one table
   help                 this page
 
 Examples:
-  cargo xtask verify              what a reviewer and the build machine run
+  cargo xtask verify              what reviewers and CI run
   cargo xtask verify --no-tests   the same after `cargo test --workspace`
   cargo xtask fix                 then read the diff, then commit
   cargo xtask docs README.md      only this file's commands

@@ -6,9 +6,9 @@ use crate::shell::Program;
 const HELP: &str = "\
 Usage: cargo xtask partitions [--seeds A..B] [--protocol raft|paxos|zab]
 
-  Each shape of a partial partition and one-way links, with 3 and 5 nodes: within
-  four election timeouts of the cut a leader who stays, and a write. Prints a table
-  (seeds 0..1000 under Raft unless said otherwise).
+  Simulates each partial and one-way partition with 3 and 5 nodes. Within four election
+  timeouts of the cut, there must be a stable leader and an acknowledged write. Prints a
+  table. The default is seeds 0..1000 under Raft.
 ";
 
 /// Runs the seeds of every shape.

@@ -8,28 +8,28 @@ const HELP: &str = "\
 Usage: cargo xtask soak --minutes N [--protocol raft|paxos|zab]
        cargo xtask soak <WHAT> [--times N] [--protocol raft|paxos|zab]
 
-  --minutes  an ordinary mix of work on three real processes, two of which are killed in
-             turn. Fails if the third one takes more and more: memory, threads, open
-             files, series of metrics, disk, and from 10 minutes on time for a put
+  --minutes  a mixed load on three real processes, two of which are killed in turn. Fails
+             if the third one's memory, threads, open files, metric series or disk use keep
+             growing, or, in runs of 10 minutes or more, the put latency
 
-  failover   N rounds of writers on real processes whose leader is killed with
-             kill -9; every acknowledged write must be there, and writes must be
-             taken again within a second (20 rounds unless --times says so)
-  stop       N rounds in which the leader of three processes is frozen with
-             SIGSTOP; writes must be taken again within 2.5 seconds in each (20)
-  torture    N rounds of kill -9 or SIGSTOP of some node, the leader half of the
-             time, under writers, readers, watchers, compactions and leases; what
-             they saw is judged (200). TRIMARAN_SOAK_SEED decides the faults. With 20
-             rounds and more it fails if nothing was compacted, resumed, leased or
-             checkpointed, and with 100 if no checkpoint was taken over
-  chaos      N minutes of a cluster of five nodes and twelve shards whose nodes are killed, frozen,
-             restarted, drained, replaced, added and removed, while clients count in keys of
-             their own and judge every read (60). TRIMARAN_SOAK_SEED decides what happens
-  outage     N kills and N freezes of a node that leads a third of twelve shards: how long each
-             shard is out (30)
-  stutter    N minutes in which every process is frozen for 80 ms now and then: nobody may lose
-             what it leads or holds (10)
-  sim        N seeds of the simulator beyond those of the tests (10000)
+  failover   N rounds of writes to real processes whose leader is killed with kill -9.
+             Every acknowledged write must survive, and writes must resume within a
+             second (20 rounds by default)
+  stop       N rounds in which the leader of three processes is frozen with SIGSTOP.
+             Writes must resume within 2.5 seconds in each (20)
+  torture    N rounds of kill -9 or SIGSTOP of a node, the leader half of the time, with
+             writers, readers, watchers, compactions and leases; their results are
+             checked (200). TRIMARAN_SOAK_SEED selects the faults. With 20 rounds or more
+             it fails if nothing was compacted, resumed, leased or checkpointed, and with
+             100 if no checkpoint was installed from another node
+  chaos      N minutes with five nodes and twelve shards. Nodes are killed, frozen, restarted,
+             drained, replaced, added and removed while clients increment their own keys and
+             check every read (60). TRIMARAN_SOAK_SEED selects the faults
+  outage     N kills and N freezes of a node that leads a third of twelve shards; measures how
+             long each shard is unavailable (30)
+  stutter    N minutes in which every process is repeatedly frozen for 80 ms. No shard may
+             change its leader or move (10)
+  sim        N simulator seeds beyond those of the tests (10000)
 ";
 
 /// Runs one of the long runs.

@@ -8,12 +8,12 @@ Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--
                          [--protocol raft|paxos|zab] [--theme shards|users|far|wan]
                          [--network tcp|lossy]
 
-  --minutes  worlds of the simulator for so long, from seed 1000000 on unless --from says
-             so, two at a time unless --jobs does. It ends with one table: what was judged,
-             faults by kind, the totals that as many seeds should have, marks, rates, and
-             the command that replays each seed that failed
-  --seeds    the same for these seeds. With 100000 and more it also fails if a total is short
-  --ledger   adds a line to a file: commit, seeds, operations, faults, trace, result
+  --minutes  runs the simulator for this long, starting at seed 1000000 (--from), two seeds
+             at a time (--jobs). Ends with one table: checked requests, faults by kind, the
+             expected totals for this number of seeds, coverage marks, rates, and the
+             command that replays each failed seed
+  --seeds    the same for these seeds. With 100000 or more, it also fails if a total is too low
+  --ledger   appends a line to a file: commit, seeds, operations, faults, trace, result
 ";
 
 const KNOWN: &[&str] =

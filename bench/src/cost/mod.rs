@@ -26,8 +26,8 @@ const NAMED: usize = 5;
 const HELP: &str = "\
 Usage: bench cost [lane [--keep]] [--seconds N] [--clients N] ...
 
-  lane         only the lanes in one thread, under valgrind
-  lane --keep  and takes what is counted as the reference from now on
+  lane         measure only the lanes, in one thread under valgrind
+  lane --keep  also store the counts as the new reference
 ";
 
 pub(crate) fn run(words: &[&str]) -> Outcome {

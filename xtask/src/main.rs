@@ -28,8 +28,9 @@ Development tasks for this repository.
 
 Usage: cargo xtask <COMMAND>
 
-  verify [--no-tests]  read-only checks: format, tidy, licences, advisories, clippy, tests;
-                       stops at the first failure and prints how to reproduce it
+  verify [--except] [STEP]...
+                       read-only checks: format, tidy, licences, advisories, clippy, bench,
+                       cores, tests; stops at the first failure and prints how to reproduce it
   fix                  applies formatting and automatic lint fixes, and updates transcripts
   tidy                 repository rules: crate dependencies, import cycles, sizes, banned
                        calls, invariants, banned words
@@ -62,7 +63,7 @@ Usage: cargo xtask <COMMAND>
 
 Examples:
   cargo xtask verify              what reviewers and CI run
-  cargo xtask verify --no-tests   the same after `cargo test --workspace`
+  cargo xtask verify tidy clippy  only these steps
   cargo xtask fix                 then read the diff, then commit
   cargo xtask docs README.md      only this file's commands
 ";
@@ -88,8 +89,7 @@ fn run(words: &[&str]) -> Outcome {
             print!("{HELP}");
             Ok(())
         }
-        ["verify"] => verify::run(verify::Tests::Run),
-        ["verify", "--no-tests"] => verify::run(verify::Tests::Skip),
+        ["verify", steps @ ..] => verify::run(steps),
         ["fix"] => fix::run(),
         ["tidy"] => tidy::run(),
         ["protos"] => tidy::protos::generate(),

@@ -4,15 +4,6 @@ use crate::shell::Program;
 use crate::{Outcome, advisories, licences, tidy};
 use std::time::Instant;
 
-/// Whether the tests are one of the steps.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tests {
-    /// They are.
-    Run,
-    /// They have just been run.
-    Skip,
-}
-
 enum Work {
     Program(Program<'static>),
     Here { job: fn() -> Outcome, repeat: &'static str },
@@ -63,15 +54,26 @@ const STEPS: &[VerifyStep] = &[
             ],
         }),
     },
-    program(TESTS, &["cargo", "test", "--locked", "--workspace"]),
+    program("tests", &["cargo", "test", "--locked", "--workspace"]),
 ];
 
-const TESTS: &str = "tests";
+/// The steps that the arguments name: `STEP...`, `--except STEP...`, or nothing for all.
+fn select(words: &[&str]) -> Result<Vec<&'static VerifyStep>, String> {
+    let (names, wanted) = match words {
+        ["--except", names @ ..] => (names, false),
+        names => (names, !names.is_empty()),
+    };
+    let known: Vec<&str> = STEPS.iter().map(|step| step.name).collect();
+    match names.iter().find(|name| !known.contains(name)) {
+        Some(name) => Err(format!("verify has no step `{name}`; there are {}", known.join(", "))),
+        None => Ok(STEPS.iter().filter(|step| names.contains(&step.name) == wanted).collect()),
+    }
+}
 
 /// Runs the steps in order and stops at the first that fails.
-pub(crate) fn run(tests: Tests) -> Outcome {
+pub(crate) fn run(words: &[&str]) -> Outcome {
     let begun = Instant::now();
-    for step in STEPS.iter().filter(|step| tests == Tests::Run || step.name != TESTS) {
+    for step in select(words)? {
         step.take()?;
     }
     println!("verify: all is well ({:.1} s)", begun.elapsed().as_secs_f64());
@@ -107,7 +109,17 @@ impl VerifyStep {
 
 #[cfg(test)]
 mod tests {
-    use super::{here, program};
+    use super::{STEPS, here, program, select};
+
+    #[test]
+    fn steps_are_selected_by_name() {
+        let count = |words: &[&str]| select(words).map(|steps| steps.len()).ok();
+        assert_eq!((count(&[]), count(&["tidy", "bench"])), (Some(STEPS.len()), Some(2)));
+        assert_eq!(
+            (count(&["--except", "tests"]), count(&["test"])),
+            (Some(STEPS.len() - 1), None)
+        );
+    }
 
     #[test]
     fn a_failing_step_says_how_to_repeat_it() {

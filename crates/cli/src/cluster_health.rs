@@ -353,7 +353,7 @@ mod tests {
         cluster_status.add(vec![held], Some(1));
         let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
         assert_eq!((state, spare), (HealthState::Degraded, 0));
-        assert_eq!(problems, ["orders: a replica has no disk space"]);
+        assert_eq!(problems, ["orders: a replica has no disk space", "n3 is more than 5 s behind"]);
     }
 
     #[test]

@@ -40,10 +40,15 @@ impl From<std::process::Output> for Output {
     }
 }
 
+/// The program under test. `TRIMARAN_PROGRAM` names another build: an optimised one, or one of another commit.
+pub(crate) fn program() -> String {
+    std::env::var("TRIMARAN_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_trimaran").to_owned())
+}
+
 /// The program under test, without anything that the caller's environment says. A server that is told no ports takes
 /// free ones: on the usual ones there may be a cluster of whoever runs the tests.
 pub(crate) fn command() -> Command {
-    let mut command = without_our_words(Command::new(env!("CARGO_BIN_EXE_trimaran")));
+    let mut command = without_our_words(Command::new(program()));
     for variable in ["TRIMARAN_LISTEN_CLIENT_URLS", "TRIMARAN_LISTEN_PEER_URLS"] {
         command.env(variable, "http://127.0.0.1:0");
     }

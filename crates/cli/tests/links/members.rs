@@ -40,13 +40,12 @@ impl Make {
         }
     }
 
-    /// The program. `TRIMARAN_PROGRAM` names one that was built before, maybe of another commit.
+    /// The path of the server.
     fn program(self) -> String {
-        let (variable, usual) = match self {
-            Self::Trimaran(_) => ("TRIMARAN_PROGRAM", env!("CARGO_BIN_EXE_trimaran")),
-            Self::Etcd => ("TRIMARAN_ETCD", "etcd"),
-        };
-        std::env::var(variable).unwrap_or_else(|_| usual.to_owned())
+        match self {
+            Self::Trimaran(_) => crate::harness::program(),
+            Self::Etcd => std::env::var("TRIMARAN_ETCD").unwrap_or_else(|_| "etcd".to_owned()),
+        }
     }
 
     /// The words that only this one takes. All else, timers too, is as it is by itself.

@@ -1,10 +1,11 @@
 //! Keeps serializable reads from going back in time after a restart.
 //!
-//! A node restarts from its checkpoint and log without knowing the commit index, so it may have applied less than
-//! before it stopped. A local read could then return an older revision than the node has already served. So such
-//! reads wait until a leader has reported the commit index and that index is applied; no node can have served
-//! anything newer. etcd similarly serves no client until a member has applied an entry of its own. The wait is
-//! bounded, because these reads matter most when there is no leader.
+//! A node restarts from its checkpoint and applies its log up to the commit index recorded there. That index lags
+//! behind, and an applied entry need not be on the node's own disk, so the node may have applied less than before it
+//! stopped. A local read could then return an older revision than the node has already served. So such reads wait until
+//! a leader has reported the commit index and that index is applied; no node can have served anything newer. etcd
+//! similarly serves no client until a member has applied an entry of its own. The wait is bounded, because these reads
+//! matter most when there is no leader.
 
 use base::Time;
 use core::time::Duration;

@@ -156,7 +156,7 @@ impl Audit {
         let is_audited =
             |range: &KeyRange| range.start().starts_with(prefix) || range.contains(prefix);
         let matches_prefix = prefix.is_empty() || ranges.keys().any(is_audited);
-        // Audited and written keys come first, so that padding a transaction cannot push them out of the line.
+        // Audited and written keys come first, so that only keys of at least the same rank can push them out.
         let mut ranges = Vec::from_iter(ranges);
         ranges.sort_by_key(|(range, is_written)| (!is_audited(range), !is_written));
         let users = &self.policy.users;

@@ -348,6 +348,8 @@ mutants! {
     SilentHeir,
     /// An election whose promises come in parts gets no more time for them.
     PartsGiveNoTime,
+    /// An acceptor begins an election while its large promise is still on the link to a live proposer.
+    LargePromiseOvertaken,
     /// A leader hands over as soon as more waits for its disk than it takes at once.
     BurstEndsLeadership,
     /// A leader rests as soon as it is calm itself, whatever its followers lack.

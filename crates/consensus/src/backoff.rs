@@ -27,6 +27,8 @@ pub(crate) struct ElectionBackoff {
     refusals: u8,
     /// Another replica is being elected, and a higher ballot would undo that.
     pub(crate) defers: bool,
+    /// The last promise carries more entries than a narrow link delivers within an election timeout.
+    pub(crate) is_promise_large: bool,
 }
 
 /// The time granted to another candidate to win.
@@ -49,7 +51,7 @@ impl ElectionBackoff {
 
     /// The write of a promise has started.
     pub(crate) const fn on_written(&mut self, now: Time) {
-        self.written = Some(now);
+        (self.written, self.is_promise_large) = (Some(now), false);
     }
 
     /// Called when the promise is durable. Returns extra time for the peers' writes, estimated from this one.

@@ -24,6 +24,9 @@ use core::time::Duration;
 /// is under way, on disks that may be twice as slow as this one.
 const ELECTION_SYNCS_MAX: u32 = 8;
 
+/// The time that a candidate gets to receive a large promise, in election timeouts.
+const LARGE_PROMISE_TIMEOUTS_MAX: u32 = 8;
+
 /// The status that replicas exchange at every tick.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heartbeat {
@@ -50,6 +53,8 @@ pub struct LocalStatus {
     pub leader: Option<NodeId>,
     /// Whether this replica is a candidate that can still win.
     pub candidate: bool,
+    /// Whether its last promise may take long to reach the candidate.
+    pub is_promise_large: bool,
     /// The time of the last contact with that leader.
     pub heard: Option<Time>,
     /// Where the log ends.
@@ -169,7 +174,8 @@ impl ElectionCoordinator {
     ///
     /// A candidate asks for no vote before its own is durable. On a slow disk that takes longer than the timers of
     /// the others, who would overtake it and then be overtaken in turn. A replica with a fast disk hardly waits:
-    /// its own election is over sooner.
+    /// its own election is over sooner. A replica whose promise may still be on the link waits too: its own election
+    /// would queue behind that promise, and fetch as much again.
     pub fn update_deferral(
         &mut self,
         now: Time,
@@ -182,7 +188,14 @@ impl ElectionCoordinator {
             // much slower than this one.
             let has_asked = heartbeat.ballot.round == own.ballot.round;
             let syncs = if has_asked { ELECTION_SYNCS_MAX } else { ELECTION_SYNCS_MAX / 2 };
-            heartbeat.candidate && current && now.since(*ballot_since) < sync * syncs
+            let is_receiving =
+                base::mutant!(LargePromiseOvertaken, has_asked && own.is_promise_large, false);
+            let transfer = if is_receiving {
+                self.timing.election * LARGE_PROMISE_TIMEOUTS_MAX
+            } else {
+                Duration::ZERO
+            };
+            heartbeat.candidate && current && now.since(*ballot_since) < sync * syncs + transfer
         };
         let defers =
             base::mutant!(CandidateOvertaken, self.reachable_peers(now).any(may_win), false);
@@ -301,6 +314,7 @@ mod tests {
         LocalStatus {
             ballot,
             candidate: false,
+            is_promise_large: false,
             leader: Some(NodeId(3)),
             heard: Some(at(heard)),
             last: place(last),

@@ -179,6 +179,16 @@ impl Protocol {
         }
     }
 
+    /// Whether this replica's last promise carries so many entries that the candidate may need longer than an
+    /// election timeout to receive it. Only promises of Multi-Paxos carry entries.
+    #[must_use]
+    pub const fn is_promise_large(&self) -> bool {
+        match self {
+            Self::Paxos(paxos) => paxos.is_promise_large(),
+            Self::Raft(_) | Self::Zab(_) => false,
+        }
+    }
+
     /// The time of the last contact with the current leader, if there is one.
     #[must_use]
     pub const fn heard(&self) -> Option<Time> {

@@ -122,6 +122,7 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     paxos("LateEntryKept"),
     paxos("AgainNotWritten"),
     paxos("PartsGiveNoTime"),
+    paxos("LargePromiseOvertaken"),
     TargetedMutant {
         name: "SilentHeir",
         test: "crates/consensus/tests/suite/transfer.rs",

@@ -31,6 +31,11 @@ impl Paxos {
         matches!(self.role, Role::Proposer(_)) && self.core.may_win(&Tally::default(), reaches)
     }
 
+    /// See `Protocol::is_promise_large`.
+    pub(crate) const fn is_promise_large(&self) -> bool {
+        self.core.backoff.is_promise_large
+    }
+
     /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
     /// step down, so the candidate retries soon.
     pub(super) fn on_old_leader(&mut self, now: Time) {

@@ -16,7 +16,9 @@ use crate::quorum::Quorum;
 use crate::replica::Replica;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX, WINDOW_SLOTS_MAX};
+use base::limits::{
+    CANDIDATE_LAG_BYTES_MAX, MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX, WINDOW_SLOTS_MAX,
+};
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
@@ -68,6 +70,10 @@ impl Paxos {
             return out.drop_message("what is asked for is only in a checkpoint");
         }
         let content = core.promised_part(first);
+        if let Content::Promise { slots, .. } = &content {
+            let bytes: usize = slots.iter().map(|slot| slot.entry.body.len()).sum();
+            core.backoff.is_promise_large |= bytes > CANDIDATE_LAG_BYTES_MAX;
+        }
         let after = mutant!(PromiseBeforeSync, core.promise.max(core.written), Lsn::ZERO);
         core.send(from, content, after, out);
     }

@@ -4,6 +4,7 @@
 use crate::world::{Flight, TIMING, World, choose_mutant};
 use base::{Ballot, Index, NodeId};
 use consensus::contract::{Answer, Input, Refusal, Write};
+use consensus::coordinator::{ElectionCoordinator, Heartbeat, LocalStatus};
 use consensus::entry::{Entry, EntryKind};
 use consensus::message::ProtocolMessage;
 use consensus::paxos::message::{Content, Message};
@@ -342,6 +343,49 @@ fn who_has_promised_waits_while_the_parts_of_its_promise_are_asked_for() {
         world.deliver(flight);
     }
     assert!(world.now - begun > TIMING.election * 2, "longer than a promise binds at first");
+}
+
+/// A promise of 1.5 MB took longer on its link than an election timeout. Its acceptor gave up and began a ballot of
+/// its own, and the two overtook each other for a second (simulator seed `flexible/18756`).
+#[test]
+fn an_acceptor_waits_for_a_live_proposer_to_receive_a_large_promise() {
+    for (bytes, waits) in [(10, false), (200_000, true)] {
+        let mut world = led_by(1, 3);
+        world.propose(1, "v".repeat(bytes).leak());
+        while !world.net.is_empty() {
+            let flight = world.net.remove(0);
+            if flight.to == NodeId(2) {
+                world.deliver(flight);
+            }
+        }
+        world.crash(1, 0);
+        world.now += TIMING.election * 2;
+        world.turn(3, Input::Campaign);
+        world.settle();
+        let (now, acceptor) = (world.now, world.replica(2));
+        let (ballot, last) = (acceptor.status().ballot, acceptor.last());
+        assert_eq!(ballot.node, NodeId(3));
+        let is_promise_large = acceptor.is_promise_large();
+        let own = LocalStatus {
+            ballot,
+            leader: None,
+            candidate: false,
+            is_promise_large,
+            heard: None,
+            last,
+        };
+        let heartbeat =
+            Heartbeat { ballot, leads: false, candidate: true, quorum: true, silence: None, last };
+        let mut coordinator =
+            ElectionCoordinator::new(NodeId(2), acceptor.roster().newest().clone(), TIMING);
+        let mut change_after = |timeouts: u32| {
+            let now = now + TIMING.election * timeouts;
+            coordinator.on_heartbeat(now, NodeId(3), true, heartbeat, &own);
+            coordinator.update_deferral(now, &own, Duration::ZERO)
+        };
+        let expected = [waits.then_some(true), None, waits.then_some(false)];
+        assert_eq!([0, 3, 9].map(&mut change_after), expected);
+    }
 }
 
 /// A long log that one acceptor has comes in parts, each no longer than a message.

@@ -30,7 +30,9 @@ impl LeadershipPolicy {
         let protocol = log.protocol();
         let (status, heard, last) = (protocol.status(), protocol.heard(), protocol.last());
         let candidate = protocol.is_candidate(|node| self.coordinator.is_there(now, node));
-        LocalStatus { ballot: status.ballot, leader: status.leader, candidate, heard, last }
+        let (ballot, leader, is_promise_large) =
+            (status.ballot, status.leader, protocol.is_promise_large());
+        LocalStatus { ballot, leader, candidate, is_promise_large, heard, last }
     }
 
     pub(crate) fn heartbeat(&self, now: Time, log: &ReplicatedLog) -> Heartbeat {

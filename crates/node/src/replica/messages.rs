@@ -40,12 +40,8 @@ impl Replica {
                 writes.on_not_proposed(turn.now, log, (from, call_id), why);
             }
             PeerMessage::LeaderQuery { call_id, auth_revision, query } => {
-                reads.on_leader_query(
-                    turn,
-                    log,
-                    ReadOrigin::Peer(from, call_id, auth_revision),
-                    *query,
-                );
+                let origin = ReadOrigin::Peer(from, call_id, auth_revision);
+                reads.on_leader_query(turn, log, origin, *query);
             }
             PeerMessage::LeaderAnswer { call_id, answer } => {
                 reads.on_leader_answer(turn, log, call_id, answer.map(|it| *it));

@@ -5,6 +5,7 @@ mod node;
 
 use crate::cluster_status::ClusterStatus;
 use crate::server::urls::is_loopback;
+use client::own::OpenPorts;
 use client::wire::Member;
 pub(crate) use keyspace::{HealthState, KeyspaceHealth};
 use keyspace::{default, served};
@@ -92,25 +93,33 @@ impl ClusterHealth {
 
     /// What other machines can do that they should not, as far as it is known.
     pub(crate) fn exposures(&self) -> Vec<Exposure> {
-        let names = |is_open: &dyn Fn(&Member) -> bool| {
-            let open = self.nodes.iter().filter(|it| it.status.is_some() && is_open(&it.member));
-            Some(open.map(NodeHealth::name).collect::<Vec<_>>().join(", "))
-                .filter(|it| !it.is_empty())
+        let names = |is_open: fn(OpenPorts) -> bool| {
+            let open = self
+                .nodes
+                .iter()
+                .filter(|it| it.status.is_some() && is_open(self.open_ports(&it.member)));
+            let names = open.map(NodeHealth::name).collect::<Vec<_>>().join(", ");
+            Some(names).filter(|names| !names.is_empty())
         };
+        let clients = match self.has_users {
+            Some(true) => names(|it| it.plain_clients).map(Exposure::PlainClients),
+            Some(false) => names(|it| it.unverified_clients).map(Exposure::Anonymous),
+            None => None,
+        };
+        clients.into_iter().chain(names(|it| it.plain_peers).map(Exposure::PlainPeers)).collect()
+    }
+
+    /// What a member reports of its listeners, or else what its advertised URLs show.
+    fn open_ports(&self, member: &Member) -> OpenPorts {
         let is_plain = |urls: &[String]| {
             urls.iter().any(|url| url.starts_with("http://") && !is_loopback(url))
         };
-        let unverified = self.cluster_status.as_ref().map_or(&[][..], |it| &it.unverified_clients);
-        let clients = match self.has_users {
-            Some(true) => names(&|it| is_plain(&it.client_urls)).map(Exposure::PlainClients),
-            Some(false) => names(&|it| is_plain(&it.client_urls) || unverified.contains(&it.id))
-                .map(Exposure::Anonymous),
-            None => None,
-        };
-        clients
-            .into_iter()
-            .chain(names(&|it| is_plain(&it.peer_urls)).map(Exposure::PlainPeers))
-            .collect()
+        let (plain_clients, plain_peers) =
+            (is_plain(&member.client_urls), is_plain(&member.peer_urls));
+        let advertised =
+            OpenPorts { unverified_clients: plain_clients, plain_clients, plain_peers };
+        let reported = self.cluster_status.as_ref().and_then(|it| it.open_ports.get(&member.id));
+        reported.copied().unwrap_or(advertised)
     }
 
     /// The leader of `default`, if it answers.

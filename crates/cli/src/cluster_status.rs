@@ -1,6 +1,6 @@
 //! Merges the shard status that the members report.
 
-use client::own::{Held, Keyspace};
+use client::own::{Held, Keyspace, OpenPorts};
 use client::wire::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,8 @@ pub(crate) struct ClusterStatus {
     pub(crate) members: Vec<Member>,
     /// Members that are to hold no shards.
     pub(crate) drained: Vec<u64>,
-    /// Members that other machines can connect to without a client certificate.
-    pub(crate) unverified_clients: Vec<u64>,
+    /// How each member listens beyond loopback.
+    pub(crate) open_ports: BTreeMap<u64, OpenPorts>,
     /// The status of each group as reported by its leader, or by any replica if it has none.
     held: BTreeMap<u64, Held>,
     /// The reported replicas, as (member, group).
@@ -38,7 +38,7 @@ impl ClusterStatus {
             keyspaces,
             members,
             drained,
-            unverified_clients: Vec::new(),
+            open_ports: BTreeMap::new(),
             held: BTreeMap::new(),
             holders: BTreeSet::new(),
             non_voting: BTreeSet::new(),

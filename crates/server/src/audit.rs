@@ -13,7 +13,7 @@ use node::keyspace::KeyspaceChange;
 use node::users::{Permission, Scope, UsersChange, UsersQuery};
 use prometheus_client::metrics::counter::Counter;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -29,6 +29,8 @@ const LINES_WAITING: usize = 65_536;
 /// Limits on the key ranges listed in one line, and on the bytes of each name.
 const KEYS_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 256;
+/// The least time between two lines about refused handshakes.
+const HANDSHAKE_INTERVAL_MS: u64 = 100;
 
 /// The audit policy and the queue to the writer thread.
 #[derive(Debug)]
@@ -36,6 +38,7 @@ pub(crate) struct Audit {
     policy: AuditConfig,
     lines: SyncSender<String>,
     lost: Arc<Lost>,
+    last_handshake_ms: AtomicU64,
 }
 
 /// Lines that could not be written.
@@ -83,10 +86,8 @@ struct AuditRecord {
     operation: String,
     /// The keyspace, unless it is `default`.
     keyspace: Option<KeyspaceId>,
-    keys: Vec<String>,
-    /// How many further key ranges the request names.
-    keys_omitted: usize,
-    leases: Vec<String>,
+    keys: Vec<KeyRange>,
+    leases: Vec<i64>,
     /// Whether it is logged even if it succeeds.
     wanted: bool,
 }
@@ -107,7 +108,7 @@ impl Audit {
             None => write(io::stderr(), &written, &counted),
         };
         thread::Builder::new().name("audit".into()).spawn(write).map_err(ServerError::Threads)?;
-        Ok(Self { policy, lines, lost })
+        Ok(Self { policy, lines, lost, last_handshake_ms: AtomicU64::new(0) })
     }
 
     /// Describes a request, to be logged once its result is known.
@@ -143,22 +144,17 @@ impl Audit {
             Caller::User { name, .. } => Some(String::from_utf8_lossy(name).into_owned()),
         };
         let prefix = &self.policy.prefix;
-        let (mut ranges, mut leases, mut is_for_root) =
-            (BTreeMap::<_, bool>::new(), Vec::new(), false);
+        let (mut ranges, mut leases, mut is_for_root) = (BTreeSet::new(), BTreeSet::new(), false);
         each(&mut |need| match need {
-            Need::Keys(range, access) => {
-                *ranges.entry(range.into_owned()).or_default() |= access.write
-            }
-            Need::Lease(id, _) if leases.len() < KEYS_MAX => leases.push(format!("{id:x}")),
+            Need::Keys(range, _) => drop(ranges.insert(range.into_owned())),
+            // 0 stands for all leases.
+            Need::Lease(id, _) => leases.extend(Some(id).filter(|id| *id != 0)),
             Need::Root => is_for_root = true,
             _ => {}
         });
         let is_audited =
             |range: &KeyRange| range.start().starts_with(prefix) || range.contains(prefix);
-        let matches_prefix = prefix.is_empty() || ranges.keys().any(is_audited);
-        // Audited and written keys come first, so that only keys of at least the same rank can push them out.
-        let mut ranges = Vec::from_iter(ranges);
-        ranges.sort_by_key(|(range, is_written)| (!is_audited(range), !is_written));
+        let matches_prefix = prefix.is_empty() || ranges.iter().any(is_audited);
         let users = &self.policy.users;
         let matches_user =
             users.is_empty() || user.as_ref().is_some_and(|user| users.contains(user));
@@ -173,9 +169,8 @@ impl Audit {
             from,
             operation,
             keyspace: Some(keyspace).filter(|it| *it != KeyspaceId::DEFAULT),
-            keys: ranges.iter().take(KEYS_MAX).map(|(range, _)| format_range(range)).collect(),
-            keys_omitted: ranges.len().saturating_sub(KEYS_MAX),
-            leases,
+            keys: Vec::from_iter(ranges),
+            leases: Vec::from_iter(leases),
             wanted,
         }));
         Some(PendingAudit { audit: Arc::clone(self), record })
@@ -194,6 +189,17 @@ impl Audit {
         self.end(record, result);
     }
 
+    /// Logs a refused TLS handshake. Anybody can cause one, so those beyond a rate count as missing lines.
+    pub(crate) fn refused_handshake(&self, from: IpAddr, why: &str) {
+        let now_ms = clock::wall_ms();
+        let is_due =
+            |last_ms: u64| (last_ms.abs_diff(now_ms) >= HANDSHAKE_INTERVAL_MS).then_some(now_ms);
+        match self.last_handshake_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_due) {
+            Ok(_) => self.unauthenticated("TLS handshake", from, why),
+            Err(_) => self.lost.add(0),
+        }
+    }
+
     /// Logs a call or a TLS handshake that was refused before its caller was known.
     pub(crate) fn unauthenticated(&self, operation: &str, from: IpAddr, why: &str) {
         let operation = truncate(operation.as_bytes());
@@ -208,8 +214,21 @@ impl Audit {
         if !record.wanted && !is_refused {
             return;
         }
-        let AuditRecord { user, from, operation, keyspace, keys, keys_omitted, leases, .. } =
-            record;
+        let result = result.err().unwrap_or("ok");
+        // A refused request did nothing, so one line is enough. Any other lists all of its keys.
+        let listed = if is_refused { 1 } else { record.keys.len().max(record.leases.len()).max(1) };
+        for skip in (0..listed).step_by(KEYS_MAX) {
+            self.write_line(&record, skip, result);
+        }
+    }
+
+    /// Queues a line with the keys and leases from position `skip` on.
+    fn write_line(&self, record: &AuditRecord, skip: usize, result: &str) {
+        let AuditRecord { user, from, operation, keyspace, keys, leases, .. } = record;
+        let more_keys = keys.len().saturating_sub(skip + KEYS_MAX);
+        let keys = Vec::from_iter(keys.iter().skip(skip).take(KEYS_MAX).map(format_range));
+        let leases =
+            Vec::from_iter(leases.iter().skip(skip).take(KEYS_MAX).map(|id| format!("{id:x}")));
         let missing = self.lost.unreported.swap(0, Ordering::Relaxed);
         let mut line = json!({
             "ts_ms": clock::wall_ms(),
@@ -217,11 +236,12 @@ impl Audit {
             "from": from.map(|from| from.to_string()),
             "operation": operation,
             "keys": keys,
-            "result": result.err().unwrap_or("ok"),
+            "result": result,
         });
         let optional = [
             ("keyspace", keyspace.map(|id| json!(format_keyspace(id)))),
-            ("keys_omitted", (keys_omitted > 0).then(|| json!(keys_omitted))),
+            ("continued", (skip > 0).then_some(json!(true))),
+            ("more_keys", (more_keys > 0).then(|| json!(more_keys))),
             ("leases", (!leases.is_empty()).then(|| json!(leases))),
             ("missing_before", (missing > 0).then(|| json!(missing))),
         ];
@@ -488,7 +508,7 @@ mod tests {
                 .record_watch(&open, None)
                 .and_then(|mut it| it.record.take())
                 .expect("a client asks");
-            (record.keys, record.wanted)
+            (Vec::from_iter(record.keys.iter().map(format_range)), record.wanted)
         };
         assert_eq!(record(KeyRange::One("a1".into())), (vec!["a1".to_owned()], true));
         assert_eq!(
@@ -499,26 +519,39 @@ mod tests {
         assert!(record(KeyRange::From("0".into())).1, "the range covers the prefix");
     }
 
+    fn audit() -> (Arc<Audit>, Receiver<String>) {
+        let (lines, written) = sync_channel(9);
+        let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all: Counter::default() });
+        let policy = AuditConfig { writes: true, ..AuditConfig::default() };
+        (Arc::new(Audit { policy, lines, lost, last_handshake_ms: AtomicU64::new(0) }), written)
+    }
+
     /// Sixteen reads at the beginning of a transaction kept its write out of the line.
     #[test]
     fn padding_hides_no_key() {
-        let audit = Arc::new(Audit::open(AuditConfig::default(), Counter::default()).unwrap());
-        let operation = ("Txn".to_owned(), OperationKind::Write);
+        let (audit, written) = audit();
         let key = |name: String| std::borrow::Cow::Owned(KeyRange::One(name.into()));
-        let pending = audit.begin((&Caller::Anonymous, None), KeyspaceId(9), operation, |need| {
-            (0..40).for_each(|at| need(Need::Keys(key(format!("pad{}", at / 2)), Access::READ)));
-            need(Need::Keys(key("secret".into()), Access::WRITE));
-        });
-        let record = pending.unwrap().record.take().unwrap();
-        assert_eq!((&*record.keys[0], record.keys_omitted), ("secret", 5));
-        assert_eq!(record.keyspace, Some(KeyspaceId(9)));
+        let lines = |result| {
+            let operation = ("Txn".to_owned(), OperationKind::Write);
+            let pending =
+                audit.begin((&Caller::Anonymous, None), KeyspaceId(9), operation, |need| {
+                    (0..40).for_each(|at| {
+                        need(Need::Keys(key(format!("pad{}", at / 2)), Access::WRITE))
+                    });
+                    need(Need::Keys(key("secret".into()), Access::WRITE));
+                });
+            pending.unwrap().end(result);
+            Vec::from_iter(written.try_iter())
+        };
+        let done = lines(Ok(()));
+        assert!(done[0].contains(r#""more_keys":5"#) && done[0].contains(r#""keyspace":"9""#));
+        assert!(done.len() == 2 && done[1].contains("secret") && done[1].contains("continued"));
+        assert_eq!(lines(Err("permission denied")).len(), 1);
     }
 
     #[test]
     fn a_cancelled_request_is_logged_once_with_an_unknown_result() {
-        let (lines, written) = sync_channel(3);
-        let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all: Counter::default() });
-        let audit = Arc::new(Audit { policy: AuditConfig::default(), lines, lost });
+        let (audit, written) = audit();
         let request =
             Request::new(Caller::Anonymous, KeyspaceId::DEFAULT, Body::MoveLeader(base::NodeId(1)));
         drop(audit.record(&request));

@@ -2,6 +2,7 @@
 
 use crate::error::ServerError;
 use crate::logins::PASSWORD_BYTES_MAX;
+use api::own::wire::OpenPorts;
 pub use base::NodeId;
 pub use node::boot::{Joining, ProtocolKind};
 pub use node::bootstrap::QuorumSpec;
@@ -185,11 +186,18 @@ pub fn holder(data_dir: &Path) -> Option<String> {
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
 impl ServerConfig {
-    /// Whether a client listener beyond loopback accepts connections without a client certificate.
-    pub(crate) fn accepts_unverified_clients(&self) -> bool {
+    /// How this node listens beyond loopback.
+    pub(crate) fn open_ports(&self) -> OpenPorts {
+        let is_remote = |listen: &&Listen| !listen.address.ip().is_loopback();
+        let is_plain = |all: &[Listen]| all.iter().filter(is_remote).any(|it| !it.secure);
         let verifies = self.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
-        let mut remote = self.listen_client.iter().filter(|it| !it.address.ip().is_loopback());
-        remote.any(|it| !(it.secure && verifies))
+        let plain_clients = is_plain(&self.listen_client);
+        let has_remote_clients = self.listen_client.iter().any(|it| is_remote(&it));
+        OpenPorts {
+            unverified_clients: plain_clients || has_remote_clients && !verifies,
+            plain_clients,
+            plain_peers: is_plain(&self.listen_peer),
+        }
     }
 
     /// The password of the user `root`: the first line of the configured file, if any.

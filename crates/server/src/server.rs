@@ -119,7 +119,7 @@ impl Server {
             Dispatcher::new(inbox, node_view, metrics, server.closing.subscribe(), users)
                 .with_notice_interval(config.progress_notices)
                 .with_leaderless_timeout(config.election * ELECTIONS_WITHOUT_LEADER)
-                .with_unverified_clients(config.accepts_unverified_clients())
+                .with_open_ports(config.open_ports())
                 .with_audit(audit);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .thread_name("sockets")

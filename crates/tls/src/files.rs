@@ -40,12 +40,12 @@ pub(crate) struct FileContents {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FilePart {
     Own,
-    Authorities,
-    Revoked,
+    /// The CAs and the revocation lists. A CA without its list would accept revoked certificates.
+    Trust,
 }
 
 impl FilePart {
-    pub(crate) const ALL: [Self; 3] = [Self::Own, Self::Authorities, Self::Revoked];
+    pub(crate) const ALL: [Self; 2] = [Self::Own, Self::Trust];
 }
 
 impl Files {
@@ -64,8 +64,10 @@ impl Files {
         let pair = |own: &KeyPair| Ok((read(&own.certificate)?, read(&own.key)?));
         match part {
             FilePart::Own => contents.own = self.own.as_ref().map(pair).transpose()?,
-            FilePart::Authorities => contents.authorities = optional(&self.authorities)?,
-            FilePart::Revoked => contents.revoked = optional(&self.revoked)?,
+            FilePart::Trust => {
+                contents.authorities = optional(&self.authorities)?;
+                contents.revoked = optional(&self.revoked)?;
+            }
         }
         Ok(contents)
     }

@@ -207,20 +207,21 @@ impl Options {
 }
 
 impl Loaded {
-    /// Whether a certificate that was valid at the handshake is now revoked.
+    /// Whether a certificate is now revoked. It is verified for the time of the `handshake`, because its expiry would
+    /// be reported first.
     pub(crate) fn revokes(
         &self,
         chain: &[CertificateDer<'_>],
         dialled: Option<&ServerName<'_>>,
+        handshake: UnixTime,
     ) -> bool {
         let Some((own, others)) = chain.split_first() else { return false };
-        let now = UnixTime::now();
         let outcome = match (dialled, &self.dials, &self.accepts) {
             (Some(name), Some((_, verifier)), _) => {
-                verifier.verify_server_cert(own, others, name, &[], now).map(drop)
+                verifier.verify_server_cert(own, others, name, &[], handshake).map(drop)
             }
             (None, _, Some((_, verifier))) => {
-                verifier.verify_client_cert(own, others, now).map(drop)
+                verifier.verify_client_cert(own, others, handshake).map(drop)
             }
             _ => Ok(()),
         };

@@ -123,8 +123,8 @@ impl Security {
         }
     }
 
-    /// Reloads the key pair, the CAs and the revocation lists, each on its own: an unusable one keeps its previous
-    /// contents, and a half-replaced key pair does not hold back a revocation. No lock is held while a file is read.
+    /// Reloads the key pair, and separately the CAs with their revocation lists. An unusable part keeps its previous
+    /// contents, so a half-replaced key pair does not hold back a revocation. No lock is held while a file is read.
     fn refresh(&self) {
         let before = self.state().contents.clone();
         let (mut contents, mut loaded, mut errors) = (before.clone(), None, Vec::new());

@@ -3,7 +3,7 @@
 use crate::certificate::{self, Certificate};
 use crate::error::explained;
 use crate::options::Loaded;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -28,6 +28,7 @@ pub struct Peer {
     pub(crate) chain: Vec<CertificateDer<'static>>,
     /// The server name that was dialled; `None` for an accepted connection.
     pub(crate) dialled: Option<ServerName<'static>>,
+    handshake: UnixTime,
     pub(crate) loaded: watch::Receiver<Arc<Loaded>>,
 }
 
@@ -39,7 +40,7 @@ impl Stream {
         loaded: watch::Receiver<Arc<Loaded>>,
     ) -> Self {
         let chain = stream.get_ref().1.peer_certificates().map(<[_]>::to_vec);
-        let peer = chain.map(|chain| Peer { chain, dialled, loaded });
+        let peer = chain.map(|chain| Peer { chain, dialled, handshake: UnixTime::now(), loaded });
         Self::Secure(Box::new(stream), peer)
     }
 
@@ -85,7 +86,7 @@ impl Peer {
     pub async fn revoked(mut self) {
         while self.loaded.changed().await.is_ok() {
             let loaded = Arc::clone(&self.loaded.borrow_and_update());
-            if loaded.revokes(&self.chain, self.dialled.as_ref()) {
+            if loaded.revokes(&self.chain, self.dialled.as_ref(), self.handshake) {
                 return;
             }
         }

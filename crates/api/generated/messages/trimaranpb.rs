@@ -87,9 +87,21 @@ pub struct KeyspacesResponse {
     /// Members that are to hold no shards.
     #[prost(uint64, repeated, tag = "3")]
     pub drained: ::prost::alloc::vec::Vec<u64>,
-    /// The responding member listens beyond loopback for clients that show no certificate.
-    #[prost(bool, tag = "4")]
-    pub accepts_unverified_clients: bool,
+    #[prost(message, optional, tag = "4")]
+    pub open_ports: ::core::option::Option<OpenPorts>,
+}
+/// How the responding member listens beyond loopback.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenPorts {
+    /// For clients that show no certificate.
+    #[prost(bool, tag = "1")]
+    pub unverified_clients: bool,
+    /// For clients, without TLS.
+    #[prost(bool, tag = "2")]
+    pub plain_clients: bool,
+    /// For other members, without TLS.
+    #[prost(bool, tag = "3")]
+    pub plain_peers: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Keyspace {

@@ -81,7 +81,11 @@ impl CertStore {
 
     /// Revokes the replaced certificates of a name and, unless `keep_current`, its current one.
     pub(crate) fn revoke(&self, name: &str, keep_current: bool) -> Result<PathBuf, Failure> {
+        check_name(name)?;
         let certificates = match keep_current {
+            true if !self.file(name, REPLACED).exists() => {
+                return Err(Failure::error(format!("no certificate of {name} was replaced")));
+            }
             true => read(&self.file(name, REPLACED))?,
             false => self.all_issued(name)?,
         };
@@ -99,11 +103,7 @@ impl CertStore {
         days: u16,
         force: bool,
     ) -> Result<(), Failure> {
-        if name.is_empty() || name == AUTHORITY || name.contains('/') || name.starts_with('.') {
-            return Err(Failure::arguments(format!(
-                "{name:?} cannot be the name of a certificate"
-            )));
-        }
+        check_name(name)?;
         let authority = self.authority()?;
         let ends = read(&self.file(AUTHORITY, "crt"))?;
         let ends = Certificate::read_pem(ends.as_bytes()).iter().map(Certificate::days_left).min();
@@ -157,6 +157,14 @@ impl CertStore {
     fn file(&self, name: &str, end: &str) -> PathBuf {
         self.dir.join(format!("{name}.{end}"))
     }
+}
+
+/// Rejects the CA's own name, and names that are no plain file names.
+fn check_name(name: &str) -> Result<(), Failure> {
+    if name.is_empty() || name == AUTHORITY || name.contains('/') || name.starts_with('.') {
+        return Err(Failure::arguments(format!("{name:?} cannot be the name of a certificate")));
+    }
+    Ok(())
 }
 
 fn lasting(days: u16) -> Days {

@@ -38,9 +38,7 @@ pub(super) async fn of(
     for (member, answer) in ids.into_iter().zip(answers) {
         let Some((_, report)) = answer else { continue };
         cluster_status.add(report.held, Some(member));
-        cluster_status
-            .unverified_clients
-            .extend(report.accepts_unverified_clients.then_some(member));
+        cluster_status.open_ports.extend(report.open_ports.map(|open| (member, open)));
     }
     Ok(cluster_status)
 }

@@ -65,8 +65,8 @@ pub(super) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealt
     let cluster_status = if may_have_majority(&nodes) {
         let there = nodes.iter().filter(|node| node.status.is_some());
         let there = there.map(|node| node.member.clone()).collect();
-        // Each member has its time to be reached, and to answer.
-        timeout(time_limit * 3, cluster_status::of(caller, there)).await.ok().and_then(Result::ok)
+        // Each member has its time to be reached, to list the keyspaces, and to fall back to its own copy.
+        timeout(time_limit * 4, cluster_status::of(caller, there)).await.ok().and_then(Result::ok)
     } else {
         None
     };

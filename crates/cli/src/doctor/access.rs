@@ -103,7 +103,8 @@ mod tests {
         let health = &mut cluster.cluster_health;
         let mut status =
             crate::cluster_status::ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
-        status.unverified_clients.push(health.nodes[1].member.id);
+        let open_ports = client::own::OpenPorts { unverified_clients: true, ..Default::default() };
+        status.open_ports.insert(health.nodes[1].member.id, open_ports);
         (health.has_users, health.cluster_status) = (Some(false), Some(status));
         health.nodes[2].member.peer_urls = vec!["http://10.0.0.3:2380".into()];
         let found = says(open(&cluster));

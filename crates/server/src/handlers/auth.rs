@@ -161,14 +161,16 @@ impl Auth for AuthService {
             Err(why) => return Err(why),
         };
         let logins = self.dispatcher.logins();
-        let checked = logins.check((&name, from), password, hash).await;
+        let token = async {
+            logins.check((&name, from), password, hash).await.map_err(refusal)?;
+            self.have_secret().await?;
+            self.dispatcher.authenticator().token(&name, revision).map_err(refusal)
+        };
+        let token = token.await;
         if let Some(audit) = self.dispatcher.audit() {
-            let result = checked.as_ref().copied().map_err(|why| &*why.text);
-            audit.login(&name, from, result);
+            audit.login(&name, from, token.as_ref().map(drop).map_err(tonic::Status::message));
         }
-        checked.map_err(refusal)?;
-        self.have_secret().await?;
-        let token = self.dispatcher.authenticator().token(&name, revision).map_err(refusal)?;
+        let token = token?;
         Ok(Response::new(wire::AuthenticateResponse { header: Some(header.wire()), token }))
     }
 

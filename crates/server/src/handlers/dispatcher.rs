@@ -17,6 +17,7 @@ use crate::node_view::NodeView;
 use crate::replies::{Replies, ReplySlot, Responder};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
+use api::own::wire::OpenPorts;
 use base::{RequestId, WatchKey};
 use node::event::{Body, Event, Level, Request, RequestError, Response, StateQuery, WatchOpen};
 use node::users::{Need, UsersAnswer, UsersQuery};
@@ -55,7 +56,7 @@ pub(crate) struct Dispatcher {
     authenticator: Arc<Authenticator>,
     logins: Arc<Logins>,
     audit: Option<Arc<Audit>>,
-    accepts_unverified_clients: bool,
+    open_ports: OpenPorts,
 }
 
 impl Dispatcher {
@@ -86,7 +87,7 @@ impl Dispatcher {
             authenticator,
             logins,
             audit: None,
-            accepts_unverified_clients: false,
+            open_ports: OpenPorts::default(),
         }
     }
 
@@ -105,14 +106,13 @@ impl Dispatcher {
         Self { audit: audit.map(Arc::new), ..self }
     }
 
-    /// Sets [`Self::accepts_unverified_clients`].
-    pub(crate) fn with_unverified_clients(self, accepts_unverified_clients: bool) -> Self {
-        Self { accepts_unverified_clients, ..self }
+    /// Sets how the node listens beyond loopback.
+    pub(crate) fn with_open_ports(self, open_ports: OpenPorts) -> Self {
+        Self { open_ports, ..self }
     }
 
-    /// Whether other machines can connect without a client certificate, so that only users protect the data.
-    pub(crate) const fn accepts_unverified_clients(&self) -> bool {
-        self.accepts_unverified_clients
+    pub(crate) const fn open_ports(&self) -> OpenPorts {
+        self.open_ports
     }
 
     /// The audit log, if enabled.

@@ -95,13 +95,8 @@ impl KeyspacesService {
         };
         let held = held.into_iter().map(held_to_wire).collect();
         let drained = drained.into_iter().map(|node| node.0).collect();
-        let accepts_unverified_clients = self.dispatcher.accepts_unverified_clients();
-        Ok(Response::new(wire::KeyspacesResponse {
-            keyspaces,
-            held,
-            drained,
-            accepts_unverified_clients,
-        }))
+        let open_ports = Some(self.dispatcher.open_ports());
+        Ok(Response::new(wire::KeyspacesResponse { keyspaces, held, drained, open_ports }))
     }
 }
 

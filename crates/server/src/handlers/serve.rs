@@ -80,6 +80,9 @@ pub(crate) async fn serve(
     options: ServeOptions,
 ) {
     let (slots, mut closed) = ConnectionSlots::new(files_max(), &dispatcher.metrics().counted);
+    if dispatcher.open_ports().plain_peers {
+        warn!("the peer port has no TLS: anyone who reaches it can act as a node");
+    }
     let count = CallCounter::new(Arc::clone(dispatcher.metrics()));
     let ServeOptions { watch_runtime, keepalive, root_password } = options;
     if let Some(password) = root_password {
@@ -106,7 +109,7 @@ pub(crate) async fn serve(
         })
     });
     let mut tasks: JoinSet<()> = accepting.collect();
-    if shared.dispatcher.accepts_unverified_clients() {
+    if shared.dispatcher.open_ports().unverified_clients {
         tasks.spawn(auth::warn_when_open(shared.dispatcher.clone()));
     }
     closing.await;
@@ -184,7 +187,7 @@ fn log_tls_failure(dispatcher: &Dispatcher, from: SocketAddr, why: &io::Error) {
     if let Some(why) = tls::TlsFailure::of(why) {
         warn!(%from, %why, "refused a client");
         if let Some(audit) = dispatcher.audit() {
-            audit.unauthenticated("TLS handshake", from.ip(), &why.to_string());
+            audit.refused_handshake(from.ip(), &why.to_string());
         }
     }
 }

@@ -111,6 +111,7 @@ impl ConnectionSlots {
 
     /// Acquires a client slot, if one is free for this address.
     pub(super) fn client(&self, from: IpAddr) -> Option<ConnectionSlot> {
+        let from = from.to_canonical();
         if !self.clients.take(from) {
             self.refuse();
             return None;

@@ -80,6 +80,8 @@ impl Cluster {
         }
         program.arg(format!("--audit-log={}/{name}.audit", text(dir)));
         program.arg("--audit-also=reads,writes");
+        // Every call logs in, and hashing has a low priority: on a busy machine the default cost takes seconds.
+        program.arg("--bcrypt-cost=4");
         let log = dir.join(format!("{name}.log"));
         let log = fs::OpenOptions::new().create(true).append(true).open(log);
         program.stderr(log.expect("a log"));
@@ -251,6 +253,7 @@ fn alone(dir: &Path, name: &str, flags: &[&str]) -> (Running, String) {
     let port = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port");
     let mut program = command();
     program.args(["server", "--data-dir", text(&dir.join(name)), "--initial-cluster-token", name]);
+    program.arg("--bcrypt-cost=4");
     program.arg(format!("--listen-client-urls=http://{port}")).args(flags);
     program.stderr(fs::File::create(dir.join(format!("{name}.log"))).expect("a log"));
     (Running::start(program), port.to_string())

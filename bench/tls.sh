@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # What does TLS cost a server? Processor time for one put and one get, with and without TLS, beside etcd: medians of
-# five alternating rounds of one server each, in microseconds. Then, of three rounds each, the slowest of a hundred puts
+# five alternating rounds of one server each, in microseconds. Then, of five rounds each, the slowest of a hundred puts
 # of 16 clients while somebody opens 5,000 connections. That part needs python3.
 #   bench/tls.sh target/dist/trimaran [ETCD]
 set -euo pipefail
@@ -66,25 +66,17 @@ done
 ticks() { awk '{print $14 + $15}' "/proc/$(cat "$dir/$name.pid")/stat"; }
 
 # Long enough that the connections of the beginning do not count much.
-load() {
-  local verb=$1 loads=()
-  for _ in 1 2 3 4; do
-    client bench "$verb" --clients 64 --keys 100 --seconds 5 -w json >>"$dir/answers" 2>/dev/null &
-    loads+=($!)
-  done
-  wait "${loads[@]}"
-}
+seconds=3
 
 for verb in put get; do
   for round in 1 2 3 4 5; do
     for name in "${names[@]}"; do
-      : >"$dir/answers"
       before=$(ticks)
-      load "$verb"
+      client bench "$verb" --clients 256 --keys 100 --seconds $seconds -w json >"$dir/answers" 2>/dev/null
       after=$(ticks)
       count=$(grep -o '"operations":[0-9]*' "$dir/answers" | awk -F: '{sum += $2} END {print sum}')
-      awk -v verb="$verb" -v name="$name" -v ticks=$((after - before)) -v count="$count" -v hz="$(getconf CLK_TCK)" \
-        'BEGIN {printf "%s %s %.1f %d\n", verb, name, ticks / hz * 1e6 / count, count / 5}' >>"$dir/table"
+      awk -v verb="$verb" -v name="$name" -v ticks=$((after - before)) -v count="$count" -v hz="$(getconf CLK_TCK)" -v seconds=$seconds \
+        'BEGIN {printf "%s %s %.1f %d\n", verb, name, ticks / hz * 1e6 / count, count / seconds}' >>"$dir/table"
     done
   done
 done
@@ -97,7 +89,7 @@ for verb in put get; do
   done
 done
 
-for round in 1 2 3; do
+for round in 1 2 3 4 5; do
   for name in "${names[@]}"; do
     [[ $name = *-https ]] || continue
     url=$(cat "$dir/$name.url")
@@ -112,5 +104,5 @@ done
 echo "p99 of others in us while 5,000 connections are opened"
 for name in "${names[@]}"; do
   [[ $name = *-https ]] || continue
-  printf '%-17s %s   (%s)\n' "$name" "$(sort -n "$dir/$name.slow" | sed -n 2p)" "$(tail -n 1 "$dir/$name.bursts")"
+  printf '%-17s %s   (%s)\n' "$name" "$(sort -n "$dir/$name.slow" | sed -n 3p)" "$(tail -n 1 "$dir/$name.bursts")"
 done

@@ -33,6 +33,8 @@ pub struct Progress {
     loss_probes: (Index, u8),
     /// The same for probes sent before `ReplicationMode::Probe` was last entered. Their responses may still be in flight.
     earlier_loss_probes: (Index, u8),
+    /// The index after which entries were last resent to fill a gap.
+    refilled: Option<Index>,
     lag: Lag,
 }
 
@@ -108,6 +110,7 @@ impl Progress {
             probe_timer: ProbeTimer::default(),
             loss_probes: (Index::ZERO, 0),
             earlier_loss_probes: (Index::ZERO, 0),
+            refilled: None,
             lag: Lag::NONE,
         }
     }
@@ -350,9 +353,15 @@ impl Progress {
 
     /// The follower accepted entries after `tried` but has a gap after `matched`. Messages arrive in order, so those
     /// entries were lost.
+    ///
+    /// Every message that was already on its way reports the same gap. Once it is being filled, only the response to a
+    /// later probe shows that the new copies were lost too.
     pub fn on_gap(&mut self, tried: Index, matched: Index) {
-        if self.is_current_rejection(tried) {
+        let answers_probe = matches!(self.loss_probes, (end, 1..) if end == tried);
+        let is_new = self.refilled != Some(matched) || answers_probe;
+        if self.is_current_rejection(tried) && is_new {
             self.probe(matched.next());
+            self.refilled = Some(matched);
         }
         self.check();
     }
@@ -456,6 +465,7 @@ impl Progress {
     }
 
     fn probe(&mut self, next: Index) {
+        self.refilled = None;
         self.next = next.max(self.matched.next());
         self.mode = ReplicationMode::Probe { sent: None };
         self.commit_sent = Index::ZERO;

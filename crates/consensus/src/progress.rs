@@ -651,9 +651,31 @@ mod tests {
                 progress.on_gap(Index(39), Index(4));
                 assert_eq!((probing(&progress), progress.next()), (false, Index(51)));
             }
+            // This may answer a message from before the resend, so only a new probe can tell.
             progress.on_gap(Index(39), Index(4));
+            assert_eq!((probing(&progress), progress.next()), (false, Index(51)));
+            assert_eq!(asked_after(&mut progress), Some((4, Index(50))));
+            progress.on_gap(Index(50), Index(4));
             assert_eq!((probing(&progress), progress.next()), (true, Index(5)), "it was lost");
         }
+    }
+
+    /// The resent messages end at the same indexes as the first copies, whose responses are still arriving.
+    #[test]
+    fn a_gap_that_is_being_filled_is_not_filled_again_but_a_later_one_is() {
+        let mut progress = replicating();
+        let send_all =
+            |progress: &mut Progress| (6..=9).for_each(|it| progress.on_sent(Index(it), 1));
+        send_all(&mut progress);
+        progress.on_gap(Index(6), Index(4));
+        progress.on_sent(Index(5), 1);
+        progress.on_held(Index(4));
+        send_all(&mut progress);
+        progress.on_gap(Index(7), Index(4));
+        assert_eq!((probing(&progress), progress.next()), (false, Index(10)));
+        progress.on_matched(Index(6));
+        progress.on_gap(Index(8), Index(6));
+        assert_eq!((probing(&progress), progress.next()), (true, Index(7)));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use crate::Outcome;
 use crate::shell::{self, Program};
 
 const HELP: &str = "\
-Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--ledger FILE]
+Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--results FILE]
                          [--protocol raft|paxos|zab] [--theme shards|users|far|wan]
                          [--network tcp|lossy]
 
@@ -13,11 +13,19 @@ Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--
              expected totals for this number of seeds, coverage marks, rates, and the
              command that replays each failed seed
   --seeds    the same for these seeds. With 100000 or more, it also fails if a total is too low
-  --ledger   appends a line to a file: commit, seeds, operations, faults, trace, result
+  --results  appends a line to a file: commit, seeds, operations, faults, trace, result
 ";
 
-const KNOWN: &[&str] =
-    &["--minutes", "--seeds", "--jobs", "--from", "--ledger", "--protocol", "--theme", "--network"];
+const KNOWN: &[&str] = &[
+    "--minutes",
+    "--seeds",
+    "--jobs",
+    "--from",
+    "--results",
+    "--protocol",
+    "--theme",
+    "--network",
+];
 
 /// Has the crate `sim` do it.
 pub(crate) fn run(asked: &[&str]) -> Outcome {

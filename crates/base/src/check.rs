@@ -55,7 +55,7 @@ marks! {
     /// A follower needs entries that its leader's log does not hold any more.
     FollowerBehind,
     /// An in-memory log dropped entries that a checkpoint covers.
-    LogForgotten,
+    LogTrimmed,
     /// A follower that was receiving a checkpoint pinned too much of the log.
     PinAbandoned,
     /// A checkpoint was restored over a log that matches its position.
@@ -63,13 +63,13 @@ marks! {
     /// A checkpoint replaced a log that ends before its position or conflicts there.
     RestoreVoidedLog,
     /// The election coordinator let a replica campaign.
-    Claimed,
+    CampaignGranted,
     /// An idle group quiesced.
-    Rested,
+    Quiesced,
     /// A quiesced replica woke.
     Woken,
     /// A leader announced that it stepped down.
-    Abdicated,
+    StepDownAnnounced,
     /// No other replica was electable, so one caught up its log before campaigning.
     LogPulled,
     /// The entries needed to catch up were only in the other replica's checkpoint.
@@ -79,7 +79,7 @@ marks! {
     /// A quorum accepted the history of a new leader.
     HistoryAccepted,
     /// A leader asked a follower to campaign, to transfer leadership.
-    ToldToStand,
+    TransferRequested,
     /// A leader aborted a leadership transfer and accepts proposals again.
     TransferAbandoned,
     /// A leader was answered by a replica that is non-voting now.
@@ -101,23 +101,23 @@ marks! {
     /// A retired file was reused as the next segment.
     SegmentReused,
     /// The disk had no space for a log segment.
-    SegmentWithoutRoom,
+    SegmentNoSpace,
     /// A checkpoint waited for the log on its own disk, which was behind.
     CheckpointWaited,
     /// The disk had no space for a checkpoint.
-    CheckpointWithoutRoom,
+    CheckpointNoSpace,
     /// The disk had no space for a fetched checkpoint.
-    FetchWithoutRoom,
+    FetchNoSpace,
     /// A full disk has free space again.
-    RoomAgain,
+    DiskSpaceFreed,
     /// An idle lane wrote its durable watermark.
-    WitnessWritten,
+    WatermarkWritten,
     /// A follower forwarded a write to its leader.
     Forwarded,
     /// A forwarded write that was not proposed was tried again.
-    TriedAgain,
+    WriteRetried,
     /// A request waited because no leader was known.
-    AskParked,
+    RequestAwaitedLeader,
     /// A request ended with an unknown outcome because leadership moved.
     OutcomeUnknown,
     /// A watch that was behind read history to catch up.
@@ -125,7 +125,7 @@ marks! {
     /// A watch wanted history that was compacted.
     WatchCompacted,
     /// A watch received a progress notification.
-    ProgressTold,
+    ProgressNotified,
     /// A lease expired.
     LeaseExpired,
     /// A leader renewed a lease.
@@ -133,17 +133,17 @@ marks! {
     /// A renewal arrived after the lease's expiry was proposed.
     LeaseEnding,
     /// A key is attached to a lease of another shard.
-    LeaseIsRemoteLease,
+    RemoteLeaseAttached,
     /// A lease ended, and its keys in another shard were deleted.
-    RemoteLeaseOver,
+    RemoteLeaseEnded,
     /// A member was removed after its shards had moved.
-    ShardsGivenUp,
+    RemovedAfterDrain,
     /// A shard's leader had older cluster metadata than its predecessor.
-    OldWordLeft,
+    StaleMetadataIgnored,
     /// History was compacted.
     HistoryCompacted,
     /// History was compacted because it used too much space.
-    HistoryCrowded,
+    HistoryCompactedForSpace,
     /// A compaction was swept in more than one turn.
     SweepSliced,
     /// An alarm was raised.
@@ -167,9 +167,9 @@ marks! {
     /// A node set its damaged log aside.
     LogSetAside,
     /// A node that had lost part of its log was repaired.
-    Healed,
+    RepairedFromPeers,
     /// A chunk was asked for a second time.
-    ChunkAskedAgain,
+    ChunkRequestedAgain,
     /// A chunk that was fetched was damaged when the state was built from it.
     FetchedChunkDamaged,
     /// A leader's disk lagged so far that the leader tried to give up leadership.

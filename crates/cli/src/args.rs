@@ -38,7 +38,7 @@ pub(crate) use users::{
   trimaran put greeting hello      write a key
   trimaran get greeting            read it
   trimaran server                  one durable node on 2379/2380
-  trimaran sim run --seed 7        the same code in a world made from a seed",
+  trimaran sim run --seed 7        the same code in a deterministic simulation",
     about = "A fault-tolerant, replicated key-value store that speaks etcd's API"
 )]
 pub(crate) struct Root {
@@ -233,7 +233,7 @@ pub(crate) enum Verb {
     /// Run a local cluster and break it [`trimaran dev --help`]
     #[command(disable_help_flag = true)]
     Dev(DelegatedArgs),
-    /// Run the cluster in a world made from a seed [`trimaran sim --help`]
+    /// Run a cluster in a deterministic simulation [`trimaran sim --help`]
     #[command(disable_help_flag = true)]
     Sim(DelegatedArgs),
     /// Make certificates for nodes and clients [`trimaran certs --help`]

@@ -222,7 +222,7 @@ impl ElectionCoordinator {
         if self.defers || own.candidate {
             return false;
         }
-        sometimes!(Claimed);
+        sometimes!(CampaignGranted);
         self.after = now + self.timing.heartbeat * 3 + self.campaign_delay(now, own);
         true
     }

@@ -65,7 +65,7 @@ impl Trim {
         let evictable = self.evictable.max(log.evictable_over(self.limits.held_bytes).min(had));
         let pin = followers.and_then(|all| all.pin(now, timing));
         if log.forget(pin.map_or(evictable, |pin| pin.min(evictable))) {
-            sometimes!(LogForgotten);
+            sometimes!(LogTrimmed);
         }
     }
 }

@@ -247,7 +247,7 @@ impl Wal {
         match done {
             Ok(()) => self.maintenance.end(&self.options, &mut self.segment_index),
             Err(error) if error.full => {
-                sometimes!(SegmentWithoutRoom);
+                sometimes!(SegmentNoSpace);
                 self.maintenance.roll_back();
             }
             Err(error) => self.failed = self.failed.take().or(Some(error)),
@@ -298,7 +298,7 @@ impl Wal {
         }
         let mut records = self.commits.take();
         if idle {
-            sometimes!(WitnessWritten);
+            sometimes!(WatermarkWritten);
             self.watermark.due = None;
             // Every record carries the watermark.
             if records.is_empty() {

@@ -59,8 +59,8 @@ fn every_crash_point() {
         Mark::SegmentOpened,
         Mark::SegmentRetired,
         Mark::SegmentReused,
-        Mark::SegmentWithoutRoom,
-        Mark::WitnessWritten,
+        Mark::SegmentNoSpace,
+        Mark::WatermarkWritten,
     ];
     println!("{:?}", marks.map(|mark| (mark, mark.count())));
     assert!(tally.images > 20_000, "{tally:?}");

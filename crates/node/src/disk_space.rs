@@ -133,7 +133,7 @@ impl DiskSpace {
 
     /// Records that a fetched checkpoint ran out of space.
     pub(crate) fn on_fetch_full(&mut self, now: Time, patience: Duration) {
-        base::sometimes!(FetchWithoutRoom);
+        base::sometimes!(FetchNoSpace);
         self.fetch_due = Some(now + patience * (BACKOFF_MAX / 2));
     }
 

@@ -157,7 +157,7 @@ impl Fetch {
         match &mut self.stage {
             FetchStage::Contents { requested } => *requested = false,
             FetchStage::Chunks { lacking, requested, .. } => {
-                base::sometimes!(ChunkAskedAgain);
+                base::sometimes!(ChunkRequestedAgain);
                 lacking.extend(core::mem::take(requested).into_values());
             }
             FetchStage::ChunkSearch(_) | FetchStage::Install(_) => {}

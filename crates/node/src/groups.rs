@@ -211,7 +211,7 @@ impl Groups {
 
     /// Quiesces a replica, at most until `until`.
     pub(crate) fn quiesce(&mut self, group: GroupId, until: Time) {
-        base::sometimes!(Rested);
+        base::sometimes!(Quiesced);
         self.unschedule(group);
         self.quiescent.insert(group, until);
     }

@@ -149,7 +149,7 @@ impl JobScheduler {
                 host.space.on_log_full(now, timeout);
             }
             FailedWrite::Checkpoint(group) => {
-                base::sometimes!(CheckpointWithoutRoom);
+                base::sometimes!(CheckpointNoSpace);
                 self.round.clear();
                 host.space.on_checkpoint_full(group, now, timeout);
                 control.shards.cancel_creation(group);
@@ -177,7 +177,7 @@ impl JobScheduler {
 /// Reports that a disk which was full has space again, if it has.
 fn report_free_space(host: &ReplicaHost, out: &mut Vec<Action>) {
     if !host.space.is_short() {
-        base::sometimes!(RoomAgain);
+        base::sometimes!(DiskSpaceFreed);
         out.push(Action::Note(Note::DiskHasSpace));
     }
 }

@@ -248,7 +248,7 @@ impl Watches {
         for (key, all) in core::mem::take(&mut self.progress_requests) {
             let up_to_date = all.iter().all(|key| self.next(*key) == Some(revision.next()));
             if base::mutant!(ProgressTooEarly, up_to_date, true) {
-                sometimes!(ProgressTold);
+                sometimes!(ProgressNotified);
                 let event = WatchEvent::Progress { revision, all };
                 out.push(Action::Watch { key, term, event });
             }

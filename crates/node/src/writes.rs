@@ -104,7 +104,7 @@ impl Writes {
 
     /// Keeps a write until a leader is known.
     pub(crate) fn park(&mut self, owner: WriteOrigin, body: Bytes) {
-        sometimes!(AskParked);
+        sometimes!(RequestAwaitedLeader);
         self.parked.push_back((owner, body));
     }
 
@@ -223,7 +223,7 @@ impl Writes {
     /// its own if it still needs them.
     fn retry_or_fail(&mut self, owner: WriteOrigin, body: Bytes) -> Option<WriteOutcome> {
         if let WriteOrigin::Client(_) = owner {
-            sometimes!(TriedAgain);
+            sometimes!(WriteRetried);
             self.parked.push_back((owner, body));
             return None;
         }
@@ -371,7 +371,7 @@ impl Writes {
     fn retry_rejected(&mut self, due: impl Fn(Time) -> bool) {
         for (after, owner, body) in core::mem::take(&mut self.rejected) {
             if due(after) {
-                sometimes!(TriedAgain);
+                sometimes!(WriteRetried);
                 self.parked.push_back((owner, body));
             } else {
                 self.rejected.push_back((after, owner, body));

@@ -28,7 +28,7 @@ fn a_write_that_meets_a_handover_is_done_by_the_next_leader() {
     let before = revision(&cluster.put(0, "k", "before"));
     let old = cluster.leader();
     let (next, other) = ((old + 1) % 3, (old + 2) % 3);
-    let seen = Mark::TriedAgain.count();
+    let seen = Mark::WriteRetried.count();
     let to = id(&cluster, next);
     let moved = cluster.ask(old, plain(Body::MoveLeader(to)));
     let asks: Vec<_> = [next, other].map(|at| cluster.ask(at, put("k", "after"))).into();
@@ -41,7 +41,7 @@ fn a_write_that_meets_a_handover_is_done_by_the_next_leader() {
         asks.iter().map(|id| revision(&cluster.replies[id])).collect();
     revisions.sort();
     assert_eq!(revisions, [Revision(before.0 + 1), Revision(before.0 + 2)], "each was done once");
-    assert!(Mark::TriedAgain.count() > seen, "the old leader was asked in vain");
+    assert!(Mark::WriteRetried.count() > seen, "the old leader was asked in vain");
     assert!(leads(&cluster, next));
 }
 

@@ -179,12 +179,12 @@ fn history_goes_before_it_fills_the_quota_however_fast_it_grows() {
         options
     });
     let keys = ["a", "b", "c", "d", "e"];
-    let before = base::check::Mark::HistoryCrowded.count();
+    let before = base::check::Mark::HistoryCompactedForSpace.count();
     for key in keys.iter().cycle().take(500) {
         assert_eq!(result(&cluster.put(0, key, "v")), Ok(()), "nobody runs out of room");
     }
     assert!(cluster.now < base::Time::ZERO + Duration::from_secs(360), "before the first look");
-    assert!(base::check::Mark::HistoryCrowded.count() > before + 5);
+    assert!(base::check::Mark::HistoryCompactedForSpace.count() > before + 5);
     for at in 0..3 {
         let Response::Status(status) = cluster.answer(at, plain(Body::Status)) else {
             panic!("no status")

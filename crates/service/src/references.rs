@@ -122,7 +122,7 @@ impl MissingReferences {
                 ReferenceStep::Refused(Answer::Kv(Reply { revision: Revision::ZERO, result }))
             }
             Answer::Kv(Reply { result: Ok(_) | Err(KvError::LeaseExists), .. }) => {
-                base::sometimes!(LeaseIsRemoteLease);
+                base::sometimes!(RemoteLeaseAttached);
                 self.left.pop();
                 if references.known.len() >= KNOWN_MAX {
                     references.known.clear();

@@ -32,13 +32,13 @@ impl AppliedLog {
             Some(line) => {
                 let (node, before) = (name(node), &line.entry);
                 let what = format!("{node} applied {entry:?} where {before:?} stood before");
-                Some(Violation::new("chronicle", what))
+                Some(Violation::new("applied", what))
             }
             None if place == self.lines.len() => {
                 self.lines.push(AppliedEntry { entry: entry.clone(), at });
                 None
             }
-            None => Some(Violation::new("chronicle", format!("{} skips to {entry:?}", name(node)))),
+            None => Some(Violation::new("applied", format!("{} skips to {entry:?}", name(node)))),
         }
     }
 

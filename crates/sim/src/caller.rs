@@ -143,7 +143,7 @@ impl SimClients {
     ) -> bool {
         let Some(op) = history.ops.get_mut(place) else { return false };
         op.outcome = outcome.unwrap_or_else(|what| {
-            world.found.push(Violation::new("door", what));
+            world.found.push(Violation::new("api", what));
             Outcome::Unknown
         });
         match &op.outcome {

@@ -43,13 +43,13 @@ counts! {
     /// Turns of lanes.
     turns "turns",
     /// Events that lanes were stepped with.
-    steps "machine steps",
+    steps "node steps",
     /// Frames sent.
     frames "frames",
     /// Frames that were lost, by chance or by a cut.
     lost "frames lost",
     /// Frames that arrived twice.
-    twice "frames doubled",
+    twice "frames duplicated",
     /// Frames that arrived out of order.
     reordered "frames reordered",
     /// Frames that a cut held back and delivered later.
@@ -57,7 +57,7 @@ counts! {
     /// Corrupted frames that failed the checksum and closed their connection.
     corrupted "frames corrupted",
     /// Frames dropped because a send queue was full.
-    no_capacity "frames without room",
+    no_capacity "frames dropped by full queues",
     /// Connections that ended while both nodes ran.
     ended "connections ended",
     /// Silent connections that a node had replaced.
@@ -81,7 +81,7 @@ counts! {
     /// Crashes while a node read its log back.
     in_recovery "crashes in recovery",
     /// Crashes of all nodes at once.
-    blackouts "blackouts",
+    blackouts "crashes of all nodes",
     /// Starts after a crash.
     restarts "restarts",
     /// Starts after a loss of power that took the last writes wholly.
@@ -103,17 +103,17 @@ counts! {
     /// Disks that were lost.
     losses "lost disks",
     /// Corrupted checkpoints.
-    rots "rotten checkpoints",
+    rots "corrupted checkpoints",
     /// Corrupted logs.
-    harms "rotten records",
+    harms "corrupted log records",
     /// Starts that failed for lack of disk space.
-    no_start "starts refused for want of room",
+    no_start "starts without disk space",
     /// Completed repairs after a partial loss of the log.
     repairs "repairs",
     /// Leaders asked to hand over.
-    moves "moves asked for",
+    moves "leadership transfers",
     /// Graceful shutdowns.
-    stops "orderly stops",
+    stops "graceful shutdowns",
     /// Backups that were taken and read again.
     backups "backups",
     /// Processes stopped for a while.
@@ -123,9 +123,9 @@ counts! {
     /// Nodes cut off for a while.
     isolations "isolations",
     /// New leaders that were cut off at once.
-    coups "coups",
+    coups "new leaders isolated",
     /// Times at which all nodes were isolated.
-    storms "storms",
+    storms "total partitions",
     /// Links cut in one direction for a while.
     cuts "one-way cuts",
     /// Times at which some links of some nodes were cut.
@@ -137,23 +137,23 @@ counts! {
     /// Times at which connections between two nodes ended.
     hang_ups "broken connections",
     /// Worlds that ended before they had done enough to prove much.
-    short "worlds too short",
+    short "runs too short",
     /// Checkpoints installed from another node.
-    installs "checkpoints taken over",
+    installs "checkpoints installed",
     /// Requests about a keyspace of several shards that were answered.
-    shared "requests of shards",
+    shared "sharded requests",
     /// Times at which its shards were moved about, or nodes drained.
-    reassigned "changes of shards",
+    reassigned "shard reassignments",
     /// Shards of keyspaces that came and went.
     deleted "shards deleted",
     /// Rights of a user that were taken away.
-    revoked "rights taken away",
+    revoked "permissions revoked",
     /// Members that were removed and stopped, to be replaced.
     removals "members replaced",
     /// Compactions while a watch was open.
     compactions "compactions under open watches",
     /// Requests rejected immediately for lack of disk space.
-    no_space "refused for want of room",
+    no_space "rejected for lack of space",
     /// Requests that were answered.
     ok "ok",
     /// Requests that were refused and not done.

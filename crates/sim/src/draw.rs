@@ -442,7 +442,7 @@ impl fmt::Display for Draw {
         let weights: Vec<u32> = self.voters.votes().iter().map(|(_, weight)| *weight).collect();
         writeln!(
             f,
-            "  {theme:?}: {nodes} nodes that speak {protocol}, faults for {chaos:.1?}, then healing"
+            "  {theme:?}: {nodes} nodes running {protocol}, faults for {chaos:.1?}, then recovery"
         )?;
         if !self.voters.is_majority() {
             writeln!(f, "  {}; the votes of {nodes} nodes weigh {:?}", self.voters, weights)?;
@@ -456,17 +456,17 @@ impl fmt::Display for Draw {
             "  clocks off by {clocks} of 1000, quota {quota:?}, history kept for {keep_history:?}"
         )?;
         if self.churn > 0 {
-            writeln!(f, "  keyspaces of up to {} shards are made and deleted", self.churn)?;
+            writeln!(f, "  keyspaces of up to {} shards are created and deleted", self.churn)?;
         }
         let NetDraw { delay_min, delay_max, loss, twice, reorder, corrupt } = self.net;
         writeln!(
             f,
-            "  net    delay {delay_min:.1?} to {delay_max:.1?}; of 10000 frames {loss} lost, {twice} twice, {reorder} out of order, {corrupt} corrupted"
+            "  net    delay {delay_min:.1?} to {delay_max:.1?}; of 10000 frames {loss} lost, {twice} duplicated, {reorder} reordered, {corrupt} corrupted"
         )?;
         if let Some(WireDraw { trip, rate, queue_bytes, late, patience, .. }) = &self.wire {
             writeln!(
                 f,
-                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, room for {queue_bytes} bytes, {late} of 10000 frames sent again by the kernel, given up after {patience:.1?}"
+                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, send queue of {queue_bytes} bytes, {late} of 10000 frames retransmitted by the kernel, timeout {patience:.1?}"
             )?;
         }
         let DiskDraw { min, max, slow, fails, lies } = self.disk;
@@ -482,22 +482,22 @@ impl fmt::Display for Draw {
         let CallerDraw { holders, numbered, compactions, .. } = self.callers;
         writeln!(
             f,
-            "  ask    {callers} callers and {watchers} watchers on {keys} keys, {large} of 10000 values large, pause {think:.1?}, patience {patience:.1?}"
+            "  load   {callers} clients and {watchers} watchers on {keys} keys, {large} of 10000 values large, pause {think:.1?}, timeout {patience:.1?}"
         )?;
         writeln!(
             f,
-            "         {holders} hold leases; of 10000 callers {numbered} number their writes, of 10000 writes {compactions} compact"
+            "         {holders} hold leases; of 10000 clients {numbered} number their writes, of 10000 writes {compactions} compact"
         )?;
         let FaultDraw { rot, rot_both, harm, losses, operator, .. } = self.faults;
         writeln!(
             f,
-            "  disks  of 10000 nodes that are down {rot} find a damaged checkpoint, {rot_both} two of them, {harm} a damaged log, of 10000 faults {losses} take a disk; checkpoints every {checkpoint_bytes} bytes, sweeps of {sweep_per_turn}; an operator every {operator:.1?}"
+            "  disks  of 10000 nodes that are down {rot} find a damaged checkpoint, {rot_both} two of them, {harm} a damaged log, of 10000 faults {losses} lose a disk; checkpoints every {checkpoint_bytes} bytes, sweeps of {sweep_per_turn}; an admin request every {operator:.1?}"
         )?;
         let FaultDraw { every, down, cut, pause, power, majority_crashes, .. } = self.faults;
         let FaultDraw { storms, fills, coups, notice, sick, jumps, misreads, .. } = self.faults;
         write!(
             f,
-            "  fault  every {every:.1?}, down {down:.1?}, cut {cut:.1?}, pause {pause:.1?}; of 10000 crashes {power} cut the power, {majority_crashes} may take a majority, {notice} are noticed; of 10000 faults {storms} are storms, {fills} fill a disk, {sick} make one slow or hang, {jumps} a clock jump; of 10000 starts {misreads} fail to read; of 10000 leaders {coups} are cut off"
+            "  fault  every {every:.1?}, down {down:.1?}, cut {cut:.1?}, pause {pause:.1?}; of 10000 crashes {power} cut the power, {majority_crashes} may hit a majority, {notice} are noticed; of 10000 faults {storms} isolate all nodes, {fills} fill a disk, {sick} make one slow or hang, {jumps} a clock jump; of 10000 starts {misreads} fail to read; of 10000 new leaders {coups} are isolated"
         )
     }
 }

@@ -56,7 +56,7 @@ fn main() -> ExitCode {
     if let Some(mut file) = results_file
         && let Err(why) = writeln!(file, "{}", soak.line(&args.commit))
     {
-        return fail(&format!("the ledger: {why}"));
+        return fail(&format!("the results file: {why}"));
     }
     if soak.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -82,7 +82,7 @@ fn parse_args(words: &[String]) -> Result<SoakArgs, String> {
             "--from" => from = Some(number()?),
             "--seeds" => range = Some(seeds(value).ok_or(format!("--seeds {value}: write A..B"))?),
             "--jobs" => args.jobs = usize::try_from(number()?.clamp(1, 64)).unwrap_or(1),
-            "--ledger" => args.results_file = Some(value.clone()),
+            "--results" => args.results_file = Some(value.clone()),
             "--protocol" => {
                 let kind = ProtocolKind::named(value);
                 args.protocol = kind.ok_or_else(|| format!("{flag} {value}: no protocol"))?;
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn it_does_what_was_asked() {
-        let it = args("--seeds 5..9 --jobs 3 --ledger here").expect("words");
+        let it = args("--seeds 5..9 --jobs 3 --results here").expect("words");
         assert_eq!((it.seeds, it.jobs, it.results_file.as_deref()), (5..9, 3, Some("here")));
         let it = args("--minutes 2 --from 7").expect("words");
         assert_eq!((it.seeds.start, it.time_limit), (7, Some(Duration::from_secs(120))));

@@ -57,8 +57,8 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.story.iter().try_for_each(|line| writeln!(f, "{line}"))?;
         writeln!(f, "seed {} of trimaran {VERSION}\n{}", self.seed, self.draw)?;
-        writeln!(f, "happened\n{}", self.counts)?;
-        writeln!(f, "reached\n{}", self.marks)?;
+        writeln!(f, "counts\n{}", self.counts)?;
+        writeln!(f, "coverage marks\n{}", self.marks)?;
         writeln!(f, "progress\n{}", self.progress)?;
         writeln!(f, "trace {:016x}", self.trace)?;
         write_result(f, &self.again, &self.violations)

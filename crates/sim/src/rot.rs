@@ -134,7 +134,7 @@ impl Checkpoints {
         }
         if blind || made_up {
             let what = if blind { "is not noticed" } else { "is made up" };
-            return Some(Violation::new("rot", format!("damage {what}: {report}")));
+            return Some(Violation::new("corruption", format!("damage {what}: {report}")));
         }
         self.checkpoints_on_start(report)
     }
@@ -175,7 +175,7 @@ fn wrong(known: &Group, group: GroupId, report: &str) -> Option<Violation> {
         }
         (None, None) => return None,
     };
-    Some(Violation::new("rot", what))
+    Some(Violation::new("corruption", what))
 }
 
 /// The index of the checkpoint that a node started from.

@@ -12,7 +12,7 @@ pub const SEEDS_WANTED: u64 = 100_000;
 /// What that many seeds must reach together, or they prove less than is claimed.
 const TOTALS: &[(&str, &[&str], u64)] = &[
     ("elections", &["elections"], 200_000),
-    ("checkpoints taken over", &["checkpoints taken over"], 50_000),
+    ("checkpoints installed", &["checkpoints installed"], 50_000),
     ("starts with a lost or torn tail", &["lost tails", "torn tails"], 50_000),
     ("repairs", &["repairs"], 20_000),
     ("compactions under open watches", &["compactions under open watches"], 10_000),
@@ -26,7 +26,7 @@ const FAULTS: &[&str] = &[
     "crashes in a sync",
     "crashes at a checkpoint",
     "crashes in recovery",
-    "blackouts",
+    "crashes of all nodes",
     "lanes stopped",
     "lost tails",
     "torn tails",
@@ -37,20 +37,20 @@ const FAULTS: &[&str] = &[
     "hung disks",
     "full disks",
     "lost disks",
-    "rotten checkpoints",
-    "rotten records",
+    "corrupted checkpoints",
+    "corrupted log records",
     "pauses",
     "clock jumps",
     "isolations",
-    "coups",
-    "storms",
+    "new leaders isolated",
+    "total partitions",
     "one-way cuts",
     "partial partitions",
     "flapping links",
     "slow links",
     "broken connections",
     "frames lost",
-    "frames doubled",
+    "frames duplicated",
     "frames reordered",
     "frames held",
     "frames corrupted",
@@ -132,13 +132,13 @@ impl fmt::Display for Soak {
         let mut row = |what: &str, text: String| writeln!(f, "{what:<34} {text}");
         let (from, to, seeds) = (swarm.seeds.start, swarm.seeds.end, self.seeds());
         row("seeds", format!("{seeds}, {from}..{to}, of trimaran {VERSION}"))?;
-        row("operations judged", format!("{}", counts.operations()))?;
+        row("operations checked", format!("{}", counts.operations()))?;
         let each = counts.operations() / seeds.max(1);
-        row("  a seed, on average", format!("{each}, and {OPERATIONS_LEAST} at the least"))?;
-        for outcome in ["ok", "failed", "unknown", "refused for want of room"] {
+        row("  per seed, on average", format!("{each} (at least {OPERATIONS_LEAST})"))?;
+        for outcome in ["ok", "failed", "unknown", "rejected for lack of space"] {
             row(&format!("  {outcome}"), count(counts, &[outcome]).to_string())?;
         }
-        row("faults", format!("{}, and a seed {FAULTS_LEAST} at the least", counts.faults()))?;
+        row("faults", format!("{} (at least {FAULTS_LEAST} per seed)", counts.faults()))?;
         for kind in FAULTS {
             let often = count(counts, &[kind]);
             row(&format!("  {kind}"), often.to_string())?;
@@ -146,13 +146,13 @@ impl fmt::Display for Soak {
         for (what, names, wanted) in TOTALS {
             let (is, wanted) = (count(counts, names), self.share(*wanted));
             let short = if is < wanted { "  TOO FEW" } else { "" };
-            row(what, format!("{is} of {wanted} for so many seeds{short}"))?;
+            row(what, format!("{is} (expected: at least {wanted}){short}"))?;
         }
         let rest = |name: &str| {
             !FAULTS.contains(&name) && !TOTALS.iter().any(|(_, names, _)| names.contains(&name))
         };
         for (name, often) in counts.all().into_iter().filter(|(name, _)| rest(name)) {
-            if !["ok", "failed", "unknown", "refused for want of room", "simulated ms"]
+            if !["ok", "failed", "unknown", "rejected for lack of space", "simulated ms"]
                 .contains(&name)
             {
                 row(name, often.to_string())?;
@@ -162,10 +162,10 @@ impl fmt::Display for Soak {
         let (operations, steps) = (self.rate(counts.operations()), self.rate(counts.steps));
         row(
             "CPU time",
-            format!("{:.1} s, {jobs} worlds at a time for {:.1?}", cpu.as_secs_f64(), wall),
+            format!("{:.1} s, {jobs} runs at a time for {:.1?}", cpu.as_secs_f64(), wall),
         )?;
-        row("operations a CPU second", format!("{operations:.0}"))?;
-        row("machine steps a CPU second", format!("{steps:.0}"))?;
+        row("operations per CPU second", format!("{operations:.0}"))?;
+        row("node steps per CPU second", format!("{steps:.0}"))?;
         let never = swarm.marks.never();
         row("marks reached", format!("{}", swarm.marks.reached().len()))?;
         let never: Vec<String> = never.iter().map(|mark| format!("{mark:?}")).collect();
@@ -247,7 +247,7 @@ mod tests {
         assert!(!soak(Counts::default(), 10).passed());
         let mut short = soak(Counts { kills: 100, short: 1, ..Counts::default() }, 10);
         short.swarm.short.push(3);
-        assert!(!short.passed() && short.to_string().contains("1 worlds ended before"), "{short}");
+        assert!(!short.passed() && short.to_string().contains("1 runs ended with"), "{short}");
     }
 
     #[test]

@@ -52,7 +52,7 @@ impl SwarmReport {
             (_, [first, ..]) => {
                 let short = self.short.len();
                 Some(format!(
-                    "{short} worlds ended before they had done enough, seed {first} first"
+                    "{short} runs ended with too few operations or faults, starting with seed {first}"
                 ))
             }
         }
@@ -184,8 +184,8 @@ impl fmt::Display for SwarmReport {
         let Range { start, end } = self.seeds;
         let count = end.saturating_sub(start);
         writeln!(f, "{count} seeds from {start} on, of trimaran {VERSION}")?;
-        writeln!(f, "happened\n{}", self.counts)?;
-        writeln!(f, "reached\n{}", self.marks)?;
+        writeln!(f, "counts\n{}", self.counts)?;
+        writeln!(f, "coverage marks\n{}", self.marks)?;
         writeln!(f, "progress\n{}", self.progress)?;
         writeln!(f, "trace {:016x}", self.trace)?;
         for (seed, violations) in &self.failed {

@@ -155,7 +155,7 @@ impl Watchers {
             Ok(received) => {
                 received.into_iter().for_each(|it| self.on_message(watcher, it, world, history))
             }
-            Err(what) => world.found.push(Violation::new("door", what)),
+            Err(what) => world.found.push(Violation::new("api", what)),
         }
     }
 
@@ -230,7 +230,7 @@ fn open(
             Some(OpenWatch { node, key, stream, owed: 0 })
         }
         Err(what) => {
-            world.found.push(Violation::new("door", what));
+            world.found.push(Violation::new("api", what));
             None
         }
     }

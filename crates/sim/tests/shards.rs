@@ -12,11 +12,11 @@ use std::io::Write;
 const REACHED: &[Mark] = &[
     Mark::ElectionWon,
     Mark::HistoryPulled,
-    Mark::LeaseIsRemoteLease,
-    Mark::RemoteLeaseOver,
-    Mark::Rested,
+    Mark::RemoteLeaseAttached,
+    Mark::RemoteLeaseEnded,
+    Mark::Quiesced,
     Mark::CheckpointInstalled,
-    Mark::ShardsGivenUp,
+    Mark::RemovedAfterDrain,
 ];
 
 fn swarm(options: &Options) -> SwarmReport {

@@ -13,7 +13,7 @@ use std::time::Duration;
 #[command(
     name = "trimaran sim",
     args_override_self = true,
-    about = "Run the code that serves users in a world made from a seed",
+    about = "Run the server code in a deterministic simulation",
     disable_help_subcommand = true
 )]
 pub(super) struct SimArgs {
@@ -23,47 +23,47 @@ pub(super) struct SimArgs {
 
 #[derive(Subcommand, Debug)]
 pub(super) enum SimVerb {
-    /// Run one seed or many, with the seed's own misfortunes or a scenario
+    /// Run one seed or many, with random faults or a scenario
     #[command(before_help = "Examples:
-  trimaran sim run --seed 7                     what seed 7 does, and whether it kept every promise
-  trimaran sim run --seed 7 --html seven.html   the same as a picture to walk through
+  trimaran sim run --seed 7                     run seed 7 and check every guarantee
+  trimaran sim run --seed 7 --html seven.html   the same, with an interactive diagram
   trimaran sim run minority-leader              a scenario; `trimaran sim ls` names them
   trimaran sim run minority-leader --protocol raft,paxos,zab --html three.html
                                                 the same under each protocol, one below the other
-  trimaran sim run --seeds 1..1001 --jobs 2     a thousand seeds, one sum
+  trimaran sim run --seeds 1..1001 --jobs 2     a thousand seeds, one summary
   trimaran sim run --seed 7 --theme elections --lying-disk")]
     Run(RunArgs),
-    /// Tell what one seed does, step by step
+    /// Print the events of one seed
     Replay(ReplayArgs),
-    /// Name the scenarios, each with a sentence
+    /// List the scenarios
     Ls,
-    /// Make a seed that fails small: the least that must be done to see it fail
+    /// Reduce a failing seed to the fewest steps that still fail
     Shrink(ShrinkArgs),
 }
 
-/// What a world is like, whatever is done with it.
+/// The simulation parameters that all verbs share.
 #[derive(Args, Clone, Debug)]
 pub(super) struct WorldArgs {
-    /// What the world is about, instead of what the seed says
+    /// The kind of workload and faults [default: drawn from the seed]
     #[arg(long, value_enum)]
     pub(super) theme: Option<ThemeName>,
-    /// What the groups of the cluster speak: raft, paxos or zab; `sim run` of one seed
-    /// takes several, as in raft,paxos,zab, and holds them against each other
+    /// The replication protocol: raft, paxos or zab; `sim run` of one seed
+    /// takes several, as in raft,paxos,zab, and compares them
     #[arg(long, default_value = "raft", value_parser = protocols)]
     pub(super) protocol: Protocols,
-    /// Of paxos alone: the seed also draws how much is enough to elect and to commit
+    /// With paxos: draw the election and commit quorums from the seed too
     #[arg(long)]
     pub(super) flexible: bool,
-    /// What carries messages, instead of what the seed says
+    /// The network model [default: drawn from the seed]
     #[arg(long, value_enum)]
     pub(super) network: Option<NetworkName>,
-    /// Nodes of the cluster, 1 to 7, instead of what the seed says
+    /// The number of nodes, 1 to 7 [default: drawn from the seed]
     #[arg(long, value_name = "COUNT", value_parser = nodes)]
     pub(super) nodes: Option<usize>,
-    /// How long faults are injected before everything heals
+    /// How long faults are injected
     #[arg(long, value_name = "DURATION", value_parser = time)]
     pub(super) time: Option<Duration>,
-    /// Disks say "synced" too early, which breaks promises: is it found?
+    /// Disks acknowledge syncs too early; the checkers should notice the lost writes
     #[arg(long)]
     pub(super) lying_disk: bool,
 }
@@ -78,7 +78,7 @@ pub(super) struct RunArgs {
     /// Seeds A, A+1 … up to and without B; or so many from --seed on
     #[arg(long, value_name = "A..B")]
     pub(super) seeds: Option<String>,
-    /// So many worlds at a time
+    /// How many seeds run in parallel
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=256))]
     pub(super) jobs: u64,
     #[command(flatten)]
@@ -92,7 +92,7 @@ pub(super) struct RunArgs {
     /// Draw what happened: one page that needs nothing else
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub(super) html: Option<PathBuf>,
-    /// Draw the first election, or --window, as a still
+    /// Draw the first election, or --window, as an SVG image
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub(super) svg: Option<PathBuf>,
     /// The part of the run that the picture shows at first, as in 1500ms..1600ms
@@ -109,7 +109,7 @@ pub(super) struct ReplayArgs {
     pub(super) scenario: Option<String>,
     #[command(flatten)]
     pub(super) world: WorldArgs,
-    /// Also heartbeats, syncs and what the directory does
+    /// Also heartbeats, syncs and the metadata group
     #[arg(long)]
     pub(super) all: bool,
 }
@@ -121,10 +121,10 @@ pub(super) struct ShrinkArgs {
     pub(super) seed: u64,
     #[command(flatten)]
     pub(super) world: WorldArgs,
-    /// So many runs at most
+    /// The maximum number of runs
     #[arg(long, default_value_t = 2_000)]
     pub(super) runs: usize,
-    /// Draw what is left
+    /// Draw the reduced run
     #[arg(long, value_name = "FILE")]
     pub(super) html: Option<PathBuf>,
 }
@@ -134,7 +134,7 @@ pub(super) struct ShrinkArgs {
 pub(super) enum NetworkName {
     /// Connections: what is sent over one arrives once and in order, until it ends
     Tcp,
-    /// Messages are lost, doubled and overtaken one by one
+    /// Single messages are lost, duplicated and reordered
     Lossy,
 }
 
@@ -152,15 +152,15 @@ impl From<NetworkName> for Network {
 pub(super) enum ThemeName {
     /// A little of everything
     Mixed,
-    /// Leaders fall as soon as they stand
+    /// Leaders fail right after their election
     Elections,
-    /// Checkpoints all the time, and disks that go bad or are lost
+    /// Checkpoints all the time, and corrupted or lost disks
     Checkpoints,
     /// Many leases, and leaders who are cut off while they are renewed
     Leases,
     /// A keyspace whose shards move all the time
     Shards,
-    /// A user whose rights are given and taken away all the time
+    /// A user whose permissions are granted and revoked all the time
     Users,
     /// Nodes far apart, links of any width, disks that stay slow
     Far,
@@ -193,7 +193,7 @@ fn seed(text: &str) -> Result<u64, String> {
     }
     Err(format!(
         "seed {text} is of trimaran {version}, and this is {VERSION}, where the same number is another \
-         world; repeat it with {version}, or ask for {number} alone to see what it is here"
+         run; repeat it with {version}, or ask for {number} alone to see what it is here"
     ))
 }
 

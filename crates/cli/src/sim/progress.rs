@@ -65,7 +65,7 @@ impl fmt::Display for Spent {
         let Self { operations, ok, steps, faults, cpu } = self;
         write!(
             f,
-            "{operations} checked operations ({ok} ok), {steps} machine steps and {faults} faults in \
+            "{operations} checked operations ({ok} ok), {steps} node steps and {faults} faults in \
              {:.2} s of CPU: {:.0} operations and {:.0} steps per CPU second",
             cpu.as_secs_f64(),
             self.rate(*operations),

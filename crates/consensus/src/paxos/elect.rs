@@ -148,7 +148,7 @@ impl Paxos {
             return out.drop_message("it has no vote");
         }
         self.on_leader(now, from, out);
-        sometimes!(ToldToStand);
+        sometimes!(TransferRequested);
         self.leave_role(None, out);
         self.prepare(now, true, out);
     }

@@ -198,7 +198,7 @@ impl Raft {
         if !self.core.may_lead() {
             return out.drop_message("it has no vote");
         }
-        sometimes!(ToldToStand);
+        sometimes!(TransferRequested);
         self.leave_role(None, out);
         self.become_candidate(now, true, out);
     }

@@ -178,7 +178,7 @@ impl Zab {
         if self.core.non_voting || !self.core.in_sync() {
             return out.drop_message("this replica is non-voting, or not in sync");
         }
-        sometimes!(ToldToStand);
+        sometimes!(TransferRequested);
         self.leave_role(None, out);
         self.claim(now, self.core.promised.round, true, out);
     }

@@ -238,7 +238,7 @@ fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted
         return;
     }
     if base::mutant!(FollowsOldWord, members.by() > wanted.by, false) {
-        base::sometimes!(OldWordLeft);
+        base::sometimes!(StaleMetadataIgnored);
         return;
     }
     let changes = wanted.roles.iter().filter_map(|(node, role)| next_change(members, *node, *role));

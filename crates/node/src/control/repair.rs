@@ -126,7 +126,7 @@ impl Repair {
 
     /// The disk no longer marks the log as damaged.
     pub(crate) fn on_repaired(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-        base::sometimes!(Healed);
+        base::sometimes!(RepairedFromPeers);
         self.damage = None;
         out.push(Action::Note(Note::Healed));
         if self.may_vote() {

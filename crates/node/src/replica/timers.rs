@@ -89,7 +89,7 @@ impl Replica {
         let own = self.leadership.own(turn.now, &self.log);
         if self.leadership.coordinator.on_heartbeat(turn.now, from, both_ways, heartbeat, &own) {
             // A leader that has stepped down is treated like one whose connection has closed.
-            base::sometimes!(Abdicated);
+            base::sometimes!(StepDownAnnounced);
             self.step(turn, Input::Link { peer: from, up: false });
         }
         if let Some(input) = self.leadership.update_deferral(turn, &self.log, &own) {

@@ -91,7 +91,7 @@ impl ReferenceResolver {
 pub(crate) fn on_verified(subrequests: &mut Subrequests, group: GroupId, response: &Response) {
     let Response::Service(answer) = response else { return };
     for command in references::after_verifying(answer) {
-        base::sometimes!(RemoteLeaseOver);
+        base::sometimes!(RemoteLeaseEnded);
         let write = Request::of_node(group, Body::Write(command));
         subrequests.submit_to(group, write, Continuation::Ignore);
     }

@@ -82,7 +82,7 @@ impl<W> EtcdVolatile<W> {
         let too_large =
             self.compactor.is_too_large(self.quota?, held, history) && machine.is_swept();
         (too_large && leads).then(|| {
-            base::sometimes!(HistoryCrowded);
+            base::sometimes!(HistoryCompactedForSpace);
             machine.middle()
         })
     }

@@ -68,7 +68,7 @@ impl fmt::Display for RecoveryTimes {
         };
         write!(
             f,
-            "  after the healing, in election timeouts: all the same {} (at most {CALM_ELECTIONS_MAX}); then first commit {} (at most {COMMIT_ELECTIONS_MAX}) · all nodes {} (at most {ELECTIONS_MAX})",
+            "  after the faults ended, in election timeouts: replicas converged {} (at most {CALM_ELECTIONS_MAX}); then first commit {} (at most {COMMIT_ELECTIONS_MAX}) · all nodes {} (at most {ELECTIONS_MAX})",
             describe(self.level),
             describe(self.commit),
             describe(self.all)

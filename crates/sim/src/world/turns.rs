@@ -223,7 +223,7 @@ impl World {
                 }
                 if *leader == id && self.host(node).checkpoints.lost_data {
                     let what = format!("{} leads {group}, and is not whole", name(node));
-                    self.found.push(Violation::new("whole", what));
+                    self.found.push(Violation::new("repair", what));
                 }
                 if *leader == id && *group == GroupId::DEFAULT {
                     self.led = self.now;

@@ -80,7 +80,7 @@ impl Planner {
                 if matches!(change, Change::Remove { dead: true, .. }) && !view.is_reachable(node) {
                     steps.push(PlannerStep::Note(Note::GivenUp { node }));
                 } else if removal.drained {
-                    base::sometimes!(ShardsGivenUp);
+                    base::sometimes!(RemovedAfterDrain);
                 }
                 return steps.push(PlannerStep::Change(id, change));
             }

@@ -399,6 +399,23 @@ mod tests {
         assert_eq!(metadata.gone.len(), GONE_MAX);
     }
 
+    /// The planner checks this too, but on metadata that may be stale.
+    #[test]
+    fn a_member_with_the_last_replica_of_a_shard_is_not_removed() {
+        if std::env::var("TRIMARAN_MUTANT").is_ok_and(|name| name == "LastCopyLeaves") {
+            base::mutant::Mutant::LastCopyLeaves.choose();
+        }
+        let (mut metadata, _) =
+            changed((1..=3).map(|id| Change::Join(joiner(id, false))).collect());
+        metadata.keyspaces = keyspaces::tests::keyspaces();
+        let mut remove = |id| {
+            metadata.apply(Index(5 + id), Some(Change::Remove { node: NodeId(id), dead: true }))
+        };
+        assert!(matches!(remove(1), Some(Response::Members(_))));
+        assert!(matches!(remove(2), Some(Response::Members(_))));
+        assert_eq!(remove(3), Some(Response::Unchanged(MemberError::LastCopy)));
+    }
+
     #[test]
     fn what_cannot_be_changed_says_why() {
         let me = own().me;

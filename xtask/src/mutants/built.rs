@@ -8,8 +8,10 @@ use std::process::Command;
 /// The only build with mutants. Its separate target folder keeps its binaries from being mistaken for the real
 /// program.
 const BUILD: &str = "env CARGO_TARGET_DIR=target/mutants cargo test --no-run --release \
-     --features base/mutants --message-format json-render-diagnostics \
-     -p sim -p explore -p consensus -p journal -p kv -p node";
+     --features base/mutants --message-format json-render-diagnostics";
+
+/// The crates whose integration tests kill mutants.
+const CRATES: &str = "-p sim -p explore -p consensus -p journal -p kv -p node";
 
 /// The environment variable that enables mutants.
 pub(super) const NAMED: &str = "TRIMARAN_MUTANT";
@@ -23,11 +25,20 @@ pub(super) struct TestBinaries(Vec<(String, String)>);
 impl TestBinaries {
     /// Builds these files, and others that are called the same.
     pub(super) fn build(files: impl Iterator<Item = &'static str>) -> Result<Self, String> {
-        let names: BTreeSet<&str> = files.map(name).collect();
-        let names = names.iter().map(|name| format!(" --test {name}"));
-        let line = BUILD.to_owned() + &names.collect::<String>();
-        println!("mutants: {line}");
-        programs(&line).map(Self)
+        let (unit, integration): (Vec<_>, Vec<_>) = files.partition(|file| file.contains("/src/"));
+        let tests: BTreeSet<_> =
+            integration.iter().map(|file| format!("--test {}", name(file))).collect();
+        let mut lines =
+            BTreeSet::from([format!("{BUILD} {CRATES} {}", Vec::from_iter(tests).join(" "))]);
+        // Separately, because `--lib` applies to every selected crate.
+        let packages = unit.iter().map(|file| folder(file).trim_start_matches("crates/"));
+        lines.extend(packages.map(|package| format!("{BUILD} --lib -p {package}")));
+        let mut built = Vec::new();
+        for line in lines {
+            println!("mutants: {line}");
+            built.extend(programs(&line)?);
+        }
+        Ok(Self(built))
     }
 
     /// A command that runs the tests of this file as `cargo test` does, with resource limits.
@@ -38,8 +49,7 @@ impl TestBinaries {
         let mut command = Command::new("sh");
         command.args(["-c", BOUNDS, program]).args(filter);
         command.env_remove(NAMED);
-        let folder = file.split_once("/tests/").map_or("", |(folder, _)| folder);
-        Ok(in_crate_dir(command, folder))
+        Ok(in_crate_dir(command, folder(file)))
     }
 
     /// Runs a test with its output passed through.
@@ -51,6 +61,11 @@ impl TestBinaries {
     }
 }
 
+/// The folder of the crate that contains this file.
+fn folder(file: &str) -> &str {
+    file.split_once("/tests/").or_else(|| file.split_once("/src/")).map_or("", |(folder, _)| folder)
+}
+
 /// What cargo calls the test in this file.
 fn name(file: &str) -> &str {
     let (_, name) = file.split_once("/tests/").unwrap_or(("", file));
@@ -59,12 +74,15 @@ fn name(file: &str) -> &str {
 
 /// The root file of the program that contains this file, and the filter that selects the file's tests in it.
 fn root_and_filter(file: &str) -> (String, Option<String>) {
-    match file.split_once("/suite/") {
-        Some((tests, module)) => {
-            (format!("{tests}/suite/main.rs"), Some(module.replace(".rs", "::")))
-        }
-        None => (file.to_owned(), None),
-    }
+    let within = |folder: &str, root: &str| {
+        let (above, module) = file.split_once(folder)?;
+        Some((
+            format!("{above}{folder}{root}"),
+            Some(module.replace(".rs", "/").replace('/', "::")),
+        ))
+    };
+    let module = within("/suite/", "main.rs").or_else(|| within("/src/", "lib.rs"));
+    module.unwrap_or_else(|| (file.to_owned(), None))
 }
 
 #[cfg(test)]
@@ -78,9 +96,10 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_a_suite_is_selected_by_its_module() {
+    fn a_file_of_a_suite_or_library_is_selected_by_its_module() {
         let selected = ("a/tests/suite/main.rs".into(), Some("far::".into()));
         assert_eq!(root_and_filter("a/tests/suite/far.rs"), selected);
+        assert_eq!(root_and_filter("a/src/b/c.rs"), ("a/src/lib.rs".into(), Some("b::c::".into())));
         assert_eq!(root_and_filter("a/tests/lost.rs"), ("a/tests/lost.rs".into(), None));
     }
 }

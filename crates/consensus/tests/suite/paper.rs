@@ -1,7 +1,7 @@
 //! One test per sentence of the Raft paper's safety sections (extended
 //! version, 5.1 to 5.5), in our own words, section by section.
 
-use crate::world::{Flight, Output, World};
+use crate::world::{Flight, Output, World, choose_mutant};
 use base::{Ballot, Index, Lsn, NodeId, Time};
 use consensus::contract::{Input, Write};
 use consensus::entry::{Entry, EntryKind, Place};
@@ -11,6 +11,7 @@ use consensus::raft::message::{Content, Message};
 use std::time::Duration;
 
 fn cluster(count: u64) -> World {
+    choose_mutant();
     World::new(ProtocolKind::Raft, count, 7)
 }
 

@@ -172,6 +172,23 @@ fn inherited_history_commits_as_a_whole_on_acknowledgements_of_newleader() {
     assert_eq!(commands(&mut world, 2), ["a", "b", "c"], "and nothing of its own");
 }
 
+/// ACKEPOCH promises to reject older epochs. A crash must not take that promise back.
+#[test]
+fn an_epoch_is_acknowledged_only_after_the_promise_is_durable() {
+    let mut world = cluster(3);
+    let ballot = Ballot::new(1, NodeId(1));
+    world.now += Duration::from_secs(1);
+    world.turn(1, Input::Campaign);
+    world.slow_disk(2, true);
+    world.settle_without(&[3]);
+    let acknowledges = |flight: &Flight| matches!(content(flight), Content::AckEpoch { .. });
+    assert_eq!(world.replica(2).status().ballot, ballot);
+    let promise = world.node(2).lsn;
+    assert!(world.node(2).durable < promise && !world.net.iter().any(acknowledges));
+    world.durable(2, promise);
+    assert!(world.net.iter().any(acknowledges));
+}
+
 /// TRUNC: a follower's entries of an epoch that came to nothing are cut, though nothing
 /// takes their place. In Raft they stay until the leader's next entry meets them.
 #[test]

@@ -180,11 +180,16 @@ fn an_epoch_is_acknowledged_only_after_the_promise_is_durable() {
     world.now += Duration::from_secs(1);
     world.turn(1, Input::Campaign);
     world.slow_disk(2, true);
-    world.settle_without(&[3]);
     let acknowledges = |flight: &Flight| matches!(content(flight), Content::AckEpoch { .. });
+    while let Some(flight) = world.net.pop() {
+        assert!(!acknowledges(&flight), "the promise is not durable yet");
+        if flight.to != NodeId(3) {
+            world.deliver(flight);
+        }
+    }
     assert_eq!(world.replica(2).status().ballot, ballot);
     let promise = world.node(2).lsn;
-    assert!(world.node(2).durable < promise && !world.net.iter().any(acknowledges));
+    assert!(world.node(2).durable < promise);
     world.durable(2, promise);
     assert!(world.net.iter().any(acknowledges));
 }

@@ -76,6 +76,11 @@ const fn deleted(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/suite/deleted.rs", protocol: "" }
 }
 
+/// Shards that move while metadata is stale or a node is unreachable.
+const fn moves(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/suite/moves.rs", protocol: "" }
+}
+
 /// A node that comes back to a shard.
 const fn returns(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/suite/returns.rs", protocol: "" }
@@ -163,6 +168,20 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     turnover("ReplicaGoesEarly"),
     TargetedMutant { name: "LastCopyLeaves", test: "crates/node/src/metadata.rs", protocol: "" },
     returns("AnotherVotes"),
+    moves("FoundsByOldWord"),
+    moves("FollowsOldWord"),
+    moves("LeavesBeforeOthersKnow"),
+    moves("CopyDroppedUnstarted"),
+    TargetedMutant {
+        name: "CopiesDroppedFirst",
+        test: "crates/node/tests/suite/removal.rs",
+        protocol: "",
+    },
+    TargetedMutant {
+        name: "StrangersPromise",
+        test: "crates/consensus/tests/suite/members.rs",
+        protocol: "paxos",
+    },
     deleted("FloorKeepsDeleted"),
     deleted("NameReusedAtOnce"),
     sick("BurstEndsLeadership"),
@@ -171,6 +190,8 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     users("HeartbeatConfirmsRights"),
     users("WatchKeepsRights"),
     users("ElseBranchNotChecked"),
+    users("OldRightsApplied"),
+    users("RevokedBeforeFence"),
     rest("RestsBeforeOthers"),
     rest("SilenceSleptThrough"),
 ];

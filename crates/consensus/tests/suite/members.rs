@@ -173,3 +173,28 @@ fn a_change_survives_its_leader_or_never_was() {
         });
     }
 }
+
+/// A Multi-Paxos proposer learns of the fourth voter only from a promise, after it has chosen whom to ask.
+#[test]
+fn a_voter_that_a_candidate_did_not_know_is_not_counted_for_it() {
+    each(3, |mut world| {
+        let kind = world.kind;
+        world.join(4);
+        for change in [Change::Add(id(4), 0), Change::Promote(id(4))] {
+            assert_eq!(refused(world.change(1, change)), None, "{kind:?}");
+            for _ in 0..3 {
+                world.turn(1, Input::Tick);
+                world.settle_without(&[3]);
+            }
+        }
+        assert_eq!((voters(&mut world, 2).len(), voters(&mut world, 3).len()), (4, 3), "{kind:?}");
+        world.crash(1, 0);
+        // n2 forgets what is committed, so that it has no reason to reject n3.
+        world.crash(2, 0);
+        world.restart(2);
+        world.now += Duration::from_secs(1);
+        world.turn(3, Input::Campaign);
+        world.settle_without(&[4]);
+        assert!(!world.replica(3).status().leads, "{kind:?}: two of four are no quorum");
+    });
+}

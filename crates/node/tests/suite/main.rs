@@ -24,6 +24,7 @@ mod hung;
 mod keyspaces;
 mod leases;
 mod members;
+mod moves;
 mod removal;
 mod rest;
 mod returns;

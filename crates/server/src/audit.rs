@@ -526,6 +526,17 @@ mod tests {
         (Arc::new(Audit { policy, lines, lost, last_handshake_ms: AtomicU64::new(0) }), written)
     }
 
+    #[test]
+    fn refused_handshakes_beyond_the_rate_are_counted_and_not_written() {
+        let (audit, written) = audit();
+        let begun_ms = clock::wall_ms();
+        (0..8).for_each(|_| audit.refused_handshake([192, 0, 2, 1].into(), "no certificate"));
+        let allowed = 1 + clock::wall_ms().abs_diff(begun_ms) / HANDSHAKE_INTERVAL_MS;
+        let lines = written.try_iter().count() as u64;
+        assert!((1..=allowed).contains(&lines), "{lines} lines, {allowed} allowed");
+        assert_eq!(lines + audit.lost.all.get(), 8);
+    }
+
     /// Sixteen reads at the beginning of a transaction kept its write out of the line.
     #[test]
     fn padding_hides_no_key() {

@@ -86,3 +86,20 @@ pub(crate) fn date(seconds: u64) -> String {
     OffsetDateTime::from_unix_timestamp(seconds)
         .map_or_else(|_| "a day out of range".into(), |time| time.date().to_string())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rcgen::{CertificateParams, DnType, KeyPair};
+
+    #[test]
+    fn the_last_of_several_common_names_is_the_user() {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "root");
+        // rcgen keeps one value per type, so the second name is given by its object identifier.
+        params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "app");
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let read = Certificate::read(certificate.der()).unwrap();
+        assert_eq!(read.common_name.as_deref(), Some("app"));
+    }
+}

@@ -235,3 +235,39 @@ fn system_roots() -> RootCertStore {
     store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     store
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::issue::{Authority, Days, Purpose};
+    use rustls::pki_types::pem::PemObject;
+    use std::fs;
+    use std::time::Duration;
+
+    #[test]
+    fn a_certificate_that_expired_after_the_handshake_can_still_be_revoked() {
+        let ca = Authority::create("ca", Days { from: -9, until: 9 }).unwrap();
+        let authority = Authority::load(&ca).unwrap();
+        let (hosts, days) = (["localhost".to_owned()], Days { from: -9, until: -2 });
+        let issued = authority.issue("node", Purpose::Node(&hosts), days).unwrap();
+        let chain = [CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap()];
+        let five_days_ago = Duration::from_secs(UnixTime::now().as_secs() - 5 * 24 * 60 * 60);
+        let dir = std::env::temp_dir().join(format!("trimaran-expired-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("ca.crt"), &ca.certificate).unwrap();
+        let revokes = |list: String| {
+            fs::write(dir.join("crl.pem"), list).unwrap();
+            let (authorities, revoked) = (Some(dir.join("ca.crt")), Some(dir.join("crl.pem")));
+            let files = Files { own: None, authorities, revoked };
+            let contents = files.read().unwrap();
+            let options =
+                Options { files, rules: Rules::default(), role: Role::Client { verify: true } };
+            let name = ServerName::try_from("localhost").unwrap();
+            let handshake = UnixTime::since_unix_epoch(five_days_ago);
+            options.load(&contents).unwrap().revokes(&chain, Some(&name), handshake)
+        };
+        assert!(!revokes(authority.revoke_nothing().unwrap()));
+        assert!(revokes(authority.revoke(&issued.certificate, None).unwrap()));
+        fs::remove_dir_all(dir).unwrap();
+    }
+}

@@ -58,7 +58,7 @@ const HUNTS: &[(Mutant, &str)] = &[
     (Mutant::RoundUsedTwice, "zab/reads-and-command"),
     (Mutant::ReadBeforeOpening, "zab/reads-and-command"),
     (Mutant::ReadWithoutQuorum, "zab/reads-and-command"),
-    (Mutant::NonVotingCounts, "zab/one-non-voting"),
+    (Mutant::NonVotingCounts, "zab/non-voting-and-command"),
     (Mutant::ZabOwnSyncEarly, "zab/silent"),
     (Mutant::ZabPromiseNotWritten, "zab/parted-and-crash"),
     (Mutant::ZabAckEpochBeforeSync, "zab/first-epoch"),

@@ -31,7 +31,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// The writes in a burst at an isolated leader: more than the other nodes commit meanwhile.
 const FLOOD: usize = 80;
 /// How much longer than was drawn a world goes on that has not done enough.
-const LONGER_MAX: Duration = Duration::from_secs(300);
+const LONGER_MAX: Duration = Duration::from_secs(600);
 
 /// The sampling interval of the progress checker.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);

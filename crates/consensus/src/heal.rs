@@ -6,6 +6,9 @@
 //! the term first, so no lost promise is above the highest reported term. Second, it follows the leader of that term
 //! or a later one. Third, it has that leader's log on disk, up to the end that the leader reported. That covers
 //! everything committed before the term and everything this replica can have acknowledged in it.
+//!
+//! Zab's elections compare the epoch in which a log was accepted, not its entries. So there the third condition also
+//! needs the leader's history to be accepted, even if the replica already has every entry of it.
 
 use crate::contract::Status;
 use crate::members::Members;
@@ -96,7 +99,8 @@ impl Healing {
         let leader = status.leader.and_then(|leader| self.heard.get(&leader));
         let leader = leader.filter(|report| report.leads && report.term == term);
         let bar = mutant!(WholeInOldTerm, newest <= term, true);
-        enough && all && bar && leader.is_some_and(|report| report.last <= status.confirmed)
+        let has_log = leader.is_some_and(|report| report.last <= status.confirmed);
+        enough && all && bar && has_log && !status.synchronizing
     }
 }
 
@@ -124,6 +128,7 @@ mod tests {
             last: Index(50),
             commit: Index(1),
             confirmed: Index(confirmed),
+            synchronizing: false,
         }
     }
 

@@ -115,6 +115,7 @@ impl Paxos {
             last: core.held,
             commit: core.log.commit(),
             confirmed: core.compute_durable_held(),
+            synchronizing: false,
         }
     }
 

@@ -111,6 +111,7 @@ impl Raft {
             last: log.last().index,
             commit: log.commit(),
             confirmed: self.confirmed(),
+            synchronizing: false,
         }
     }
 

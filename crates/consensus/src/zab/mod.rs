@@ -115,6 +115,7 @@ impl Zab {
             last: log.last().index,
             commit: log.commit(),
             confirmed: self.confirmed(),
+            synchronizing: !self.core.accepted_here(),
         }
     }
 

@@ -6,8 +6,11 @@ use base::limits::PROTOCOL_MESSAGE_BYTES_MAX;
 use base::{Ballot, Index, Lsn, NodeId};
 use consensus::contract::{Answer, Input, Refusal, Write};
 use consensus::entry::Entry;
+use consensus::heal::{Healing, SoFar};
+use consensus::members::Members;
 use consensus::message::ProtocolMessage;
 use consensus::protocol::ProtocolKind;
+use consensus::quorum::Voters;
 use consensus::zab::message::{Content, Message};
 use std::time::Duration;
 
@@ -192,6 +195,28 @@ fn an_epoch_is_acknowledged_only_after_the_promise_is_durable() {
     assert!(world.node(2).durable < promise);
     world.durable(2, promise);
     assert!(world.net.iter().any(acknowledges));
+}
+
+/// Elections compare accepted epochs. A replica that voted again with the entries alone could let an older history win.
+#[test]
+fn a_repair_is_complete_only_when_the_leaders_history_is_accepted() {
+    let mut world = cluster(3);
+    elect(&mut world, 1, &[3]);
+    let mut healing =
+        Healing::new(0, NodeId(3), Members::new(Voters::majority([1, 2, 3].map(NodeId))));
+    for id in [1, 2] {
+        healing.on_answer(NodeId(id), SoFar::new(0, &world.replica(id).status()));
+    }
+    // Its log equals the leader's all the time: both are empty.
+    world.turn(1, Input::Tick);
+    while !matches!(content(&world.net[0]), Content::NewLeader { .. }) {
+        let flight = world.net.remove(0);
+        world.deliver(flight);
+    }
+    let status = world.replica(3).status();
+    assert!(status.leader == Some(NodeId(1)) && !healing.is_whole(&status));
+    world.settle();
+    assert!(healing.is_whole(&world.replica(3).status()));
 }
 
 /// TRUNC: a follower's entries of an epoch that came to nothing are cut, though nothing

@@ -203,15 +203,6 @@ pub const LONG: &[Scope] = &[
         ..QUIET
     },
     Scope {
-        name: "heal-and-stand",
-        about: "a disk is lost beside a command, its node is healed, and two more ballots",
-        budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
-        may_fail: &[3],
-        candidates: &[1, 2],
-        slow: &[],
-        ..QUIET
-    },
-    Scope {
         name: "heartbeat-and-ballot",
         about: "a command, a second ballot and a pulse: what may be lost is sent again",
         budget: Budget { stands: 1, proposals: 1, ticks: 1, ..NOTHING },
@@ -231,4 +222,12 @@ pub const LONG: &[Scope] = &[
 ];
 
 /// Worlds too large to exhaust, used only to search for bugs.
-pub const VAST: &[Scope] = &[];
+pub const VAST: &[Scope] = &[Scope {
+    name: "heal-and-stand",
+    about: "a disk is lost beside a command, its node is healed, and two more ballots",
+    budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
+    may_fail: &[3],
+    candidates: &[1, 2],
+    slow: &[],
+    ..QUIET
+}];

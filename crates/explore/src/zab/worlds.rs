@@ -117,29 +117,11 @@ pub const LONG: &[Scope] = &[
         ..QUIET
     },
     Scope {
-        name: "figure-8",
-        about: "what an epoch inherits is committed, and somebody has a later proposal",
-        start: Start::Parted,
-        budget: Budget { stands: 2, ..NOTHING },
-        candidates: &[1, 2],
-        slow: &[],
-        ..QUIET
-    },
-    Scope {
         name: "parted-and-crash",
         about: "logs that differ in history and epoch, a third epoch, a loss of power",
         start: Start::Parted,
         budget: Budget { stands: 1, crashes: 1, ..NOTHING },
         candidates: &[1],
-        may_fail: &[1],
-        slow: &[1],
-        ..QUIET
-    },
-    Scope {
-        name: "one-restore",
-        about: "a checkpoint taken over by a node whose log differs, which loses its power",
-        start: Start::Parted,
-        budget: Budget { proposals: 1, checkpoints: 1, installs: 1, crashes: 1, ..NOTHING },
         may_fail: &[1],
         slow: &[1],
         ..QUIET
@@ -208,4 +190,23 @@ pub const LONG: &[Scope] = &[
 ];
 
 /// Worlds too large to exhaust, used only to search for bugs.
-pub const VAST: &[Scope] = &[];
+pub const VAST: &[Scope] = &[
+    Scope {
+        name: "figure-8",
+        about: "what an epoch inherits is committed, and somebody has a later proposal",
+        start: Start::Parted,
+        budget: Budget { stands: 2, ..NOTHING },
+        candidates: &[1, 2],
+        slow: &[],
+        ..QUIET
+    },
+    Scope {
+        name: "one-restore",
+        about: "a checkpoint taken over by a node whose log differs, which loses its power",
+        start: Start::Parted,
+        budget: Budget { proposals: 1, checkpoints: 1, installs: 1, crashes: 1, ..NOTHING },
+        may_fail: &[1],
+        slow: &[1],
+        ..QUIET
+    },
+];

@@ -23,14 +23,23 @@ granted to whoever asks, but in the worlds that say otherwise.";
 
 fn main() -> ExitCode {
     let names: Vec<String> = std::env::args().skip(1).collect();
-    let unknown = names.iter().find(|name| !worlds::whole().any(|it| worlds::is(it, name)));
+    // A world that is too large to exhaust is searched only if its full name is given.
+    let selects = |name: &String, scope: &Scope| {
+        let is_whole = worlds::whole().any(|it| it.full_name() == scope.full_name());
+        *name == scope.full_name() || is_whole && worlds::is(scope, name)
+    };
+    let unknown = names.iter().find(|name| !worlds::all().any(|it| selects(name, it)));
     if let Some(name) = unknown {
-        let known: Vec<String> = worlds::whole().map(Scope::full_name).collect();
+        let known: Vec<String> = worlds::all().map(Scope::full_name).collect();
         print_line(&format!("no world is called `{name}`; there are {}", known.join(", ")));
         return ExitCode::FAILURE;
     }
-    let named = |scope: &&Scope| names.is_empty() || names.iter().any(|it| worlds::is(scope, it));
-    let wanted: Vec<&Scope> = worlds::whole().filter(named).collect();
+    let named = |scope: &&Scope| names.iter().any(|name| selects(name, scope));
+    let wanted: Vec<&Scope> = if names.is_empty() {
+        worlds::whole().collect()
+    } else {
+        worlds::all().filter(named).collect()
+    };
     print_line(ABSTRACTED);
     print_line("Asked in every state and of every step:");
     list(RULES);

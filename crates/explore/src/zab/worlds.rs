@@ -162,15 +162,6 @@ pub const LONG: &[Scope] = &[
         ..QUIET
     },
     Scope {
-        name: "heal-and-claim",
-        about: "a disk is lost beside a command, its node is healed, and two more epochs",
-        budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
-        may_fail: &[3],
-        candidates: &[1, 2],
-        slow: &[],
-        ..QUIET
-    },
-    Scope {
         name: "heartbeat-and-epoch",
         about: "a command, a second epoch and a pulse: what may be lost is sent again",
         budget: Budget { stands: 1, proposals: 1, ticks: 1, ..NOTHING },
@@ -191,6 +182,15 @@ pub const LONG: &[Scope] = &[
 
 /// Worlds too large to exhaust, used only to search for bugs.
 pub const VAST: &[Scope] = &[
+    Scope {
+        name: "heal-and-claim",
+        about: "a disk is lost beside a command, its node is healed, and two more epochs",
+        budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
+        may_fail: &[3],
+        candidates: &[1, 2],
+        slow: &[],
+        ..QUIET
+    },
     Scope {
         name: "figure-8",
         about: "what an epoch inherits is committed, and somebody has a later proposal",

@@ -405,6 +405,6 @@ pub struct Status {
     pub commit: Index,
     /// The index up to which the log is durable and matches the current leader's. On a leader, its durable index.
     pub confirmed: Index,
-    /// Under Zab, it has not durably accepted the history of the current epoch yet.
+    /// Whether it has yet to durably accept the current epoch's history (NEWLEADER). Only Zab has this phase.
     pub synchronizing: bool,
 }

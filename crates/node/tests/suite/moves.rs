@@ -1,5 +1,5 @@
-//! Shard moves at the few moments in which stale metadata or one lost message would cost a replica. Random schedules
-//! rarely hit them.
+//! Tests the moments of a shard move in which stale metadata or a lost message could lose a replica. Random schedules
+//! rarely hit these moments.
 
 use crate::harness::{Cluster, plain, put};
 use base::{GroupId, KeyspaceId, NodeId};
@@ -69,7 +69,7 @@ fn sharded(replicas: usize) -> (Cluster, GroupId, [usize; 3]) {
     (cluster, group, nodes)
 }
 
-/// Runs until `done`, and loses every frame that brings a node a protocol message of the group paired with it.
+/// Runs until `done`. For each (node, group) in `lost`, drops the frames with protocol messages of that group to it.
 fn run_losing(
     cluster: &mut Cluster,
     lost: &[(usize, GroupId)],

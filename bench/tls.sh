@@ -30,7 +30,7 @@ start() {
   echo $! >"$dir/$name.pid"
 }
 
-port=41000
+port=21000
 names=()
 for kind in trimaran ${etcd:+etcd}; do
   for scheme in http https; do

@@ -131,7 +131,9 @@ fn play(root: &Path, page: &Path, shown: &[Example], logs: &Path) -> Outcome {
     let ended = perform(root, bash, &log, LIMIT)?;
     let printed = fs::read_to_string(&log).map_err(|why| format!("{}: {why}", log.display()))?;
     let parts: Vec<&str> = printed.split(MARK).skip(1).collect();
-    for (one, part) in shown.iter().zip(&parts) {
+    // A command that timed out is reported as such, not for the output that it lacks.
+    let finished = parts.len().saturating_sub(usize::from(ended.is_none()));
+    for (one, part) in shown.iter().zip(&parts).take(finished) {
         compare(&one.output, part).map_err(|why| failure_message(&name, one, &why, part))?;
     }
     let Some(last) = parts.len().checked_sub(1).and_then(|at| shown.get(at)) else {

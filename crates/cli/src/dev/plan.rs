@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(endpoints(&nodes), "127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379");
         let peers: Vec<String> = nodes.iter().map(DevNode::peer).collect();
         assert_eq!(peers, ["127.0.0.1:2380", "127.0.0.1:22380", "127.0.0.1:32380"]);
-        assert_eq!(make(5, None).expect("a plan").last().map(|node| node.client_port), Some(52379));
+        assert_eq!(make(5, None).expect("a plan").last().map(|node| node.client_port), Some(5379));
     }
 
     #[test]

@@ -7,21 +7,18 @@ use std::net::{Ipv4Addr, TcpListener};
 /// Client and peer port of one node.
 pub(super) type Pair = (u16, u16);
 
-/// The port distance between consecutive nodes.
-const STRIDE: u16 = 10_000;
+/// The default client ports; each peer port is one higher. The first three are those of etcd's local cluster.
+/// All are below 32768, where Linux's ephemeral ports begin: any outgoing connection can occupy one of those, and
+/// keeps it for a minute after it has closed.
+const USUAL: [u16; 7] = [2379, 22379, 32379, 4379, 5379, 8379, 9379];
 /// Where free ports are looked for: below those that the system gives to
 /// outgoing connections, so that a node that comes back finds its own still free.
 const FREE_FROM: u16 = 11_000;
 const FREE_TO: u16 = 32_000;
 
-/// etcd's own local cluster: 2379, 22379, 32379, then on by 10000. Seven nodes
-/// would leave the range of ports, so the sixth stands on the gap at 12379 and
-/// the seventh beside the first.
+/// The default ports of the first `count` nodes.
 pub(super) fn usual(count: usize) -> Vec<Pair> {
-    let clients =
-        [2379, 2379 + 2 * STRIDE, 2379 + 3 * STRIDE, 2379 + 4 * STRIDE, 2379 + 5 * STRIDE];
-    let rest = [2379 + STRIDE, 2389];
-    clients.into_iter().chain(rest).take(count).map(|client| (client, client + 1)).collect()
+    USUAL.into_iter().take(count).map(|client| (client, client + 1)).collect()
 }
 
 /// `C1,P1,C2,P2,…`.
@@ -99,11 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn seven_nodes_have_fourteen_ports() {
+    fn seven_nodes_have_fourteen_ports_and_none_is_ephemeral() {
         let mut all: Vec<u16> =
             usual(7).iter().flat_map(|(client, peer)| [*client, *peer]).collect();
         all.sort_unstable();
         all.dedup();
         assert_eq!(all.len(), 14);
+        assert!(all.iter().all(|port| *port < 32_768), "{all:?}");
     }
 }

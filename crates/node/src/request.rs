@@ -178,10 +178,13 @@ impl Request {
 
     /// The target keyspace; `None` for requests about the cluster.
     pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
-        use StateQuery::{Drained, Keyspaces, Members, Users};
+        use StateQuery::{Drained, Keyspaces, Members, Service, Snapshot, Users};
         let of_cluster = match &self.body {
             Body::Write(_) => false,
-            Body::Read(query) => matches!(query, Members | Keyspaces | Drained | Users(_)),
+            Body::Read(query) => match query {
+                Service(_) | Snapshot { .. } => false,
+                Members | Keyspaces | Drained | Users(_) => true,
+            },
             _ => true,
         };
         (!of_cluster).then_some(self.keyspace)

@@ -78,7 +78,7 @@ impl fmt::Display for PlanError {
             Self::NoReplicas => write!(f, "0 replicas: a shard needs at least one"),
             Self::TooFewNodes { replicas, nodes } => write!(
                 f,
-                "{replicas} replicas need as many nodes, and {nodes} are there to hold them; add \
+                "{replicas} replicas need as many nodes, but only {nodes} can hold them now; start or add \
                  nodes, or ask for fewer replicas"
             ),
             Self::Twice(node) => write!(f, "{node} is named twice"),

@@ -49,7 +49,7 @@ pub(crate) fn check_entries(
         let mine = log.entry(entry.index);
         let known = mine.filter(|mine| mine.ballot == entry.ballot);
         if mine.is_some() && known.is_none() && entry.index <= held {
-            return Err("contradicts what was chosen or agreed");
+            return Err("contradicts a committed or matched entry");
         }
         before = Place { ballot: entry.ballot, index: entry.index };
         clock = known.map_or(entry.clock, |mine| mine.clock);

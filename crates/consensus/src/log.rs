@@ -268,7 +268,7 @@ impl Log {
 
     /// The only function that truncates the log. It also updates all state derived from indexes.
     fn cut(&mut self, from: Index) {
-        invariant!(I15, from > self.commit, "cut at {from}, chosen up to {}", self.commit);
+        invariant!(I15, from > self.commit, "cut at {from}, committed up to {}", self.commit);
         let keep = from.prev();
         while self.entries.back().is_some_and(|entry| entry.index > keep) {
             let Some(entry) = self.entries.pop_back() else { break };
@@ -330,7 +330,7 @@ impl Log {
         invariant!(
             I13,
             out.commit.is_none_or(|reported| reported < index),
-            "{index} was told before"
+            "{index} was already reported as committed"
         );
         out.commit = Some(index);
         true

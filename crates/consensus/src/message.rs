@@ -82,7 +82,7 @@ impl ProtocolMessage {
         let protocol = reader.u8()?;
         let got = u64::from(protocol);
         let kind = ProtocolKind::from_u8(protocol)
-            .ok_or(CodecError::Invalid { what: "protocol of a letter", got })?;
+            .ok_or(CodecError::Invalid { what: "protocol of a message", got })?;
         match kind {
             ProtocolKind::Raft => {
                 check_version(reader.u8()?, RAFT_VERSION)?;
@@ -104,7 +104,7 @@ fn check_version(version: u8, known: u8) -> Result<(), CodecError> {
     if version == known {
         return Ok(());
     }
-    Err(CodecError::Invalid { what: "version of a letter", got: u64::from(version) })
+    Err(CodecError::Invalid { what: "version of a message", got: u64::from(version) })
 }
 
 /// The sender of a response, its arrival time, and whether the sender is non-voting.

@@ -191,7 +191,7 @@ pub(crate) trait Replica {
             return out.drop_message("a transfer is under way, or nothing to hand over yet");
         }
         if !leader.hand_over_to(now, to, core) {
-            out.drop_message("nobody to hand over to");
+            out.drop_message("no target for the leadership transfer");
         }
     }
 

@@ -18,7 +18,7 @@ const ABSTRACTED: &str = "\
 Left out: clocks and chance (a timer may be over at any time; every leader that was
 ever heard was heard just now, or long ago where a vote is asked for; log time stands
 still), bounds on bytes and counts, turns of more than one input, the bytes of
-letters and records. Letters: each may be lost, repeated and overtaken. Pre-votes are
+messages and records. Any message may be lost, repeated or reordered. Pre-votes are
 granted to whoever asks, but in the worlds that say otherwise.";
 
 fn main() -> ExitCode {

@@ -15,7 +15,7 @@ use std::rc::Rc;
 
 /// The rules of every protocol, as they are printed.
 pub const RULES: &[&str] = &[
-    "what is told as committed is on the disks of a quorum",
+    "what is reported as committed is on the disks of a quorum",
     "a question whether a claim would be supported changes no promise",
     "a read is answered with nothing older than what was acknowledged before it began",
     "a node starts again from what its disk holds",
@@ -84,7 +84,7 @@ pub fn contradicted<'a>(
     };
     let other = others.find(|other| contradict(sent, other))?;
     let (from, to) = (sent.from, sent.to);
-    Some(format!("{from} says to {to} what it must not, having said the other to {}", other.to))
+    Some(format!("{from} sends {to} a message that contradicts the one to {}", other.to))
 }
 
 /// Whether two entries are proposed at one place under one ballot.
@@ -129,7 +129,9 @@ fn commits(
             Some(committed) => {
                 let (id, index) = (node.id, entry.index);
                 let (new, old) = (entry.ballot, committed.ballot);
-                return Some(format!("{id} commits {index}={new}, and {index}={old} was chosen"));
+                return Some(format!(
+                    "{id} commits {index}={new}, but {index}={old} was committed"
+                ));
             }
             None => {
                 let held = nodes.map(|node| has(node, entry));
@@ -161,7 +163,7 @@ fn restores(ghost: &Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<Strin
         before = stands.ballot;
         stands == place
     });
-    (!committed).then(|| format!("{} takes over a checkpoint of what is not chosen", node.id))
+    (!committed).then(|| format!("{} installs a checkpoint of uncommitted entries", node.id))
 }
 
 fn leads(ghost: &mut Ghost, node: &ModelNode) -> Option<String> {
@@ -239,7 +241,7 @@ fn complete(node: &ModelNode, ghost: &Ghost) -> Option<String> {
         entry.index >= status.first && node.replica.entry(entry.index) != Some(*entry)
     })?;
     let (id, index, ballot) = (node.id, lacks.index, lacks.ballot);
-    Some(format!("{id} leads {} and lacks {index}={ballot}, which is chosen", status.ballot))
+    Some(format!("{id} leads {} and lacks {index}={ballot}, which is committed", status.ballot))
 }
 
 /// A new leader has every entry that a quorum's disks had already decided, even if no node knows that it is
@@ -293,7 +295,7 @@ pub fn survives(
             let who: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
             let (who, index, ballot) = (who.join(" and "), entry.index, entry.ballot);
             return Some(format!(
-                "{index}={ballot} is chosen, and by what their disks hold {who} could go on without it"
+                "{index}={ballot} is committed, but by the contents of their disks {who} could go on without it"
             ));
         }
     }

@@ -67,7 +67,7 @@ impl SearchReport {
     pub fn line(&self, scope: &Scope) -> String {
         let (nodes, messages, runs) = self.parts;
         format!(
-            "{:<24} {:>9} states {:>10} transitions, depth {:>2}, {:>6.1} s ({nodes} nodes, {messages} letters, {runs} runs of a replica)",
+            "{:<24} {:>9} states {:>10} transitions, depth {:>2}, {:>6.1} s ({nodes} nodes, {messages} messages, {runs} runs of a replica)",
             scope.full_name(),
             self.states,
             self.transitions,

@@ -39,18 +39,18 @@ fn happens(search: &Search<'_>, who: u64, action: Action) -> String {
         }
         Action::QuorumLost => format!("n{who}, which leads, has heard no majority for long."),
         Action::Propose(number) => format!("A client gives n{who} the command {number}."),
-        Action::Tick => format!("The pulse of n{who} beats."),
+        Action::Tick => format!("The heartbeat timer of n{who} fires."),
         Action::Read(number) => format!("A client begins the read {number} at n{who}."),
         Action::Transfer(to) => format!("n{who} is asked to hand its leadership to n{to}."),
         Action::Pull(of) => format!("n{who} may claim, and n{of} refuses it for what it lacks."),
         Action::Checkpoint => format!("n{who} has a checkpoint of all that it applied."),
         Action::Install { of, place } => {
-            format!("n{who} takes over the checkpoint of n{of}, which stands at {}.", at(place))
+            format!("n{who} installs the checkpoint of n{of}, which ends at {}.", at(place))
         }
         Action::Crash { keep } => {
             format!("n{who} loses its power and starts again; {keep} unsynced writes are there.")
         }
-        Action::Heal => format!("n{who} is whole again: it votes and counts."),
+        Action::Heal => format!("n{who} has repaired its log and votes again."),
         Action::LoseDisk => format!("n{who} loses its disk and starts again on an empty one."),
     }
 }
@@ -66,7 +66,7 @@ fn follows(search: &Search<'_>, turn: &TurnEffects) -> Vec<String> {
         format!("sends {to}: {}", self::message(&message))
     }));
     text.extend(
-        turn.committed.iter().map(|entry| format!("tells {} as chosen", words::entry(entry))),
+        turn.committed.iter().map(|entry| format!("reports {} as committed", words::entry(entry))),
     );
     text.extend(turn.answers.iter().map(answer));
     text
@@ -83,10 +83,10 @@ fn write(kind: ProtocolKind, write: &Write) -> String {
         Write::Entry { entry, cut: true, .. } => {
             format!("{}, cutting what stood there", words::entry(entry))
         }
-        Write::Cut { from } => format!("that nothing stands at {from} or above"),
+        Write::Cut { from } => format!("that there is no entry at {from} or above"),
         Write::Slot { entry, accepted, .. } => format!("{} under {accepted}", words::entry(entry)),
         Write::Again { first, last, accepted, .. } => {
-            format!("that what stands at {first} to {last} is accepted under {accepted}")
+            format!("that entries {first} to {last} are accepted under {accepted}")
         }
         Write::Restore { place, keep: true } => {
             format!("that its log begins behind {}", at(*place))

@@ -37,7 +37,7 @@ pub struct Sort {
 /// The field by which a range is sorted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum SortTarget {
     Key = 0,
     Version = 1,
@@ -126,7 +126,7 @@ pub enum CompareWith {
 /// How the stored field must relate to the given one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum CompareHow {
     Equal = 0,
     Greater = 1,
@@ -148,7 +148,7 @@ pub struct Compare {
 
 /// One operation of a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum TxnOp {
     Range(RangeQuery),
     Put(Put),
@@ -188,7 +188,7 @@ pub enum Level {
 
 /// A change to a keyspace: the content of a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum Command {
     Put(Put),
     DeleteRange(DeleteRange),
@@ -308,7 +308,7 @@ pub struct RangeReply {
 
 /// The reply to one operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum OpReply {
     Range(RangeReply),
     Put {

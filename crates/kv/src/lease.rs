@@ -244,7 +244,11 @@ impl Leases {
         let everything = KeyRange::From(Bytes::new());
         let pairs = store.range(&everything, store.revision(), usize::MAX).pairs;
         let leased = pairs.iter().filter(|kv| kv.lease() != 0).count() as u64;
-        base::invariant!(I63, attached == leased, "{attached} keys hang, {leased} pairs say so");
+        base::invariant!(
+            I63,
+            attached == leased,
+            "{attached} keys are attached to leases, but {leased} keys name one"
+        );
         base::invariant!(I58, (bytes, fixed, sum) == (self.bytes, self.fixed, self.digest));
     }
 }

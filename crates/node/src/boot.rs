@@ -207,8 +207,8 @@ fn report(
     );
     if let Some(damage) = healing {
         line.push_str(&format!(
-            "; the log was damaged and is set aside: {damage}; this node is healed from the \
-             others, and until then it neither votes nor counts"
+            "; the log was damaged and is set aside: {damage}; it will be repaired from peers, and \
+             until then this node does not vote or count towards a quorum"
         ));
     }
     for (group, state) in states {

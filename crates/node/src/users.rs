@@ -59,7 +59,7 @@ pub struct Scope {
 /// What a permission allows, with etcd's numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum Access {
     Read = 0,
     Write = 1,

@@ -147,38 +147,38 @@ impl Driver {
         self.node_view.events.note(note);
         match note {
             Note::Lead { group, term, leader: Some(leader) } => {
-                info!(%group, term, %leader, "a leader is known");
+                info!(%group, term, %leader, "leader changed");
                 if *group == GroupId::DEFAULT {
                     self.metrics.leads(*leader);
                 }
             }
             Note::Lead { group, term, leader: None } => info!(%group, term, "no leader is known"),
             Note::GivenUp { node } => {
-                warn!(%node, "a member that does not answer is removed at once, and its copies are given up");
+                warn!(%node, "removing an unreachable member without moving its replicas first");
             }
-            Note::Members { group, members } => info!(%group, %members, "others take part"),
-            Note::Link { peer, up } => debug!(%peer, up, "a link changed"),
+            Note::Members { group, members } => info!(%group, %members, "membership changed"),
+            Note::Link { peer, up } => debug!(%peer, up, "peer link changed"),
             Note::Assigned { group, from, to, leader, why } => {
-                info!(%group, ?from, ?to, %leader, ?why, "a shard is to be held elsewhere");
+                info!(%group, ?from, ?to, %leader, ?why, "reassigned a shard");
             }
             Note::Dropped { from, why } => {
                 self.metrics.counted.dropped(why);
                 debug!(%from, why, "dropped a message");
             }
             Note::Checkpoint { group, index, chunks, bytes } => {
-                info!(%group, %index, chunks, bytes, "made a checkpoint");
+                info!(%group, %index, chunks, bytes, "wrote a checkpoint");
             }
             Note::Behind { group, index, bytes, from } => {
-                info!(%group, %index, bytes, %from, "behind the others: takes over a checkpoint");
+                info!(%group, %index, bytes, %from, "too far behind for the log: fetching a checkpoint");
             }
             Note::Installed { group, index, bytes } => {
-                info!(%group, %index, bytes, "took over a checkpoint");
+                info!(%group, %index, bytes, "installed a checkpoint");
             }
-            Note::Unreadable { group, why } => warn!(%group, why, "cannot take over a checkpoint"),
+            Note::Unreadable { group, why } => warn!(%group, why, "cannot install a checkpoint"),
             Note::DiskFull { why } => {
-                warn!(%why, "no room on the disk: takes no writes until there is room again");
+                warn!(%why, "the disk is full: this node stores no new entries until space is freed");
             }
-            Note::DiskHasSpace => info!("there is room on the disk again"),
+            Note::DiskHasSpace => info!("the disk has free space again"),
             Note::DiskStalled { silent_for } => {
                 warn!(
                     ?silent_for,
@@ -190,12 +190,12 @@ impl Driver {
                 warn!(%peer, "a follower lags by more than 5 s: check its link and disk")
             }
             Note::NonVoting => warn!(
-                "this node had another disk before: it follows and serves, but does not vote, \
-                 for it has forgotten what it promised"
+                "this node lost its previous disk: it replicates and serves, but does not vote, \
+                 because its earlier votes are unknown"
             ),
-            Note::Healed => info!("healed: the log is whole again, and this node votes and counts"),
+            Note::Healed => info!("the log was repaired from peers, and this node votes again"),
             Note::Left => {
-                info!("leads nothing any more");
+                info!("no longer leads any group");
                 self.left.send_replace(true);
             }
             Note::Ready => {

@@ -52,7 +52,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Members { group, members } => ("members", format!("{members} take part in {group}")),
         Note::GivenUp { node } => (
             "given-up",
-            format!("{node} is removed at once, for it does not answer: its copies are given up"),
+            format!("{node} is unreachable and is removed without moving its replicas first"),
         ),
         Note::Assigned { group, from, to, leader, why } => {
             let list = |nodes: &[base::NodeId]| {
@@ -72,16 +72,16 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         }
         Note::Behind { group, from, bytes, .. } => (
             "behind",
-            format!("behind in {group}: takes over a checkpoint of {from}, {bytes} bytes"),
+            format!("behind in {group}: fetching a checkpoint from {from}, {bytes} bytes"),
         ),
         Note::Installed { group, .. } => {
-            ("caught-up", format!("took over the checkpoint of {group}"))
+            ("caught-up", format!("installed the checkpoint of {group}"))
         }
         Note::Unreadable { group, why } => {
-            ("unreadable", format!("cannot take over a checkpoint of {group}: {why}"))
+            ("unreadable", format!("cannot install a checkpoint of {group}: {why}"))
         }
-        Note::DiskFull { why } => ("no-room", format!("no room on the disk: {why}")),
-        Note::DiskHasSpace => ("room", "there is room on the disk again".into()),
+        Note::DiskFull { why } => ("no-room", format!("the disk is full: {why}")),
+        Note::DiskHasSpace => ("room", "the disk has free space again".into()),
         Note::DiskStalled { silent_for } => (
             "disk-stalled",
             format!("the disk has not answered for {:.1} s", silent_for.as_secs_f64()),
@@ -90,9 +90,9 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ("disk-answers", format!("the disk answers again, after {:.1} s", lasted.as_secs_f64()))
         }
         Note::Lagging { peer } => ("lagging", format!("follower {peer} lags by more than 5 s")),
-        Note::NonVoting => ("non-voting", "had another disk before, and does not vote".into()),
-        Note::Healed => ("healed", "the log is whole again".into()),
-        Note::Left => ("left", "leads nothing any more, and may stop".into()),
+        Note::NonVoting => ("non-voting", "lost its previous disk, and does not vote".into()),
+        Note::Healed => ("healed", "the log was repaired from peers".into()),
+        Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::Ready => ("ready", "ready to serve".into()),
         Note::Dropped { .. } | Note::Checkpoint { .. } => return None,
     })

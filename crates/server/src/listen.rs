@@ -81,7 +81,7 @@ pub(crate) async fn accept(listener: TcpListener, take: impl Fn(TcpStream, Socke
             Err(why) if concerns_one_connection(&why) => {}
             Err(why) => {
                 if !failing {
-                    warn!(%why, "cannot accept connections, trying on");
+                    warn!(%why, "cannot accept connections; retrying");
                 }
                 failing = true;
                 sleep(PAUSE).await;

@@ -142,7 +142,7 @@ impl Metrics {
         let numbers = [
             (
                 "etcd_server_proposals_committed_total",
-                "Last index known as chosen",
+                "Last index known to be committed",
                 &gauges.committed,
             ),
             ("etcd_server_proposals_applied_total", "Last index applied", &gauges.applied),

@@ -242,7 +242,10 @@ fn open(config: &ServerConfig) -> Result<(RealDisk, Booted), ServerError> {
         found = booted.report, "opened the data directory"
     );
     if booted.lane.is_healing() {
-        warn!("this node lost part of its log: until it is healed it neither votes nor counts");
+        warn!(
+            "this node lost part of its log: it does not vote or count towards a quorum until \
+             the log is repaired from peers"
+        );
     }
     Ok((disk, booted))
 }

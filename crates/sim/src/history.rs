@@ -57,9 +57,9 @@ impl fmt::Display for What {
                 }
             }
             Self::Lease(LeaseQuery { id, renew: true }) => write!(f, "renew lease {id:x}"),
-            Self::Lease(LeaseQuery { id, renew: false }) => write!(f, "how long has lease {id:x}"),
-            Self::Leases => f.write_str("which leases are there"),
-            Self::Alarms => f.write_str("which alarms stand"),
+            Self::Lease(LeaseQuery { id, renew: false }) => write!(f, "TTL of lease {id:x}"),
+            Self::Leases => f.write_str("list leases"),
+            Self::Alarms => f.write_str("list alarms"),
         }
     }
 }

@@ -100,7 +100,7 @@ fn parse_args(words: &[String]) -> Result<SoakArgs, String> {
         }
     }
     args.seeds = match (range, from) {
-        (Some(_), Some(_)) => return Err("--seeds says all: --from is one too many".into()),
+        (Some(_), Some(_)) => return Err("--seeds cannot be combined with --from".into()),
         (Some(range), None) => range,
         (None, _) if args.time_limit.is_none() => return Err("--minutes M or --seeds A..B".into()),
         (None, from) => from.unwrap_or(FROM)..u64::MAX,

@@ -77,12 +77,12 @@ impl MembershipWorkload {
         let what = match self.stage {
             ReplacementStage::Idle => return None,
             ReplacementStage::RemovalRejected { node, .. } => {
-                format!("nobody knows whether {} is to go", name(node))
+                format!("it is unknown whether {} is being removed", name(node))
             }
             ReplacementStage::Removing { node, id } => {
-                format!("{} ({id}) was not told that it may go", name(node))
+                format!("{} ({id}) was not notified of its removal", name(node))
             }
-            ReplacementStage::Empty { node } => format!("nobody is let in on {}", name(node)),
+            ReplacementStage::Empty { node } => format!("no member can be added on {}", name(node)),
         };
         let there = world.shards();
         let what = format!("{what} within {ELECTIONS_MAX} election timeouts{there}");

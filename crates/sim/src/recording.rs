@@ -69,7 +69,7 @@ kinds! {
     Power "power losses",
     /// A process starts.
     Start "starts",
-    /// A process stands still.
+    /// A process is paused.
     Pause "pauses",
     /// A network fault.
     Cut "partitions",
@@ -237,7 +237,7 @@ impl Recording {
                 },
                 Outcome::Ok(_) => (false, "answered".into()),
                 Outcome::Failed(why) => (true, format!("not done: {why:?}")),
-                Outcome::Unknown => (true, "nobody knows whether it was done".into()),
+                Outcome::Unknown => (true, "the outcome is unknown".into()),
             };
             let content = match op.client {
                 usize::MAX => format!("{} → {came}", op.what),
@@ -265,10 +265,10 @@ fn described(frame_summary: &MessageSummary) -> (Kind, u64, String) {
             (Kind::Forward, 0, format!("a client's command for the leader, {bytes} bytes"))
         }
         What::Forwarded(Some(index)) => {
-            (Kind::Forward, 0, format!("the command stands at index {}", index.0))
+            (Kind::Forward, 0, format!("the command is at index {}", index.0))
         }
         What::Forwarded(None) => {
-            (Kind::Forward, 0, "this letter did not get the command proposed".into())
+            (Kind::Forward, 0, "this message did not get the command proposed".into())
         }
         What::NotProposed => {
             (Kind::Forward, 0, "the command is not proposed and never will be".into())
@@ -282,7 +282,7 @@ fn described(frame_summary: &MessageSummary) -> (Kind, u64, String) {
             (Kind::Transfer, 0, format!("a part of the checkpoint, {bytes} bytes"))
         }
         What::Gone => (Kind::Transfer, 0, "that part is not here any more".into()),
-        What::Heartbeat => (Kind::Heartbeat, 0, "a beat: whom I hear, and whom I follow".into()),
+        What::Heartbeat => (Kind::Heartbeat, 0, "heartbeat: whom I hear, and whom I follow".into()),
         What::Healing => (Kind::Other, 0, "how far are you?".into()),
         What::Eligibility => (Kind::Other, 0, "whose disk is this?".into()),
         What::RemoteRequest { bytes } => {

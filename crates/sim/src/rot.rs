@@ -123,7 +123,7 @@ impl Checkpoints {
     /// its newest checkpoint or its log is damaged, and may not find damage where
     /// none is.
     pub(crate) fn on_start(&mut self, report: &str) -> Option<Violation> {
-        let heals = report.contains("is healed from the others");
+        let heals = report.contains("will be repaired from peers");
         let noticed = report.contains("the log was damaged") || heals;
         let blind = core::mem::take(&mut self.reported) && !noticed;
         let made_up = noticed && !self.lost_data;
@@ -254,7 +254,7 @@ mod tests {
         }
         assert_eq!(known.rot(&mut disk, Rot::Both, &mut prng).map(|files| files.len()), Some(2));
         let reported = |slots: &[&str]| {
-            let heals = "; the log was damaged; this node is healed from the others";
+            let heals = "; the log was damaged; it will be repaired from peers";
             passed_over(slots) + heals
         };
         assert!(

@@ -216,7 +216,7 @@ impl fmt::Display for Intervention {
             Self::Start { node, limit: Some(_) } => {
                 write!(f, "{} starts, and may crash while it reads its log", name(*node))
             }
-            Self::Pause { node, span } => write!(f, "{} stands still for {span:.1?}", name(*node)),
+            Self::Pause { node, span } => write!(f, "{} is paused for {span:.1?}", name(*node)),
             Self::Jump { node, span } => {
                 write!(f, "the clock of {} jumps ahead by {span:.1?}", name(*node))
             }
@@ -237,7 +237,7 @@ impl fmt::Display for Intervention {
                 write!(f, "connections of {one} and {other} end ({which}), told to {notified:?}")
             }
             Self::Fill { node, .. } => write!(f, "the disk of {} is full", name(*node)),
-            Self::Free { node } => write!(f, "the disk of {} has room again", name(*node)),
+            Self::Free { node } => write!(f, "the disk of {} has free space again", name(*node)),
             Self::Lose { node } => write!(f, "the disk of {} is lost", name(*node)),
             Self::Rot { node, rot } => {
                 let which = match rot {

@@ -90,7 +90,7 @@ impl Settle {
         if let Some(led) = self.led.filter(|led| *led > limit) {
             let after = led.since(self.cut);
             return found(format!(
-                "somebody took the lead {after:.1?} after the cut, not within {within}"
+                "a leader was elected {after:.1?} after the cut, not within {within}"
             ));
         }
         let late = end.since(self.last.unwrap_or_default()) > self.election * 2;
@@ -134,7 +134,7 @@ mod tests {
             |found: Option<String>, what: &str| assert!(found.is_some_and(|it| it.contains(what)));
         says(settle(Some(1_401), 2_900, 1_300), "after 401 percent");
         says(settle(None, 2_900, 1_300), "never");
-        says(settle(Some(1_400), 2_900, 1_401), "took the lead");
+        says(settle(Some(1_400), 2_900, 1_401), "a leader was elected");
         says(settle(Some(1_400), 2_700, 1_300), "no longer writes");
     }
 }

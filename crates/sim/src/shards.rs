@@ -389,7 +389,7 @@ impl ShardWorkload {
             return Some(format!("keys twice, or out of order: {numbers:?}"));
         }
         if let Some(made_up) = numbers.last().filter(|last| **last > self.asked) {
-            return Some(format!("key {made_up}, and nobody asked for it"));
+            return Some(format!("key {made_up}, which no client wrote"));
         }
         let times = found.kvs.first().filter(|_| numbers.first() == Some(&COUNTED));
         let times = times.map_or(0, |kv| kv.version);

@@ -195,12 +195,12 @@ impl Tcp {
     }
 
     fn connection(&self, key: ConnectionKey) -> &TcpConnection {
-        self.connections.get(self.place(key)).expect("a world knows its nodes")
+        self.connections.get(self.place(key)).expect("the node exists")
     }
 
     fn connection_mut(&mut self, key: ConnectionKey) -> &mut TcpConnection {
         let place = self.place(key);
-        self.connections.get_mut(place).expect("a world knows its nodes")
+        self.connections.get_mut(place).expect("the node exists")
     }
 
     /// The connections of which this is true.

@@ -466,11 +466,11 @@ impl World {
     }
 
     fn host(&self, node: usize) -> &Host {
-        self.hosts.get(node).expect("a world knows its nodes")
+        self.hosts.get(node).expect("the node exists")
     }
 
     fn host_mut(&mut self, node: usize) -> &mut Host {
-        self.hosts.get_mut(node).expect("a world knows its nodes")
+        self.hosts.get_mut(node).expect("the node exists")
     }
 
     const fn number(&mut self) -> u64 {

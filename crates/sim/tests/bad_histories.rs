@@ -276,15 +276,15 @@ fn a_write_that_was_said_not_to_be_done() {
         it.history.ops[LOST].outcome = Outcome::Failed(RequestError::NoLeader);
         it.history.ops[LOST].complete = Some(at(650));
     });
-    assert!(there.contains("said not to be done"), "{there}");
+    assert!(there.contains("reported as failed"), "{there}");
 }
 
 #[test]
 fn a_write_that_nobody_asked_for() {
     let there = says(|it| it.lines[0].entry.body = it.lines[1].entry.body.clone());
-    assert!(there.contains("nobody asked for"), "{there}");
+    assert!(there.contains("no client requested"), "{there}");
     let before = says(|it| it.lines[0].at = at(5));
-    assert!(before.contains("nobody asked for"), "{before}");
+    assert!(before.contains("no client requested"), "{before}");
 }
 
 #[test]
@@ -342,7 +342,7 @@ fn a_compaction_that_takes_a_kept_revision() {
         })
     };
     assert_eq!(broken(3), "", "a watch of what is gone is told so");
-    assert!(broken(4).contains("watch") && broken(4).contains("said to be compacted"));
+    assert!(broken(4).contains("watch") && broken(4).contains("reported as compacted"));
 }
 
 type Damage = fn(&mut WatchHistory);

@@ -106,5 +106,8 @@ fn damage_on_a_majority_halts_the_group_and_lies_to_nobody() {
         assert!(report.violations.iter().all(halted), "{report}");
     }
     let halts = caught.iter().flat_map(|report| &report.violations);
-    assert!(halts.filter(|it| it.what.contains("is not whole")).count() > 0, "none was halted");
+    assert!(
+        halts.filter(|it| it.what.contains("has not repaired its log")).count() > 0,
+        "none was halted"
+    );
 }

@@ -200,7 +200,7 @@ impl Options {
             && days < DAYS_LEFT_MIN
         {
             let file = files.certificate.display();
-            warn!(%file, days, "a certificate ends soon, or has ended: replace the file");
+            warn!(%file, days, "a certificate expires soon or has expired: replace the file");
         }
         Ok(())
     }

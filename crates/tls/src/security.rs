@@ -143,12 +143,12 @@ impl Security {
             return;
         }
         for why in errors.iter().filter(|why| !state.errors.contains(why)) {
-            warn!(%why, "certificates have changed and cannot be used; those of before stay");
+            warn!(%why, "cannot load the changed certificates; keeping the previous ones");
         }
         *state = ReloadState { contents, errors };
         if let Some(loaded) = loaded {
             self.loaded.send_replace(Arc::new(loaded));
-            info!(role = ?self.options.role, "certificates have changed and were read again");
+            info!(role = ?self.options.role, "reloaded the changed certificates");
         }
     }
 

@@ -14,11 +14,12 @@ use core::time::Duration;
 use kv::command::Alarm;
 
 /// What `Status` says of a disk that is full.
-const DISK_FULL: &str = "no room on the disk of this member";
+const DISK_FULL: &str = "the disk of this member is full";
 
 const DISK_STALLED: &str = "the disk has not answered for";
 
-const HEALING: &str = "this member lost part of its log and does not count until it is healed";
+const HEALING: &str =
+    "this member lost part of its log and is left out of quorums until the log is repaired";
 
 /// What `HashKV` shows as the last compaction before there was one.
 const NEVER_COMPACTED: i64 = -1;

@@ -87,7 +87,7 @@ async fn create(
         protocol: protocol.clone().unwrap_or_default(),
     };
     if *replicas == Some(0) {
-        return Err(Failure::arguments("--replicas 0: somebody must hold it"));
+        return Err(Failure::arguments("--replicas 0: a keyspace needs at least one replica"));
     }
     caller.client.create_keyspace(request).await?;
     let count = *shards as usize;

@@ -124,7 +124,7 @@ pub(super) fn space(machine: &MachineFacts) -> Found {
     let what = format!("{} has room for {}", machine.dir, size(space));
     if space < SEGMENTS * segment {
         let why = format!("the log alone wants {}", size(SEGMENTS * segment));
-        let remedy = "make room, or begin the node with a smaller --segment-bytes";
+        let remedy = "free some space, or start the node with a smaller --segment-bytes";
         return one(Some(Finding::new(When::Now, what, why, remedy)));
     }
     let wanted = CHECKPOINTS * quota + SEGMENTS * segment;

@@ -139,8 +139,8 @@ mod tests {
         let status = some[1].status.as_mut().unwrap();
         status.errors = vec!["etcdserver: no leader".into(), "memberID:2 alarm:NOSPACE".into()];
         assert_eq!(troubles(&cluster(some.clone())), Some(Vec::new()));
-        some[1].status.as_mut().unwrap().errors.push("no room on the disk".into());
-        assert_eq!(troubles(&cluster(some.clone())).unwrap()[0].what, "n2: no room on the disk");
+        some[1].status.as_mut().unwrap().errors.push("the disk is full".into());
+        assert_eq!(troubles(&cluster(some.clone())).unwrap()[0].what, "n2: the disk is full");
         let status = some[1].status.as_mut().unwrap();
         status.errors = vec!["the disk has not answered for 12 s".into()];
         let found = &troubles(&cluster(some)).unwrap()[0];

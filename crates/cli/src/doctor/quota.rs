@@ -54,14 +54,14 @@ pub(super) fn alarms(cluster: &Cluster) -> Found {
     let full = |id: u64| {
         let mut status = cluster.responding().filter(|(node, _)| node.member.id == id);
         status.any(|(_, status)| {
-            status.errors.iter().any(|error| error.starts_with("no room on the disk"))
+            status.errors.iter().any(|error| error.starts_with("the disk of this member is full"))
         })
     };
     let finding = |(id, kind): (u64, &str)| {
         let (why, remedy) = match kind {
             "NOSPACE" if full(id) => (
                 "too few disks have space, and writes are refused",
-                "make room on its disk: the alarm ends by itself then".to_owned(),
+                "free space on its disk; the alarm then clears itself".to_owned(),
             ),
             "NOSPACE" => (
                 "no member takes writes until it is called off",
@@ -168,8 +168,8 @@ mod tests {
             status.errors = raised.map(String::from).to_vec();
         }
         let mut full = some.clone();
-        full[1].status.as_mut().unwrap().errors.push("no room on the disk of this member".into());
-        assert!(alarms(&cluster(full)).unwrap()[0].remedy.starts_with("make room on its disk"));
+        full[1].status.as_mut().unwrap().errors.push("the disk of this member is full".into());
+        assert!(alarms(&cluster(full)).unwrap()[0].remedy.starts_with("free space on its disk"));
         let found = alarms(&cluster(some)).unwrap();
         let reported: Vec<&str> = found.iter().map(|finding| finding.what.as_str()).collect();
         assert_eq!(reported, ["the alarm NOSPACE of n2 stands", "the alarm CORRUPT of n3 stands"]);

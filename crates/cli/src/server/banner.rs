@@ -2,10 +2,11 @@
 
 use server::config::ServerConfig;
 
-/// The banner, for stdout.
-pub(crate) fn of(config: &ServerConfig) -> String {
+/// The banner, for stdout. `joins` means that the node is about to join an existing cluster.
+pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     let members = match config.initial_cluster.len() {
-        0 => "goes on with its data".to_owned(),
+        _ if joins => "joins a cluster".to_owned(),
+        0 => "restarts from its data".to_owned(),
         1 => "one durable node".to_owned(),
         several => format!("one of {several} members"),
     };

@@ -12,7 +12,7 @@ use std::time::Duration;
     name = "trimaran server",
     args_override_self = true,
     version,
-    about = "Run one node, told in etcd's words: flags, ETCD_… and TRIMARAN_… variables",
+    about = "Run one node; accepts etcd's flags, and ETCD_… and TRIMARAN_… variables",
     before_help = "Examples:
   trimaran server                                # one durable node on 2379/2380
   trimaran server --data-dir /var/lib/trimaran   # with its data there

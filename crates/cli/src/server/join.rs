@@ -46,7 +46,7 @@ async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining,
                 return Err(Failure::from(why).while_doing("join the cluster"));
             }
             Err(why) => {
-                tracing::info!(%why, "the cluster does not let this node in yet, trying on");
+                tracing::info!(%why, "cannot join the cluster yet; retrying");
                 tokio::time::sleep(PAUSE).await;
             }
         }
@@ -101,9 +101,13 @@ async fn attempt(
     };
     let spoken = client.status_and_protocol().await?.1;
     let Some(protocol) = spoken.as_deref().and_then(ProtocolKind::named) else {
-        return Ok(Err(Failure::error("that cluster is none of trimaran's: it cannot be joined")));
+        return Ok(Err(Failure::error("that is not a trimaran cluster, so it cannot be joined")));
     };
-    tracing::info!(member = format!("{me:x}"), cluster = format!("{cluster:x}"), "was let in");
+    tracing::info!(
+        member = format!("{me:x}"),
+        cluster = format!("{cluster:x}"),
+        "joined the cluster"
+    );
     Ok(Ok(Joining::new(cluster, me, protocol, members.into_iter().map(to_node).collect())))
 }
 
@@ -123,14 +127,14 @@ fn unreachable(members: &[Member], own: &[String]) -> Option<Failure> {
     let (here, there) = (local(own), members.iter().find(|member| !local(&member.peer_urls)));
     match (here, there, members.first()) {
         (true, Some(_), _) => Some(Failure::arguments(format!(
-            "the members would look for this node at {}, where every machine finds itself\n  \
+            "the members would look for this node at {}, which is a loopback address\n  \
              try: --insecure --listen-peer-urls http://ADDRESS:2380 --listen-client-urls \
              http://ADDRESS:2379, with an address of this machine",
             own.join(",")
         ))),
         (false, None, Some(Member { id, name, peer_urls, .. })) => {
             Some(Failure::arguments(format!(
-                "this node would look for member {name:?} at {}, where every machine finds itself\n  \
+                "this node would look for member {name:?} at {}, which is a loopback address\n  \
                  try: start {name} with --insecure --listen-peer-urls http://ADDRESS:2380, its \
                  machine's address, then there: trimaran member update {id:x} --peer-urls \
                  http://ADDRESS:2380",

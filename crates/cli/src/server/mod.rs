@@ -41,10 +41,10 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     }
     let _flush = log::start(&resolved.log_level)?;
     for name in unsupported::unknown_variables(&env::ProcessEnv) {
-        tracing::warn!(name, "a variable that is no flag of etcd's was ignored");
+        tracing::warn!(name, "ignored an environment variable that matches no flag");
     }
     // A closed stdout must not stop the node.
-    let _ = std::io::stdout().write_all(banner::of(&resolved.config).as_bytes());
+    let _ = std::io::stdout().write_all(banner::of(&resolved.config, resolved.joins).as_bytes());
     let mut config = resolved.config;
     warn_of_loopback(&config);
     warn_of_unused(&config);
@@ -66,7 +66,7 @@ fn warn_of_unused(config: &ServerConfig) {
         if tls.is_some() && listen.iter().any(|listen| !listen.secure) {
             tracing::warn!(
                 flag,
-                "there are certificates, and an http URL, where TLS is not spoken"
+                "certificates are configured, but an http:// URL of this flag is served without TLS"
             );
         }
     }
@@ -79,7 +79,7 @@ fn warn_of_loopback(config: &ServerConfig) {
     if !alone && advertised.iter().all(|url| urls::is_loopback(url)) {
         tracing::warn!(
             url = advertised.join(","),
-            "clients are told to find this node where every machine finds itself; set \
+            "this node advertises a loopback address to clients; set \
              --listen-client-urls or --advertise-client-urls to an address of this machine"
         );
     }

@@ -201,7 +201,7 @@ fn seed(text: &str) -> Result<u64, String> {
 pub(super) fn seeds(text: &str, first: Option<u64>) -> Result<Range<u64>, String> {
     let range = match text.split_once("..") {
         Some((from, to)) if first.is_none() => seed(from)?..seed(to)?,
-        Some(_) => return Err(format!("--seeds {text} says all: --seed is one too many")),
+        Some(_) => return Err(format!("--seeds {text} cannot be combined with --seed")),
         None => {
             let count: u64 = text.parse().map_err(|_| format!("--seeds {text}: write A..B"))?;
             let from =
@@ -235,7 +235,7 @@ fn protocols(text: &str) -> Result<Protocols, String> {
     for name in text.split(',') {
         let protocol = protocol(name)?;
         if all.contains(&protocol) {
-            return Err(format!("{name} stands there twice"));
+            return Err(format!("{name} is listed twice"));
         }
         all.push(protocol);
     }
@@ -286,7 +286,8 @@ mod tests {
         use ProtocolKind::{Paxos, Raft, Zab};
         assert_eq!(protocols("zab"), Ok(Protocols(vec![Zab])));
         assert_eq!(protocols("paxos,raft"), Ok(Protocols(vec![Paxos, Raft])));
-        for (text, why) in [("raft,", "there are raft, paxos, zab"), ("zab,raft,zab", "zab stands")]
+        for (text, why) in
+            [("raft,", "there are raft, paxos, zab"), ("zab,raft,zab", "zab is listed twice")]
         {
             let output = protocols(text).expect_err(text);
             assert!(output.contains(why), "{output}");

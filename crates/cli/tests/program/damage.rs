@@ -55,7 +55,7 @@ fn a_node_with_a_damaged_log_is_healed_by_the_others() {
     let log = cluster.dir.join(format!("{}.log", hurt.name));
     let output = |what: &str| fs::read_to_string(&log).unwrap_or_default().contains(what);
     wait_until("it says what it lost", || output("is damaged at byte"));
-    wait_until("it is healed", || output("healed: the log is whole again"));
+    wait_until("it is healed", || output("the log was repaired from peers"));
     wait_until("nothing is left set aside", || {
         files(&dir, "lost-").is_empty() && files(&dir, "node.healing").is_empty()
     });

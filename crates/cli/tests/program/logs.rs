@@ -80,6 +80,6 @@ fn strangers_cannot_fill_a_disk_with_warnings() {
     send(server.pid(), Signal::TERM);
     assert_eq!(server.wait(), Some(0));
     let log = std::fs::read_to_string(&path).expect("the log");
-    let warnings = log.lines().filter(|line| line.contains("refused a call")).count();
+    let warnings = log.lines().filter(|line| line.contains("rejected a connection")).count();
     assert!((1..500).contains(&warnings), "{warnings} warnings");
 }

@@ -79,12 +79,12 @@ for number in 1 2 3; do
 done
 serves n1
 terminal n1 'until [ $(trimaran member list | grep -c localhost:2379) = 3 ]; do sleep 0.1; done'
-terminal n1 'grep -o "clients are told to find this node where every machine" /var/log/trimaran.log'
+terminal n1 'grep -o "this node advertises a loopback address" /var/log/trimaran.log'
 stop n3
 terminal n1 'trimaran status || true; trimaran endpoint health --cluster 2>&1 || echo "and fails"'
 "#,
     );
-    assert!(output.contains("clients are told to find this node where every machine"), "{output}");
+    assert!(output.contains("this node advertises a loopback address"), "{output}");
     assert!(!output.contains("healthy: any"), "{output}");
     for name in ["n2", "n3"] {
         let told = format!(

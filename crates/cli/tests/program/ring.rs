@@ -39,14 +39,14 @@ fn a_picture_shows_both_sides_of_a_change() {
 fn what_makes_no_sense_is_refused_with_a_way_out() {
     for (words, part) in [
         (&["ring"][..], "required"),
-        (&["ring", "n1", "n2"], "3 replicas need as many nodes, and 2 are there"),
+        (&["ring", "n1", "n2"], "3 replicas need as many nodes, but only 2 can hold them"),
         (&["ring", "n1", "n1", "--replicas", "1"], "\"n1\" is named twice"),
         (&["ring", "n1:0"], "n1@east:2"),
         (&["ring", "n1", "--replicas", "0"], "at least one"),
         (&["ring", "n1", "--replicas", "1", "--shards", "0"], "a keyspace has 1 to 4096"),
         (&["ring", "n1", "--replicas", "1", "--shards", "4097"], "a keyspace has 1 to 4096"),
         (&["ring", "n1", "n2", "n3", "--leave", "n4"], "no such node"),
-        (&["ring", "n1", "n2", "n3", "--leave", "n3"], "and 2 are there"),
+        (&["ring", "n1", "n2", "n3", "--leave", "n3"], "but only 2 can hold them"),
     ] {
         let output = run(words);
         assert!(output.code != Some(0) && output.err.contains(part), "{words:?}: {output:?}");

@@ -160,7 +160,7 @@ fn a_list_of_protocols_that_makes_no_sense_is_refused_before_the_run() {
     let nowhere = "no/such/folder/three.html";
     for (protocols, more, why) in [
         ("raft,pigeons", &["--seed", "1"][..], "\"pigeons\" is none; there are raft, paxos, zab"),
-        ("raft,zab,raft", &["--seed", "1"], "raft stands there twice"),
+        ("raft,zab,raft", &["--seed", "1"], "raft is listed twice"),
         ("raft,zab", &["--seeds", "1..3"], "takes several"),
         ("raft,zab", &["--seed", "1", "--story"], "takes several"),
         ("raft,zab", &["--seed", "1", "--html", nowhere], "cannot write no/such/folder/three.html"),

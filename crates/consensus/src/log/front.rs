@@ -61,7 +61,7 @@ impl Log {
         let Some(place) = self.place(upto).filter(|place| place.index > self.base.index) else {
             return false;
         };
-        invariant!(I28, upto <= self.commit, "forgot {upto}, chosen up to {}", self.commit);
+        invariant!(I28, upto <= self.commit, "trimmed to {upto}, committed up to {}", self.commit);
         let clock = self.clock_at(upto).unwrap_or_default();
         self.advance_base(place, clock);
         true
@@ -90,7 +90,7 @@ impl Log {
 
     /// Replaces the whole log with a checkpoint above the commit index. The caller manages entries after `place`.
     pub fn skip_to(&mut self, place: Place, clock: u64, members: Members, out: &mut Outbox) -> Lsn {
-        invariant!(I136, place.index > self.commit, "{place:?}, chosen up to {}", self.commit);
+        invariant!(I136, place.index > self.commit, "{place:?}, committed up to {}", self.commit);
         self.reset_to(place, clock, members);
         (self.commit, self.unreported_commit) = (place.index, None);
         self.write_restore(true, out)

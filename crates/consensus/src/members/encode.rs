@@ -46,11 +46,12 @@ impl Members {
         let (by, named) = match version {
             VERSION => (0, Vec::new()),
             _ => {
-                let by = read_number(&mut reader, "word of the directory")?;
+                let by = read_number(&mut reader, "metadata version")?;
                 (by, read_ids(&mut reader, VOTERS_MAX + VOTERS_MAX + LEARNERS_MAX)?)
             }
         };
-        let incarnation = |id: NodeId| Ok((id, read_number(&mut reader, "life of a member")?));
+        let incarnation =
+            |id: NodeId| Ok((id, read_number(&mut reader, "incarnation of a member")?));
         let incarnations = named.into_iter().map(incarnation).collect::<Result<Vec<_>, _>>()?;
         reader.finish()?;
         if version != VERSION && incarnations.is_empty() && by == 0 {

@@ -84,7 +84,7 @@ impl Paxos {
     /// The election coordinator lets this replica campaign.
     pub(super) fn on_claim(&mut self, now: Time, out: &mut Outbox) {
         if matches!(self.role, Role::Follower(_)) && self.core.backoff.is_yielding(now) {
-            return out.drop_message("somebody else stands");
+            return out.drop_message("another candidate is campaigning");
         }
         self.on_campaign(now, out);
     }
@@ -95,7 +95,7 @@ impl Paxos {
         match &self.role {
             _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
             _ if !self.core.may_lead() => out.drop_message("it has no vote"),
-            Role::Proposer(_) => out.drop_message("it stands already"),
+            Role::Proposer(_) => out.drop_message("it is already a candidate"),
             _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
             _ => self.canvass(now, out),
         }

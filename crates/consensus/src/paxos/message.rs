@@ -195,7 +195,7 @@ impl Message {
     /// Reads a message that fills the rest of `reader`.
     pub fn decode(mut reader: Reader) -> Result<Self, CodecError> {
         if reader.left() > FRAME_BYTES_MAX {
-            return Err(invalid("length of a letter", reader.left() as u64));
+            return Err(invalid("length of a message", reader.left() as u64));
         }
         let (number, non_voting) = match reader.u8()? {
             NON_VOTING_ACCEPTED => (7, true),
@@ -276,7 +276,7 @@ fn read_content(reader: &mut Reader, number: u8) -> Result<Content, CodecError> 
         11 => Content::ReadAnswer { ctx: reader.u64()?, index: read_index(reader)? },
         12 => Content::TakeOver,
         16 => Content::Commit { commit: read_index(reader)? },
-        other => return Err(invalid("kind of a paxos letter", u64::from(other))),
+        other => return Err(invalid("kind of a paxos message", u64::from(other))),
     })
 }
 

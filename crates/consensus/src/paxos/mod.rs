@@ -230,7 +230,7 @@ impl Paxos {
             | Content::TakeOver
                 if ballot.node != from =>
             {
-                out.drop_message("a ballot of somebody else");
+                out.drop_message("a ballot of another proposer");
             }
             Content::Prepare { from: first, .. } => self.on_prepare(now, from, ballot, first, out),
             Content::Accept { .. } | Content::Commit { .. } | Content::Learn { .. }

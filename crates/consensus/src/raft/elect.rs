@@ -112,7 +112,7 @@ impl Raft {
             _ if !self.core.may_lead() => out.drop_message("it has no vote"),
             _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
             Role::Follower(_) if self.core.backoff.is_yielding(now) => {
-                out.drop_message("somebody else stands");
+                out.drop_message("another candidate is campaigning");
             }
             Role::Follower(_) | Role::PreCandidate(PreCandidate { claims: false, .. }) => {
                 self.campaign(now, true, out);

@@ -200,7 +200,7 @@ impl Message {
     /// Reads a message that fills the rest of `reader`.
     pub fn decode(mut reader: Reader) -> Result<Self, CodecError> {
         if reader.left() > FRAME_BYTES_MAX {
-            return Err(invalid("length of a letter", reader.left() as u64));
+            return Err(invalid("length of a message", reader.left() as u64));
         }
         let (number, non_voting) = split_tag(reader.u8()?);
         let term = read_number(&mut reader, "term")?;
@@ -294,7 +294,7 @@ fn read_content(reader: &mut Reader, number: u8) -> Result<Content, CodecError> 
             Content::Pulled { prev, last, entries: read_entries(reader, prev.index)? }
         }
         21 => Content::Commit { place: read_place(reader)? },
-        other => return Err(invalid("kind of a raft letter", u64::from(other))),
+        other => return Err(invalid("kind of a raft message", u64::from(other))),
     })
 }
 

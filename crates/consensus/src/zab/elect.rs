@@ -108,7 +108,7 @@ impl Zab {
     /// The election coordinator lets this replica campaign.
     pub(super) fn on_turn(&mut self, now: Time, out: &mut Outbox) {
         if matches!(self.role, Role::Follower(_)) && self.core.backoff.is_yielding(now) {
-            return out.drop_message("somebody else claims");
+            return out.drop_message("another candidate is campaigning");
         }
         self.on_campaign(now, out);
     }

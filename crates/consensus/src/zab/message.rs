@@ -246,14 +246,14 @@ impl Message {
     /// Reads a message that fills the rest of `reader`.
     pub fn decode(mut reader: Reader) -> Result<Self, CodecError> {
         if reader.left() > FRAME_BYTES_MAX {
-            return Err(invalid("length of a letter", reader.left() as u64));
+            return Err(invalid("length of a message", reader.left() as u64));
         }
         let number = reader.u8()?;
         let non_voting = number & NON_VOTING != 0;
         let ballot = read_ballot(&mut reader)?;
         let content = read_content(&mut reader, number & !NON_VOTING)?;
         if non_voting && !content.counts() {
-            return Err(invalid("kind of a zab letter", u64::from(number)));
+            return Err(invalid("kind of a zab message", u64::from(number)));
         }
         reader.finish()?;
         Ok(Self { ballot, non_voting, content })
@@ -358,7 +358,7 @@ fn read_content(reader: &mut Reader, number: u8) -> Result<Content, CodecError> 
         19 => Content::ReadAnswer { ctx: reader.u64()?, index: read_index(reader)? },
         20 => Content::HandOver,
         21 => Content::EpochOver,
-        other => return Err(invalid("kind of a zab letter", u64::from(other))),
+        other => return Err(invalid("kind of a zab message", u64::from(other))),
     })
 }
 

@@ -150,13 +150,13 @@ fn what_exceeds_a_bound_is_refused_before_it_is_built() {
 #[test]
 fn what_no_version_means_is_refused() {
     let refused: [(&[u8], &str); 10] = [
-        (&[4, 1, 12, 7], "protocol of a letter"),
-        (&[2, 2, 5, 7, 1], "version of a letter"),
-        (&[2, 1, 17, 7, 1], "kind of a paxos letter"),
+        (&[4, 1, 12, 7], "protocol of a message"),
+        (&[2, 2, 5, 7, 1], "version of a message"),
+        (&[2, 1, 17, 7, 1], "kind of a paxos message"),
         (&[2, 1, 7, 7, 1, 0, 0, 33], "count of stretches"),
         (&[2, 1, 4, 7, 1, 0, 0, 0, 0, 9], "count of entries"),
-        (&[1, 2, 12, 7], "version of a letter"),
-        (&[1, 1, 22, 7], "kind of a raft letter"),
+        (&[1, 2, 12, 7], "version of a message"),
+        (&[1, 1, 22, 7], "kind of a raft message"),
         (&[1, 1, 4, 7, 2, 5, 2, 1], "yes or no"),
         (&[1, 1, 5, 7, 5, 2, 1, 0, 1, 5, 2, 9, 1, 0], "kind of an entry"),
         (&[1, 1, 12, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], "term"),

@@ -219,7 +219,7 @@ fn it_gets_the_log_and_reads_are_served_at_it() {
     world.settle();
     assert_eq!(world.node(2).answers, [Answer::ReadAt { id, index: Index(2) }]);
     let nobody = world.turn(1, Input::Transfer { to: Some(NodeId(2)) });
-    assert_eq!(dropped(&nobody), Some("nobody to hand over to"));
+    assert_eq!(dropped(&nobody), Some("no target for the leadership transfer"));
 }
 
 /// It is given a checkpoint like any other that is behind.

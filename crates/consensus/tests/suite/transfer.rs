@@ -175,7 +175,10 @@ fn a_lost_message_is_said_again_at_the_next_tick() {
 fn what_cannot_be_done_is_dropped_by_name() {
     let mut world = led(3);
     for to in [1, 9] {
-        assert_eq!(dropped(&transfer(&mut world, 1, Some(to))), Some("nobody to hand over to"));
+        assert_eq!(
+            dropped(&transfer(&mut world, 1, Some(to))),
+            Some("no target for the leadership transfer")
+        );
     }
     assert_eq!(dropped(&transfer(&mut world, 2, None)), Some("only a leader hands over"));
     transfer(&mut world, 1, Some(2));
@@ -184,7 +187,10 @@ fn what_cannot_be_done_is_dropped_by_name() {
         Some("a transfer is under way, or nothing to hand over yet")
     );
     let mut alone = led(1);
-    assert_eq!(dropped(&transfer(&mut alone, 1, None)), Some("nobody to hand over to"));
+    assert_eq!(
+        dropped(&transfer(&mut alone, 1, None)),
+        Some("no target for the leadership transfer")
+    );
 }
 
 #[test]

@@ -12,7 +12,7 @@ const QUIET: Scope = Scope { protocol: ProtocolKind::Paxos, ..SILENT };
 pub const SHORT: &[Scope] = &[
     Scope {
         name: "first-ballot",
-        about: "three empty disks, questions by letters, one candidate beside every other",
+        about: "three empty disks, questions by messages, one candidate beside every other",
         start: Start::Cold,
         budget: Budget { stands: 2, ..NOTHING },
         candidates: &[1, 2],
@@ -35,7 +35,7 @@ pub const SHORT: &[Scope] = &[
     },
     Scope {
         name: "parted",
-        about: "places that differ in entry and ballot, and anybody stands",
+        about: "places that differ in entry and ballot, and any node campaigns",
         start: Start::Parted,
         budget: Budget { stands: 1, ..NOTHING },
         candidates: &[1, 2, 3],
@@ -87,7 +87,7 @@ pub const SHORT: &[Scope] = &[
     },
     Scope {
         name: "one-heal",
-        about: "a disk is lost, its node is healed, and a second ballot",
+        about: "a disk is lost, its log is repaired, and a second ballot",
         budget: Budget { losses: 1, heals: 1, stands: 1, ..NOTHING },
         candidates: &[2],
         may_fail: &[3],
@@ -170,7 +170,7 @@ pub const LONG: &[Scope] = &[
     },
     Scope {
         name: "one-restore",
-        about: "a checkpoint taken over by a node whose places differ, which loses its power",
+        about: "a checkpoint installed by a node whose places differ, which loses its power",
         start: Start::Parted,
         budget: Budget { proposals: 1, checkpoints: 1, installs: 1, crashes: 1, ..NOTHING },
         may_fail: &[1],
@@ -204,7 +204,7 @@ pub const LONG: &[Scope] = &[
     },
     Scope {
         name: "heartbeat-and-ballot",
-        about: "a command, a second ballot and a pulse: what may be lost is sent again",
+        about: "a command, a second ballot and a heartbeat: what may be lost is sent again",
         budget: Budget { stands: 1, proposals: 1, ticks: 1, ..NOTHING },
         candidates: &[2],
         slow: &[],
@@ -224,7 +224,7 @@ pub const LONG: &[Scope] = &[
 /// Worlds too large to exhaust, used only to search for bugs.
 pub const VAST: &[Scope] = &[Scope {
     name: "heal-and-stand",
-    about: "a disk is lost beside a command, its node is healed, and two more ballots",
+    about: "a disk is lost beside a command, its log is repaired, and two more ballots",
     budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
     may_fail: &[3],
     candidates: &[1, 2],

@@ -29,19 +29,19 @@ fn content(content: &Content) -> String {
         }
         Content::Vote { last } => format!("vote for me; my log ends at {}", at(*last)),
         Content::VoteForced { last } => {
-            format!("vote for me, the leader told me to stand; my log ends at {}", at(*last))
+            format!("vote for me, the leader asked me to campaign; my log ends at {}", at(*last))
         }
         Content::VoteAnswer { granted, .. } => format!("{}, you have my vote", yes(*granted)),
         Content::Append { prev, commit, entries: all } => {
-            format!("behind {} comes {}; chosen up to {commit}", at(*prev), entries(all))
+            format!("behind {} comes {}; committed up to {commit}", at(*prev), entries(all))
         }
-        Content::Commit { place } => format!("chosen up to {}", at(*place)),
+        Content::Commit { place } => format!("committed up to {}", at(*place)),
         Content::AppendAnswer { matched } => format!("my disk has your log up to {matched}"),
         Content::Reject { tried, near } => {
             format!("my log is not yours at {tried}; they may agree at {}", at(*near))
         }
         Content::Heartbeat { commit, round } => {
-            format!("I lead, round {round}; chosen up to {commit}")
+            format!("I lead, round {round}; committed up to {commit}")
         }
         Content::HeartbeatAnswer { held, matched, round } => {
             format!(
@@ -55,6 +55,6 @@ fn content(content: &Content) -> String {
             format!("behind {} I have {}; my log ends at {}", at(*prev), entries(all), at(*last))
         }
         Content::TermOver => "your term is over".to_owned(),
-        Content::TimeoutNow => "stand for leader now".to_owned(),
+        Content::TimeoutNow => "campaign now".to_owned(),
     }
 }

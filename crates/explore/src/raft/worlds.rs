@@ -6,7 +6,7 @@ use crate::scope::{Budget, NOTHING, QUIET, Scope, Start, Sync};
 pub const SHORT: &[Scope] = &[
     Scope {
         name: "first-election",
-        about: "three empty disks, pre-votes by letters, one candidate beside every other",
+        about: "three empty disks, pre-votes by messages, one candidate beside every other",
         start: Start::Cold,
         budget: Budget { stands: 2, ..NOTHING },
         candidates: &[1, 2],
@@ -36,7 +36,7 @@ pub const SHORT: &[Scope] = &[
     },
     Scope {
         name: "one-pull",
-        about: "logs that differ, any is completed from any other, and n3 stands",
+        about: "logs that differ, any is completed from any other, and n3 campaigns",
         start: Start::Parted,
         budget: Budget { pulls: 1, stands: 1, ..NOTHING },
         candidates: &[3],
@@ -45,7 +45,7 @@ pub const SHORT: &[Scope] = &[
     },
     Scope {
         name: "one-restore",
-        about: "a checkpoint taken over by a node whose log differs, which loses its power",
+        about: "a checkpoint installed by a node whose log differs, which loses its power",
         start: Start::Parted,
         budget: Budget { proposals: 1, checkpoints: 1, installs: 1, crashes: 1, ..NOTHING },
         may_fail: &[1],
@@ -62,7 +62,7 @@ pub const SHORT: &[Scope] = &[
     },
     Scope {
         name: "one-heal",
-        about: "a disk is lost, its node is healed, and a second ballot",
+        about: "a disk is lost, its log is repaired, and a second ballot",
         budget: Budget { losses: 1, heals: 1, stands: 1, ..NOTHING },
         may_fail: &[3],
         candidates: &[2],
@@ -105,7 +105,7 @@ pub const LONG: &[Scope] = &[
     },
     Scope {
         name: "election-and-crash",
-        about: "three empty disks, pre-votes by letters, two candidates, a loss of power",
+        about: "three empty disks, pre-votes by messages, two candidates, a loss of power",
         start: Start::Cold,
         budget: Budget { stands: 2, crashes: 1, ..NOTHING },
         candidates: &[1, 2],
@@ -132,7 +132,7 @@ pub const LONG: &[Scope] = &[
     },
     Scope {
         name: "pull-and-ballot",
-        about: "logs that differ, any is completed from any other, and anybody stands",
+        about: "logs that differ, any is completed from any other, and any node campaigns",
         start: Start::Parted,
         budget: Budget { pulls: 1, stands: 1, ..NOTHING },
         candidates: &[1, 2, 3],
@@ -160,7 +160,7 @@ pub const LONG: &[Scope] = &[
     },
     Scope {
         name: "two-pulls",
-        about: "logs that differ, two are completed, and somebody stands",
+        about: "logs that differ, two are completed, and one node campaigns",
         start: Start::Parted,
         budget: Budget { pulls: 2, stands: 1, ..NOTHING },
         candidates: &[1, 2, 3],
@@ -186,7 +186,7 @@ pub const LONG: &[Scope] = &[
     },
     Scope {
         name: "restore-and-ballot",
-        about: "a checkpoint for a node whose log differs, and which stands",
+        about: "a checkpoint for a node whose log differs, and which campaigns",
         start: Start::Parted,
         budget: Budget { checkpoints: 1, installs: 1, stands: 1, ..NOTHING },
         candidates: &[1],
@@ -217,7 +217,7 @@ pub const LONG: &[Scope] = &[
 pub const VAST: &[Scope] = &[
     Scope {
         name: "heal-and-stand",
-        about: "a disk is lost beside a command, its node is healed, and two more ballots",
+        about: "a disk is lost beside a command, its log is repaired, and two more ballots",
         budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
         may_fail: &[3],
         candidates: &[1, 2],

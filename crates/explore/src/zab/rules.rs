@@ -20,7 +20,7 @@ pub const RULES: &[&str] = &[
     "two logs that hold one entry agree in all before it",
     "the best history of any majority holds everything that is delivered",
     "an epoch is claimed, promised and counted when that is on disk",
-    "the history that is told with a promise is the one on disk",
+    "the history that is sent with a promise is the one on disk",
     "NEWLEADER is acknowledged, and a follower in sync, when the log and f.a are on disk",
 ];
 

@@ -31,7 +31,7 @@ fn content(content: &Content) -> String {
         Content::Claim { history } => format!("would you follow me? {}", log(history)),
         Content::CEpoch => "this epoch I have promised".to_owned(),
         Content::NewEpoch { forced } => {
-            let why = if *forced { ", the leader told me to claim it" } else { "" };
+            let why = if *forced { ", the leader asked me to campaign" } else { "" };
             format!("promise me this epoch{why}")
         }
         Content::AckEpoch { history } => format!("promised; {}", log(history)),

@@ -10,7 +10,7 @@ const QUIET: Scope = Scope { protocol: ProtocolKind::Zab, ..SILENT };
 pub const SHORT: &[Scope] = &[
     Scope {
         name: "first-epoch",
-        about: "three empty disks, CEPOCH by letters, one claimant beside every other",
+        about: "three empty disks, CEPOCH by messages, one claimant beside every other",
         start: Start::Cold,
         budget: Budget { stands: 2, ..NOTHING },
         candidates: &[1, 2],
@@ -74,7 +74,7 @@ pub const SHORT: &[Scope] = &[
     },
     Scope {
         name: "one-heal",
-        about: "a disk is lost, its node is healed, and a second epoch",
+        about: "a disk is lost, its log is repaired, and a second epoch",
         budget: Budget { losses: 1, heals: 1, stands: 1, ..NOTHING },
         candidates: &[2],
         may_fail: &[3],
@@ -163,7 +163,7 @@ pub const LONG: &[Scope] = &[
     },
     Scope {
         name: "heartbeat-and-epoch",
-        about: "a command, a second epoch and a pulse: what may be lost is sent again",
+        about: "a command, a second epoch and a heartbeat: what may be lost is sent again",
         budget: Budget { stands: 1, proposals: 1, ticks: 1, ..NOTHING },
         candidates: &[2],
         slow: &[],
@@ -184,7 +184,7 @@ pub const LONG: &[Scope] = &[
 pub const VAST: &[Scope] = &[
     Scope {
         name: "heal-and-claim",
-        about: "a disk is lost beside a command, its node is healed, and two more epochs",
+        about: "a disk is lost beside a command, its log is repaired, and two more epochs",
         budget: Budget { losses: 1, heals: 1, stands: 2, proposals: 1, ..NOTHING },
         may_fail: &[3],
         candidates: &[1, 2],
@@ -202,7 +202,7 @@ pub const VAST: &[Scope] = &[
     },
     Scope {
         name: "one-restore",
-        about: "a checkpoint taken over by a node whose log differs, which loses its power",
+        about: "a checkpoint installed by a node whose log differs, which loses its power",
         start: Start::Parted,
         budget: Budget { proposals: 1, checkpoints: 1, installs: 1, crashes: 1, ..NOTHING },
         may_fail: &[1],

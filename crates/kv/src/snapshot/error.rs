@@ -55,7 +55,7 @@ impl fmt::Display for SnapshotError {
             Self::Damaged => write!(f, "the chunk is damaged"),
             Self::Format { got } => write!(f, "chunk format {got} is newer than this build"),
             Self::Kind { got } => write!(f, "chunk kind {got} is newer than this build"),
-            Self::OutOfOrder { kind } => write!(f, "a chunk of kind {kind} cannot stand here"),
+            Self::OutOfOrder { kind } => write!(f, "unexpected chunk of kind {kind}"),
             Self::Keyspace { got } => write!(f, "the state of keyspace {got}"),
             Self::Field(why) => write!(f, "in a chunk {why}"),
             Self::Contradiction { what } => write!(f, "the state contradicts itself: {what}"),

@@ -78,7 +78,7 @@ impl BootError {
 impl fmt::Display for BootError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.fmt_reason(f)?;
-        let advice = "; nothing is lost: make room and start again";
+        let advice = "; nothing is lost: free some disk space and start again";
         if self.is_disk_full() { f.write_str(advice) } else { Ok(()) }
     }
 }

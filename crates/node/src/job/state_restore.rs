@@ -31,7 +31,7 @@ pub(crate) enum StateRestoreError {
 impl fmt::Display for StateRestoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Metadata(error) => write!(f, "the directory cannot be read: {error}"),
+            Self::Metadata(error) => write!(f, "the cluster metadata cannot be read: {error}"),
             Self::Service(error) => error.fmt(f),
             Self::Place { expected, got } => write!(f, "the state is of {got}, not of {expected}"),
         }

@@ -56,7 +56,10 @@ fn a_damaged_log_is_healed_and_its_node_may_lead_again() {
     spoil(&mut cluster.disks[hurt]);
     cluster.start(hurt);
     let report = cluster.nodes[hurt].as_ref().unwrap().report.clone();
-    assert!(report.contains("is damaged at byte") && report.contains("is healed"), "{report}");
+    assert!(
+        report.contains("is damaged at byte") && report.contains("will be repaired"),
+        "{report}"
+    );
     assert!(traces(&mut cluster.disks[hurt]).len() > 1, "a mark, and what was set aside");
     cluster.put(others[0], "d", "5");
     cluster.run(whole);
@@ -86,7 +89,10 @@ fn without_room_for_a_new_log_it_starts_when_there_is_some() {
     for room in [0, 4096, 4096] {
         disk.limit(Some(disk.used() + room));
         let refused = boot(disk, &options, cluster.now).map(|it| it.report).unwrap_err();
-        assert!(refused.is_disk_full() && refused.to_string().contains("make room"), "{refused}");
+        assert!(
+            refused.is_disk_full() && refused.to_string().contains("free some disk space"),
+            "{refused}"
+        );
         assert_eq!(traces(disk).len() > 1, room > 0);
     }
     disk.limit(None);

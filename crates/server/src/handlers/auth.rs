@@ -42,12 +42,12 @@ pub(super) async fn begin(dispatcher: &Dispatcher, password: String) {
         if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
             let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
             if request_as_node(dispatcher, change, Level::Linearizable).await.is_some() {
-                info!("authentication is enabled; there is a user root");
+                info!("authentication is enabled and the user root exists");
                 return;
             }
         }
         if !core::mem::replace(&mut waited, true) {
-            info!("clients are served when a majority is there and has a user root");
+            info!("waiting for a quorum and for the user root before serving clients");
         }
         sleep(PAUSE).await;
     }

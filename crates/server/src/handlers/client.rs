@@ -20,7 +20,7 @@ impl ClientIdentity {
         let certificate = peer.as_ref().and_then(Peer::certificate);
         let common_name = certificate.and_then(|certificate| certificate.common_name);
         if let Some(name) = &common_name {
-            debug!(name, "a client has shown a certificate");
+            debug!(name, "a client presented a certificate");
         }
         Self { peer, from, common_name: common_name.map(Into::into) }
     }

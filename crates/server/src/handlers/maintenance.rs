@@ -62,7 +62,7 @@ impl Maintenance for MaintenanceService {
         request: Request<wire::DefragmentRequest>,
     ) -> Result<Response<wire::DefragmentResponse>, Status> {
         self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
-        info!("defragment: nothing to do, the data is kept without gaps");
+        info!("defragment: nothing to do, the storage does not fragment");
         Ok(Response::new(etcd_api::defragment()))
     }
 

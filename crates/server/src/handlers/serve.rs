@@ -137,14 +137,14 @@ async fn serve_connection(
             // Silent for too long.
             Some(Err(_)) => return,
             None => {
-                debug!(%from, "too many connections at once: closed one whose handshake was not over");
+                debug!(%from, "too many pending handshakes: closed one connection");
                 return slots.refuse();
             }
         },
         () = closing => return,
     };
     if protocol == WireProtocol::Tls {
-        return warn!(%from, "refused a client that speaks TLS: this address is listened on with http://");
+        return warn!(%from, "rejected a TLS client on an http:// listener");
     }
     let client = ClientIdentity::of(&socket, from.ip());
     let metrics = Arc::clone(shared.dispatcher.metrics());
@@ -154,7 +154,7 @@ async fn serve_connection(
         ClientSocket { socket, start, authority, pings, goaway: None, metrics, slot: None };
     match protocol {
         WireProtocol::Http2 if endpoint.metrics_only => {
-            debug!(%from, "a client of gRPC where only metrics and health are served");
+            debug!(%from, "rejected a gRPC client on the metrics listener");
         }
         WireProtocol::Http2 => {
             stream.slot = slots.client(from.ip());
@@ -212,8 +212,8 @@ async fn http2(
         Ok(Ok(stream)) => {
             serve_or_migrate(Connection::new(shared.clone(), client, stream, calls), &shared).await
         }
-        Ok(Err(why)) => debug!(%from, %why, "no HTTP/2 after all"),
-        Err(_) => debug!(%from, "no HTTP/2 settings came"),
+        Ok(Err(why)) => debug!(%from, %why, "the HTTP/2 handshake failed"),
+        Err(_) => debug!(%from, "the client sent no HTTP/2 settings"),
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn begin(
     let Response::Snapshot(snapshot) = answer else { return Err(mismatch()) };
     let (index, revision) = (snapshot.place().index.0, snapshot.revision().0);
     let partial = snapshot.is_partial();
-    info!(index, revision, partial, "a backup is streamed");
+    info!(index, revision, partial, "streaming a backup");
     let writing = Writing::new(header.cluster_id, metadata.keyspace, snapshot);
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
     tokio::spawn(serve(BackupWriter(Some(writing)), blobs, dispatcher.clone(), permit));

@@ -189,7 +189,7 @@ impl LiveMetrics {
         to.register("trimaran_asks_refused", refused, self.refused.clone());
         let queue = "Bytes that wait for a connection to a peer";
         to.register("trimaran_peer_queue_bytes", queue, self.peer_queue.clone());
-        let lost = "Frames that found no room or no connection";
+        let lost = "Frames dropped because the queue was full or there was no connection";
         to.register("trimaran_peer_frames_lost", lost, self.peer_lost.clone());
         let failures = "Frames that were not sent";
         to.register("etcd_network_peer_sent_failures", failures, self.peer_failures.clone());

@@ -62,9 +62,9 @@ impl PeerAcceptor {
             Ok((connection, hello, remote)) => self.listen(connection, hello, &remote).await,
             // A peer that dials in parallel keeps only the first connection that succeeds.
             Err(HandshakeError::ClosedEarly) => {
-                debug!(%from, "a call on the peer port was given up")
+                debug!(%from, "a connection on the peer port was closed before its handshake")
             }
-            Err(why) => warn!(%from, %why, "refused a call on the peer port"),
+            Err(why) => warn!(%from, %why, "rejected a connection on the peer port"),
         }
     }
 
@@ -105,7 +105,7 @@ impl PeerAcceptor {
             () = remote.retired() => "it is no peer any more, or reached elsewhere".into(),
         };
         remote.link.incoming_closed(hello.class);
-        info!(peer = remote.name, class = ?hello.class, why, "a connection of a peer closed");
+        info!(peer = remote.name, class = ?hello.class, why, "a connection from a peer closed");
     }
 
     fn stream_of(&self, hello: &Hello) -> Arc<InboundStream> {

@@ -137,7 +137,7 @@ async fn call(
 /// Logs a failure only if it differs from the previous one.
 fn log_failure(last: &mut String, why: String, class: Class, remote: &RemoteNode) {
     if *last != why {
-        info!(peer = remote.name, ?class, why, "cannot reach a peer, trying on");
+        info!(peer = remote.name, ?class, why, "cannot reach a peer; retrying");
         *last = why;
     }
 }

@@ -20,11 +20,11 @@ pub(super) enum HandshakeError {
     Io(#[from] io::Error),
     #[error("{0}")]
     Hello(#[from] HelloError),
-    #[error("it was closed without a word; the log of the other side may say why")]
+    #[error("it closed the connection without a response; the log of the other side may say why")]
     ClosedEarly,
     #[error("{0}")]
     Certificate(String),
-    #[error("it speaks TLS, and this address is listened on with http://")]
+    #[error("it speaks TLS, but this is an http:// listener")]
     Encrypted,
     #[error("it speaks TLS, and its URL says http://")]
     NeedsTls,

@@ -96,7 +96,7 @@ fn alarms(world: &World) -> usize {
     listed.unwrap().into_inner().alarms.len()
 }
 
-const FULL: &str = "no room on the disk of this member";
+const FULL: &str = "the disk of this member is full";
 
 #[test]
 fn a_full_disk_refuses_writes_and_loses_nothing() {

@@ -11,8 +11,9 @@ pub fn lacks(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
     let revision = snapshot.revision();
     let lacks = !snapshot.is_partial() && revision < acknowledged;
     lacks.then(|| {
-        let what =
-            format!("ends at {revision:?}, and {acknowledged:?} was told before it was asked for");
+        let what = format!(
+            "ends at {revision:?}, and {acknowledged:?} was acknowledged before it was requested"
+        );
         Violation::new("backup", what)
     })
 }

@@ -44,7 +44,7 @@ impl Copies {
         let fewer = holders.len() < before.len().min(shard.least);
         let alive = lost.find(|node| !self.given_up.contains(node)).filter(|_| fewer)?;
         let what = format!(
-            "{group} was on {before:?} and is on {holders:?}: nobody has called {alive} dead"
+            "{group} was on {before:?} and is on {holders:?}: {alive} was never declared dead"
         );
         Some(Violation::new("copies", what))
     }

@@ -58,7 +58,7 @@ impl<'a> LinearChecker<'a> {
             let Some(done) = &step.done else { continue };
             let Some(asked) = done.asked else {
                 if !self.is_housekeeping(&done.command) {
-                    self.wrong(format!("nobody asked for {:?} at {place}", done.command));
+                    self.wrong(format!("no client requested {:?} at {place}", done.command));
                 }
                 continue;
             };
@@ -68,9 +68,11 @@ impl<'a> LinearChecker<'a> {
             let op =
                 self.ops.get(asked).filter(|op| matches_request(op, done) && op.invoke < step.at);
             match op {
-                None => self.wrong(format!("nobody asked for {done:?} at {place}")),
+                None => self.wrong(format!("no client requested {done:?} at {place}")),
                 Some(op) if matches!(op.outcome, Outcome::Failed(_)) => {
-                    self.wrong(format!("{place} holds what was said not to be done: {op:?}"));
+                    self.wrong(format!(
+                        "{place} holds a write that was reported as failed: {op:?}"
+                    ));
                 }
                 Some(_) => {}
             }
@@ -355,11 +357,11 @@ mod tests {
     #[test]
     fn what_nobody_asked_for_is_seen() {
         let ops = [wrote("a", 1, 3, 2)];
-        assert!(says(&ops, &log(&[(0, 2, "b")])).contains("nobody asked"));
-        assert!(says(&ops, &[line(None, None, 2, &put("a"))]).contains("nobody asked"));
-        assert!(says(&ops, &log(&[(0, 2, "a"), (7, 3, "x")])).contains("nobody asked"));
+        assert!(says(&ops, &log(&[(0, 2, "b")])).contains("no client requested"));
+        assert!(says(&ops, &[line(None, None, 2, &put("a"))]).contains("no client requested"));
+        assert!(says(&ops, &log(&[(0, 2, "a"), (7, 3, "x")])).contains("no client requested"));
         let early = [unknown(What::Write(put("a"), None), 5)];
-        assert!(says(&early, &log(&[(0, 2, "a")])).contains("nobody asked"));
+        assert!(says(&early, &log(&[(0, 2, "a")])).contains("no client requested"));
     }
 
     #[test]
@@ -371,7 +373,7 @@ mod tests {
     fn what_was_said_to_have_failed_must_not_appear() {
         let mut failed = wrote("a", 1, 3, 2);
         failed.outcome = Outcome::Failed(RequestError::NoLeader);
-        assert!(says(&[failed], &log(&[(0, 2, "a")])).contains("said not to be done"));
+        assert!(says(&[failed], &log(&[(0, 2, "a")])).contains("reported as failed"));
     }
 
     #[test]
@@ -478,7 +480,7 @@ mod tests {
     fn only_rules_allow_chores() {
         let compact = Command::Compact(Compact { revision: Revision(1), physical: false });
         let lines = [line(None, None, 2, &compact)];
-        assert!(says(&[], &lines).contains("nobody asked"));
+        assert!(says(&[], &lines).contains("no client requested"));
         let rules = Housekeeping { keeps: true, quota: false };
         assert_eq!(check(&[], &replay(&lines), rules), []);
         assert_eq!(at(1).order, 1);

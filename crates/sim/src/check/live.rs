@@ -107,7 +107,7 @@ pub fn check(nodes: &[Healed], waited: Duration) -> Vec<Violation> {
             late(format!("{} acknowledged no write", name(node)));
         }
         if !healed.whole {
-            late(format!("{} is not whole again", name(node)));
+            late(format!("{} has not repaired its log", name(node)));
         }
     }
     let states: Vec<States> = nodes.iter().map(|it| it.states.clone()).collect();
@@ -167,7 +167,7 @@ mod tests {
     fn a_node_that_is_not_healed_is_seen() {
         let found =
             check(&[healed(true, 5), Healed { whole: false, ..healed(true, 5) }], Duration::ZERO);
-        assert!(found[0].what.contains("n2 is not whole again"));
+        assert!(found[0].what.contains("n2 has not repaired its log"));
     }
 
     #[test]

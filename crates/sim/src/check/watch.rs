@@ -103,7 +103,7 @@ fn check_compacted(
     let (oldest, top) = watch_history.compacted?;
     let next = watch_history.resume().unwrap_or(from);
     let true_then = replay.compactions().any(|(place, at)| at == oldest && place <= top);
-    let what = || format!("said to be compacted at {oldest}, wanted {next}");
+    let what = || format!("reported as compacted at {oldest}, wanted {next}");
     (!true_then || next >= oldest).then(|| wrong(watch_history, what())).flatten()
 }
 

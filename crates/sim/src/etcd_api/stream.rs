@@ -206,7 +206,7 @@ impl WatchClient {
         }
         let ours = self.id == Some(response.watch_id);
         let behind = batches.last().is_none_or(|(last, _)| *last <= newest);
-        let wrong = || format!("watch {:?} was told {response:?}", self.id);
+        let wrong = || format!("watch {:?} received {response:?}", self.id);
         (ours && behind).then_some(WatchMessage::Events(batches)).ok_or_else(wrong)
     }
 }

@@ -220,7 +220,7 @@ function trouble(it) {
     pen.strokeStyle = colour.line; pen.lineWidth = 9; pen.globalAlpha = 0.6;
     pen.beginPath(); pen.moveTo(a, y(it.node)); pen.lineTo(b, y(it.node)); pen.stroke();
     pen.lineWidth = 1; pen.globalAlpha = 1;
-    pen.fillStyle = colour.ink; pen.fillText("stands still", a + 4, y(it.node) - 8);
+    pen.fillStyle = colour.ink; pen.fillText("paused", a + 4, y(it.node) - 8);
   }
   if (it.what !== "cut" || state.off.has(K["partitions"])) return;
   pen.strokeStyle = colour.hatch;

@@ -13,7 +13,7 @@ pub(super) fn message(message: &Message) -> (Kind, u64, String) {
         Content::CanvassAnswer { granted: true } => (Kind::Vote, "canvass reply: I would".into()),
         Content::CanvassAnswer { .. } => (Kind::Vote, "canvass reply: I would not".into()),
         Content::Prepare { from, forced } => {
-            let why = if *forced { ", told to stand" } else { "" };
+            let why = if *forced { ", leadership transfer" } else { "" };
             (Kind::Vote, format!("prepare: from {} on{why}", from.0))
         }
         Content::Promise { from, slots, .. } if slots.is_empty() => {

@@ -16,7 +16,7 @@ pub(super) fn message(message: &Message) -> (Kind, u64, String) {
         }
         Content::Vote { last } => (Kind::Vote, format!("RequestVote: my log {}", ends(*last))),
         Content::VoteForced { last } => {
-            (Kind::Vote, format!("RequestVote: told to stand, my log {}", ends(*last)))
+            (Kind::Vote, format!("RequestVote: leadership transfer, my log {}", ends(*last)))
         }
         Content::VoteAnswer { granted, last } => {
             (Kind::Vote, format!("RequestVote reply: {}; my log {}", yes(*granted), ends(*last)))
@@ -64,7 +64,7 @@ pub(super) fn message(message: &Message) -> (Kind, u64, String) {
             (Kind::Append, format!("Pull reply: {count} entries behind {index}"))
         }
         Content::TermOver => (Kind::Other, "TermOver: mine is newer".into()),
-        Content::TimeoutNow => (Kind::Vote, "TimeoutNow: stand for leader at once".into()),
+        Content::TimeoutNow => (Kind::Vote, "TimeoutNow: campaign at once".into()),
     };
     let non_voting = if *non_voting { " (from a node without a vote)" } else { "" };
     (kind, *term, format!("{text}{non_voting}"))

@@ -13,9 +13,7 @@ pub(super) fn message(message: &Message) -> (Kind, u64, String) {
         }
         Content::CEpoch => (Kind::Vote, format!("CEPOCH: I promised epoch {}", ballot.round)),
         Content::NewEpoch { forced: false } => (Kind::Vote, "NEWEPOCH".into()),
-        Content::NewEpoch { forced: true } => {
-            (Kind::Vote, "NEWEPOCH: told to claim by the leader".into())
-        }
+        Content::NewEpoch { forced: true } => (Kind::Vote, "NEWEPOCH: leadership transfer".into()),
         Content::AckEpoch { history } => {
             let (epoch, last) = (history.accepted.round, ends(history.last));
             (Kind::Vote, format!("ACKEPOCH: my log {last}, accepted in epoch {epoch}"))

@@ -39,7 +39,7 @@ impl World {
                 self.nodes.insert(id, node);
                 self.record_event(Kind::Start, node, || report.clone());
                 self.story.add(now, &[2, node as u64, process], || {
-                    format!("start {} life {process}: {report}", name(node))
+                    format!("start {} incarnation {process}: {report}", name(node))
                 });
                 self.sockets(node, true);
                 self.wake(node);
@@ -89,7 +89,7 @@ impl World {
         let (now, until) = (self.now, self.now + span);
         self.recording.add(|| Shot {
             end: Some(until),
-            ..Shot::new(Kind::Pause, now, Some(node), format!("stands still for {span:.1?}"))
+            ..Shot::new(Kind::Pause, now, Some(node), format!("is paused for {span:.1?}"))
         });
         self.host_mut(node).paused = until;
         self.story.add(self.now, &[4, node as u64, until.0], || {
@@ -221,7 +221,7 @@ impl World {
     pub fn free(&mut self, node: usize) {
         self.done(|| ScriptAction::Intervention(Intervention::Free { node }));
         self.host_mut(node).disk.free();
-        self.record_event(Kind::Disk, node, || "its disk has room again".into());
+        self.record_event(Kind::Disk, node, || "its disk has free space again".into());
         self.story.add(self.now, &[17, node as u64], || format!("free  {}", name(node)));
     }
 
@@ -233,7 +233,7 @@ impl World {
     }
 
     fn cut_as(&mut self, name: u64, cut: Cut) {
-        assert!(!self.healed, "a cut in a world that was healed: {cut:?}");
+        assert!(!self.healed, "a partition after the faults ended: {cut:?}");
         self.done(|| ScriptAction::Intervention(Intervention::Cut { name, cut }));
         self.story.add(self.now, &[5, name], || format!("cut   {cut:?}"));
         let now = self.now;
@@ -298,7 +298,7 @@ impl World {
         self.story.add(self.now, &[6], || "heal".into());
         let now = self.now;
         self.recording
-            .add(|| Shot::new(Kind::Note, now, None, "no more faults: all is healed".into()));
+            .add(|| Shot::new(Kind::Note, now, None, "no more faults: recovery begins".into()));
         self.net.heal();
         self.notice = 10_000;
         (self.healed, self.healed_at) = (true, now);

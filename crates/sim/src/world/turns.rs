@@ -222,7 +222,7 @@ impl World {
                     self.found.extend(self.agree.leader(node, *group, *term, *leader));
                 }
                 if *leader == id && self.host(node).checkpoints.lost_data {
-                    let what = format!("{} leads {group}, and is not whole", name(node));
+                    let what = format!("{} leads {group} before its log is repaired", name(node));
                     self.found.push(Violation::new("repair", what));
                 }
                 if *leader == id && *group == GroupId::DEFAULT {
@@ -286,7 +286,7 @@ impl World {
                     Shot { group: Some(*group), ..at(Kind::Checkpoint, content) }
                 }
                 Note::Installed { group, index, .. } => {
-                    let content = format!("has taken over a checkpoint of index {}", index.0);
+                    let content = format!("has installed a checkpoint of index {}", index.0);
                     Shot { group: Some(*group), ..at(Kind::Checkpoint, content) }
                 }
                 Note::Dropped { from, why } => {
@@ -378,7 +378,7 @@ impl World {
         if issuer == DiskIssuer::Log {
             let content = match disk_outcome {
                 DiskOutcome::Completed => "the log is on disk",
-                DiskOutcome::Lie => "the disk says that the log is on it, and lies",
+                DiskOutcome::Lie => "the disk acknowledges a sync that it has not done",
                 DiskOutcome::Failed => "the disk fails",
             };
             self.recording.add(|| Shot {

@@ -300,7 +300,7 @@ impl Replica {
 
     /// Answers requests whose deadline has passed. Only a write that was never proposed is known to have failed.
     pub(crate) fn expire(&mut self, turn: &mut TurnContext<'_>, expired: &BTreeSet<RequestId>) {
-        self.reads.expire_snapshots(turn, &self.log, &self.state, expired);
+        self.reads.expire_snapshots(turn, &self.log, &self.state, expired, self.healing.is_some());
         self.reads.forget(expired);
         self.state
             .volatile
@@ -397,7 +397,7 @@ impl Replica {
         timeout: Duration,
     ) -> Option<Snapshot> {
         let leaderless = self.log.leader().is_none() && clock.since(self.log.lead_since) >= timeout;
-        leaderless.then(|| self.state.snapshot(true))
+        (leaderless && self.healing.is_none()).then(|| self.state.snapshot(true))
     }
 
     /// The status of this replica. The fields about the whole node are left empty.

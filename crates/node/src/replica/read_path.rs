@@ -130,20 +130,22 @@ impl ReadPath {
     }
 
     /// Ends the wait of serializable reads after a restart if no leader has appeared. With a leader they go on
-    /// waiting, because the missing entries are on their way.
+    /// waiting, because the missing entries are on their way. They also do while `repairing` a damaged log.
     pub(super) fn on_timeout(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
+        repairing: bool,
     ) {
         let RestartGuard::Waiting { until, asked } = self.guard else { return };
         if until > turn.now {
             return;
         }
-        self.guard = match log.leader() {
-            Some(_) => RestartGuard::Waiting { until: turn.now + log.election_timeout, asked },
-            None => RestartGuard::TimedOut { asked },
+        self.guard = if log.leader().is_some() || repairing {
+            RestartGuard::Waiting { until: turn.now + log.election_timeout, asked }
+        } else {
+            RestartGuard::TimedOut { asked }
         };
         if self.can_serve_locally(state.machine.applied()) {
             for read in &self.pending.take(|read| matches!(read.origin, ReadOrigin::Weak(_))) {
@@ -157,13 +159,14 @@ impl ReadPath {
     }
 
     /// Answers expired snapshot requests if there is no leader. One that accepts a partial snapshot gets the local
-    /// state, which may be all that is left.
+    /// state, which may be all that is left, unless the replica is `repairing` a damaged log.
     pub(super) fn expire_snapshots(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         state: &AppliedState,
         expired: &BTreeSet<RequestId>,
+        repairing: bool,
     ) {
         if log.leader().is_some() {
             return;
@@ -174,7 +177,9 @@ impl ReadPath {
         };
         for read in self.pending.take(is_expired) {
             let response = match read.query {
-                StateQuery::Snapshot { partial: true } => Response::Snapshot(state.snapshot(true)),
+                StateQuery::Snapshot { partial: true } if !repairing => {
+                    Response::Snapshot(state.snapshot(true))
+                }
                 _ => Response::Error(RequestError::NoLeader),
             };
             if let ReadOrigin::Client(id) = read.origin {

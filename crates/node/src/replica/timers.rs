@@ -38,7 +38,7 @@ impl Replica {
         if self.leadership.should_campaign(turn.now, &self.log) {
             self.step(turn, Input::Claim);
         }
-        self.reads.on_timeout(turn, &mut self.log, &mut self.state);
+        self.reads.on_timeout(turn, &mut self.log, &mut self.state, self.healing.is_some());
         self.writes.on_timeout(turn, &self.log);
         self.advance(turn);
         self.checkpoints.continue_fetch(turn, &self.log, self.state.machine.applied());

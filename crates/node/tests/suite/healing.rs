@@ -1,13 +1,12 @@
 //! A log that lost something: its node is non-voting until it is whole, and healed by the
 //! others without a person.
 
-use crate::harness::Cluster;
-use crate::harness::plain;
+use crate::harness::{Cluster, get, plain};
 use base::GroupId;
 use journal::disk::Disk;
 use journal::memory::MemoryDisk;
 use node::boot::boot;
-use node::event::{Body, Response};
+use node::event::{Body, Level, RequestError, Response, StateQuery};
 
 fn in_step(cluster: &Cluster) -> bool {
     let mut groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter();
@@ -72,7 +71,7 @@ fn a_damaged_log_is_healed_and_its_node_may_lead_again() {
     cluster.kill(hurt);
     cluster.start(hurt);
     let report = &cluster.nodes[hurt].as_ref().unwrap().report;
-    assert!(!report.contains("healed"), "{report}");
+    assert!(!report.contains("repaired"), "{report}");
 }
 
 /// A new log needs room. Without it the start is refused, wherever it ends, and nothing
@@ -149,4 +148,31 @@ fn damage_on_a_majority_halts_and_destroys_nothing() {
         assert_eq!((status.leader, status.healing.is_some()), (None, at != 2));
     }
     assert!(traces(&mut cluster.disks[0]).iter().any(|it| it.ends_with(".seg")));
+}
+
+/// Its state is empty, which a client could not tell from data that was deleted.
+#[test]
+fn without_a_leader_it_serves_neither_local_reads_nor_partial_backups() {
+    let mut cluster = filled();
+    let intact = cluster.leader();
+    let (hurt, away) = ((intact + 1) % 3, (intact + 2) % 3);
+    cluster.kill(hurt);
+    spoil(&mut cluster.disks[hurt]);
+    cluster.kill(away);
+    let end = cluster.now + std::time::Duration::from_secs(20);
+    cluster.run(|cluster| cluster.now > end);
+    cluster.start(hurt);
+    let read = || get("a", Level::Serializable);
+    let backup = || plain(Body::Read(StateQuery::Snapshot { partial: true }));
+    // Both while the wait after the start lasts, and long after it.
+    for request in [backup(), read(), backup(), read()] {
+        let response = cluster.answer(hurt, request);
+        let refused =
+            matches!(response, Response::Error(RequestError::NoLeader | RequestError::TimedOut));
+        assert!(refused, "{response:?}");
+    }
+    assert!(matches!(cluster.answer(intact, backup()), Response::Snapshot(it) if it.is_partial()));
+    cluster.start(away);
+    cluster.run(whole);
+    assert!(matches!(cluster.answer(hurt, read()), Response::Service(_)));
 }

@@ -292,7 +292,7 @@ mod tests {
         cluster_status.add(vec![led(DEFAULT, &[1, 2, 3], &[2, 1, 3])], Some(1));
         let (state, spare, problems) = judged(young, Some(cluster_status));
         assert_eq!((state, spare), (HealthState::Degraded, 1));
-        assert_eq!(problems[0], "n2 has not published its client URLs yet");
+        assert_eq!(problems[0], "n2 has no known client URL");
     }
 
     #[test]

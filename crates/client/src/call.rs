@@ -103,7 +103,7 @@ impl Client {
                 }
                 AttemptResult::Failed(status) => last_error = Some(status.message().to_owned()),
                 AttemptResult::Silent => {
-                    last_error = Some(format!("{} does not answer", slot.name))
+                    last_error = Some(format!("{} did not answer in time", slot.name))
                 }
             }
             self.avoid(&target);

@@ -76,6 +76,12 @@ impl fmt::Display for PlanError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoReplicas => write!(f, "0 replicas: a shard needs at least one"),
+            Self::TooFewNodes { nodes: 0, .. } => {
+                write!(
+                    f,
+                    "no node can hold shards yet; a new cluster first needs all of its members to start"
+                )
+            }
             Self::TooFewNodes { replicas, nodes } => write!(
                 f,
                 "{replicas} replicas need as many nodes, but only {nodes} can hold them now; start or add \

@@ -27,7 +27,7 @@ impl NodeHealth {
             Some(_) => None,
             None if self.member.name.is_empty() => Some("has not started"),
             None if self.misrouted_url.is_some() => Some("cannot be asked"),
-            None if self.has_no_usable_url() => Some("has not published its client URLs yet"),
+            None if self.has_no_usable_url() => Some("has no known client URL"),
             None => Some("does not answer"),
         }
     }

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::note::note;
 use crate::print;
 use client::Client;
-use client::wire::AuthStatusRequest;
+use client::wire::{AuthStatusRequest, Member};
 use std::io::Write;
 use tokio::time::{sleep, timeout};
 
@@ -46,7 +46,7 @@ async fn healthy(caller: &ClientContext) -> ClusterHealth {
 
 /// Requests the status of every member, each within the dial timeout.
 pub(super) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealth, Failure> {
-    let mut members = caller.client.known_members().await?.members;
+    let mut members = members(caller).await?;
     members.sort_by(|a, b| a.name.cmp(&b.name));
     let time_limit = caller.timeouts.dial;
     let answers = join_all(members.iter().map(|member| reach(caller, member))).await;
@@ -73,6 +73,34 @@ pub(super) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealt
     let has_users = if cluster_status.is_some() { has_users(&caller.client).await } else { None };
     let protocol = protocol.as_deref().unwrap_or("unknown");
     Ok(ClusterHealth { has_users, ..ClusterHealth::new(nodes, protocol, cluster_status) })
+}
+
+/// The members, as far as they are known without a leader.
+///
+/// A node knows no client URLs before the first election, or after it has lost its log. Missing ones are taken from the
+/// other endpoints: from their lists, and from which member answers at each.
+async fn members(caller: &ClientContext) -> Result<Vec<Member>, Failure> {
+    let mut members = caller.client.known_members().await?.members;
+    let lacks_url = |member: &Member| !member.name.is_empty() && member.client_urls.is_empty();
+    if !members.iter().any(lacks_url) {
+        return Ok(members);
+    }
+    let lists = caller.endpoints.iter().map(|endpoint| {
+        let (client, time_limit) = (caller.of(endpoint).ok(), caller.timeouts.dial);
+        async move { timeout(time_limit, client?.known_members()).await.ok()?.ok() }
+    });
+    for (endpoint, list) in caller.endpoints.iter().zip(join_all(lists).await) {
+        let Some(list) = list.flatten() else { continue };
+        for member in members.iter_mut().filter(|member| lacks_url(member)) {
+            if let Some(known) = list.members.iter().find(|known| known.id == member.id) {
+                member.client_urls.clone_from(&known.client_urls);
+            }
+            if lacks_url(member) && list.header.is_some_and(|it| it.member_id == member.id) {
+                member.client_urls.push(endpoint.clone());
+            }
+        }
+    }
+    Ok(members)
 }
 
 async fn has_users(client: &Client) -> Option<bool> {

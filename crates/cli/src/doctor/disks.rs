@@ -75,8 +75,10 @@ pub(super) fn space(cluster: &Cluster) -> Found {
         let needs = data + SPARE_BYTES;
         let when = if free < needs { When::Soon } else { When::OneDay };
         let what = format!("{name}'s disk has {} of {} left", size(free as u64), size(all as u64));
-        let why =
-            "when it is full, the member stores nothing new; if two of three are, nobody can write";
+        let why = format!(
+            "it needs {} free for a checkpoint and the log; when a majority of disks is full, nobody can write",
+            size(needs as u64)
+        );
         let remedy = "make space there, or move the data directory to a larger disk";
         (free < needs || free < all * FREE_SHARE).then(|| Finding::new(when, what, why, remedy))
     });

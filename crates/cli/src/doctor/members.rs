@@ -25,6 +25,9 @@ pub(super) fn silent(cluster: &Cluster) -> Found {
         // Removing a member needs a majority.
         let remedy = match cluster.cluster_health.state {
             _ if node.misrouted_url.is_some() => node.misrouting_hint().unwrap_or_default(),
+            _ if node.member.client_urls.is_empty() => {
+                "start it; if it is running, add it to --endpoints".to_owned()
+            }
             HealthState::NoQuorum => "start it".to_owned(),
             _ => format!("start it; if it is gone for good: trimaran member remove {name}"),
         };

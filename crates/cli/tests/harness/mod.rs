@@ -7,6 +7,7 @@ pub(crate) mod network;
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -106,6 +107,12 @@ pub(crate) fn directory(name: &str) -> PathBuf {
         std::fs::remove_dir_all(&dir).expect("the old directory goes");
     }
     dir
+}
+
+/// Ports that were free a moment ago.
+pub(crate) fn ports<const N: usize>() -> [u16; N] {
+    let held = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+    held.map(|held| held.local_addr().expect("its address").port())
 }
 
 pub(crate) fn text(path: &Path) -> &str {

@@ -1,12 +1,11 @@
 //! Backups of real processes, and clusters that begin with them.
 
 use crate::harness::{
-    Cluster, Output, Running, command, directory, etcdctl, run, send, text, wait_until,
+    Cluster, Output, Running, command, directory, etcdctl, ports, run, send, text, wait_until,
 };
 use rustix::process::Signal;
 use std::fs;
 use std::io::Write;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -34,12 +33,6 @@ fn home(name: &str) -> PathBuf {
     let home = directory(name);
     fs::create_dir_all(&home).expect("a directory");
     home
-}
-
-/// Ports that were free a moment ago.
-fn ports<const N: usize>() -> [u16; N] {
-    let held = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-    held.map(|held| held.local_addr().expect("its address").port())
 }
 
 /// A member that is restored from `file` and started, and where its clients find it.

@@ -1,9 +1,12 @@
 //! `status`: what it says of a cluster that loses one node after another, and gets them back.
 
-use crate::harness::{Cluster, Output, command, run, send, wait_until};
+use crate::harness::{
+    Cluster, Output, Running, command, directory, ports, run, send, text, wait_until,
+};
 use rustix::process::Signal;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Stdio;
 
 /// Nobody is called silent because the machine is slow.
 fn status(cluster: &Cluster, words: &[&str]) -> Output {
@@ -39,6 +42,27 @@ fn the_first_line_tells_how_much_more_can_be_lost() {
     others.iter().for_each(|node| drop(cluster.dev(&["start", &node.name]).ok()));
     let output = status(&cluster, &["--wait"]).ok();
     assert!(output.starts_with("healthy: any one node can be lost\n"), "{output}");
+}
+
+/// No member has published its client URLs yet, and all three used to be reported as not answering.
+#[test]
+fn before_the_first_election_only_the_absent_member_is_reported() {
+    let home = directory("status-early");
+    let [c1, c2, p1, p2, p3] = ports().map(|port| format!("http://127.0.0.1:{port}"));
+    let all = format!("n1={p1},n2={p2},n3={p3}");
+    let _running = [("n1", &c1, &p1), ("n2", &c2, &p2)].map(|(name, client, peer)| {
+        let mut server = command();
+        server.args(["server", "--name", name, "--data-dir", text(&home.join(name))]);
+        server.args(["--listen-client-urls", client, "--listen-peer-urls", peer]);
+        server.args(["--initial-cluster", &all]).stderr(Stdio::null());
+        Running::start(server)
+    });
+    let endpoints = format!("{c1},{c2}");
+    wait_until("only n3 is missing", || {
+        let output = run(&["--endpoints", &endpoints, "status"]).out;
+        output.contains("n3 has no known client URL")
+            && output.contains("n1, n2: etcdserver: no leader")
+    });
 }
 
 /// It judged shards by the members that were to hold them, and advised to throw data away.

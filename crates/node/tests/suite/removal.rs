@@ -153,16 +153,42 @@ fn a_dead_member_goes_at_once() {
     assert_eq!(cluster.answer(0, removal(other)), Response::Unchanged(MemberError::TooFewHolders));
 }
 
-#[test]
-fn a_dead_member_stays_while_a_shard_has_no_majority_without_it() {
-    let (mut cluster, groups) = sharded(5);
+/// Two nodes, other than the first, that hold a shard together.
+fn two_holders(cluster: &Cluster, groups: &[GroupId]) -> (usize, usize) {
     let holds = |at: usize| {
         let lane = &cluster.nodes[at].as_ref().unwrap().lane;
         groups.iter().filter(|group| lane.applied(**group).is_some()).collect::<BTreeSet<_>>()
     };
     let pairs = (1..5).flat_map(|one| (1..one).map(move |other| (one, other)));
-    let (one, other) =
-        { pairs }.find(|(one, other)| !holds(*one).is_disjoint(&holds(*other))).unwrap();
+    { pairs }.find(|(one, other)| !holds(*one).is_disjoint(&holds(*other))).unwrap()
+}
+
+/// A holder that is busy for a moment used to be taken for lost, and the removal was rejected.
+#[test]
+fn the_removal_of_a_dead_member_waits_for_another_holder_that_is_late() {
+    let (mut cluster, groups) = sharded(5);
+    let (dead, late) = two_holders(&cluster, &groups);
+    let node = id(&cluster, dead);
+    let pass = |cluster: &mut Cluster, millis| {
+        let end = cluster.now + Duration::from_millis(millis);
+        cluster.run(|cluster| cluster.now >= end);
+    };
+    cluster.kill(dead);
+    pass(&mut cluster, 3000);
+    cluster.cut = Some(late);
+    pass(&mut cluster, 300);
+    let ask = cluster.ask(0, removal(node));
+    pass(&mut cluster, 100);
+    assert_eq!(cluster.replies.get(&ask), None);
+    cluster.cut = None;
+    cluster.run(|cluster| cluster.replies.contains_key(&ask));
+    assert!(matches!(cluster.replies[&ask], Response::Members(_)), "{:?}", cluster.replies[&ask]);
+}
+
+#[test]
+fn a_dead_member_stays_while_a_shard_has_no_majority_without_it() {
+    let (mut cluster, groups) = sharded(5);
+    let (one, other) = two_holders(&cluster, &groups);
     let node = id(&cluster, one);
     cluster.kill(one);
     cluster.kill(other);

@@ -33,7 +33,7 @@ pub(super) struct Removal {
 }
 
 enum RemovalStep {
-    /// Wait until the shards have moved if the member is drained, else until its liveness is known.
+    /// Wait until the shards have moved if the member is drained, else until its liveness and that of the other holders is known.
     Wait {
         drained: bool,
     },
@@ -103,13 +103,19 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
         return RemovalStep::Propose(Change::Remove { node, dead: false });
     }
     let heard = view.is_reachable(node);
-    let silence = view.host.connectivity.silence(view.now, node);
-    let dead = !heard && silence >= view.host.election_timeout() * DEAD_AFTER;
-    if base::mutant!(CopiesDroppedFirst, dead, true) {
-        let spared = keyspaces.shards().all(|shard| has_majority_without(view, shard, node));
-        return match spared {
-            true => RemovalStep::Propose(Change::Remove { node, dead: true }),
-            false => RemovalStep::End(MemberError::NoMajority),
+    if base::mutant!(CopiesDroppedFirst, is_dead(view, node), true) {
+        let spared = |is_up: &dyn Fn(NodeId) -> bool| {
+            keyspaces.shards().all(|shard| has_majority_without(shard, node, is_up))
+        };
+        return if spared(&|holder| view.is_reachable(holder)) {
+            RemovalStep::Propose(Change::Remove { node, dead: true })
+        } else if !spared(&|holder| !is_dead(view, holder)) {
+            RemovalStep::End(MemberError::NoMajority)
+        } else if view.now < until {
+            // Another holder is late, which is too little evidence for either answer.
+            RemovalStep::Wait { drained }
+        } else {
+            RemovalStep::End(MemberError::HoldsShards)
         };
     }
     match keyspaces.is_drained(node) {
@@ -121,8 +127,12 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     }
 }
 
+fn is_dead(view: &PlannerView<'_>, node: NodeId) -> bool {
+    let silence = view.host.connectivity.silence(view.now, node);
+    !view.is_reachable(node) && silence >= view.host.election_timeout() * DEAD_AFTER
+}
+
 /// Whether a shard keeps its majority without this node.
-fn has_majority_without(view: &PlannerView<'_>, shard: &Shard, node: NodeId) -> bool {
-    let there = |holder| holder != node && view.is_reachable(holder);
-    shard.since(node).is_none() || shard.has_majority(there)
+fn has_majority_without(shard: &Shard, node: NodeId, is_up: impl Fn(NodeId) -> bool) -> bool {
+    shard.since(node).is_none() || shard.has_majority(|holder| holder != node && is_up(holder))
 }

@@ -66,14 +66,6 @@ fn a_cluster_lives_through_everything() {
     for client in clients {
         runtime.block_on(client).expect("no client saw anything wrong");
     }
-    let done = life.done();
-    println!(
-        "{} operations in default, {} in {NAME}, {} of unknown outcome; faults: {:?}",
-        done[0],
-        done[1],
-        life.shared.unknown.load(Ordering::Relaxed),
-        life.faults
-    );
 }
 
 /// A cluster, and what befell it so far.
@@ -197,6 +189,18 @@ impl Life {
             let enough = done.load(Ordering::Relaxed) + 200;
             wait_until("clients get on", || done.load(Ordering::Relaxed) >= enough);
         }
+    }
+}
+
+/// Prints the counts, also after a failure.
+impl Drop for Life {
+    fn drop(&mut self) {
+        let [default, sharded] = self.done();
+        let unknown = self.shared.unknown.load(Ordering::Relaxed);
+        println!(
+            "{default} operations in default, {sharded} in {NAME}, {unknown} of unknown outcome; faults: {:?}",
+            self.faults
+        );
     }
 }
 

@@ -300,7 +300,7 @@ impl Replica {
 
     /// Answers requests whose deadline has passed. Only a write that was never proposed is known to have failed.
     pub(crate) fn expire(&mut self, turn: &mut TurnContext<'_>, expired: &BTreeSet<RequestId>) {
-        self.reads.expire_snapshots(turn, &self.log, &self.state, expired, self.healing.is_some());
+        self.reads.expire_snapshots(turn, &self.log, &self.state, expired, self.lacks_state());
         self.reads.forget(expired);
         self.state
             .volatile
@@ -390,6 +390,12 @@ impl Replica {
         lagging
     }
 
+    /// Whether the local state is no fallback without a leader: its log is being repaired, or it is empty and on a
+    /// new disk. Only the peers of such a node know whether the cluster is new too.
+    fn lacks_state(&self) -> bool {
+        self.healing.is_some() || (self.non_voting && self.state.machine.applied() == Index::ZERO)
+    }
+
     /// A partial snapshot of the local state, if there has been no leader for `timeout`.
     pub(crate) fn snapshot_without_leader(
         &self,
@@ -397,7 +403,7 @@ impl Replica {
         timeout: Duration,
     ) -> Option<Snapshot> {
         let leaderless = self.log.leader().is_none() && clock.since(self.log.lead_since) >= timeout;
-        (leaderless && self.healing.is_none()).then(|| self.state.snapshot(true))
+        (leaderless && !self.lacks_state()).then(|| self.state.snapshot(true))
     }
 
     /// The status of this replica. The fields about the whole node are left empty.

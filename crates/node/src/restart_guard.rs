@@ -5,8 +5,8 @@
 //! stopped. A local read could then return an older revision than the node has already served. So such reads wait until
 //! a leader has reported the commit index and that index is applied; no node can have served anything newer. etcd
 //! similarly serves no client until a member has applied an entry of its own. The wait is bounded, because these reads
-//! matter most when there is no leader. It is not bounded while a damaged log is being repaired: that replica may have
-//! lost everything, and would report that no key exists.
+//! matter most when there is no leader. It is not bounded while a damaged log is being repaired, or while a node on a
+//! new disk has applied nothing: such a replica may have lost everything, and would report that no key exists.
 
 use base::Time;
 use core::time::Duration;

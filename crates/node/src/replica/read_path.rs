@@ -130,19 +130,19 @@ impl ReadPath {
     }
 
     /// Ends the wait of serializable reads after a restart if no leader has appeared. With a leader they go on
-    /// waiting, because the missing entries are on their way. They also do while `repairing` a damaged log.
+    /// waiting, because the missing entries are on their way. They also do if the replica `lacks_state`.
     pub(super) fn on_timeout(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
-        repairing: bool,
+        lacks_state: bool,
     ) {
         let RestartGuard::Waiting { until, asked } = self.guard else { return };
         if until > turn.now {
             return;
         }
-        self.guard = if log.leader().is_some() || repairing {
+        self.guard = if log.leader().is_some() || lacks_state {
             RestartGuard::Waiting { until: turn.now + log.election_timeout, asked }
         } else {
             RestartGuard::TimedOut { asked }
@@ -159,14 +159,14 @@ impl ReadPath {
     }
 
     /// Answers expired snapshot requests if there is no leader. One that accepts a partial snapshot gets the local
-    /// state, which may be all that is left, unless the replica is `repairing` a damaged log.
+    /// state, which may be all that is left, unless the replica `lacks_state`.
     pub(super) fn expire_snapshots(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         state: &AppliedState,
         expired: &BTreeSet<RequestId>,
-        repairing: bool,
+        lacks_state: bool,
     ) {
         if log.leader().is_some() {
             return;
@@ -177,7 +177,7 @@ impl ReadPath {
         };
         for read in self.pending.take(is_expired) {
             let response = match read.query {
-                StateQuery::Snapshot { partial: true } if !repairing => {
+                StateQuery::Snapshot { partial: true } if !lacks_state => {
                     Response::Snapshot(state.snapshot(true))
                 }
                 _ => Response::Error(RequestError::NoLeader),

@@ -38,7 +38,8 @@ impl Replica {
         if self.leadership.should_campaign(turn.now, &self.log) {
             self.step(turn, Input::Claim);
         }
-        self.reads.on_timeout(turn, &mut self.log, &mut self.state, self.healing.is_some());
+        let lacks_state = self.lacks_state();
+        self.reads.on_timeout(turn, &mut self.log, &mut self.state, lacks_state);
         self.writes.on_timeout(turn, &self.log);
         self.advance(turn);
         self.checkpoints.continue_fetch(turn, &self.log, self.state.machine.applied());

@@ -21,9 +21,8 @@ fn write(cluster: &mut Cluster, command: Command) -> OpReply {
     reply.result.unwrap()
 }
 
-/// A cluster with a keyspace of four shards: each key was written twice, and one hangs on the
-/// lease with this id.
-fn sharded() -> (Cluster, i64) {
+/// A cluster with an empty keyspace of four shards.
+fn unwritten() -> Cluster {
     let mut cluster = Cluster::new();
     let new = NewKeyspace {
         name: "orders".into(),
@@ -35,6 +34,13 @@ fn sharded() -> (Cluster, i64) {
     };
     let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
+    cluster
+}
+
+/// A cluster with a keyspace of four shards: each key was written twice, and one hangs on the
+/// lease with this id.
+fn sharded() -> (Cluster, i64) {
+    let mut cluster = unwritten();
     for value in ["old", "new"] {
         for key in KEYS {
             write(&mut cluster, Command::Put(pair(key, value)));
@@ -184,4 +190,27 @@ fn one_keyspace_alone_comes_back_too_and_half_of_one_does_not() {
     backups.pop();
     let half = restore(&backups, "a", None).map(drop);
     assert!(matches!(half, Err(ImportError::Missing(_))), "{half:?}");
+}
+
+/// One shard that refused would fail the backup of all others.
+#[test]
+fn a_restarted_node_without_a_majority_saves_shards_that_were_never_written() {
+    let mut cluster = unwritten();
+    let created = cluster.now + std::time::Duration::from_secs(5);
+    cluster.run(|cluster| cluster.now > created);
+    let all = backups(&mut cluster);
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.start(0);
+    let lane = &cluster.nodes[0].as_ref().unwrap().lane;
+    let groups = all[2..].iter().map(|backup| match &backup[0] {
+        Found::Head(head) => GroupId(head.keyspace.0),
+        other => panic!("{other:?}"),
+    });
+    let held: Vec<_> = groups.filter(|group| lane.applied(*group).is_some()).collect();
+    assert!(!held.is_empty());
+    for group in held {
+        let partial = Body::Read(StateQuery::Snapshot { partial: true });
+        let saved = cluster.answer(0, about(KeyspaceId(group.0), partial));
+        assert!(matches!(saved, Response::Snapshot(_)), "{saved:?}");
+    }
 }

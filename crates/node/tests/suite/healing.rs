@@ -6,7 +6,7 @@ use base::GroupId;
 use journal::disk::Disk;
 use journal::memory::MemoryDisk;
 use node::boot::boot;
-use node::event::{Body, Level, RequestError, Response, StateQuery};
+use node::event::{Body, Level, Request, RequestError, Response, StateQuery};
 
 fn in_step(cluster: &Cluster) -> bool {
     let mut groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter();
@@ -162,17 +162,37 @@ fn without_a_leader_it_serves_neither_local_reads_nor_partial_backups() {
     let end = cluster.now + std::time::Duration::from_secs(20);
     cluster.run(|cluster| cluster.now > end);
     cluster.start(hurt);
-    let read = || get("a", Level::Serializable);
-    let backup = || plain(Body::Read(StateQuery::Snapshot { partial: true }));
-    // Both while the wait after the start lasts, and long after it.
-    for request in [backup(), read(), backup(), read()] {
-        let response = cluster.answer(hurt, request);
-        let refused =
-            matches!(response, Response::Error(RequestError::NoLeader | RequestError::TimedOut));
-        assert!(refused, "{response:?}");
-    }
+    assert_serves_nothing(&mut cluster, hurt);
     assert!(matches!(cluster.answer(intact, backup()), Response::Snapshot(it) if it.is_partial()));
     cluster.start(away);
     cluster.run(whole);
     assert!(matches!(cluster.answer(hurt, read()), Response::Service(_)));
+}
+
+/// Only its peers could tell it that the cluster is not new.
+#[test]
+fn a_node_on_an_empty_disk_serves_nothing_without_its_peers() {
+    let mut cluster = filled();
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.disks[0] = MemoryDisk::new();
+    cluster.start(0);
+    assert_serves_nothing(&mut cluster, 0);
+}
+
+fn read() -> Request {
+    get("a", Level::Serializable)
+}
+
+fn backup() -> Request {
+    plain(Body::Read(StateQuery::Snapshot { partial: true }))
+}
+
+/// Checks both while the wait after the start lasts, and long after it.
+fn assert_serves_nothing(cluster: &mut Cluster, at: usize) {
+    for request in [backup(), read(), backup(), read()] {
+        let response = cluster.answer(at, request);
+        let refused =
+            matches!(response, Response::Error(RequestError::NoLeader | RequestError::TimedOut));
+        assert!(refused, "{response:?}");
+    }
 }

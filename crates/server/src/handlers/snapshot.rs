@@ -25,6 +25,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 const NO_LEADER: &str = "etcdserver: no leader: this member cannot know whether it has everything. Try again when a \
                          majority is there; `trimaran snapshot save` saves what it has";
+const NO_STATE: &str = "etcdserver: no leader: this member has no data to save, as on a new disk or while its log is \
+                        repaired. Ask another member, or try again when a majority is there";
 
 type BlobResult = Result<SnapshotResponse, Status>;
 
@@ -40,6 +42,7 @@ pub(super) async fn begin(
     let asked = dispatcher.try_request(state, 0).await;
     let (answer, header) = asked.map_err(|why| match why {
         // etcd's client would retry `Unavailable` for ever.
+        RequestError::NoLeader if partial => Status::failed_precondition(NO_STATE),
         RequestError::NoLeader => Status::failed_precondition(NO_LEADER),
         why => refused(why),
     })?;

@@ -2,7 +2,7 @@
 
 use crate::harness::pair;
 use crate::harness::{Cluster, about, options, plain, protocol};
-use base::{GroupId, KeyspaceId, Revision};
+use base::{GroupId, Index, KeyspaceId, Revision};
 use bytes::Bytes;
 use journal::memory::MemoryDisk;
 use kv::command::{Command, KeyRange, LeaseGrant, OpReply, Put, Query, RangeQuery};
@@ -194,23 +194,17 @@ fn one_keyspace_alone_comes_back_too_and_half_of_one_does_not() {
 
 /// One shard that refused would fail the backup of all others.
 #[test]
-fn a_restarted_node_without_a_majority_saves_shards_that_were_never_written() {
+fn a_node_without_a_majority_saves_a_shard_that_has_applied_nothing() {
     let mut cluster = unwritten();
-    let created = cluster.now + std::time::Duration::from_secs(5);
-    cluster.run(|cluster| cluster.now > created);
-    let all = backups(&mut cluster);
-    (0..3).for_each(|at| cluster.kill(at));
-    cluster.start(0);
-    let lane = &cluster.nodes[0].as_ref().unwrap().lane;
-    let groups = all[2..].iter().map(|backup| match &backup[0] {
-        Found::Head(head) => GroupId(head.keyspace.0),
-        other => panic!("{other:?}"),
-    });
-    let held: Vec<_> = groups.filter(|group| lane.applied(*group).is_some()).collect();
-    assert!(!held.is_empty());
-    for group in held {
-        let partial = Body::Read(StateQuery::Snapshot { partial: true });
-        let saved = cluster.answer(0, about(KeyspaceId(group.0), partial));
-        assert!(matches!(saved, Response::Snapshot(_)), "{saved:?}");
-    }
+    let untouched = |cluster: &Cluster| {
+        let lane = &cluster.nodes[0].as_ref().unwrap().lane;
+        lane.shards_here().find(|group| lane.applied(*group) == Some(Index::ZERO))
+    };
+    cluster.run(|cluster| untouched(cluster).is_some());
+    (1..3).for_each(|at| cluster.kill(at));
+    let keyspace = KeyspaceId(untouched(&cluster).unwrap().0);
+    let partial = Body::Read(StateQuery::Snapshot { partial: true });
+    let saved = cluster.answer(0, about(keyspace, partial));
+    let Response::Snapshot(snapshot) = saved else { panic!("no snapshot: {saved:?}") };
+    assert_eq!(snapshot.place().index, Index::ZERO);
 }

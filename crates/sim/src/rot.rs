@@ -126,6 +126,8 @@ impl Checkpoints {
         let heals = report.contains("will be repaired from peers");
         let noticed = report.contains("the log was damaged") || heals;
         let blind = core::mem::take(&mut self.reported) && !noticed;
+        // Two faults, one per slot, can do what `Rot::Both` does at once.
+        self.lost_data |= noticed && self.groups.values().any(|group| group.damaged.len() == 2);
         let made_up = noticed && !self.lost_data;
         self.lost_data &= heals;
         if heals {

@@ -107,6 +107,9 @@ pub const SEQUENCES_MAX: usize = 10_000;
 /// The total bytes of their cached replies.
 pub const SEQUENCE_BYTES_MAX: u64 = 64 << 20;
 
+/// The part of those bytes that the clients of one user may hold.
+pub const SEQUENCE_BYTES_PER_USER_MAX: u64 = SEQUENCE_BYTES_MAX / 8;
+
 /// The largest reply that is cached for a retry, in bytes.
 pub const SEQUENCE_REPLY_BYTES_MAX: u64 = 64 << 10;
 

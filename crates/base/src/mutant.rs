@@ -366,6 +366,12 @@ mutants! {
     HeartbeatConfirmsRights,
     /// A watch goes on after its owner has lost the right.
     WatchKeepsRights,
+    /// A node that knows of no users concludes that there are none, and the metadata group does not check again.
+    NoUsersAssumed,
+    /// A node authorizes requests with a copy of the users that it has lost or never had.
+    EmptyCopyBelieved,
+    /// All users share one set of write numbers.
+    NumbersShared,
     /// Of a transaction only the branch for the case that all comparisons hold is checked.
     ElseBranchNotChecked,
     /// Of the time that a replica rested not even the silence of its leader has passed.

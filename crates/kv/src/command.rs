@@ -285,6 +285,9 @@ pub struct Envelope {
     pub wall_ms: u64,
     /// (client, sequence): a retry under the same pair takes effect once.
     pub sequence: Option<(u64, u64)>,
+    /// Whether the client of `sequence` belongs to `caller`. All other clients share one set of ids: those without a
+    /// user, and those in entries of older versions.
+    pub owns_client: bool,
     /// For a lease revocation, the value of [`crate::machine::Machine::keys_on_lease`] when the caller was authorised
     /// for those keys. Otherwise empty. Preserved byte for byte.
     pub extension: Bytes,
@@ -293,6 +296,23 @@ pub struct Envelope {
 impl Envelope {
     /// The `auth_revision` of commands that a node proposes on its own behalf.
     pub const OF_NODE: u64 = u64::MAX;
+
+    /// The client and sequence number of a numbered write.
+    #[must_use]
+    pub fn number(&self) -> Option<(ClientId, u64)> {
+        let (id, sequence) = self.sequence?;
+        let user = if self.owns_client { base::checksum::hash64(&self.caller).max(1) } else { 0 };
+        Some((ClientId { user, id }, sequence))
+    }
+}
+
+/// A client that numbers its writes. The same id under another user is another client.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct ClientId {
+    /// A hash of the user's name; 0 without a user. Only `root` chooses names, so a user cannot force a collision.
+    pub user: u64,
+    /// The id that the client chose.
+    pub id: u64,
 }
 
 /// The reply to a range query.

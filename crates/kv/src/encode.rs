@@ -6,7 +6,8 @@
 //! ```text
 //! body      format u8 = 1 | envelope | kind u8 | command
 //! envelope  keyspace v | caller b | auth revision v | wall ms v
-//!           | sequence u8: 0, or 1 and client v, sequence v | extension b
+//!           | sequence u8: 0, or 1 (shared) or 2 (the caller's) and client v, sequence v
+//!           | extension b
 //! put       (kind 1)  key b | flags u8: 1 value follows, 2 lease follows,
 //!           4 previous wanted | value b? | lease i64?
 //! delete    (kind 2)  range | previous wanted u8
@@ -32,7 +33,7 @@
 mod read;
 mod write;
 
-use crate::command::{Command, Envelope};
+use crate::command::{ClientId, Command, Envelope};
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader};
 use bytes::Bytes;
@@ -59,8 +60,8 @@ pub fn decode(body: Bytes) -> Result<(Envelope, Command), CodecError> {
 /// The client and sequence number of an encoded command, if it is numbered and can be read. The
 /// command itself is not looked at.
 #[must_use]
-pub fn number(body: &Bytes) -> Option<(u64, u64)> {
-    read::envelope(&mut Reader::new(body.clone())).ok()?.sequence
+pub fn number(body: &Bytes) -> Option<(ClientId, u64)> {
+    read::envelope(&mut Reader::new(body.clone())).ok()?.number()
 }
 
 /// Kinds of commands and operations.

@@ -92,7 +92,7 @@ impl Machine {
         if !self.admits(&envelope, &command) {
             return Ok(self.reply(Err(KvError::RightsChanged)));
         }
-        let sequence = base::mutant!(SequenceForgotten, envelope.sequence, None);
+        let sequence = base::mutant!(SequenceForgotten, envelope.number(), None);
         let Some(sequence) = sequence else { return Ok(self.run(&command)) };
         Ok(match self.sequences.check_sequence(sequence) {
             SequenceCheck::Duplicate(reply) => {

@@ -3,16 +3,23 @@
 //! An authorized request carries the revision of the users that allowed it. Its shard rejects it if a right has
 //! been revoked since ([`crate::revocations`]). Serializable reads and watches consult no other node, so the node
 //! confirms its copy with linearizable reads, and rejects both once the last confirmation is [`RIGHTS_AGE_MAX`] old.
+//!
+//! A node that is new, has lost its disk or repairs its log may know of no users although there are some. It holds
+//! requests back until one such read has completed ([`knows_users`]).
 
 use crate::event::{Action, Answer, RequestError, Response, WatchOpen};
 use crate::host::ReplicaHost;
+use crate::metadata::Change;
 use crate::reads::ReadOrigin;
+use crate::remote_request::encode_request;
 use crate::replica::Replica;
+use crate::replica::pending_changes::pending_changes;
 use crate::request::{Body, Caller, Request, StateQuery};
 use crate::rights::{Granted, Rights};
 use crate::subrequests::{Continuation, Subrequests};
-use crate::users::{Identity, Users};
+use crate::users::{Identity, Need, Users, UsersChange, UsersQuery};
 use alloc::boxed::Box;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time, mutant};
 use core::time::Duration;
@@ -31,12 +38,41 @@ pub(crate) struct Authorizer {
     /// The authentication settings that the driver has, and the revision of the users that they are from.
     identity: Identity,
     identity_revision: u64,
+    /// Requests that wait for a confirmation of the users, oldest first. Each is an admitted request.
+    waiting: VecDeque<WaitingRequest>,
+}
+
+#[derive(Debug)]
+struct WaitingRequest {
+    id: RequestId,
+    request: Box<Request>,
+    /// The confirmation must have been requested at this time or later.
+    since: Time,
 }
 
 impl Authorizer {
-    /// Returns the request if its caller may execute it, and `None` if that depends on the keys of a lease, which
-    /// are then read first.
+    /// Returns the request if its caller may execute it, and `None` if that depends on the keys of a lease or on a
+    /// confirmation of the users, which are then read first.
     pub(crate) fn authorize(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        id: RequestId,
+        request: Box<Request>,
+    ) -> Result<Option<Box<Request>>, RequestError> {
+        let Some(since) = required_confirmation(host, now, &request) else {
+            return self.check(host, subrequests, now, id, request);
+        };
+        let bytes = size_of::<Request>() + encode_request(&request).map_or(0, |it| it.len());
+        host.requests.admit(now, id, GroupId::METADATA, bytes)?;
+        self.waiting.push_back(WaitingRequest { id, request, since });
+        request_confirmation(host, now);
+        Ok(None)
+    }
+
+    /// Authorizes a request with the local copy of the users.
+    fn check(
         &mut self,
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
@@ -64,12 +100,48 @@ impl Authorizer {
             }
         };
         // A shard that was created after a revocation has no fence for it.
-        if auth_revision < users.restricted() {
+        if auth_revision < users.fence() {
             return Err(RequestError::RightsChanged);
         }
         request.auth_revision = Some(auth_revision);
-        host.requests.set_auth_revision(auth_revision);
+        host.requests.set_authorized(auth_revision, &request.caller);
         Ok(Some(request))
+    }
+
+    /// Authorizes and resumes the requests whose confirmation has come. Returns whether replicas may have new work.
+    pub(crate) fn resume_confirmed(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+    ) -> bool {
+        let mut resumed = false;
+        while self.waiting.front().is_some_and(|it| confirmed(host) >= Some(it.since))
+            && let Some(WaitingRequest { id, request, .. }) = self.waiting.pop_front()
+        {
+            if !host.requests.finish(id) {
+                continue;
+            }
+            resumed = true;
+            match self.check(host, subrequests, now, id, request) {
+                Ok(Some(request)) => subrequests.resume(id, request, None),
+                Ok(None) => {}
+                Err(why) => host.requests.refuse(id, why),
+            }
+        }
+        let requested = !self.waiting.is_empty() && request_confirmation(host, now);
+        resumed || requested
+    }
+
+    /// Rejects the waiting requests whose deadline has passed. None of them has had any effect.
+    pub(crate) fn expire(&mut self, host: &mut ReplicaHost, expired: &BTreeSet<RequestId>) {
+        self.waiting.retain(|it| {
+            let is_expired = expired.contains(&it.id);
+            if is_expired {
+                host.requests.answer(it.id, 1, Response::Error(RequestError::NoLeader));
+            }
+            !is_expired
+        });
     }
 
     /// Continues an authorization with the keys of the last lease in `granted`.
@@ -161,17 +233,69 @@ pub(crate) fn knows_rights(host: &ReplicaHost, now: Time) -> bool {
     mutant!(OldRightsBelieved, confirmed.is_some_and(|at| now.since(at) <= RIGHTS_AGE_MAX), true)
 }
 
-/// Starts a linearizable read of the metadata if a confirmation is due. Confirmations begin with the first user,
-/// so that rights are known at the moment when authentication is enabled.
-pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
-    let is_due = |replica: &Replica| {
-        let reads = &replica.reads.pending;
-        !reads.any() && reads.confirmed().is_none_or(|at| now.since(at) >= CONFIRM_AFTER)
+/// Whether this node may conclude anything from its copy of the users. It may once it has confirmed the copy. Until
+/// then the log must be its own and intact: it registers this disk, and has no unapplied entry that enables
+/// authentication. Such a copy can only be behind, which fences and the metadata group detect.
+pub(crate) fn knows_users(host: &ReplicaHost) -> bool {
+    let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
+    let is_intact = || {
+        let mut registered = replica.machine().incarnation(host.own.me);
+        for change in pending_changes(&replica.log, replica.machine().applied()) {
+            match change {
+                Change::Users(UsersChange::Enable { .. } | UsersChange::Begin { .. }) => {
+                    return false;
+                }
+                Change::Incarnation { node, incarnation } if node == host.own.me => {
+                    registered = registered.or(Some(incarnation));
+                }
+                _ => {}
+            }
+        }
+        replica.healing.is_none() && registered == Some(host.own.owner.incarnation)
     };
+    let knows = replica.reads.pending.confirmed().is_some() || is_intact();
+    mutant!(NoUsersAssumed, mutant!(EmptyCopyBelieved, knows, true), true)
+}
+
+/// If a request must wait for a confirmation of the users: the earliest time at which that may have been requested.
+fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Option<Time> {
+    use StateQuery::{Drained, Keyspaces, Members, Users};
+    match &request.body {
+        _ if request.auth_revision.is_some() => None,
+        // Operators need these to find out why a node has no leader. They hold no keys and no users.
+        Body::Status
+        | Body::Shards
+        | Body::Read(Members | Keyspaces | Drained | Users(UsersQuery::Right(Need::User))) => None,
+        // It takes effect without a log entry, so nothing checks it again.
+        Body::MoveLeader(_)
+            if host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) =>
+        {
+            Some(now)
+        }
+        _ => (!knows_users(host)).then_some(Time::ZERO),
+    }
+}
+
+/// When the last completed confirmation was requested.
+fn confirmed(host: &ReplicaHost) -> Option<Time> {
+    host.groups.get(GroupId::METADATA)?.reads.pending.confirmed()
+}
+
+/// Starts a confirmation if one is due. Confirmations begin with the first user, so that rights are known at the
+/// moment when authentication is enabled.
+pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
     if host.users().is_some_and(|it| !it.users.is_empty())
-        && host.groups.get(GroupId::METADATA).is_some_and(is_due)
-        && let Some(Replica { reads, log, .. }) = host.wake(now, GroupId::METADATA)
+        && confirmed(host).is_none_or(|at| now.since(at) >= CONFIRM_AFTER)
     {
+        request_confirmation(host, now);
+    }
+}
+
+/// Starts a linearizable read of the metadata, unless one is running. Returns whether it did.
+fn request_confirmation(host: &mut ReplicaHost, now: Time) -> bool {
+    let is_idle = host.groups.get(GroupId::METADATA).is_some_and(|it| !it.reads.pending.any());
+    if is_idle && let Some(Replica { reads, log, .. }) = host.wake(now, GroupId::METADATA) {
         reads.read(log, ReadOrigin::Replica, StateQuery::Members);
     }
+    is_idle
 }

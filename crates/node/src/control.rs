@@ -21,12 +21,14 @@ use crate::job::{Job, StoredCheckpoint};
 use crate::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace};
 use crate::metadata::Change;
 use crate::retained_vote::RetainedVote;
+use crate::rights::check_change;
 use crate::watch_table::WatchTable;
 use crate::writes::WriteOrigin;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId, Time};
+use bytes::Bytes;
 use cluster::place::Placed;
 use cluster::plan::PlanError;
 use core::time::Duration;
@@ -235,23 +237,27 @@ impl ControlPlane {
 }
 
 fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<Action>) {
+    // The node may have learned of the users while the request waited.
+    if let PlannerStep::Prepare(id, _) | PlannerStep::Respond(id, _) = step
+        && let Some(Err(why)) = host.users().map(|it| check_change(it, host.requests.caller(id)))
+    {
+        return host.requests.answer(id, 1, Response::Error(why));
+    }
     match step {
         PlannerStep::Change(id, change) if host.requests.has(id) => {
-            let body = change.encode_authorized(host.requests.auth_revision(id));
+            let body = change.encode_for(host.requests.caller(id));
             host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
                 replica.write(turn, WriteOrigin::Client(id), body);
             });
         }
         // The request has expired.
         PlannerStep::Change(..) => {}
+        PlannerStep::Prepare(id, change) => {
+            let body = change.encode_for(host.requests.caller(id));
+            announce(host, now, [body], out);
+        }
         PlannerStep::Announce(changes) => {
-            host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
-                if replica.log.leader().is_some() {
-                    changes
-                        .iter()
-                        .for_each(|it| replica.write(turn, WriteOrigin::Housekeeping, it.encode()));
-                }
-            });
+            announce(host, now, changes.iter().map(Change::encode), out)
         }
         PlannerStep::Plan(planning) => out.push(Action::Job(Job::plan(planning))),
         PlannerStep::HandOver(group, to) => {
@@ -260,6 +266,20 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<
         PlannerStep::Respond(id, response) => host.requests.answer(id, 1, response),
         PlannerStep::Note(note) => out.push(Action::Note(note)),
     }
+}
+
+/// Proposes encoded changes to the metadata group if it has a leader. Nothing waits for their outcome.
+fn announce(
+    host: &mut ReplicaHost,
+    now: Time,
+    bodies: impl IntoIterator<Item = Bytes>,
+    out: &mut Vec<Action>,
+) {
+    host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
+        if replica.log.leader().is_some() {
+            bodies.into_iter().for_each(|it| replica.write(turn, WriteOrigin::Housekeeping, it));
+        }
+    });
 }
 
 /// While this node's disk is full, transfers its leaderships to members that have space. The target is random:

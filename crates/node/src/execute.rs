@@ -69,7 +69,7 @@ pub(crate) fn write_metadata(
     change: &Change,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
-    let body = change.encode_authorized(host.requests.current_auth_revision());
+    let body = change.encode_for(host.requests.current_caller());
     host.requests.admit(now, id, GroupId::METADATA, body.len())?;
     host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.write(turn, WriteOrigin::Client(id), body);
@@ -104,6 +104,7 @@ pub(crate) fn read(
     if matches!(query, StateQuery::Snapshot { partial: true })
         && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
     {
+        check_fence(host, replica)?;
         return Ok(Some(Response::Snapshot(snapshot)));
     }
     host.requests.admit(now, id, group, size_of::<StateQuery>())?;
@@ -113,14 +114,18 @@ pub(crate) fn read(
     Ok(None)
 }
 
+/// Rejects the request that is being admitted if it was authorized before the replica's fence.
+fn check_fence(host: &ReplicaHost, replica: &Replica) -> Result<(), RequestError> {
+    let is_current = host.requests.current_auth_revision() >= replica.state.fence();
+    is_current.then_some(()).ok_or(RequestError::RightsChanged)
+}
+
 fn read_locally(
     host: &ReplicaHost,
     replica: &Replica,
     query: &StateQuery,
 ) -> Result<Response, RequestError> {
-    if host.requests.current_auth_revision() < replica.state.fence() {
-        return Err(RequestError::RightsChanged);
-    }
+    check_fence(host, replica)?;
     Ok(match replica.machine().query(query) {
         // Until the first entry of the metadata is applied, the node knows only its initial cluster.
         Response::Members(none) if none.is_empty() => {

@@ -179,6 +179,7 @@ impl Lane {
             expired.entry(group).or_default().insert(id);
         }
         for (group, ids) in expired {
+            self.authorizer.expire(&mut self.host, &ids);
             self.router.remote.expire(&mut self.host, &ids);
             self.host.with_replica(now, out, group, |replica, turn| replica.expire(turn, &ids));
         }
@@ -187,6 +188,10 @@ impl Lane {
     /// Batches the work of the turn's events: one disk operation, and one frame per connection.
     fn end_turn(&mut self, now: Time, out: &mut Vec<Action>) {
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
+        if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {
+            self.run_subrequests(now, out);
+            self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
+        }
         self.control.repair.advance(&mut self.host, now, out);
         self.scheduler.start_jobs(&mut self.host, now, out);
         self.host.flush_wal(now, out);

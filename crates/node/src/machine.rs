@@ -1,14 +1,14 @@
 //! Dispatches to a group's state machine: the cluster metadata or a service.
 
-use crate::metadata::{Change, LocalNode, Metadata};
+use crate::metadata::{Authority, Change, LocalNode, Metadata};
 use crate::request::StateQuery;
 use crate::response::{RequestError, Response};
+use crate::rights::check_change;
 use crate::snapshot::Source;
 use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, mutant};
 use bytes::Bytes;
 use consensus::entry::{Entry, EntryKind};
-use service::request::Envelope;
-use service::request::ServiceKind;
+use service::request::{ClientId, ServiceKind};
 use service::state::{State, UnknownCommand};
 
 /// The state machine of one group.
@@ -44,12 +44,16 @@ impl GroupMachine {
             Self::Metadata(metadata) => {
                 let change = command.then(|| Change::decode_authorized(&entry.body)).transpose();
                 let change = change.map_err(|_| UnknownCommand)?;
-                let auth_revision =
-                    change.as_ref().map_or(Envelope::OF_NODE, |(auth_revision, _)| *auth_revision);
-                let late = auth_revision < metadata.users().restricted();
-                if mutant!(OldRightsApplied, late, false) {
+                let allowed = match &change {
+                    Some((Authority::Caller(caller), _)) => check_change(metadata.users(), caller),
+                    Some((Authority::Revision(at), _)) if *at < metadata.users().restricted() => {
+                        Err(RequestError::RightsChanged)
+                    }
+                    Some((Authority::Revision(_), _)) | None => Ok(()),
+                };
+                if let Err(why) = mutant!(OldRightsApplied, allowed, Ok(())) {
                     metadata.apply(entry.index, None);
-                    return Ok(Some(Response::Error(RequestError::RightsChanged)));
+                    return Ok(Some(Response::Error(why)));
                 }
                 Ok(metadata.apply(entry.index, change.map(|(_, change)| change)))
             }
@@ -73,7 +77,7 @@ impl GroupMachine {
     }
 
     /// The client and sequence number of a command, if it is numbered.
-    pub(crate) fn number(&self, body: &Bytes) -> Option<(u64, u64)> {
+    pub(crate) fn number(&self, body: &Bytes) -> Option<(ClientId, u64)> {
         match self {
             Self::Metadata(_) => None,
             Self::Service(state) => state.number(body),

@@ -17,7 +17,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, Index, NodeId};
-pub(crate) use change::Change;
+pub(crate) use change::{Authority, Change};
 pub(crate) use codec::{put_strings, take_strings};
 use journal::record::Owner;
 pub(crate) use keyspaces::Keyspaces;
@@ -282,6 +282,7 @@ pub(crate) struct LocalNode {
 mod tests {
     use super::*;
     use crate::bootstrap::MemberSpec;
+    use crate::request::Caller;
     use crate::response::MemberError;
     use base::limits::GONE_MAX;
     use consensus::kind::ProtocolKind;
@@ -318,14 +319,17 @@ mod tests {
         ];
         for change in records.into_iter().chain([publish, incarnation]).chain(members) {
             let bytes = change.encode();
-            let checked = change.encode_authorized(5);
+            for caller in
+                [Caller::Anonymous, Caller::User { name: "ann".into(), since: 5 }, Caller::Node]
+            {
+                let decoded = Change::decode_authorized(&change.encode_for(&caller));
+                assert_eq!(decoded, Ok((Authority::Caller(caller), change.clone())));
+            }
+            let older = [&[1, 22, 5], &bytes[..]].concat().into();
             assert_eq!(
-                Change::decode(&checked),
-                Ok(change.clone()),
-                "whoever looks for it finds it"
+                Change::decode_authorized(&older),
+                Ok((Authority::Revision(5), change.clone()))
             );
-            assert_eq!(Change::decode_authorized(&checked), Ok((5, change.clone())));
-            assert_eq!(change.encode_authorized(0), bytes, "there are no users");
             assert_eq!(Change::decode(&bytes), Ok(change));
             for cut in 0..bytes.len() {
                 assert!(Change::decode(&bytes.slice(..cut)).is_err(), "cut at {cut}");

@@ -7,6 +7,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use base::{Ballot, Index};
 use consensus::entry::Entry;
+use service::request::ClientId;
 
 /// The newest numbered write of each client in the part of the log that is not applied.
 #[derive(Debug, Default)]
@@ -15,9 +16,9 @@ pub(crate) struct Numbered {
     led: Ballot,
     /// The last scanned index.
     read: Index,
-    clients: BTreeMap<u64, InLog>,
+    clients: BTreeMap<ClientId, InLog>,
     /// The clients in the order of the log, to forget what is applied.
-    order: VecDeque<(Index, u64)>,
+    order: VecDeque<(Index, ClientId)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -32,11 +33,11 @@ impl Numbered {
     /// `number` extracts an entry's client and sequence number.
     pub(crate) fn find<'a>(
         &mut self,
-        (client, sequence): (u64, u64),
+        (client, sequence): (ClientId, u64),
         led: Ballot,
         applied: Index,
         entry: impl Fn(Index) -> Option<&'a Entry>,
-        number: impl Fn(&Entry) -> Option<(u64, u64)>,
+        number: impl Fn(&Entry) -> Option<(ClientId, u64)>,
     ) -> Option<(Index, Ballot)> {
         if self.led != led {
             // Another leader may have replaced what was read.
@@ -90,7 +91,7 @@ mod tests {
 
     fn find(
         numbered: &mut Numbered,
-        number: (u64, u64),
+        (id, sequence): (u64, u64),
         led: Ballot,
         applied: u64,
         log: &[Entry],
@@ -98,10 +99,13 @@ mod tests {
         let at = |index| log.iter().find(|entry| entry.index == index);
         let read = |entry: &Entry| match &entry.body[..] {
             [0, _] => None,
-            [client, sequence] => Some((u64::from(*client), u64::from(*sequence))),
+            [id, sequence] => {
+                Some((ClientId { user: 0, id: u64::from(*id) }, u64::from(*sequence)))
+            }
             _ => None,
         };
-        let found = numbered.find(number, led, Index(applied), at, read);
+        let found =
+            numbered.find((ClientId { user: 0, id }, sequence), led, Index(applied), at, read);
         found.map(|(index, ballot)| {
             assert_eq!(ballot, BEFORE);
             index.0

@@ -78,7 +78,7 @@ pub(crate) fn decode_request(body: &Bytes) -> Result<Request, CodecError> {
             (level, Body::Read(query.into()))
         }
     };
-    let Envelope { keyspace, caller, auth_revision, wall_ms, sequence, extension } = envelope;
+    let Envelope { keyspace, caller, auth_revision, wall_ms, sequence, extension, .. } = envelope;
     let (caller, auth_revision) = (decode_caller(caller), Some(auth_revision));
     let lease_keys = <[u8; 8]>::try_from(&extension[..]).ok().map(u64::from_le_bytes);
     let from = None;

@@ -230,6 +230,8 @@ impl Request {
         let (keyspace, wall_ms, sequence) = (self.keyspace, self.wall_ms, self.sequence);
         let keys = self.lease_keys.map(|keys| Bytes::copy_from_slice(&keys.to_le_bytes()));
         let extension = keys.unwrap_or_default();
-        Envelope { keyspace, caller, auth_revision, wall_ms, sequence, extension }
+        let owns_client =
+            base::mutant!(NumbersShared, sequence.is_some() && !caller.is_empty(), false);
+        Envelope { keyspace, caller, auth_revision, wall_ms, sequence, owns_client, extension }
     }
 }

@@ -1,5 +1,6 @@
 //! Admission control: limits the number, size and duration of pending requests, and queues their responses.
 
+use crate::request::Caller;
 use crate::response::{RequestError, Response};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -27,8 +28,9 @@ pub(crate) struct Requests {
     deadlines: VecDeque<(Time, RequestId)>,
     /// The responses produced in this step.
     answers: VecDeque<QueuedResponse>,
-    /// The auth revision of the request that is being admitted.
+    /// The auth revision and the caller of the request that is being admitted.
     auth_revision: u64,
+    caller: Caller,
 }
 
 #[derive(Debug)]
@@ -39,22 +41,43 @@ struct PendingRequest {
     abandoned: bool,
     /// The auth revision at which it was authorized.
     auth_revision: u64,
+    /// Kept only for the metadata group, which checks its rights again.
+    caller: Option<Caller>,
 }
 
 impl Requests {
     /// No requests yet; each may take `timeout`.
     pub(crate) fn new(timeout: Duration) -> Self {
         let (held, deadlines, answers) = Default::default();
-        Self { timeout, held, bytes: 0, deadlines, answers, auth_revision: 0 }
+        Self {
+            timeout,
+            held,
+            bytes: 0,
+            deadlines,
+            answers,
+            auth_revision: 0,
+            caller: Caller::Anonymous,
+        }
     }
 
     pub(crate) const fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// Sets the auth revision for the requests admitted next.
-    pub(crate) const fn set_auth_revision(&mut self, revision: u64) {
+    /// Sets the auth revision and the caller for the requests admitted next.
+    pub(crate) fn set_authorized(&mut self, revision: u64, caller: &Caller) {
         self.auth_revision = revision;
+        self.caller.clone_from(caller);
+    }
+
+    /// The caller of a pending request to the metadata group.
+    pub(crate) fn caller(&self, id: RequestId) -> &Caller {
+        self.held.get(&id).and_then(|held| held.caller.as_ref()).unwrap_or(&Caller::Anonymous)
+    }
+
+    /// The caller of the request that is being admitted.
+    pub(crate) const fn current_caller(&self) -> &Caller {
+        &self.caller
     }
 
     /// The auth revision of the request that is being admitted.
@@ -80,7 +103,9 @@ impl Requests {
         }
         self.bytes += bytes;
         let auth_revision = self.auth_revision;
-        self.held.insert(id, PendingRequest { group, bytes, abandoned: false, auth_revision });
+        let caller = (group == GroupId::METADATA).then(|| self.caller.clone());
+        self.held
+            .insert(id, PendingRequest { group, bytes, abandoned: false, auth_revision, caller });
         self.deadlines.push_back((now + self.timeout, id));
         Ok(())
     }

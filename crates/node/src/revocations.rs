@@ -47,7 +47,7 @@ impl Revocations {
         client: RequestId,
         (term, response): (u64, Response),
     ) {
-        let revision = host.users().map_or(0, Users::restricted);
+        let revision = host.users().map_or(0, Users::fence);
         let fenced = mutant!(RevokedBeforeFence, self.fenced, u64::MAX);
         if !matches!(response, Response::Users(_)) || fenced >= revision {
             return host.requests.answer(client, term, response);

@@ -76,16 +76,14 @@ impl Rights {
     ) -> Result<Granted, RequestError> {
         let Request { caller, keyspace, body, .. } = request;
         self.check(users, caller, *keyspace, |need| match body {
-            Body::Write(command) => command.each_need(need),
-            Body::Read(StateQuery::Service(query)) => query.each_need(need),
-            Body::Read(StateQuery::Members | StateQuery::Keyspaces | StateQuery::Drained)
-            | Body::Status
-            | Body::Shards => need(Need::User),
-            Body::Read(StateQuery::Users(query)) => {
-                need(of_query(users, caller, query));
+            Body::Write(command) => {
+                // Even a write without keys takes a log entry and a sequence number.
+                need(Need::User);
+                command.each_need(need);
             }
-            Body::Read(StateQuery::Snapshot { .. })
-            | Body::ChangeMembers(_)
+            Body::Read(query) => each_need_of_read(users, caller, query, need),
+            Body::Status | Body::Shards => need(Need::User),
+            Body::ChangeMembers(_)
             | Body::ChangeKeyspaces(_)
             | Body::ChangeUsers(_)
             | Body::MoveLeader(_) => need(Need::Root),
@@ -180,6 +178,45 @@ impl Rights {
             _ if rights.is_root => Ok(Principal::Root),
             _ => Ok(Principal::User(rights)),
         }
+    }
+}
+
+/// Checks the caller of a change of the metadata when it is applied. All replicas must decide alike.
+pub(crate) fn check_change(users: &Users, caller: &Caller) -> Result<(), RequestError> {
+    check_again(users, caller, |need| need(Need::Root))
+}
+
+/// Checks the caller of a read of the metadata against the state that answers it.
+pub(crate) fn check_read(
+    users: &Users,
+    caller: &Caller,
+    query: &StateQuery,
+) -> Result<(), RequestError> {
+    check_again(users, caller, |need| each_need_of_read(users, caller, query, need))
+}
+
+fn check_again(
+    users: &Users,
+    caller: &Caller,
+    each: impl FnOnce(&mut dyn FnMut(Need)),
+) -> Result<(), RequestError> {
+    if *caller == Caller::Node {
+        return Ok(());
+    }
+    Rights::default().check(users, caller, KeyspaceId::DEFAULT, each).map(drop)
+}
+
+fn each_need_of_read(
+    users: &Users,
+    caller: &Caller,
+    query: &StateQuery,
+    need: &mut dyn FnMut(Need),
+) {
+    match query {
+        StateQuery::Service(query) => query.each_need(need),
+        StateQuery::Members | StateQuery::Keyspaces | StateQuery::Drained => need(Need::User),
+        StateQuery::Users(query) => need(of_query(users, caller, query)),
+        StateQuery::Snapshot { .. } => need(Need::Root),
     }
 }
 

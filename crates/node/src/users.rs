@@ -90,6 +90,8 @@ pub enum UsersChange {
         /// As in `Enable`.
         secret: Bytes,
     },
+    /// Sets the token signing key if authentication is enabled without one, as after a restore.
+    SetSecret(Bytes),
     /// Disables authentication.
     Disable,
     /// Adds a user.
@@ -255,6 +257,12 @@ impl Users {
         self.restricted
     }
 
+    /// The lowest revision at which a request may have been authorized. While authentication is disabled, a
+    /// revocation forbids nothing.
+    pub(crate) const fn fence(&self) -> u64 {
+        if self.enabled { self.restricted } else { 0 }
+    }
+
     /// Whether there never was any change.
     pub(crate) const fn is_untouched(&self) -> bool {
         self.revision == 0
@@ -267,7 +275,7 @@ impl Users {
 
     /// Applies a change. A rejected or repeated change has no effect.
     pub(crate) fn apply(&mut self, change: UsersChange) -> Done {
-        let switches = matches!(change, UsersChange::Enable { .. });
+        let switches = matches!(change, UsersChange::Enable { .. } | UsersChange::SetSecret(_));
         let effect = self.make(change)?;
         if effect != Effect::Nothing {
             self.revision += 1;
@@ -292,6 +300,8 @@ impl Users {
                 self.grant_role(&root, root.clone())?;
                 self.enable(secret)
             }
+            UsersChange::SetSecret(secret) if self.enabled => self.enable(secret),
+            UsersChange::SetSecret(_) => Err(UsersError::Disabled),
             UsersChange::Disable => {
                 let before = core::mem::replace(&mut self.enabled, false);
                 Ok(if before { Effect::Grants } else { Effect::Nothing })

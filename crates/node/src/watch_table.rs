@@ -1,11 +1,12 @@
 //! The open watches of a lane: which group serves each, and whether its caller still has the right to it.
 
-use crate::authorizer::{Authorizer, knows_rights};
+use crate::authorizer::{Authorizer, knows_rights, knows_users};
 use crate::event::{Action, RequestError, WatchEvent, WatchOpen};
 use crate::groups::Selection;
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
 use crate::router::shard_of_watch;
+use crate::users::Users;
 use crate::watches::Watches;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -60,6 +61,9 @@ impl WatchTable {
         key: WatchKey,
         open: WatchOpen,
     ) -> Result<(u64, Revision), RequestError> {
+        if !knows_users(host) {
+            return Err(RequestError::RightsUnconfirmed);
+        }
         let mut request = None;
         if let Some(users) = host.users().filter(|users| users.enabled()) {
             authorizer.authorize_watch(users, &open)?;
@@ -69,6 +73,9 @@ impl WatchTable {
             request = Some(Box::new(open.clone()));
         }
         let group = shard_of_watch(host, &open)?;
+        if host.groups.get(group).is_some_and(|it| has_unknown_fence(host.users(), it)) {
+            return Err(RequestError::RightsUnconfirmed);
+        }
         if self.all.len() >= WATCHES_MAX {
             return Err(RequestError::TooManyRequests);
         }
@@ -135,7 +142,12 @@ impl WatchTable {
         now: Time,
         out: &mut Vec<Action>,
     ) {
-        for (key, why) in self.find_unauthorized(host, authorizer, now) {
+        let mut unauthorized = self.find_unauthorized(host, authorizer, now);
+        for replica in host.groups.touched().filter(|it| has_unknown_fence(host.users(), it)) {
+            let watches = self.all.iter().filter(|(_, it)| it.group == replica.log.sender.group);
+            unauthorized.extend(watches.map(|(key, _)| (*key, RequestError::RightsUnconfirmed)));
+        }
+        for (key, why) in unauthorized {
             let term = self.close(host, now, key).map_or(1, |group| host.term(group));
             out.push(Action::Watch { key, term, event: WatchEvent::Error(why) });
         }
@@ -187,4 +199,9 @@ impl WatchTable {
         }
         unauthorized
     }
+}
+
+/// Whether a shard shows that authentication was enabled, while this node's copy of the users does not say so yet.
+fn has_unknown_fence(users: Option<&Users>, replica: &Replica) -> bool {
+    users.is_none_or(|users| !users.enabled() && users.revision() < replica.state.fence())
 }

@@ -350,6 +350,7 @@ fn describe_users_change(change: &UsersChange) -> String {
     let (verb, names): (&str, &[&Bytes]) = match change {
         Enable { .. } => ("Enable", &[]),
         Begin { .. } => ("Begin", &[]),
+        SetSecret(_) => ("SetSecret", &[]),
         Disable => ("Disable", &[]),
         AddUser { name, .. } => ("AddUser", &[name]),
         DeleteUser(name) => ("DeleteUser", &[name]),

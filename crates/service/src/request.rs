@@ -11,7 +11,7 @@ use bytes::Bytes;
 pub use kv::command::LeaseStatus;
 use kv::command::{Alarm, Changes, KvError, LeaseGrant, Reply};
 /// Types that all services share.
-pub use kv::command::{Envelope, KeyRange, Level, RequestError};
+pub use kv::command::{ClientId, Envelope, KeyRange, Level, RequestError};
 pub use kv::machine::fingerprint_keys;
 use kv::scan::Scan;
 pub use kv::touch::{Access, Need};

@@ -2,7 +2,7 @@
 
 use crate::counter::{self, Counter};
 use crate::etcd;
-use crate::request::{Answer, Command, Filter, Query, ServiceKind, WatchChanges};
+use crate::request::{Answer, ClientId, Command, Filter, Query, ServiceKind, WatchChanges};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -117,7 +117,7 @@ impl State {
 
     /// The client and sequence number of a command, if it is numbered.
     #[must_use]
-    pub fn number(&self, body: &Bytes) -> Option<(u64, u64)> {
+    pub fn number(&self, body: &Bytes) -> Option<(ClientId, u64)> {
         match self {
             Self::Etcd(_) => kv::encode::number(body),
             Self::Counter(_) => None,

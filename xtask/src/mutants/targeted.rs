@@ -189,6 +189,7 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     users("OldRightsBelieved"),
     users("HeartbeatConfirmsRights"),
     users("WatchKeepsRights"),
+    users("EmptyCopyBelieved"),
     users("ElseBranchNotChecked"),
     users("OldRightsApplied"),
     users("RevokedBeforeFence"),

@@ -29,4 +29,5 @@ mod sim;
 mod stall;
 mod status;
 mod tls;
+mod users;
 mod verbs;

@@ -65,17 +65,15 @@ pub(super) fn envelope(reader: &mut Reader) -> Read<Envelope> {
         FORMAT => {}
         other => return invalid("command format", other),
     }
-    Ok(Envelope {
-        keyspace: KeyspaceId(reader.varint()?),
-        caller: reader.bytes()?,
-        auth_revision: reader.varint()?,
-        wall_ms: reader.varint()?,
-        sequence: match read_flags(reader, 1, "sequence mark")? {
-            0 => None,
-            _ => Some((reader.varint()?, reader.varint()?)),
-        },
-        extension: reader.bytes()?,
-    })
+    let (keyspace, caller) = (KeyspaceId(reader.varint()?), reader.bytes()?);
+    let (auth_revision, wall_ms) = (reader.varint()?, reader.varint()?);
+    let (sequence, owns_client) = match reader.u8()? {
+        0 => (None, false),
+        mark @ (1 | 2) => (Some((reader.varint()?, reader.varint()?)), mark == 2),
+        other => return invalid("sequence mark", other),
+    };
+    let extension = reader.bytes()?;
+    Ok(Envelope { keyspace, caller, auth_revision, wall_ms, sequence, owns_client, extension })
 }
 
 fn read_put(reader: &mut Reader) -> Read<Put> {

@@ -63,7 +63,7 @@ fn write_envelope(out: &mut Vec<u8>, envelope: &Envelope) {
     out.put_bytes(&envelope.caller);
     out.put_varint(envelope.auth_revision);
     out.put_varint(envelope.wall_ms);
-    out.put_u8(u8::from(envelope.sequence.is_some()));
+    out.put_u8(envelope.sequence.map_or(0, |_| 1 + u8::from(envelope.owns_client)));
     if let Some((client, sequence)) = envelope.sequence {
         out.put_varint(client);
         out.put_varint(sequence);

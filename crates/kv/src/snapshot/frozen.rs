@@ -5,6 +5,7 @@ use super::head::SnapshotHead;
 use super::last_write::{write_last_write, write_lease};
 use super::prefetch::Prefetch;
 use super::version;
+use crate::command::ClientId;
 use crate::machine::Machine;
 use crate::sequence::Sequences;
 use crate::state::State;
@@ -33,7 +34,7 @@ enum NextChunk {
     /// Leases, from this id on.
     Leases(i64),
     /// Last writes, from this client on.
-    Sequences(u64),
+    Sequences(ClientId),
     /// Versions, from this one on.
     Keys(VersionCursor),
     End,
@@ -104,14 +105,19 @@ impl Frozen {
             write_lease(out, lease);
             hash64(&lease.id.to_le_bytes())
         });
-        (chunk, next.map_or(NextChunk::Sequences(0), |lease| NextChunk::Leases(lease.id)))
+        (
+            chunk,
+            next.map_or(NextChunk::Sequences(ClientId::default()), |lease| {
+                NextChunk::Leases(lease.id)
+            }),
+        )
     }
 
-    fn sequences(&self, from: u64) -> (Option<Bytes>, NextChunk) {
+    fn sequences(&self, from: ClientId) -> (Option<Bytes>, NextChunk) {
         let clients = self.machine.sequences.last_write_from(from);
         let (chunk, next) = fill(SEQUENCES, clients, |out, last_write, _| {
             write_last_write(out, last_write);
-            hash64(&last_write.client.to_le_bytes())
+            hash64(&last_write.client.id.to_le_bytes())
         });
         (
             chunk,

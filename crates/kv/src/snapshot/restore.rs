@@ -6,7 +6,7 @@ use super::head::SnapshotHead;
 use super::last_write::{read_last_write, read_lease};
 use super::version::{self, VersionKey};
 use crate::check::check;
-use crate::command::{AlarmChange, Command, LeaseGrant};
+use crate::command::{AlarmChange, ClientId, Command, LeaseGrant};
 use crate::machine::Machine;
 use crate::store::Contradiction;
 use crate::store::restore::StoreRestore;
@@ -48,7 +48,7 @@ struct PartialMachine {
     /// The lease of the current key's newest version, or 0.
     lease: i64,
     last_lease: Option<i64>,
-    last_client: Option<u64>,
+    last_client: Option<ClientId>,
 }
 
 impl SnapshotRestore {

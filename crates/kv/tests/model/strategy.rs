@@ -143,6 +143,7 @@ pub(crate) fn envelope() -> impl Strategy<Value = Envelope> {
     (any::<u64>(), value(), any::<u64>(), any::<u64>(), option::of(any::<(u64, u64)>()), value())
         .prop_map(|(keyspace, caller, auth_revision, wall_ms, sequence, extension)| Envelope {
             keyspace: KeyspaceId(keyspace),
+            owns_client: sequence.is_some() && !caller.is_empty(),
             caller,
             auth_revision,
             wall_ms,

@@ -250,3 +250,20 @@ fn an_empty_keyspace_is_a_head() {
     assert_eq!(told.len(), 1);
     assert_eq!(chunks(&restore(&told).unwrap()), told);
 }
+
+/// Older versions logged the caller too, but shared its clients with everybody. Their entries must keep that effect.
+#[test]
+fn clients_keep_their_users() {
+    let write = |machine: &mut Machine, (caller, owns_client): (&str, bool)| {
+        let (caller, sequence) = (bytes(caller), Some((7, 1)));
+        let envelope = Envelope { caller, sequence, owns_client, ..Envelope::default() };
+        let body = encode(&envelope, &Command::Put(put("a", "v")));
+        machine.apply(machine.applied().next(), 0, &body).unwrap().revision.0
+    };
+    let callers = [("", false), ("ann", false), ("ann", true), ("bob", true)];
+    let mut machine = Machine::new(KeyspaceId(0));
+    assert_eq!(callers.map(|it| write(&mut machine, it)), [2, 2, 3, 4]);
+    let mut restored = restore(&chunks(&machine)).unwrap();
+    restored.validate();
+    assert_eq!(callers.map(|it| write(&mut restored, it)), [2, 2, 3, 4]);
+}

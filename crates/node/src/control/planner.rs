@@ -32,6 +32,8 @@ pub(crate) struct PlannerView<'a> {
 pub(crate) enum PlannerStep {
     /// Write this to the log of the metadata group: the request is answered when it is applied.
     Change(RequestId, Change),
+    /// Propose this for a request that goes on waiting. The planner repeats lost proposals.
+    Prepare(RequestId, Change),
     /// Propose these to the metadata group without waiting. The planner repeats lost proposals.
     Announce(Vec<Change>),
     /// Compute a shard placement.

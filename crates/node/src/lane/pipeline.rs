@@ -2,6 +2,7 @@
 //! node or the lane itself has made it.
 
 use super::Lane;
+use crate::authorizer::knows_users;
 use crate::event::{Action, RequestError, Response, WatchEvent, WatchOpen};
 use crate::execute::{self, ExecuteResult};
 use crate::metadata::Change;
@@ -87,7 +88,7 @@ impl Lane {
         open: WatchOpen,
         out: &mut Vec<Action>,
     ) {
-        if router::is_unknown(&self.host, open.keyspace) {
+        if router::is_unknown(&self.host, open.keyspace) || !knows_users(&self.host) {
             self.subrequests.submit(router::list_keyspaces(), Continuation::Watch { key, open });
             self.run_subrequests(now, out);
         } else {
@@ -171,7 +172,7 @@ impl Lane {
                 _ => host.requests.refuse(id, RequestError::NoSuchKeyspace),
             },
             Continuation::Watch { key, open } => match response {
-                Response::Error(why) => {
+                Response::Error(why) if knows_users(host) => {
                     out.push(Action::Watch { key, term, event: WatchEvent::Error(why) })
                 }
                 _ => watches.open(host, authorizer, now, key, open, out),

@@ -7,6 +7,7 @@ use super::codec::{
 use super::keyspaces::{put_keyspace, take_keyspace};
 use crate::bootstrap::Bootstrap;
 use crate::keyspace::Keyspace;
+use crate::request::Caller;
 use crate::response::Member;
 use crate::users::UsersChange;
 use alloc::string::String;
@@ -17,7 +18,6 @@ use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, Voters};
-use service::request::Envelope;
 
 const VERSION: u8 = 1;
 const KIND_BOOTSTRAP: u8 = 1;
@@ -44,6 +44,16 @@ const KIND_DELETE_KEYSPACE: u8 = 19;
 const KIND_CLEARED: u8 = 20;
 const KIND_USERS: u8 = 21;
 const KIND_CHECKED: u8 = 22;
+const KIND_REQUESTED: u8 = 23;
+
+/// On whose authority a change is in the log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Authority {
+    /// The caller, whose rights are checked when the change is applied.
+    Caller(Caller),
+    /// The auth revision at which a node authorized it. Only older versions write this; its semantics must not change.
+    Revision(u64),
+}
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -152,7 +162,7 @@ impl Change {
         matches!(self, Self::Join(_) | Self::Promote(_) | Self::Leave(_) | Self::Remove { .. })
     }
 
-    /// The entry's bytes.
+    /// The entry's bytes for a node's own change, which needs no rights. A client's takes [`Change::encode_for`].
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
         bytes.put_u8(VERSION);
@@ -261,22 +271,32 @@ impl Change {
         Self::decode_authorized(body).map(|(_, change)| change)
     }
 
-    /// Decodes a change and the auth revision at which it was authorized. A node's own changes need none.
-    pub(crate) fn decode_authorized(body: &Bytes) -> Result<(u64, Self), CodecError> {
+    /// Decodes a change and its authority.
+    pub(crate) fn decode_authorized(body: &Bytes) -> Result<(Authority, Self), CodecError> {
         let mut reader = Reader::new(body.clone());
-        if reader.u8()? != VERSION || reader.u8()? != KIND_CHECKED {
-            return Ok((Envelope::OF_NODE, Self::take(body)?));
-        }
-        Ok((reader.varint()?, Self::take(&reader.rest())?))
+        let authority = match (reader.u8()?, reader.u8()?) {
+            (VERSION, KIND_CHECKED) => Authority::Revision(reader.varint()?),
+            (VERSION, KIND_REQUESTED) => Authority::Caller(match reader.bytes()? {
+                name if name.is_empty() => Caller::Anonymous,
+                name => Caller::User { name, since: reader.varint()? },
+            }),
+            _ => return Ok((Authority::Caller(Caller::Node), Self::take(body)?)),
+        };
+        Ok((authority, Self::take(&reader.rest())?))
     }
 
-    /// Encodes the change with its auth revision. Revision 0 (no users yet) keeps the original format.
-    pub(crate) fn encode_authorized(&self, revision: u64) -> Bytes {
-        if revision == 0 {
-            return self.encode();
+    /// Encodes the change with the caller that has requested it.
+    pub(crate) fn encode_for(&self, caller: &Caller) -> Bytes {
+        let mut bytes = Vec::from([VERSION, KIND_REQUESTED]);
+        match caller {
+            Caller::Node => return self.encode(),
+            Caller::User { name, since } if !name.is_empty() => {
+                bytes.put_bytes(name);
+                bytes.put_varint(*since);
+            }
+            _ if base::mutant!(NoUsersAssumed, false, true) => return self.encode(),
+            Caller::User { .. } | Caller::Anonymous => bytes.put_bytes(&[]),
         }
-        let mut bytes = Vec::from([VERSION, KIND_CHECKED]);
-        bytes.put_varint(revision);
         bytes.extend_from_slice(&self.encode());
         bytes.into()
     }

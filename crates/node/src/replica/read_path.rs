@@ -105,15 +105,16 @@ impl ReadPath {
         state: &mut AppliedState,
         read: &PendingRead,
     ) {
-        let fence = state.fence();
+        if let ReadOrigin::Client(id) | ReadOrigin::Weak(id) = read.origin
+            && let Err(why) = state.authorize_read(turn.requests, id, &read.query)
+        {
+            return log.respond(turn, id, Response::Error(why));
+        }
         match (read.origin, &read.query) {
-            (ReadOrigin::Client(id) | ReadOrigin::Weak(id), _)
-                if fence > 0 && turn.requests.auth_revision(id) < fence =>
-            {
-                log.respond(turn, id, Response::Error(RequestError::RightsChanged));
-            }
             // The other node retries, and rejects the query itself once it has applied the fence.
-            (ReadOrigin::Peer(from, call_id, auth_revision), _) if auth_revision < fence => {
+            (ReadOrigin::Peer(from, call_id, auth_revision), _)
+                if auth_revision < state.fence() =>
+            {
                 log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer: None });
             }
             (origin, StateQuery::Service(query)) if query.is_for_leader() => {
@@ -176,15 +177,17 @@ impl ReadPath {
             _ => false,
         };
         for read in self.pending.take(is_expired) {
-            let response = match read.query {
-                StateQuery::Snapshot { partial: true } if !lacks_state => {
+            let ReadOrigin::Client(id) = read.origin else { continue };
+            let response = match state.authorize_read(turn.requests, id, &read.query) {
+                Ok(())
+                    if read.query == (StateQuery::Snapshot { partial: true }) && !lacks_state =>
+                {
                     Response::Snapshot(state.snapshot(true))
                 }
-                _ => Response::Error(RequestError::NoLeader),
+                Ok(()) => Response::Error(RequestError::NoLeader),
+                Err(why) => Response::Error(why),
             };
-            if let ReadOrigin::Client(id) = read.origin {
-                log.respond(turn, id, response);
-            }
+            log.respond(turn, id, response);
         }
     }
 

@@ -1,10 +1,13 @@
 //! The state of one group: the result of applying its log.
 
-use crate::event::Response;
+use crate::event::{RequestError, Response};
 use crate::machine::GroupMachine;
 use crate::reads::ReadOrigin;
+use crate::request::StateQuery;
+use crate::requests::Requests;
+use crate::rights::check_read;
 use crate::snapshot::{Snapshot, Source};
-use base::Time;
+use base::{RequestId, Time};
 use consensus::entry::{Entry, Place};
 use service::request::Command;
 use service::state::{State, UnknownCommand};
@@ -72,6 +75,22 @@ impl AppliedState {
     pub(crate) fn fence(&self) -> u64 {
         let fence = self.machine.service().map_or(0, State::fence);
         base::mutant!(OldRightsApplied, fence, 0)
+    }
+
+    /// Checks a pending read again before this state answers it: the metadata checks its caller, a shard its fence.
+    pub(super) fn authorize_read(
+        &self,
+        requests: &Requests,
+        id: RequestId,
+        query: &StateQuery,
+    ) -> Result<(), RequestError> {
+        if let Some(metadata) = self.machine.metadata() {
+            let allowed = check_read(metadata.users(), requests.caller(id), query);
+            return base::mutant!(NoUsersAssumed, allowed, Ok(()));
+        }
+        let fence = self.fence();
+        let is_current = fence == 0 || requests.auth_revision(id) >= fence;
+        is_current.then_some(()).ok_or(RequestError::RightsChanged)
     }
 
     /// Whether a command fits the quota. If it does not, the service will want to raise an alarm.

@@ -49,7 +49,7 @@ impl ReferenceResolver {
             ReferenceStep::Next => resolve_next(host, subrequests, id, request, missing),
             ReferenceStep::Write(command) => {
                 let group = request.group();
-                let write = Request::of_node(group, Body::Write(command));
+                let write = step_of(&request, group, Body::Write(command));
                 subrequests.submit_to(
                     group,
                     write,
@@ -97,6 +97,11 @@ pub(crate) fn on_verified(subrequests: &mut Subrequests, group: GroupId, respons
     }
 }
 
+/// A subrequest that a client's write needs. A shard's fence rejects it like the write itself.
+fn step_of(write: &Request, group: GroupId, body: Body) -> Request {
+    Request { auth_revision: write.auth_revision, ..Request::of_node(group, body) }
+}
+
 /// Looks up the next missing reference of an admitted write, or resumes the write if none is left.
 pub(super) fn resolve_next(
     host: &mut ReplicaHost,
@@ -114,7 +119,7 @@ pub(super) fn resolve_next(
     };
     match host.metadata().and_then(|it| it.keyspaces().of_shard(group)?.group(shard)) {
         Some(other) => {
-            let read = Request::of_node(other, Body::Read(query.into()));
+            let read = step_of(&request, other, Body::Read(query.into()));
             subrequests.submit_to(other, read, Continuation::Reference { id, request, missing });
         }
         None => host.requests.answer(id, 1, Response::Error(RequestError::NoSuchKeyspace)),

@@ -22,6 +22,7 @@ mod kind {
     pub(super) const GRANT_PERMISSION: u8 = 10;
     pub(super) const REVOKE_PERMISSION: u8 = 11;
     pub(super) const BEGIN: u8 = 12;
+    pub(super) const SET_SECRET: u8 = 13;
 }
 
 impl UsersChange {
@@ -29,6 +30,7 @@ impl UsersChange {
         let (kind, names): (u8, &[&Bytes]) = match self {
             Self::Enable { secret } => (kind::ENABLE, &[secret]),
             Self::Begin { password, secret } => (kind::BEGIN, &[password, secret]),
+            Self::SetSecret(secret) => (kind::SET_SECRET, &[secret]),
             Self::Disable => (kind::DISABLE, &[]),
             Self::AddUser { name, password: None } => (kind::ADD_USER, &[name]),
             Self::AddUser { name, password: Some(password) } => (kind::ADD_USER, &[name, password]),
@@ -67,6 +69,7 @@ impl UsersChange {
         Ok(match (kind, first, second) {
             (kind::ENABLE, Some(secret), None) => Self::Enable { secret },
             (kind::BEGIN, Some(password), Some(secret)) => Self::Begin { password, secret },
+            (kind::SET_SECRET, Some(secret), None) => Self::SetSecret(secret),
             (kind::DISABLE, None, None) => Self::Disable,
             (kind::ADD_USER, Some(name), password) => Self::AddUser { name, password },
             (kind::DELETE_USER, Some(name), None) => Self::DeleteUser(name),

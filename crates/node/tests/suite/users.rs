@@ -4,12 +4,14 @@ use crate::harness::links::Links;
 use crate::harness::{Cluster, KEYSPACE, about, get, put};
 use base::{GroupId, KeyspaceId, WatchKey};
 use bytes::Bytes;
-use kv::command::{Command, DeleteRange, KeyRange, LeaseGrant, Level, Put, Txn, TxnOp};
+use journal::memory::MemoryDisk;
+use kv::command::{Command, DeleteRange, KeyRange, LeaseGrant, Level, Put, RangeQuery, Txn, TxnOp};
 use kv::watch::WatchFilter;
 use node::event::{
-    Answer, Body, Caller, Class, Event, Filter, MemberChange, Request, RequestError, Response,
-    StateQuery, WatchEvent, WatchOpen,
+    Answer, Body, Caller, Class, Event, Filter, MemberChange, MemberError, Request, RequestError,
+    Response, StateQuery, WatchEvent, WatchOpen,
 };
+use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersError, UsersQuery};
 use std::time::Duration;
 
@@ -35,6 +37,12 @@ fn permission(keyspace: KeyspaceId) -> Permission {
 fn secured() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
+    secure(&mut cluster, &[0, 1, 2]);
+    cluster
+}
+
+/// Adds those users and enables authentication, through these nodes in turn.
+fn secure(cluster: &mut Cluster, nodes: &[usize]) {
     let add = |name: &'static str| UsersChange::AddUser { name: name.into(), password: None };
     let grant = |user: &'static str, role: &'static str| UsersChange::GrantRole {
         user: user.into(),
@@ -52,9 +60,8 @@ fn secured() -> Cluster {
     .into_iter()
     .enumerate()
     {
-        change(&mut cluster, at % 3, made);
+        change(cluster, nodes[at % nodes.len()], made);
     }
-    cluster
 }
 
 fn revoke() -> UsersChange {
@@ -323,4 +330,231 @@ fn users_survive_a_start() {
     let answer = cluster.answer(0, of(&user("ann"), about(KEYSPACE, query)));
     assert_eq!(answer, Response::Users(Ok(UsersAnswer::Names(vec!["a".into()]))));
     assert_eq!(cluster.answer(1, put("a1", "x")), Response::Error(RequestError::Unauthenticated));
+}
+
+/// Requests without a user that concern the whole cluster. `member` holds shards.
+fn intrusions(member: base::NodeId) -> Vec<Request> {
+    let snapshot = || Body::Read(StateQuery::Snapshot { partial: true });
+    let peer_urls = vec!["http://intruder:2380".into()];
+    let bodies = [
+        Body::ChangeUsers(UsersChange::Disable),
+        Body::ChangeUsers(UsersChange::GrantRole { user: "ann".into(), role: "root".into() }),
+        Body::ChangeMembers(MemberChange::Add { peer_urls, learner: true }),
+        Body::ChangeMembers(MemberChange::Remove(member)),
+        Body::ChangeKeyspaces(KeyspaceChange::Drain { node: member, on: true }),
+        Body::ChangeKeyspaces(KeyspaceChange::Create(keyspace("intruder"))),
+        Body::Read(StateQuery::Users(UsersQuery::Users)),
+        Body::Read(StateQuery::Members),
+        snapshot(),
+    ];
+    let others = [about(KeyspaceId(GroupId::METADATA.0), snapshot()), put("a1", "intruder")];
+    bodies.into_iter().map(|body| about(KEYSPACE, body)).chain(others).collect()
+}
+
+fn keyspace(name: &str) -> NewKeyspace {
+    let (service, partition) = (ServiceKind::Etcd, Partition::default());
+    NewKeyspace {
+        name: name.into(),
+        service,
+        shards: 3,
+        replicas: Some(2),
+        partition,
+        protocol: None,
+    }
+}
+
+/// Sends the intrusions to the node that is cut off, and lets it reach the others.
+fn assert_nobody_gets_in(cluster: &mut Cluster, at: usize) {
+    let other = (at + 1) % 3;
+    let requests = intrusions(cluster.nodes[other].as_ref().unwrap().me);
+    let ids: Vec<_> = requests.iter().map(|it| cluster.ask(at, it.clone())).collect();
+    live(cluster, Duration::from_millis(200));
+    cluster.cut = None;
+    for other in (0..3).filter(|other| *other != at) {
+        cluster.reconnect(at, other);
+        cluster.reconnect(other, at);
+    }
+    cluster.run(|cluster| ids.iter().all(|id| cluster.replies.contains_key(id)));
+    for (id, request) in ids.iter().zip(requests) {
+        let response = &cluster.replies[id];
+        let refused = matches!(
+            response,
+            Response::Error(RequestError::Unauthenticated)
+                | Response::Unchanged(MemberError::NoMajority)
+        );
+        assert!(
+            refused || format!("{response:?}").contains("RightsChanged"),
+            "{request:?}: {response:?}"
+        );
+    }
+    assert_eq!(
+        cluster.answer(other, put("a1", "x")),
+        Response::Error(RequestError::Unauthenticated)
+    );
+}
+
+/// Restarts a node on an empty disk, cut off from the others.
+fn wipe(cluster: &mut Cluster, at: usize) {
+    live(cluster, Duration::from_secs(1));
+    cluster.kill(at);
+    live(cluster, Duration::from_secs(2));
+    (cluster.disks[at], cluster.cut) = (MemoryDisk::new(), Some(at));
+    cluster.start(at);
+}
+
+/// Regression: such a node wrote a client's change in the format of its own, which nothing checked.
+#[test]
+fn a_node_on_an_empty_disk_lets_nobody_in() {
+    let mut cluster = secured();
+    wipe(&mut cluster, 2);
+    assert_nobody_gets_in(&mut cluster, 2);
+}
+
+/// Whether a node leads neither of the two groups that all nodes have.
+fn follows(cluster: &Cluster, at: usize) -> bool {
+    let lane = &cluster.nodes[at].as_ref().unwrap().lane;
+    !lane.leads(GroupId::METADATA) && !lane.leads(GroupId::DEFAULT)
+}
+
+#[test]
+fn a_node_that_has_missed_the_users_lets_nobody_in() {
+    let mut cluster = Cluster::new();
+    let create = Body::ChangeKeyspaces(KeyspaceChange::Create(NewKeyspace {
+        replicas: Some(3),
+        ..keyspace("k")
+    }));
+    assert!(matches!(cluster.answer(0, about(KEYSPACE, create)), Response::Keyspaces(_)));
+    live(&mut cluster, Duration::from_secs(1));
+    let behind = (0..3).find(|at| follows(&cluster, *at)).unwrap();
+    cluster.cut = Some(behind);
+    live(&mut cluster, Duration::from_secs(2));
+    secure(&mut cluster, &[(behind + 1) % 3]);
+    assert_nobody_gets_in(&mut cluster, behind);
+}
+
+/// A removal begins with a drain, which the node once proposed as its own change.
+#[test]
+fn a_removal_that_authentication_overtakes_drains_no_member() {
+    let mut cluster = secured();
+    change(&mut cluster, 0, UsersChange::Disable);
+    let create = Body::ChangeKeyspaces(KeyspaceChange::Create(keyspace("k")));
+    assert!(matches!(cluster.answer(0, about(KEYSPACE, create)), Response::Keyspaces(_)));
+    live(&mut cluster, Duration::from_secs(2));
+    let member = cluster.nodes[1].as_ref().unwrap().me;
+    cluster.ask(0, about(KEYSPACE, Body::ChangeUsers(UsersChange::Enable { secret: "s".into() })));
+    let remove = about(KEYSPACE, Body::ChangeMembers(MemberChange::Remove(member)));
+    assert_eq!(cluster.answer(0, remove), Response::Error(RequestError::Unauthenticated));
+    let drained = of(&user("root"), about(KEYSPACE, Body::Read(StateQuery::Drained)));
+    assert_eq!(cluster.answer(0, drained), Response::Drained(Vec::new()));
+}
+
+#[test]
+fn a_node_on_an_empty_disk_reports_its_status_and_permits_nothing_else() {
+    let mut cluster = secured();
+    wipe(&mut cluster, 2);
+    watch(&mut cluster, 2, 1, &Caller::Anonymous);
+    let is_root = Body::Read(StateQuery::Users(UsersQuery::Right(node::users::Need::Root)));
+    for request in [about(KEYSPACE, is_root).with(Level::Serializable), put("a1", "x")] {
+        assert_eq!(cluster.answer(2, request), Response::Error(RequestError::NoLeader));
+    }
+    let refused = (WatchKey(1), WatchEvent::Error(RequestError::RightsUnconfirmed));
+    assert_eq!(cluster.watched, [refused]);
+    assert_eq!(cluster.status(2).leader, None);
+}
+
+#[test]
+fn a_node_whose_own_log_has_no_users_serves_weak_reads_without_a_majority() {
+    let mut cluster = Cluster::new();
+    assert!(is_done(&cluster.put(0, "a1", "x")));
+    live(&mut cluster, Duration::from_secs(1));
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.start(0);
+    watch(&mut cluster, 0, 1, &Caller::Anonymous);
+    assert!(matches!(cluster.watched[..], [(_, WatchEvent::Opened { .. })]));
+    assert!(is_done(&cluster.answer(0, get("a1", Level::Serializable))));
+}
+
+/// The groups have logs of their own, so `default` may be ahead of the metadata at a node.
+#[test]
+fn a_node_that_gets_data_and_no_metadata_ends_anonymous_watches() {
+    let mut cluster = Cluster::new();
+    assert!(is_done(&cluster.put(0, "a1", "public")));
+    live(&mut cluster, Duration::from_secs(1));
+    let behind = (0..3).find(|at| follows(&cluster, *at)).unwrap();
+    let other = (behind + 1) % 3;
+    watch(&mut cluster, behind, 1, &Caller::Anonymous);
+    // This is all that such a node sees of `auth enable`.
+    let fence = Body::Write(Command::Fence { revision: 9 }.into());
+    assert!(is_done(&cluster.answer(other, Request::new(Caller::Node, KEYSPACE, fence))));
+    let secret = Request { auth_revision: Some(9), ..put("a1", "secret") };
+    assert!(is_done(&cluster.answer(other, secret)));
+    live(&mut cluster, Duration::from_secs(1));
+    watch(&mut cluster, behind, 2, &Caller::Anonymous);
+    let ended =
+        [1, 2].map(|key| (WatchKey(key), WatchEvent::Error(RequestError::RightsUnconfirmed)));
+    assert_eq!(cluster.watched[1..], ended);
+}
+
+/// Regression: the first revocation made all requests in flight fail with "revision of auth store is old".
+#[test]
+fn revocations_at_the_same_time_all_succeed() {
+    for enabled in [false, true] {
+        let mut cluster = if enabled { secured() } else { Cluster::new() };
+        let roles = ["x", "y", "z"].map(Bytes::from);
+        roles.iter().for_each(|it| change(&mut cluster, 0, UsersChange::AddRole(it.clone())));
+        let request = |body| of(&user("root"), about(KEYSPACE, body));
+        let deletions = roles.map(|it| request(Body::ChangeUsers(UsersChange::DeleteRole(it))));
+        let list = request(Body::Read(StateQuery::Users(UsersQuery::Roles)));
+        let all = deletions.into_iter().chain([list]).enumerate();
+        let ids: Vec<_> = all.map(|(at, it)| cluster.ask(at % 3, it)).collect();
+        cluster.run(|cluster| ids.iter().all(|id| cluster.replies.contains_key(id)));
+        for id in ids {
+            assert!(
+                matches!(cluster.replies[&id], Response::Users(Ok(_))),
+                "{:?}",
+                cluster.replies[&id]
+            );
+        }
+        let in_flight = Request { auth_revision: Some(0), ..put("a1", "x") };
+        assert_eq!(is_done(&cluster.answer(0, in_flight)), !enabled);
+    }
+}
+
+/// Regression: a caller got the cached reply of any client whose number it sent, or used up that client's next number.
+#[test]
+fn a_number_belongs_to_its_user() {
+    let mut cluster = secured();
+    assert!(is_done(&cluster.answer(0, of(&user("root"), put("b1", "secret")))));
+    let numbered = |caller: &Caller, sequence, request| Request {
+        sequence: Some((7, sequence)),
+        ..of(caller, request)
+    };
+    let txn = |success| {
+        let txn = Txn { compare: Vec::new(), success, failure: Vec::new() };
+        about(KEYSPACE, Body::Write(Command::Txn(txn).into()))
+    };
+    let read = txn(vec![TxnOp::Range(RangeQuery::of(KeyRange::One("b1".into())))]);
+    // The leader's log holds both before it applies the first.
+    let leader = cluster.leader();
+    let first = cluster.ask(leader, numbered(&user("root"), 1, read.clone()));
+    for sequence in [1, 2] {
+        let response = cluster.answer(leader, numbered(&user("ann"), sequence, txn(Vec::new())));
+        assert!(is_done(&response) && !format!("{response:?}").contains("secret"), "{response:?}");
+    }
+    let anonymous = cluster.answer(0, numbered(&Caller::Anonymous, 1, txn(Vec::new())));
+    assert_eq!(anonymous, Response::Error(RequestError::Unauthenticated));
+    assert_eq!(cluster.answer(1, numbered(&user("root"), 1, read)), cluster.replies[&first]);
+    assert!(is_done(&cluster.answer(2, numbered(&user("root"), 2, put("b1", "next")))));
+    let read = cluster.answer(0, of(&user("root"), get("b1", Level::Linearizable)));
+    assert!(format!("{read:?}").contains("next"), "{read:?}");
+}
+
+/// A node sends it after a login, which any user can cause.
+#[test]
+fn a_new_token_key_does_not_enable_authentication() {
+    let mut cluster = secured();
+    change(&mut cluster, 0, UsersChange::Disable);
+    let body = Body::ChangeUsers(UsersChange::SetSecret("late".into()));
+    let response = cluster.answer(0, Request::new(Caller::Node, KEYSPACE, body));
+    assert_eq!(response, Response::Users(Err(UsersError::Disabled)));
 }

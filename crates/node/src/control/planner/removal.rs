@@ -87,7 +87,7 @@ impl Planner {
             RemovalStep::Drain if view.now < removal.retry_after => {}
             RemovalStep::Drain => {
                 removal.retry_after = view.now + view.host.election_timeout() * 2;
-                steps.push(PlannerStep::Announce(Vec::from([Change::Drain { node, on: true }])));
+                steps.push(PlannerStep::Prepare(id, Change::Drain { node, on: true }));
             }
             RemovalStep::Wait { drained } => removal.drained = drained,
         }

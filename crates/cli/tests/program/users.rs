@@ -1,0 +1,43 @@
+//! Users in a cluster of real processes, of which one forgets them.
+
+use crate::connections::page;
+use crate::harness::{Cluster, Output, run, send, wait_until};
+use rustix::process::Signal;
+use std::{fs, thread};
+
+fn call(endpoint: &str, words: &str) -> Output {
+    run(&Vec::from_iter(["--endpoints", endpoint].into_iter().chain(words.split(' '))))
+}
+
+/// Whether the node holds a request that it has not answered.
+fn has_request(endpoint: &str) -> bool {
+    let page = page(endpoint.trim_start_matches("http://"), "/metrics");
+    page.lines().any(|line| line.strip_prefix("trimaran_asks_in_hand ").is_some_and(|it| it != "0"))
+}
+
+/// Regression: the request waited at the empty node, and the others applied it when they went on.
+#[test]
+fn a_node_on_an_empty_disk_lets_nobody_disable_authentication() {
+    let cluster = Cluster::up("forgotten-users", 3);
+    let [first, second, empty] = ["n1", "n2", "n3"].map(|name| cluster.node(name));
+    call(&first.endpoint, "user add root:pw").ok();
+    call(&first.endpoint, "auth enable").ok();
+    send(empty.pid.expect("it runs"), Signal::KILL);
+    wait_until("it is gone", || cluster.node("n3").pid.is_none());
+    fs::remove_dir_all(cluster.dir.join("n3")).expect("its data is removed");
+    let others = [&first, &second].map(|it| it.pid.expect("it runs"));
+    others.iter().for_each(|pid| send(*pid, Signal::STOP));
+    let disabled = thread::scope(|scope| {
+        // The command waits for the node to be ready.
+        scope.spawn(|| cluster.dev(&["start", "n3"]));
+        wait_until("it listens", || call(&empty.endpoint, "endpoint status").code == Some(0));
+        let disable = scope.spawn(|| call(&empty.endpoint, "auth disable"));
+        wait_until("the request waits", || disable.is_finished() || has_request(&empty.endpoint));
+        others.iter().for_each(|pid| send(*pid, Signal::CONT));
+        disable.join().expect("the command ends")
+    });
+    assert_ne!(disabled.code, Some(0), "{disabled:?}");
+    wait_until("authentication is still enabled", || {
+        call(&empty.endpoint, "--user root:pw auth status").out.contains("Status: true")
+    });
+}

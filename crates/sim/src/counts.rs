@@ -148,6 +148,8 @@ counts! {
     deleted "shards deleted",
     /// Rights of a user that were taken away.
     revoked "permissions revoked",
+    /// Requests without a user that were refused while authentication was enabled.
+    intrusions "anonymous requests refused",
     /// Members that were removed and stopped, to be replaced.
     removals "members replaced",
     /// Compactions while a watch was open.

@@ -12,27 +12,34 @@
 //!
 //! An unanswered attempt may take effect late. Role names are therefore never reused, so a late change to a deleted
 //! role has no effect.
+//!
+//! Once authentication is enabled, an intruder without a user sends requests of all kinds, also to nodes that have
+//! just started. The administrator and the user give their writes the same numbers.
 
 use crate::check::Violation;
-use crate::check::rights::Right;
+use crate::check::numbers;
+use crate::check::rights::{self, Right};
 use crate::generate;
 use crate::history::name;
 use crate::world::{Timer, World};
 use base::prng::Prng;
-use base::{KeyspaceId, RequestId, Time};
+use base::{GroupId, KeyspaceId, RequestId, Time};
 use bytes::Bytes;
 use core::time::Duration;
-use kv::command::{Command, Level, OpReply, Put, Reply, RequestError, Txn, TxnOp};
-use node::event::{Answer, Body, Caller, Request, Response};
+use kv::command::{
+    Command, KeyRange, Level, OpReply, Put, RangeQuery, Reply, RequestError, Txn, TxnOp,
+};
+use node::event::{Answer, Body, Caller, MemberChange, Query, Request, Response, StateQuery};
 use node::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
-use node::users::{Access, Permission, Scope, UsersChange, UsersError};
+use node::users::{Access, Permission, ROOT, Scope, UsersChange, UsersError, UsersQuery};
 use std::collections::BTreeMap;
 
 /// What the keyspace and its user are called.
 const NAME: &str = "ann";
 
-/// The administrator, and those who ask as the user.
-const ACTORS: usize = 4;
+/// The administrator, those who ask as the user, and the intruder.
+const ACTORS: usize = 5;
+const INTRUDER: usize = ACTORS - 1;
 
 /// The deadline of the final checks, in election timeouts.
 pub(crate) const ELECTIONS_MAX: u32 = 200;
@@ -59,8 +66,12 @@ enum RightsRequest {
     Step(AdminStep),
     /// By the user: something that it may do if it has the right.
     Use { weak: bool },
+    /// By the user: a numbered put, which it may do if it has the right.
+    NumberedPut,
     /// By the user: something that it may never do.
     Forbidden,
+    /// By the administrator: a transaction that changes nothing, under the number of one of the user's puts.
+    SameNumber,
 }
 
 /// The administrator and the user.
@@ -79,6 +90,8 @@ pub struct RightsWorkload {
     last: u64,
     /// The node, actor, kind and start time of each pending request.
     waiting: BTreeMap<RequestId, (usize, usize, RightsRequest, Time)>,
+    /// The node of each pending request of the intruder.
+    intrusions: BTreeMap<RequestId, usize>,
     stopped: bool,
     /// In the end: how many nodes have served the user.
     served: Option<usize>,
@@ -88,9 +101,21 @@ impl RightsWorkload {
     /// Creates the workload and schedules its first requests.
     pub fn new(election_timeout: Duration, prng: Prng, world: &mut World) -> Self {
         (0..ACTORS).for_each(|actor| world.set_timer(election_timeout, Timer::Rights(actor)));
-        let (right, waiting, secured) = Default::default();
+        let (right, waiting, intrusions, secured) = Default::default();
         let (stage, role, last, stopped, served) = (AdminStep::Begin, 0, 0, false, None);
-        Self { prng, election_timeout, stage, role, right, secured, last, waiting, stopped, served }
+        Self {
+            prng,
+            election_timeout,
+            stage,
+            role,
+            right,
+            secured,
+            last,
+            waiting,
+            intrusions,
+            stopped,
+            served,
+        }
     }
 
     /// Nothing more is asked.
@@ -131,7 +156,15 @@ impl RightsWorkload {
             return self.schedule_next(actor, world);
         };
         let node = self.served.filter(|node| actor > 0 && *node < world.size()).unwrap_or(any);
-        let (asked, request) = if actor == 0 { self.administrate(world) } else { self.next() };
+        let (asked, request) = match actor {
+            0 => self.administrate(world),
+            INTRUDER if self.secured.is_none() => return self.schedule_next(actor, world),
+            INTRUDER => {
+                self.intrude(any, world);
+                return self.schedule_next(actor, world);
+            }
+            _ => self.next(),
+        };
         match world.ask(node, request) {
             Some(id) => drop(self.waiting.insert(id, (node, actor, asked, world.now()))),
             None => self.schedule_next(actor, world),
@@ -195,6 +228,47 @@ impl RightsWorkload {
         (RightsRequest::Step(self.stage), request)
     }
 
+    /// Sends a request without a user. The intruder does not wait for responses: a node that cannot answer now is
+    /// the one that may know least.
+    fn intrude(&mut self, node: usize, world: &mut World) {
+        let read = |query| generate::of_cluster(Body::Read(query));
+        let change = |change| generate::of_cluster(Body::ChangeUsers(change));
+        let snapshot = || Body::Read(StateQuery::Snapshot { partial: false });
+        let other = world.id(self.prng.below(world.size() as u64) as usize);
+        let request = match self.prng.below(12) {
+            0 => change(UsersChange::Disable),
+            1 => change(UsersChange::GrantRole { user: NAME.into(), role: ROOT.into() }),
+            2 => {
+                let peer_urls = vec!["http://intruder:1".into()];
+                generate::of_cluster(Body::ChangeMembers(MemberChange::Add {
+                    peer_urls,
+                    learner: true,
+                }))
+            }
+            3 => generate::of_cluster(Body::ChangeMembers(MemberChange::Remove(other))),
+            4 => generate::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Remove(keyspace()))),
+            5 => generate::of_cluster(Body::MoveLeader(other)),
+            6 => generate::request(KeyspaceId(GroupId::METADATA.0), snapshot()),
+            7 => generate::of_cluster(snapshot()),
+            8 => read(StateQuery::Users(UsersQuery::Users)),
+            9 => read(StateQuery::Members),
+            10 => read(StateQuery::Service(Query::Alarms)),
+            _ => Request { caller: Caller::Anonymous, ..self.same_number() },
+        };
+        if let Some(id) = world.ask_as_it_is(node, request) {
+            self.intrusions.insert(id, node);
+        }
+    }
+
+    /// A write that changes nothing, with the key and the number of one of the user's last or next puts.
+    fn same_number(&mut self) -> Request {
+        let number = self.prng.between(self.last.saturating_sub(4), self.last + 4);
+        let read = TxnOp::Range(RangeQuery::of(KeyRange::One(format!("{number:08}").into())));
+        let txn = Txn { compare: Vec::new(), success: vec![read], failure: Vec::new() };
+        let request = generate::request(keyspace(), Body::Write(Command::Txn(txn).into()));
+        Request { sequence: Some((number, 1)), ..request }
+    }
+
     /// What the user asks next.
     fn next(&mut self) -> (RightsRequest, Request) {
         let caller = Caller::User { name: NAME.into(), since: u64::MAX };
@@ -207,9 +281,14 @@ impl RightsWorkload {
         };
         let own = put(format!("{:08}", self.last));
         let write = |command: Command| generate::request(keyspace(), Body::Write(command.into()));
-        let drawn = if self.served.is_some() { 0 } else { self.prng.below(8) };
+        let drawn = if self.served.is_some() { 0 } else { self.prng.below(9) };
         let (asked, request) = match drawn {
-            0..=3 => (RightsRequest::Use { weak: false }, write(Command::Put(own))),
+            0 | 1 => (RightsRequest::Use { weak: false }, write(Command::Put(own))),
+            2 | 3 => {
+                let sequence = Some((self.last, 1));
+                (RightsRequest::NumberedPut, Request { sequence, ..write(Command::Put(own)) })
+            }
+            7 => return (RightsRequest::SameNumber, self.same_number()),
             4 => (RightsRequest::Use { weak: false }, generate::keys_of(keyspace())),
             5 | 6 => {
                 let read = generate::keys_of(keyspace()).with(Level::Serializable);
@@ -227,6 +306,11 @@ impl RightsWorkload {
 
     /// Handles a response and returns whether it belongs to this workload.
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
+        if let Some(node) = self.intrusions.remove(&id) {
+            world.counts.intrusions += 1;
+            world.found.extend(rights::check_anonymous(node, answer));
+            return true;
+        }
         let Some((node, actor, asked, at)) = self.waiting.remove(&id) else { return false };
         if let Some(what) = self.check_response((node, at), asked, answer, world) {
             let what = format!("{}, asked for {asked:?}: {}", name(node), what.what);
@@ -238,6 +322,7 @@ impl RightsWorkload {
 
     /// Handles a node crash: the outcomes of its pending requests stay unknown.
     pub fn on_gone(&mut self, node: usize, world: &mut World) {
+        self.intrusions.retain(|_, at| *at != node);
         let lost = self.waiting.iter().filter(|(_, (at, ..))| *at == node);
         let lost: Vec<(RequestId, usize)> =
             lost.map(|(id, (_, actor, ..))| (*id, *actor)).collect();
@@ -266,6 +351,10 @@ impl RightsWorkload {
                 self.right.on_served(at, weak)
             }
             (RightsRequest::Use { .. }, _) => None,
+            (RightsRequest::NumberedPut, _) => {
+                numbers::check_own_reply(true, done?).or_else(|| self.right.on_served(at, false))
+            }
+            (RightsRequest::SameNumber, _) => numbers::check_own_reply(false, done?),
             (RightsRequest::Forbidden, _) => done
                 .filter(|_| self.secured.is_some_and(|secured| at > secured))
                 .and_then(|_| wrong("one branch is not permitted".into())),

@@ -339,10 +339,15 @@ impl World {
 
     /// Sends a request to a node; `None` if it is down.
     pub fn ask(&mut self, node: usize, mut request: Request) -> Option<RequestId> {
-        self.host(node).lane.as_ref()?;
         if request.caller == Caller::Anonymous {
             request.caller = self.caller.clone();
         }
+        self.ask_as_it_is(node, request)
+    }
+
+    /// Like [`World::ask`], but an anonymous request stays anonymous in a world with users.
+    pub fn ask_as_it_is(&mut self, node: usize, request: Request) -> Option<RequestId> {
+        self.host(node).lane.as_ref()?;
         let id = RequestId(self.number());
         self.story.add(self.now, &[1, node as u64, id.0], || {
             format!("ask   {} {id} {request:?}", name(node))

@@ -42,6 +42,20 @@ fn a_right_that_is_lost_is_worth_nothing() {
     }
 }
 
+/// A node that was empty or behind once let a caller without a user disable authentication.
+#[test]
+fn a_node_that_knows_of_no_users_lets_nobody_in() {
+    for name in ["forgotten-users", "missed-users"] {
+        let text = scenario::text(name).expect("a named scenario");
+        let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
+        for (seed, protocol) in (0..6).zip(ProtocolKind::ALL.iter().copied().cycle()) {
+            let scenario = scenario.clone();
+            let report = run(Options { seed, scenario, protocol, ..Options::default() });
+            assert!(report.passed() && report.counts.intrusions > 20, "{report}");
+        }
+    }
+}
+
 /// The same on far and narrow links and slow disks, where progress is demanded all the time.
 #[test]
 fn a_cluster_with_users_goes_on_over_a_wide_area_network() {

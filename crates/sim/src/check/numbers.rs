@@ -1,9 +1,9 @@
-//! Checks that a retry with the same sequence number gets the original response.
+//! Checks that a retry with the same sequence number gets the original response, and that no other user does.
 
 use super::Violation;
 use super::replay::{AppliedCommand, Replay};
 use crate::history::{Op, What};
-use kv::command::{KvError, Reply};
+use kv::command::{KvError, OpReply, Reply};
 use node::event::{Answer, Response};
 use std::collections::BTreeMap;
 
@@ -39,6 +39,13 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
     found
 }
 
+/// Checks the reply to a number that one user gives to a put, and another one to a transaction.
+#[must_use]
+pub fn check_own_reply(sent_put: bool, reply: &OpReply) -> Option<Violation> {
+    let what = || format!("it got the reply to another user's write of that number: {reply:?}");
+    (sent_put != matches!(reply, OpReply::Put { .. })).then(|| Violation::new("numbers", what()))
+}
+
 /// Whether the error applies only to this attempt: the original reply is no longer cached, or the client's
 /// permissions must be checked again.
 const fn is_attempt_specific(answer: &Response) -> bool {
@@ -56,7 +63,6 @@ mod tests {
     use super::super::fixtures::{line, op, put, replay, unknown};
     use super::*;
     use base::Revision;
-    use kv::command::OpReply;
 
     const ONE: (u64, u64) = (9, 1);
 
@@ -79,6 +85,14 @@ mod tests {
         assert!(good(&[first.clone(), answered(3, Err(KvError::SequenceOld { last: 1 }))]));
         assert!(good(&[first.clone(), answered(3, Err(KvError::RightsChanged))]));
         assert!(!good(&[first, answered(3, Ok(OpReply::Put { previous: None }))]));
+    }
+
+    #[test]
+    fn the_reply_to_another_user_is_seen() {
+        let reply = OpReply::Put { previous: None };
+        assert!(
+            check_own_reply(true, &reply).is_none() && check_own_reply(false, &reply).is_some()
+        );
     }
 
     #[test]

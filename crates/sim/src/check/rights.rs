@@ -1,11 +1,15 @@
-//! Checks that a permission has no effect once its revocation is acknowledged.
+//! Checks that a permission has no effect once its revocation is acknowledged, and that a caller without a user
+//! gets nothing once authentication is enabled.
 //!
 //! Both responses and contents are checked: while the permission is revoked, the keys must not change, however long a
 //! write was in flight.
 
 use super::Violation;
+use crate::history::name;
 use base::Time;
 use core::time::Duration;
+use kv::command::{KvError, Reply};
+use node::event::{Answer, MemberError, Response};
 
 /// How long a revoked permission may still allow serializable reads.
 const WEAK: Duration = Duration::from_secs(5);
@@ -49,12 +53,37 @@ impl Right {
     }
 }
 
+/// Checks the response to a request without a user that was sent after authentication was enabled.
+#[must_use]
+pub fn check_anonymous(node: usize, response: &Response) -> Option<Violation> {
+    match response {
+        // A node that is behind may refuse a removal for what it knows of the shards.
+        Response::Error(_)
+        | Response::Unchanged(
+            MemberError::NoMajority | MemberError::HoldsShards | MemberError::TooFewHolders,
+        )
+        | Response::Service(Answer::Kv(Reply { result: Err(KvError::RightsChanged), .. })) => None,
+        served => {
+            let what = format!("{} served a caller without a user: {served:?}", name(node));
+            Some(Violation::new("rights", what))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn at(seconds: u64) -> Time {
         Time::ZERO + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn what_is_served_without_a_user_is_seen() {
+        let refused = Response::Error(node::event::RequestError::Unauthenticated);
+        assert!(
+            check_anonymous(0, &refused).is_none() && check_anonymous(0, &Response::Done).is_some()
+        );
     }
 
     #[test]

@@ -82,7 +82,7 @@ impl Draw {
         (self.faults.cut, self.faults.jumps) = (self.election * 5, 0);
     }
 
-    /// Three to five nodes without data loss, because a shard may have a single replica.
+    /// Three to five nodes, mostly without data loss, because a shard may have a single replica.
     fn prepare_for_shards(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 4, 5]);
         (self.quota, self.keep_history) = (None, None);
@@ -93,6 +93,11 @@ impl Draw {
         let mut beside = prng.clone().fork();
         if beside.chance(1, 2) {
             self.faults.members = self.election * some(beside.between(2, 12));
+        }
+        if self.theme == Theme::Users && self.nodes == 3 && self.faults.members.is_zero() {
+            // Every node holds every shard, so one may forget the users with its disk or its log.
+            self.faults.losses = one_of(&mut beside, &[0, 1_000]);
+            self.faults.harm = one_of(&mut beside, &[0, 3_000]);
         }
         // Nodes notice either all connection changes or none.
         self.faults.notice = one_of(prng, &[0, 10_000]);

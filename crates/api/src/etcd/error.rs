@@ -163,6 +163,8 @@ statuses! {
     AUTH_OLD_REVISION = InvalidArgument, "revision of auth store is old";
     /// There is no such user, or it has another password.
     AUTH_FAILED = InvalidArgument, "authentication failed, invalid user ID or password";
+    /// A password hash that a client supplies cannot be used. Not in etcd.
+    BAD_PASSWORD_HASH = InvalidArgument, "hashedPassword is not the base 64 of a bcrypt hash with a cost from 4 to 14";
     /// Login is impossible while authentication is disabled.
     AUTH_NOT_ENABLED = FailedPrecondition, "authentication is not enabled";
     /// Authentication requires the user `root`.

@@ -10,10 +10,12 @@ use api::etcd::header::Header;
 use api::etcd::wire::authpb::{self, permission::Type};
 use api::etcd::wire::etcdserverpb as wire;
 use base::KeyspaceId;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use node::event::{self, Body, Level, Need, StateQuery};
 use node::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersQuery};
 use std::net::{IpAddr, Ipv4Addr};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
@@ -26,6 +28,9 @@ pub(super) struct AuthService {
 /// The pause between retries.
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSES_MAX: u32 = 30;
+
+/// The bcrypt costs of a hash that a client supplies. All logins wait for one check, and cost 14 takes a second.
+const HASH_COSTS: RangeInclusive<u32> = 4..=14;
 
 /// Creates the user `root` with this password in a new cluster. Returns once the cluster has, or ever had, users.
 pub(super) async fn begin(dispatcher: &Dispatcher, password: String) {
@@ -78,13 +83,26 @@ async fn request_as_node(dispatcher: &Dispatcher, body: Body, level: Level) -> O
 }
 
 impl AuthService {
+    /// The hash to store: that of `password`, or without one the bcrypt hash that `hashed` holds in base 64.
+    async fn new_hash(&self, password: String, hashed: &str) -> Result<Bytes, Status> {
+        if !password.is_empty() || hashed.is_empty() {
+            return self.dispatcher.logins().hash(password).await.map_err(refusal);
+        }
+        let is_usable = |hash: &String| {
+            hash.parse::<bcrypt::HashParts>().is_ok_and(|it| HASH_COSTS.contains(&it.get_cost()))
+        };
+        let hash = BASE64_STANDARD.decode(hashed).ok().and_then(|it| String::from_utf8(it).ok());
+        let hash = hash.filter(is_usable).map(Bytes::from);
+        hash.ok_or_else(|| refusal(error::Status::BAD_PASSWORD_HASH))
+    }
+
     /// Ensures that the cluster has a signing secret. The first login after a restore creates it.
     async fn have_secret(&self) -> Result<(), Status> {
         for _ in 0..PAUSES_MAX {
             if !self.dispatcher.authenticator().lacks_secret() {
                 break;
             }
-            let change = Body::ChangeUsers(UsersChange::Enable { secret: secret()? });
+            let change = Body::ChangeUsers(UsersChange::SetSecret(secret()?));
             request_as_node(&self.dispatcher, change, Level::Linearizable).await;
             // Wait for this node to apply the change.
             sleep(PAUSE).await;
@@ -160,6 +178,8 @@ impl Auth for AuthService {
             Err(why) if why.message() == error::Status::USER_NOT_FOUND.text => (None, 0),
             Err(why) => return Err(why),
         };
+        // An empty password is never valid. bcrypt cannot tell it from one of zero bytes.
+        let hash = hash.filter(|_| password.bytes().any(|byte| byte != 0));
         let logins = self.dispatcher.logins();
         let token = async {
             logins.check((&name, from), password, hash).await.map_err(refusal)?;
@@ -180,10 +200,11 @@ impl Auth for AuthService {
     ) -> Done<wire::AuthUserAddResponse> {
         // Authorize first, because hashing is expensive.
         self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
-        let wire::AuthUserAddRequest { name, password, options, .. } = request.get_ref().clone();
+        let wire::AuthUserAddRequest { name, password, options, hashed_password } =
+            request.get_ref().clone();
         let has_password = !options.is_some_and(|options| options.no_password);
         let password = match has_password && !name.is_empty() {
-            true => Some(self.dispatcher.logins().hash(password).await.map_err(refusal)?),
+            true => Some(self.new_hash(password, &hashed_password).await?),
             false => None,
         };
         let change = UsersChange::AddUser { name: name.into(), password };
@@ -220,8 +241,9 @@ impl Auth for AuthService {
         request: Request<wire::AuthUserChangePasswordRequest>,
     ) -> Done<wire::AuthUserChangePasswordResponse> {
         self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
-        let wire::AuthUserChangePasswordRequest { name, password, .. } = request.get_ref().clone();
-        let password = self.dispatcher.logins().hash(password).await.map_err(refusal)?;
+        let wire::AuthUserChangePasswordRequest { name, password, hashed_password } =
+            request.get_ref().clone();
+        let password = self.new_hash(password, &hashed_password).await?;
         let change = UsersChange::ChangePassword { name: name.into(), password };
         done!(AuthUserChangePasswordResponse, self.change(&request, change).await?)
     }

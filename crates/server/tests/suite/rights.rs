@@ -1,12 +1,13 @@
 //! Every call of every service, asked by everybody: who may have it, and who is refused.
 
-use crate::world::http2::{connect, frame, header, request, send};
+use crate::world::http2::{Outcome, connect, frame, header, outcome, request, send};
 use crate::world::{World, put, range};
 use api::etcd::wire::authpb::{Permission, UserAddOptions};
 use api::etcd::wire::etcdserverpb::request_op::Request as Operation;
 use api::etcd::wire::etcdserverpb::{self as wire, watch_request::RequestUnion};
 use api::etcd::wire::{v3electionpb, v3lockpb};
 use api::own::wire as own;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use prost::Message;
@@ -404,6 +405,117 @@ fn published_bypasses_of_authorization_are_refused() {
                     "{advisory}"
                 );
             }
+        }
+    });
+}
+
+async fn call_as(
+    client: &mut SendRequest<Bytes>,
+    headers: &[(&str, &str)],
+    call: &str,
+    message: &impl Message,
+) -> Outcome {
+    let head = request(&format!("/etcdserverpb.{call}"));
+    let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, *value));
+    outcome(send(client, head.body(()).unwrap(), frame(message)).await).await
+}
+
+/// Regression: a change without a password stored the hash of the empty one, with which anybody could log in.
+#[test]
+fn nobody_logs_in_with_an_empty_password() {
+    let world = World::new("empty-password", 1);
+    world.ready();
+    world.run(async {
+        let mut client = connect(&world).await;
+        prepare(&mut client).await;
+        let root = token(&mut client, "root").await;
+        let hashed = BASE64_STANDARD.encode(bcrypt::hash("hashed", 4).unwrap());
+        let slow =
+            BASE64_STANDARD.encode(bcrypt::hash("slow", 4).unwrap().replacen("$04$", "$31$", 1));
+        for (name, hashed_password, valid) in
+            [("few", "", None), ("none", &hashed[..], Some("hashed"))]
+        {
+            let change = |hashed_password: &str| wire::AuthUserChangePasswordRequest {
+                name: name.into(),
+                password: String::new(),
+                hashed_password: hashed_password.into(),
+            };
+            for (hash, code) in [(hashed_password, 0), ("bm8gaGFzaA==", 3), (&slow, 3)] {
+                let changed = call_as(
+                    &mut client,
+                    &[("token", &root)],
+                    "Auth/UserChangePassword",
+                    &change(hash),
+                )
+                .await;
+                assert_eq!(changed.code, code, "{changed:?}");
+            }
+            for password in ["", "\0", "pw", "hashed"] {
+                let login =
+                    wire::AuthenticateRequest { name: name.into(), password: password.into() };
+                let login = call_as(&mut client, &[], "Auth/Authenticate", &login).await;
+                assert_eq!(
+                    login.code == 0,
+                    valid == Some(password),
+                    "{name}, {password:?}: {login:?}"
+                );
+            }
+        }
+    });
+}
+
+/// Regression: an empty nested transaction with the number of another client got that client's reply.
+#[test]
+fn a_cached_reply_goes_only_to_its_user() {
+    let world = World::new("numbers", 1);
+    world.ready();
+    world.run(async {
+        let mut client = connect(&world).await;
+        prepare(&mut client).await;
+        let (root, none) = (token(&mut client, "root").await, token(&mut client, "none").await);
+        let only = |request| wire::TxnRequest {
+            success: vec![wire::RequestOp { request: Some(request) }],
+            ..Default::default()
+        };
+        let replace =
+            only(Operation::RequestPut(wire::PutRequest { prev_kv: true, ..put("b1", "x") }));
+        let empty = only(Operation::RequestTxn(wire::TxnRequest::default()));
+        let number = ("trimaran-number", "7.1");
+        for (headers, txn, code, has_secret) in [
+            (&[number, ("token", &root)][..], &replace, 0, true),
+            (&[number], &empty, 3, false),
+            (&[number, ("token", &none)], &empty, 0, false),
+            (&[number, ("token", &root)], &replace, 0, true),
+        ] {
+            let done = call_as(&mut client, headers, "KV/Txn", txn).await;
+            let found = String::from_utf8_lossy(&done.body).contains("leased");
+            assert_eq!((done.code, found), (code, has_secret), "{done:?}");
+        }
+    });
+}
+
+/// Regression: all but the first failed with "revision of auth store is old".
+#[test]
+fn roles_are_deleted_at_the_same_time() {
+    let world = World::new("roles-at-once", 1);
+    world.ready();
+    world.run(async {
+        let mut client = connect(&world).await;
+        let roles = (0..20).map(|number| format!("role-{number}"));
+        for name in roles.clone() {
+            done(&mut client, "RoleAdd", &wire::AuthRoleAddRequest { name }).await;
+        }
+        let mut responses = Vec::new();
+        for role in roles {
+            let delete = ("Auth/RoleDelete", frame(&wire::AuthRoleDeleteRequest { role }));
+            for (call, body) in [delete, ("KV/Put", frame(&put("k", "v")))] {
+                let head = request(&format!("/etcdserverpb.{call}")).body(()).unwrap();
+                responses.push(send(&mut client, head, body).await);
+            }
+        }
+        for response in responses {
+            let done = outcome(response).await;
+            assert_eq!(done.code, 0, "{done:?}");
         }
     });
 }

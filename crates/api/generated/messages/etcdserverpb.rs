@@ -33,7 +33,7 @@ pub struct AuthUserAddRequest {
     pub password: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub options: ::core::option::Option<super::authpb::UserAddOptions>,
-    /// Members of etcd tell each other; what a client says here is passed over.
+    /// A bcrypt hash in base 64. It is used if the password is empty.
     #[prost(string, tag = "4")]
     pub hashed_password: ::prost::alloc::string::String,
 }

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tls::{Security, Stream, TlsFailure};
+use tls::{Security, Stream, Target, TlsFailure};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::Uri;
 use tower_service::Service;
@@ -33,7 +33,7 @@ pub(crate) struct Probes {
 /// Opens connections to one member.
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
-    pub(crate) url: String,
+    pub(crate) target: Arc<Target>,
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) probes: Probes,
     pub(crate) rejection: RejectionReason,
@@ -64,9 +64,9 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let Self { url, security, probes, rejection } = self.clone();
+        let Self { target, security, probes, rejection } = self.clone();
         Box::pin(async move {
-            let stream = tls::dial(security.as_deref(), &url).await?;
+            let stream = tls::dial_target(security.as_deref(), &target).await?;
             let keepalive = TcpKeepalive::new()
                 .with_time(probes.after)
                 .with_interval(probes.pause)

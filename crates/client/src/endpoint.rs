@@ -3,8 +3,9 @@
 use crate::connector::{Connector, Probes, RejectionReason, Transport};
 use crate::error::Error;
 use crate::timeouts::Timeouts;
+use std::sync::Arc;
 use std::time::Duration;
-use tls::{Options, Security};
+use tls::{Options, Security, Target};
 use tonic::transport::{self, Channel};
 
 /// Pings detect an unresponsive member on an open connection. etcd servers reject more than one ping in 5 s.
@@ -20,12 +21,14 @@ const PROBES: u32 = 2;
 pub(crate) struct Dialer {
     endpoint: transport::Endpoint,
     connector: Connector,
+    lookup_timeout: Duration,
 }
 
 impl Dialer {
-    /// Opens a connection.
-    pub(crate) async fn connect(&self) -> Result<Channel, transport::Error> {
-        self.endpoint.connect_with_connector(self.connector.clone()).await
+    /// Opens a connection. The lookup of its address and the connection have a dial timeout each.
+    pub(crate) async fn connect(&self) -> Result<Channel, Box<dyn std::error::Error>> {
+        self.connector.target.resolve(self.lookup_timeout).await?;
+        Ok(self.endpoint.connect_with_connector(self.connector.clone()).await?)
     }
 
     /// Why the member rejected the last connection.
@@ -71,8 +74,9 @@ pub(crate) fn parse(
         given => given.clone(),
     };
     let probes = Probes { after: PING_INTERVAL, pause: PING_TIMEOUT, count: PROBES };
-    let connector = Connector { url, security, probes, rejection: RejectionReason::default() };
-    Ok(Dialer { endpoint, connector })
+    let target = Arc::new(Target::new(&url));
+    let connector = Connector { target, security, probes, rejection: RejectionReason::default() };
+    Ok(Dialer { endpoint, connector, lookup_timeout: timeouts.dial })
 }
 
 #[cfg(test)]

@@ -115,7 +115,7 @@ impl MemberSlot {
         if let Some(channel) = held.as_ref() {
             return Ok(channel.clone());
         }
-        let channel = self.dialer.connect().await.map_err(|error| root_cause(&error))?;
+        let channel = self.dialer.connect().await.map_err(|error| root_cause(&*error))?;
         *held = Some(channel.clone());
         Ok(channel)
     }

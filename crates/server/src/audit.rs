@@ -1,44 +1,53 @@
 //! The audit log: one JSON line per operation, with the user, source address, keys and result.
 //!
 //! It never contains a value, a password or a token. A dedicated thread writes the lines. Lines that do not fit in
-//! its queue are counted, and the next line reports how many are missing.
+//! its queue, or in the budget for callers without permission, are counted, and the next line reports how many are
+//! missing.
 
+mod budget;
+
+use crate::authenticator::Authenticator;
 use crate::clock;
 use crate::config::AuditConfig;
 use crate::error::ServerError;
 use base::KeyspaceId;
+use budget::{LineBudget, Source};
 use bytes::Bytes;
-use node::event::{Body, Caller, KeyRange, MemberChange, Need, Request, StateQuery, WatchOpen};
+use kv::command::{AlarmChange, AlarmKind, Command as KvCommand};
+use node::event::{
+    Body, Caller, Command, KeyRange, MemberChange, Need, Request, StateQuery, WatchOpen,
+};
 use node::keyspace::KeyspaceChange;
 use node::users::{Permission, Scope, UsersChange, UsersQuery};
 use prometheus_client::metrics::counter::Counter;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-/// Lines that wait to be written.
-const LINES_WAITING: usize = 65_536;
+/// Bytes of the lines that wait to be written.
+const WAITING_BYTES_MAX: usize = 32 << 20;
 /// Limits on the key ranges listed in one line, and on the bytes of each name.
 const KEYS_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 256;
-/// The least time between two lines about refused handshakes.
-const HANDSHAKE_INTERVAL_MS: u64 = 100;
 
 /// The audit policy and the queue to the writer thread.
 #[derive(Debug)]
 pub(crate) struct Audit {
     policy: AuditConfig,
-    lines: SyncSender<String>,
+    authenticator: Arc<Authenticator>,
+    /// Bounded by `waiting_bytes`.
+    lines: Sender<String>,
+    waiting_bytes: Arc<AtomicUsize>,
     lost: Arc<Lost>,
-    last_handshake_ms: AtomicU64,
+    budget: Mutex<LineBudget>,
 }
 
 /// Lines that could not be written.
@@ -50,8 +59,8 @@ struct Lost {
 }
 
 impl Lost {
-    fn add(&self, unreported: u64) {
-        self.unreported.fetch_add(unreported + 1, Ordering::Relaxed);
+    fn add(&self) {
+        self.unreported.fetch_add(1, Ordering::Relaxed);
         self.all.inc();
     }
 }
@@ -65,6 +74,21 @@ pub(crate) struct PendingAudit {
 }
 
 impl PendingAudit {
+    /// Names the operation, for a request that only checks the permission for it.
+    pub(crate) fn rename(&mut self, verb: &str, target: &str) {
+        if let Some(record) = &mut self.record {
+            record.operation = format!("{verb} {}", truncate(target.as_bytes())).trim_end().into();
+        }
+    }
+
+    /// Adds the keys that the revocation of a lease deletes.
+    pub(crate) fn add_deleted(&mut self, keys: Vec<Bytes>) {
+        if let Some(record) = &mut self.record {
+            record.keys.extend(keys.into_iter().map(KeyRange::One));
+            record.wanted |= self.audit.selects(&OperationKind::Write, record);
+        }
+    }
+
     /// Logs the operation with its result.
     pub(crate) fn end(&mut self, result: Result<(), &str>) {
         if let Some(record) = self.record.take() {
@@ -90,25 +114,55 @@ struct AuditRecord {
     leases: Vec<i64>,
     /// Whether it is logged even if it succeeds.
     wanted: bool,
+    /// Whether the caller has not proved who it is. `user` is then only what it claims.
+    is_stranger: bool,
 }
 
 impl Audit {
     /// Opens the log and starts its thread. `all` counts the lines that are lost.
-    pub(crate) fn open(policy: AuditConfig, all: Counter) -> Result<Self, ServerError> {
+    pub(crate) fn open(
+        policy: AuditConfig,
+        authenticator: Arc<Authenticator>,
+        all: Counter,
+    ) -> Result<Self, ServerError> {
         let file = policy.file.as_ref().map(|path| {
             let open = LogFile::open(path.clone());
             open.map_err(|why| ServerError::Audit { path: path.clone(), why })
         });
         let file = file.transpose()?;
-        let (lines, written) = sync_channel(LINES_WAITING);
-        let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all });
-        let counted = Arc::clone(&lost);
+        let (audit, written) = Self::new(policy, authenticator, all);
+        let (lost, waiting_bytes) = (Arc::clone(&audit.lost), Arc::clone(&audit.waiting_bytes));
+        let lines = written.into_iter().inspect(move |line| {
+            waiting_bytes.fetch_sub(line.len(), Ordering::Relaxed);
+        });
         let write = move || match file {
-            Some(file) => write(file, &written, &counted),
-            None => write(io::stderr(), &written, &counted),
+            Some(file) => write(file, lines, &lost),
+            None => write(io::stderr(), lines, &lost),
         };
         thread::Builder::new().name("audit".into()).spawn(write).map_err(ServerError::Threads)?;
-        Ok(Self { policy, lines, lost, last_handshake_ms: AtomicU64::new(0) })
+        Ok(audit)
+    }
+
+    fn new(
+        policy: AuditConfig,
+        authenticator: Arc<Authenticator>,
+        all: Counter,
+    ) -> (Self, Receiver<String>) {
+        let (lines, written) = channel();
+        let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all });
+        let (waiting_bytes, budget) = Default::default();
+        (Self { policy, authenticator, lines, waiting_bytes, lost, budget }, written)
+    }
+
+    /// The lease that a request revokes, if its line needs the lease's keys. A stranger must not be able to make the
+    /// node read them.
+    pub(crate) fn revoked_lease(&self, request: &Request) -> Option<i64> {
+        let Body::Write(command) = &request.body else { return None };
+        command.ends_lease().filter(|_| self.policy.writes && !self.is_stranger(&request.caller))
+    }
+
+    fn is_stranger(&self, caller: &Caller) -> bool {
+        matches!(caller, Caller::Anonymous) && self.authenticator.is_enabled()
     }
 
     /// Describes a request, to be logged once its result is known.
@@ -141,39 +195,47 @@ impl Audit {
         let user = match caller {
             Caller::Node => return None,
             Caller::Anonymous => None,
-            Caller::User { name, .. } => Some(String::from_utf8_lossy(name).into_owned()),
+            Caller::User { name, .. } => Some(shorten(&String::from_utf8_lossy(name))),
         };
-        let prefix = &self.policy.prefix;
-        let (mut ranges, mut leases, mut is_for_root) = (BTreeSet::new(), BTreeSet::new(), false);
+        let (mut ranges, mut leases, mut is_for_root) = (BTreeMap::new(), BTreeSet::new(), false);
         each(&mut |need| match need {
-            Need::Keys(range, _) => drop(ranges.insert(range.into_owned())),
+            Need::Keys(range, access) => {
+                *ranges.entry(range.into_owned()).or_insert(false) |= access.write
+            }
             // 0 stands for all leases.
             Need::Lease(id, _) => leases.extend(Some(id).filter(|id| *id != 0)),
             Need::Root => is_for_root = true,
             _ => {}
         });
-        let is_audited =
-            |range: &KeyRange| range.start().starts_with(prefix) || range.contains(prefix);
-        let matches_prefix = prefix.is_empty() || ranges.iter().any(is_audited);
-        let users = &self.policy.users;
-        let matches_user =
-            users.is_empty() || user.as_ref().is_some_and(|user| users.contains(user));
-        let wanted = match kind {
-            _ if is_for_root => true,
-            OperationKind::Administration => true,
-            OperationKind::Read => self.policy.reads && matches_prefix && matches_user,
-            OperationKind::Write => self.policy.writes && matches_prefix && matches_user,
-        };
-        let record = Some(Box::new(AuditRecord {
+        // Keys that are written come first, because the list of a refused request may be cut short.
+        let (written, read): (Vec<_>, Vec<_>) = ranges.into_iter().partition(|(_, write)| *write);
+        let mut record = Box::new(AuditRecord {
             user,
             from,
             operation,
             keyspace: Some(keyspace).filter(|it| *it != KeyspaceId::DEFAULT),
-            keys: Vec::from_iter(ranges),
+            keys: written.into_iter().chain(read).map(|(range, _)| range).collect(),
             leases: Vec::from_iter(leases),
-            wanted,
-        }));
-        Some(PendingAudit { audit: Arc::clone(self), record })
+            wanted: is_for_root,
+            is_stranger: self.is_stranger(caller),
+        });
+        record.wanted |= self.selects(&kind, &record);
+        Some(PendingAudit { audit: Arc::clone(self), record: Some(record) })
+    }
+
+    /// Whether the policy asks for this operation even if it succeeds.
+    fn selects(&self, kind: &OperationKind, record: &AuditRecord) -> bool {
+        let AuditConfig { reads, writes, prefix, users, .. } = &self.policy;
+        let is_audited =
+            |range: &KeyRange| range.start().starts_with(prefix) || range.contains(prefix);
+        let matches_prefix = prefix.is_empty() || record.keys.iter().any(is_audited);
+        let matches_user =
+            users.is_empty() || record.user.as_ref().is_some_and(|user| users.contains(user));
+        match kind {
+            OperationKind::Administration => true,
+            OperationKind::Read => *reads && matches_prefix && matches_user,
+            OperationKind::Write => *writes && matches_prefix && matches_user,
+        }
     }
 
     /// Logs a login attempt.
@@ -184,27 +246,27 @@ impl Audit {
             from: Some(from),
             operation,
             wanted: true,
+            is_stranger: result.is_err(),
             ..AuditRecord::default()
         };
         self.end(record, result);
     }
 
-    /// Logs a refused TLS handshake. Anybody can cause one, so those beyond a rate count as missing lines.
+    /// Logs a refused TLS handshake.
     pub(crate) fn refused_handshake(&self, from: IpAddr, why: &str) {
-        let now_ms = clock::wall_ms();
-        let is_due =
-            |last_ms: u64| (last_ms.abs_diff(now_ms) >= HANDSHAKE_INTERVAL_MS).then_some(now_ms);
-        match self.last_handshake_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_due) {
-            Ok(_) => self.unauthenticated("TLS handshake", from, why),
-            Err(_) => self.lost.add(0),
-        }
+        self.unauthenticated("TLS handshake", from, why);
     }
 
     /// Logs a call or a TLS handshake that was refused before its caller was known.
     pub(crate) fn unauthenticated(&self, operation: &str, from: IpAddr, why: &str) {
         let operation = truncate(operation.as_bytes());
-        let record =
-            AuditRecord { from: Some(from), operation, wanted: true, ..AuditRecord::default() };
+        let record = AuditRecord {
+            from: Some(from),
+            operation,
+            wanted: true,
+            is_stranger: true,
+            ..AuditRecord::default()
+        };
         self.end(record, Err(why));
     }
 
@@ -214,22 +276,46 @@ impl Audit {
         if !record.wanted && !is_refused {
             return;
         }
-        let result = result.err().unwrap_or("ok");
-        // A refused request did nothing, so one line is enough. Any other lists all of its keys.
-        let listed = if is_refused { 1 } else { record.keys.len().max(record.leases.len()).max(1) };
+        let result = shorten(result.err().unwrap_or("ok"));
+        let source = match &record.user {
+            Some(user) if !record.is_stranger => is_refused.then(|| Source::User(user.clone())),
+            _ => (is_refused || record.is_stranger).then(|| Source::address(record.from)),
+        };
+        // A stranger may use none of its keys, so one line is enough. Otherwise padding must hide no key.
+        let listed = match source {
+            Some(Source::Address(_)) => 1,
+            _ => record.keys.len().max(record.leases.len()).max(1),
+        };
         for skip in (0..listed).step_by(KEYS_MAX) {
-            self.write_line(&record, skip, result);
+            self.queue(source.as_ref(), |missing| Self::line(&record, skip, &result, missing));
         }
     }
 
-    /// Queues a line with the keys and leases from position `skip` on.
-    fn write_line(&self, record: &AuditRecord, skip: usize, result: &str) {
+    /// Queues a line, which is made from the number of missing lines before it. `source` is charged for it.
+    fn queue(&self, source: Option<&Source>, line: impl FnOnce(u64) -> String) {
+        if self.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES_MAX {
+            return self.lost.add();
+        }
+        let line = || line(self.lost.unreported.swap(0, Ordering::Relaxed));
+        let budget = || self.budget.lock().unwrap_or_else(PoisonError::into_inner);
+        let line = match source {
+            Some(source) => budget().spend(source, clock::now(), line),
+            None => Some(line()),
+        };
+        let Some(line) = line else { return self.lost.add() };
+        self.waiting_bytes.fetch_add(line.len(), Ordering::Relaxed);
+        if self.lines.send(line).is_err() {
+            self.lost.add();
+        }
+    }
+
+    /// The line with the keys and leases from position `skip` on.
+    fn line(record: &AuditRecord, skip: usize, result: &str, missing: u64) -> String {
         let AuditRecord { user, from, operation, keyspace, keys, leases, .. } = record;
         let more_keys = keys.len().saturating_sub(skip + KEYS_MAX);
         let keys = Vec::from_iter(keys.iter().skip(skip).take(KEYS_MAX).map(format_range));
         let leases =
             Vec::from_iter(leases.iter().skip(skip).take(KEYS_MAX).map(|id| format!("{id:x}")));
-        let missing = self.lost.unreported.swap(0, Ordering::Relaxed);
         let mut line = json!({
             "ts_ms": clock::wall_ms(),
             "user": user,
@@ -250,11 +336,7 @@ impl Audit {
                 optional.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))),
             );
         }
-        if let Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) =
-            self.lines.try_send(line.to_string())
-        {
-            self.lost.add(missing);
-        }
+        line.to_string()
     }
 }
 
@@ -276,13 +358,16 @@ enum OperationKind {
 /// The name and kind of a request.
 fn operation(body: &Body) -> (String, OperationKind) {
     match body {
-        Body::Write(command) => (command.name().to_owned(), OperationKind::Write),
+        Body::Write(command) => (describe_command(command), OperationKind::Write),
         Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), OperationKind::Read),
         Body::Read(StateQuery::Snapshot { .. }) => {
             ("Snapshot".to_owned(), OperationKind::Administration)
         }
         Body::Read(StateQuery::Users(UsersQuery::Right(_))) => {
             ("Authorize".to_owned(), OperationKind::Read)
+        }
+        Body::Read(StateQuery::Users(UsersQuery::User(name) | UsersQuery::Role(name, _))) => {
+            (format!("ReadUsers {}", truncate(name)), OperationKind::Read)
         }
         Body::Read(StateQuery::Users(_)) => ("ReadUsers".to_owned(), OperationKind::Read),
         Body::Read(_) | Body::Status | Body::Shards => ("Status".to_owned(), OperationKind::Read),
@@ -304,6 +389,27 @@ fn truncate(name: &[u8]) -> String {
     match name.get(..NAME_BYTES_MAX) {
         Some(begin) if name.len() > NAME_BYTES_MAX => format!("{}…", begin.escape_ascii()),
         _ => name.escape_ascii().to_string(),
+    }
+}
+
+/// Truncates untrusted text.
+fn shorten(text: &str) -> String {
+    match text.char_indices().nth(NAME_BYTES_MAX) {
+        Some((end, _)) => format!("{}…", text.split_at(end).0),
+        None => text.to_owned(),
+    }
+}
+
+/// The name of a command, with its target unless that is keys or leases.
+fn describe_command(command: &Command) -> String {
+    match command {
+        Command::Etcd(KvCommand::Compact(compact)) => format!("Compact {}", compact.revision.0),
+        Command::Etcd(KvCommand::Alarm(AlarmChange { alarm, raise })) => {
+            let verb = if *raise { "raise" } else { "disarm" };
+            let kind = if alarm.kind == AlarmKind::NoSpace { "NOSPACE" } else { "CORRUPT" };
+            format!("Alarm {verb} {kind} {:x}", alarm.member)
+        }
+        _ => command.name().to_owned(),
     }
 }
 
@@ -421,15 +527,15 @@ impl Write for LogFile {
     }
 }
 
-fn write(mut to: impl Write, lines: &Receiver<String>, lost: &Lost) {
+fn write(mut to: impl Write, lines: impl IntoIterator<Item = String>, lost: &Lost) {
     let mut begin = "";
-    while let Ok(line) = lines.recv() {
+    for line in lines {
         // After a partial write, start the next record on a new line.
         let line = format!("{begin}{line}\n");
         begin = match to.write_all(line.as_bytes()) {
             Ok(()) => "",
             Err(_) => {
-                lost.add(0);
+                lost.add();
                 "\n"
             }
         };
@@ -468,14 +574,9 @@ mod tests {
 
     #[test]
     fn a_line_that_the_disk_does_not_take_is_counted_and_spoils_no_other() {
-        let (lines, written) = sync_channel(3);
-        for line in ["one", "last", "more"] {
-            lines.send(line.to_owned()).unwrap();
-        }
-        drop(lines);
         let lost = Lost { unreported: AtomicU64::new(0), all: Counter::default() };
         let mut disk = Disk::default();
-        write(&mut disk, &written, &lost);
+        write(&mut disk, ["one", "last", "more"].map(String::from), &lost);
         assert_eq!(disk.has, b"one\nla\nmore\n");
         assert_eq!((lost.unreported.into_inner(), lost.all.get()), (1, 1));
     }
@@ -497,8 +598,7 @@ mod tests {
     #[test]
     fn a_watch_is_written_down_like_a_read_of_its_keys() {
         let policy = AuditConfig { reads: true, prefix: b"a".to_vec(), ..AuditConfig::default() };
-        let audit = Audit::open(policy, Counter::default()).expect("there is a standard error");
-        let audit = Arc::new(audit);
+        let (audit, _written) = audit_with(policy);
         let record = |range| {
             let filter =
                 WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
@@ -520,22 +620,29 @@ mod tests {
         assert!(record(KeyRange::From("0".into())).1, "the range covers the prefix");
     }
 
+    fn audit_with(policy: AuditConfig) -> (Arc<Audit>, Receiver<String>) {
+        let authenticator = Authenticator::new(base::ClusterId(7), &Default::default()).unwrap();
+        let (audit, written) = Audit::new(policy, Arc::new(authenticator), Counter::default());
+        (Arc::new(audit), written)
+    }
+
     fn audit() -> (Arc<Audit>, Receiver<String>) {
-        let (lines, written) = sync_channel(9);
-        let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all: Counter::default() });
-        let policy = AuditConfig { writes: true, ..AuditConfig::default() };
-        (Arc::new(Audit { policy, lines, lost, last_handshake_ms: AtomicU64::new(0) }), written)
+        audit_with(AuditConfig { writes: true, ..AuditConfig::default() })
     }
 
     #[test]
-    fn refused_handshakes_beyond_the_rate_are_counted_and_not_written() {
+    fn refused_handshakes_and_logins_beyond_the_budget_are_counted_and_not_written() {
         let (audit, written) = audit();
-        let begun_ms = clock::wall_ms();
-        (0..8).for_each(|_| audit.refused_handshake([192, 0, 2, 1].into(), "no certificate"));
-        let allowed = 1 + clock::wall_ms().abs_diff(begun_ms) / HANDSHAKE_INTERVAL_MS;
+        let from = [192, 0, 2, 1].into();
+        for number in 0..5_000 {
+            audit.refused_handshake(from, "no certificate");
+            audit.login(&format!("guess{number}"), from, Err("authentication failed"));
+        }
         let lines = written.try_iter().count() as u64;
-        assert!((1..=allowed).contains(&lines), "{lines} lines, {allowed} allowed");
-        assert_eq!(lines + audit.lost.all.get(), 8);
+        assert!((1..5_000).contains(&lines), "{lines} lines");
+        assert_eq!(lines + audit.lost.all.get(), 10_000);
+        audit.login("ann", from, Ok(()));
+        assert!(written.try_recv().unwrap().contains("ann"), "what succeeds is never left out");
     }
 
     /// Sixteen reads at the beginning of a transaction kept its write out of the line.
@@ -558,7 +665,7 @@ mod tests {
         let done = lines(Ok(()));
         assert!(done[0].contains(r#""more_keys":5"#) && done[0].contains(r#""keyspace":"9""#));
         assert!(done.len() == 2 && done[1].contains("secret") && done[1].contains("continued"));
-        assert_eq!(lines(Err("permission denied")).len(), 1);
+        assert_eq!(lines(Err("permission denied")).len(), 1, "the caller has no user");
     }
 
     #[test]

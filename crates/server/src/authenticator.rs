@@ -1,22 +1,23 @@
 //! Identifies the caller from a token or a certificate. The lane checks whether that user still exists and what it
 //! may do.
 
-use crate::clock;
+mod keys;
+
+use crate::clock::{self, Moment, PeerClocks};
 use crate::config::TokenKind;
 use crate::error::ServerError;
 use api::etcd::error::{Code, Status};
-use base::ClusterId;
+use base::{ClusterId, NodeId};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
+use keys::JwtKeys;
 use node::event::Caller;
 use node::users::Identity;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
-use std::path::Path;
-use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -26,9 +27,17 @@ const TOKENS_MAX: usize = 16_384;
 /// Longer than any token that we issue.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
 
+/// How far in the future a token may have been issued, because its issuer's clock is known only roughly. Tokens from
+/// a clock that was far ahead and has been corrected are refused; they would live too long.
+const ISSUED_AHEAD_SECONDS_MAX: u64 = 60;
+
 /// Issues tokens and identifies callers. Shared by all connections.
 pub(crate) struct Authenticator {
     cluster: ClusterId,
+    me: NodeId,
+    clocks: Arc<PeerClocks>,
+    /// Whether the common name of a client's certificate is a user.
+    has_certificate_users: bool,
     keys: Keys,
     state: RwLock<AuthState>,
     changed: Notify,
@@ -45,7 +54,7 @@ struct AuthState {
 struct VerifiedToken {
     name: Bytes,
     revision: u64,
-    /// Expiry, in milliseconds since 1970.
+    /// Expiry, in milliseconds of uptime.
     expires_ms: AtomicU64,
 }
 
@@ -54,7 +63,7 @@ enum Keys {
     /// The cluster's secret.
     Cluster { ttl: Duration },
     /// Keys of the operator.
-    Jwt { sign: Option<EncodingKey>, verify: DecodingKey, algorithm: Algorithm, ttl: Duration },
+    Jwt { keys: JwtKeys, ttl: Duration },
 }
 
 /// A token's claims, with etcd's field names.
@@ -66,6 +75,20 @@ struct Claims {
     exp: u64,
     /// The issuing cluster, since several may share keys. Optional in tokens signed by an operator's service.
     cluster: Option<String>,
+    /// The start of its validity, in seconds since 1970. Only an operator's service sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nbf: Option<u64>,
+    /// Absent in tokens signed by an operator's service, whose times are compared with this node's clock.
+    trimaran: Option<Issue>,
+}
+
+/// Which node issued a token, and when. All times in the token are by that node's clock.
+#[derive(Serialize, Deserialize)]
+struct Issue {
+    /// In hexadecimal, because many JSON readers round large numbers.
+    node: String,
+    /// In seconds since 1970.
+    at: u64,
 }
 
 impl std::fmt::Debug for Authenticator {
@@ -79,10 +102,28 @@ impl Authenticator {
     pub(crate) fn new(cluster: ClusterId, kind: &TokenKind) -> Result<Self, ServerError> {
         Ok(Self {
             cluster,
+            me: NodeId(0),
+            clocks: Arc::default(),
+            has_certificate_users: false,
             keys: Keys::read(kind)?,
             state: RwLock::default(),
             changed: Notify::new(),
         })
+    }
+
+    /// Sets this node's id, and the clocks by which the tokens of other nodes expire.
+    pub(crate) fn with_clocks(self, me: NodeId, clocks: Arc<PeerClocks>) -> Self {
+        Self { me, clocks, ..self }
+    }
+
+    /// Sets whether the common name of a client's certificate is a user.
+    pub(crate) fn with_certificate_users(self, has_certificate_users: bool) -> Self {
+        Self { has_certificate_users, ..self }
+    }
+
+    /// Whether this node knows that authentication is enabled.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.state().identity.enabled
     }
 
     /// Installs new settings from the lane and clears the token cache.
@@ -103,13 +144,13 @@ impl Authenticator {
         headers: &HeaderMap,
         common_name: Option<&str>,
     ) -> Result<Caller, Status> {
-        self.caller_at(clock::wall_ms, headers, common_name)
+        self.caller_at(Moment::now, headers, common_name)
     }
 
-    /// Like [`Self::caller`], with a clock that returns milliseconds since 1970.
+    /// Like [`Self::caller`], with another clock.
     fn caller_at(
         &self,
-        now: impl FnOnce() -> u64,
+        now: impl FnOnce() -> Moment,
         headers: &HeaderMap,
         common_name: Option<&str>,
     ) -> Result<Caller, Status> {
@@ -117,7 +158,7 @@ impl Authenticator {
             return Ok(Caller::Anonymous);
         }
         let token = headers.get("token").or_else(|| headers.get(http::header::AUTHORIZATION));
-        match (token, common_name) {
+        match (token, common_name.filter(|_| self.has_certificate_users)) {
             (Some(token), _) => self.of_token(now(), token),
             (None, Some(name)) => {
                 Ok(Caller::User { name: Bytes::copy_from_slice(name.as_bytes()), since: u64::MAX })
@@ -126,7 +167,8 @@ impl Authenticator {
         }
     }
 
-    fn of_token(&self, now: u64, token: &HeaderValue) -> Result<Caller, Status> {
+    fn of_token(&self, moment: Moment, token: &HeaderValue) -> Result<Caller, Status> {
+        let now = moment.uptime_ms;
         let text = token.as_bytes();
         let text = text.strip_prefix(b"Bearer ").unwrap_or(text);
         if let Some(caller) =
@@ -139,10 +181,8 @@ impl Authenticator {
         }
         let verified_with = self.state().identity.clone();
         let claims = self.verify(text).ok_or(Status::INVALID_TOKEN)?;
-        let expires_ms = claims.exp.saturating_mul(1_000);
-        if expires_ms <= now {
-            return Err(Status::INVALID_TOKEN);
-        }
+        let left_ms = self.time_left_ms(&claims, moment).ok_or(Status::INVALID_TOKEN)?;
+        let expires_ms = now.saturating_add(left_ms);
         let (name, revision) = (Bytes::from(claims.username), claims.revision);
         let caller = Caller::User { name: name.clone(), since: revision };
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
@@ -156,6 +196,16 @@ impl Authenticator {
             state.tokens.insert(Bytes::copy_from_slice(text), token);
         }
         Ok(caller)
+    }
+
+    /// How long a token stays valid, by the clock of its issuer. `None` if it is not valid now.
+    fn time_left_ms(&self, claims: &Claims, now: Moment) -> Option<u64> {
+        let issue = claims.trimaran.as_ref();
+        let issuer = issue.and_then(|it| u64::from_str_radix(&it.node, 16).ok()).map(NodeId);
+        let now_ms = issuer.and_then(|it| self.clocks.wall_ms(it, now)).unwrap_or(now.wall_ms);
+        let begins = issue.map(|it| it.at.saturating_sub(ISSUED_AHEAD_SECONDS_MAX)).max(claims.nbf);
+        let left_ms = claims.exp.saturating_mul(1_000).saturating_sub(now_ms);
+        (begins.is_none_or(|it| it <= now_ms / 1_000) && left_ms > 0).then_some(left_ms)
     }
 
     /// The caller of a cached token, unless it has expired.
@@ -174,7 +224,7 @@ impl Authenticator {
     /// Using a simple token extends its lifetime.
     fn extended(&self, expires_ms: u64, now: u64) -> u64 {
         match self.keys {
-            Keys::Cluster { ttl } => expires_ms.max(now + millis(ttl)),
+            Keys::Cluster { ttl } => expires_ms.max(now.saturating_add(millis(ttl))),
             Keys::Jwt { .. } => expires_ms,
         }
     }
@@ -188,24 +238,27 @@ impl Authenticator {
         let ttl = match &self.keys {
             Keys::Cluster { ttl } | Keys::Jwt { ttl, .. } => *ttl,
         };
-        let exp = (clock::wall_ms() + millis(ttl)).div_ceil(1_000);
+        let now_ms = clock::wall_ms();
+        let exp = now_ms.saturating_add(millis(ttl)).div_ceil(1_000);
         let claims = Claims {
             username: name.to_owned(),
             revision,
             exp,
             cluster: Some(self.cluster.to_string()),
+            nbf: None,
+            trimaran: Some(Issue { node: format!("{:x}", self.me.0), at: now_ms / 1_000 }),
         };
         let made = match &self.keys {
             Keys::Cluster { .. } => {
                 let secret = self.secret().ok_or(Status::NO_LEADER)?;
                 encode(&Header::default(), &claims, &EncodingKey::from_secret(&secret))
             }
-            Keys::Jwt { sign: Some(key), algorithm, .. } => {
+            Keys::Jwt { keys: JwtKeys { sign: Some(key), algorithm, .. }, .. } => {
                 encode(&Header::new(*algorithm), &claims, key)
             }
-            Keys::Jwt { sign: None, .. } => return Err(verify_only()),
+            Keys::Jwt { .. } => return Err(verify_only()),
         };
-        made.map_err(|why| Status { code: Code::Internal, text: format!("no token: {why}").into() })
+        made.map_err(|_| Status { code: Code::Internal, text: "the token cannot be signed".into() })
     }
 
     fn verify(&self, token: &[u8]) -> Option<Claims> {
@@ -220,7 +273,7 @@ impl Authenticator {
                 let key = DecodingKey::from_secret(&self.secret()?);
                 decode(token, &key, &validation(Algorithm::HS256))
             }
-            Keys::Jwt { verify, algorithm, .. } => decode(token, verify, &validation(*algorithm)),
+            Keys::Jwt { keys, .. } => decode(token, &keys.verify, &validation(keys.algorithm)),
         };
         let claims: Claims = token.ok()?.claims;
         claims.cluster.as_ref().is_none_or(|it| *it == self.cluster.to_string()).then_some(claims)
@@ -241,47 +294,13 @@ impl Authenticator {
 
 impl Keys {
     fn read(kind: &TokenKind) -> Result<Self, ServerError> {
-        let (method, private, public, ttl) = match kind {
-            TokenKind::Simple(ttl) => return Ok(Self::Cluster { ttl: *ttl }),
+        match kind {
+            TokenKind::Simple(ttl) => Ok(Self::Cluster { ttl: *ttl }),
             TokenKind::Jwt { method, private_key, public_key, ttl } => {
-                (method, private_key.as_deref(), public_key.as_deref(), *ttl)
+                let keys = JwtKeys::read(method, private_key.as_deref(), public_key.as_deref());
+                Ok(Self::Jwt { keys: keys.map_err(ServerError::Token)?, ttl: *ttl })
             }
-        };
-        let wrong = |why: String| ServerError::Token(why);
-        let algorithm = Algorithm::from_str(method)
-            .map_err(|_| wrong(format!("sign-method {method}: there is none")))?;
-        let file = |path: &Path| {
-            std::fs::read(path).map_err(|why| wrong(format!("{}: {why}", path.display())))
-        };
-        let private = private.map(file).transpose()?;
-        let public = public.map(file).transpose()?;
-        let is_hmac = method.starts_with("HS");
-        let read = |why: jsonwebtoken::errors::Error| {
-            wrong(format!("the key is none for {method}: {why}"))
-        };
-        let sign = match &private {
-            Some(key) if is_hmac => Some(EncodingKey::from_secret(key)),
-            Some(key) if method.starts_with("ES") => {
-                Some(EncodingKey::from_ec_pem(key).map_err(read)?)
-            }
-            Some(key) if method.starts_with("Ed") => {
-                Some(EncodingKey::from_ed_pem(key).map_err(read)?)
-            }
-            Some(key) => Some(EncodingKey::from_rsa_pem(key).map_err(read)?),
-            None => None,
-        };
-        let verify = match (&public, &private) {
-            (_, Some(key)) | (Some(key), None) if is_hmac => DecodingKey::from_secret(key),
-            (Some(key), _) if method.starts_with("ES") => {
-                DecodingKey::from_ec_pem(key).map_err(read)?
-            }
-            (Some(key), _) if method.starts_with("Ed") => {
-                DecodingKey::from_ed_pem(key).map_err(read)?
-            }
-            (Some(key), _) => DecodingKey::from_rsa_pem(key).map_err(read)?,
-            (None, _) => return Err(wrong("pub-key is missing: it verifies tokens".into())),
-        };
-        Ok(Self::Jwt { sign, verify, algorithm, ttl })
+        }
     }
 }
 
@@ -311,6 +330,11 @@ mod tests {
         HeaderMap::from_iter([(http::HeaderName::from_static("token"), value)])
     }
 
+    fn later(minutes: u64) -> impl Fn() -> Moment {
+        let (now, ms) = (Moment::now(), minutes * 60_000);
+        move || Moment { wall_ms: now.wall_ms + ms, uptime_ms: now.uptime_ms + ms }
+    }
+
     const HOUR: Duration = Duration::from_secs(3_600);
 
     #[test]
@@ -323,7 +347,6 @@ mod tests {
         }
         let invalid = Err(Status::INVALID_TOKEN);
         assert_eq!(elsewhere.caller(&headers(&token), None), invalid);
-        let later = |minutes: u64| move || clock::wall_ms() + minutes * 60_000;
         for minutes in [50, 100] {
             let used = here.caller_at(later(minutes), &headers(&token), None);
             assert_eq!(used, ann, "it was used less than an hour before");
@@ -341,7 +364,10 @@ mod tests {
         let [here, elsewhere] = [1, 2].map(|cluster| {
             let (sign, verify) =
                 (Some(EncodingKey::from_secret(b"k")), DecodingKey::from_secret(b"k"));
-            let keys = Keys::Jwt { sign, verify, algorithm: Algorithm::HS256, ttl: HOUR };
+            let keys = Keys::Jwt {
+                keys: JwtKeys { sign, verify, algorithm: Algorithm::HS256 },
+                ttl: HOUR,
+            };
             Authenticator { keys, ..authenticator(cluster, HOUR) }
         });
         let token = headers(&here.token("ann", 7).expect("a token"));
@@ -350,8 +376,26 @@ mod tests {
     }
 
     #[test]
+    fn a_token_expires_by_the_clock_of_its_issuer() {
+        let issuer = authenticator(1, HOUR).with_clocks(NodeId(7), Arc::default());
+        let token = headers(&issuer.token("ann", 7).expect("a token"));
+        let is_valid = |issuer_ms, minutes, own_ms| {
+            let here = authenticator(1, HOUR);
+            here.clocks.report(NodeId(7), issuer_ms);
+            here.caller_at(|| Moment { wall_ms: own_ms, ..later(minutes)() }, &token, None).is_ok()
+        };
+        let now_ms = clock::wall_ms();
+        for own_ms in [0, now_ms, 2 * now_ms] {
+            assert!(is_valid(now_ms, 50, own_ms) && !is_valid(now_ms, 70, own_ms));
+        }
+        assert!(!is_valid(now_ms / 2, 0, now_ms), "the issuer's clock was set back");
+    }
+
+    #[test]
     fn a_certificate_names_a_user_if_there_is_no_token() {
         let authenticator = authenticator(1, HOUR);
+        assert_eq!(authenticator.caller(&HeaderMap::new(), Some("bob")), Ok(Caller::Anonymous));
+        let authenticator = authenticator.with_certificate_users(true);
         let bob = Caller::User { name: "bob".into(), since: u64::MAX };
         assert_eq!(authenticator.caller(&HeaderMap::new(), Some("bob")), Ok(bob));
         assert_eq!(authenticator.caller(&HeaderMap::new(), None), Ok(Caller::Anonymous));

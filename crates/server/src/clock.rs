@@ -1,8 +1,10 @@
 //! The only clock and the only source of random numbers.
 
-use base::Time;
+use base::{NodeId, Time};
 use rustix::time::{ClockId, clock_gettime};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Keeps running while the machine is suspended. Otherwise a resumed leader would assume that it still leads.
@@ -23,6 +25,49 @@ pub(crate) fn now() -> Time {
 pub(crate) fn wall_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// One moment on both clocks, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Moment {
+    /// Since 1970.
+    pub(crate) wall_ms: u64,
+    /// Since boot. Setting the clock does not change it.
+    pub(crate) uptime_ms: u64,
+}
+
+impl Moment {
+    pub(crate) fn now() -> Self {
+        Self { wall_ms: wall_ms(), uptime_ms: now().0 / 1_000_000 }
+    }
+}
+
+/// The wall clocks of the other nodes, which they report every second. A time that a peer has written down is
+/// compared with that peer's clock, so it does not matter whose clock is right.
+#[derive(Debug, Default)]
+pub(crate) struct PeerClocks {
+    /// Each peer's last report, with this node's uptime at its arrival.
+    reports: Mutex<BTreeMap<NodeId, Moment>>,
+}
+
+impl PeerClocks {
+    pub(crate) fn report(&self, peer: NodeId, wall_ms: u64) {
+        self.reports().insert(peer, Moment { wall_ms, ..Moment::now() });
+    }
+
+    pub(crate) fn forget(&self, peer: NodeId) {
+        self.reports().remove(&peer);
+    }
+
+    /// What the peer's clock shows at `now`, if it has reported since this node started.
+    pub(crate) fn wall_ms(&self, peer: NodeId, now: Moment) -> Option<u64> {
+        let last = *self.reports().get(&peer)?;
+        Some(last.wall_ms.saturating_add(now.uptime_ms.saturating_sub(last.uptime_ms)))
+    }
+
+    fn reports(&self) -> MutexGuard<'_, BTreeMap<NodeId, Moment>> {
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// An unpredictable number, derived from the OS-provided seed of std's hash maps.

@@ -27,6 +27,8 @@ pub struct ServerConfig {
     pub listen_metrics: Vec<Listen>,
     /// TLS settings for client connections.
     pub client_tls: Option<tls::Options>,
+    /// Whether the common name of a verified client certificate is a user.
+    pub client_cert_auth: bool,
     /// TLS settings for peer connections.
     pub peer_tls: Option<tls::Options>,
     /// The names allowed in peer certificates.
@@ -87,7 +89,7 @@ pub enum TokenKind {
         method: String,
         /// The signing key file. Without it this node only verifies tokens.
         private_key: Option<PathBuf>,
-        /// The verification key file, if it differs from the signing key.
+        /// The verification key file. Without it the public key is derived from the signing key.
         public_key: Option<PathBuf>,
         /// The token's lifetime.
         ttl: Duration,
@@ -225,6 +227,7 @@ impl ServerConfig {
             listen_peer: Vec::new(),
             listen_metrics: Vec::new(),
             client_tls: None,
+            client_cert_auth: false,
             peer_tls: None,
             peer_names: PeerNames::default(),
             advertise_client_urls: Vec::new(),

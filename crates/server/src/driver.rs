@@ -6,6 +6,7 @@ use crate::clock;
 use crate::error::ServerError;
 use crate::event_batch::LastBatch;
 use crate::event_loop::{EventLoop, Execution, LoopControl};
+use crate::events::{describe_reason, list};
 use crate::item::{InboxItem, WatchPayload, WatchUpdate};
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
@@ -159,7 +160,8 @@ impl Driver {
             Note::Members { group, members } => info!(%group, %members, "membership changed"),
             Note::Link { peer, up } => debug!(%peer, up, "peer link changed"),
             Note::Assigned { group, from, to, leader, why } => {
-                info!(%group, ?from, ?to, %leader, ?why, "reassigned a shard");
+                let (from, to, why) = (list(from), list(to), describe_reason(*why));
+                info!(%group, from, to, %leader, why, "reassigned a shard");
             }
             Note::Dropped { from, why } => {
                 self.metrics.counted.dropped(why);

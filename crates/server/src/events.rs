@@ -55,9 +55,6 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             format!("{node} is unreachable and is removed without moving its replicas first"),
         ),
         Note::Assigned { group, from, to, leader, why } => {
-            let list = |nodes: &[base::NodeId]| {
-                nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
-            };
             let text = if from == to {
                 format!("{group} is to be led by {leader}: {}", describe_reason(*why))
             } else {
@@ -98,13 +95,18 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
     })
 }
 
-fn describe_reason(why: Reason) -> String {
+pub(crate) fn describe_reason(why: Reason) -> String {
     match why {
         Reason::Away { node, silent_ms } => format!("{node} has been silent for {silent_ms} ms"),
         Reason::Drained { node } => format!("{node} is drained"),
         Reason::Missing => "it was on too few nodes".into(),
         Reason::Balance => "others had less than their share".into(),
     }
+}
+
+/// The ids of nodes, separated by spaces.
+pub(crate) fn list(nodes: &[base::NodeId]) -> String {
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

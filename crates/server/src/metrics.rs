@@ -13,7 +13,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use queues::QueueGauges;
-pub(crate) use queues::{LiveMetrics, PeerMeter};
+pub(crate) use queues::{LiveMetrics, PeerMeter, class_name};
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
@@ -44,6 +44,13 @@ struct Release {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
 struct ShownTo {
     shown_to: &'static str,
+}
+
+/// Labels of a TLS file.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
+struct TlsFile {
+    port: &'static str,
+    file: &'static str,
 }
 
 /// All metrics of this process.
@@ -90,6 +97,7 @@ struct ScrapeGauges {
     disk_wait: Gauge<f64, AtomicU64>,
     lagging: Gauge<u64, AtomicU64>,
     expiry: Family<ShownTo, Gauge>,
+    reload_failed: Family<TlsFile, Gauge>,
     disk: Gauge<u64, AtomicU64>,
     disk_free: Gauge<u64, AtomicU64>,
 }
@@ -176,6 +184,8 @@ impl Metrics {
         let expiry =
             "When the certificate expires that is shown to clients or peers, in seconds since 1970";
         to.register("trimaran_certificate_expiry_seconds", expiry, gauges.expiry.clone());
+        let failed = "Whether a TLS file has changed and cannot be loaded";
+        to.register("trimaran_tls_reload_failed", failed, gauges.reload_failed.clone());
     }
 
     /// The names of counters are registered without the `_total` that they end in.
@@ -274,6 +284,10 @@ impl Metrics {
         for (shown_to, security) in &self.certificates {
             if let Some(expires) = security.expires() {
                 gauges.expiry.get_or_create(&ShownTo { shown_to }).set(expires);
+            }
+            for (file, failed) in security.reload_failures() {
+                let labels = TlsFile { port: shown_to, file };
+                gauges.reload_failed.get_or_create(&labels).set(failed.into());
             }
         }
     }

@@ -107,14 +107,18 @@ impl Server {
             PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
         let peers = Arc::new(peers);
 
-        let authenticator = Arc::new(Authenticator::new(cluster, &config.token_kind)?);
+        let authenticator = Authenticator::new(cluster, &config.token_kind)?
+            .with_clocks(me, Arc::clone(&peers.clocks))
+            .with_certificate_users(config.client_cert_auth);
+        let authenticator = Arc::new(authenticator);
         let shared = (&peers, &node_view, &authenticator, &metrics);
         let mut server = Self::start_threads(disk, lane, &inbox, shared)?;
         let watch_runtime = watch_runtime().map_err(ServerError::Threads)?;
         let logins = Logins::new(config.password_cost, watch_runtime.handle().clone());
-        let users = (authenticator, Arc::new(logins));
         let lost = metrics.counted.audit_lost.clone();
-        let audit = config.audit.clone().map(|policy| Audit::open(policy, lost)).transpose()?;
+        let open_audit = |policy| Audit::open(policy, Arc::clone(&authenticator), lost);
+        let audit = config.audit.clone().map(open_audit).transpose()?;
+        let users = (authenticator, Arc::new(logins));
         let dispatcher =
             Dispatcher::new(inbox, node_view, metrics, server.closing.subscribe(), users)
                 .with_notice_interval(config.progress_notices)

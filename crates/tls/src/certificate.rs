@@ -16,6 +16,10 @@ pub struct Certificate {
     pub hosts: Vec<String>,
     /// Whether it is a CA certificate.
     pub is_authority: bool,
+    /// Whether its extended key usage permits server authentication.
+    pub is_for_servers: bool,
+    /// Whether its extended key usage permits client authentication.
+    pub is_for_clients: bool,
     /// In seconds since 1970.
     pub not_before: i64,
     /// In seconds since 1970.
@@ -32,10 +36,14 @@ impl Certificate {
         let common_name = common_name.and_then(|name| name.as_str().ok()).map(str::to_owned);
         let names = parsed.subject_alternative_name().ok().flatten();
         let names = names.iter().flat_map(|names| &names.value.general_names);
+        // Without the extension, every purpose is permitted.
+        let usage = parsed.extended_key_usage().ok()?.map(|usage| usage.value);
         Some(Self {
             common_name,
             hosts: names.filter_map(host).collect(),
             is_authority: parsed.is_ca(),
+            is_for_servers: usage.is_none_or(|usage| usage.any || usage.server_auth),
+            is_for_clients: usage.is_none_or(|usage| usage.any || usage.client_auth),
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
         })

@@ -1,6 +1,7 @@
 //! Describes configuration and handshake errors in terms that an operator can act on.
 
 use crate::certificate::date;
+use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -71,16 +72,27 @@ pub(crate) fn explained(error: io::Error) -> io::Error {
     }
 }
 
+const NOTHING_IN_COMMON: &str =
+    "no version, cipher suite or signature algorithm of TLS is common to both sides";
+const NO_PROTOCOL: &str = "no application protocol (ALPN) is common to both sides";
+
 pub(crate) fn explain(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(why) => format!("its certificate {}", certificate(why)),
         rustls::Error::NoCertificatesPresented => "it shows no certificate".into(),
         rustls::Error::AlertReceived(alert) => explain_alert(*alert),
         rustls::Error::InvalidMessage(_) => "it does not speak TLS".into(),
-        rustls::Error::PeerIncompatible(why) => {
-            format!("no version or cipher suite of TLS is common to both sides ({why:?})")
+        rustls::Error::PeerIncompatible(_) => NOTHING_IN_COMMON.into(),
+        rustls::Error::NoApplicationProtocol => NO_PROTOCOL.into(),
+        rustls::Error::DecryptError => "its data was changed on the way".into(),
+        rustls::Error::PeerMisbehaved(_)
+        | rustls::Error::PeerSentOversizedRecord
+        | rustls::Error::InappropriateMessage { .. }
+        | rustls::Error::InappropriateHandshakeMessage { .. } => {
+            "it violates the TLS protocol".into()
         }
-        other => other.to_string(),
+        // The library's texts contain its debug values.
+        _ => "the TLS handshake failed; `openssl s_client -connect HOST:PORT` shows more".into(),
     }
 }
 
@@ -94,23 +106,77 @@ fn certificate(why: &CertificateError) -> String {
             date(not_before.as_secs())
         ),
         CertificateError::Revoked => "is revoked".into(),
-        CertificateError::UnknownIssuer => "is not signed by an authority that is trusted".into(),
+        CertificateError::UnknownIssuer => {
+            "is not signed by an authority that is trusted; add its CA to the trusted file (--cacert, \
+             --trusted-ca-file)".into()
+        },
         CertificateError::NotValidForNameContext { expected, presented } => {
-            let names: Vec<&str> = presented.iter().map(|name| bare(name)).collect();
-            let names = if names.is_empty() { "no host".into() } else { names.join(", ") };
-            format!("is for {names}, not for {}", expected.to_str())
+            let names: Vec<&str> = presented.iter().filter_map(|name| bare(name)).collect();
+            let (names, host) = (names.join(", "), expected.to_str());
+            if !names.is_empty() {
+                return format!("is for {names}, not for {host}");
+            }
+            let kind = if matches!(expected, ServerName::IpAddress(_)) { "IP" } else { "DNS" };
+            format!(
+                "names no host, and a common name does not count; make it anew with \
+                 `openssl req … -addext subjectAltName={kind}:{host}` or `trimaran certs node NAME {host}`"
+            )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "is not made for this side of a connection: its extended key usage lacks it".into()
+            "is not made for this side of a connection: its extended key usage lacks it; a node needs \
+             `-addext extendedKeyUsage=serverAuth,clientAuth`, which `trimaran certs node` sets"
+                .into()
         }
-        other => format!("is not accepted: {other}"),
+        CertificateError::ApplicationVerificationFailure => {
+            "cannot be checked, because the revocation list cannot be loaded".into()
+        }
+        CertificateError::BadSignature => {
+            "has a signature that does not verify: another CA of the same name may have signed it; \
+             `openssl verify -CAfile CA FILE` checks that"
+                .into()
+        }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "is signed with an algorithm that is not supported, such as SHA-1; sign it anew with \
+             `openssl x509 -req -sha256`"
+                .into()
+        }
+        CertificateError::Other(other) => chain(other.0.downcast_ref()).into(),
+        _ => chain(None).into(),
     }
 }
 
-/// `DnsName("a")` and `IpAddress(10.0.0.1)`, as the library writes names, without their kinds.
-fn bare(name: &str) -> &str {
-    let inner = name.split_once('(').map_or(name, |(_, inner)| inner);
-    inner.trim_end_matches(')').trim_matches('"')
+/// Explains the errors of chain verification that rustls has no variant for.
+const fn chain(why: Option<&webpki::Error>) -> &'static str {
+    match why {
+        Some(webpki::Error::CaUsedAsEndEntity) => {
+            "is marked as that of a CA and is not itself trusted; add it to the trusted file (--cacert, \
+             --trusted-ca-file), or make it anew with `openssl req … -addext basicConstraints=CA:FALSE`"
+        }
+        Some(webpki::Error::EndEntityUsedAsCa) => {
+            "is signed by a certificate that is not that of a CA; make that one anew with \
+             `openssl req … -addext basicConstraints=critical,CA:TRUE`"
+        }
+        Some(webpki::Error::UnsupportedCertVersion) => {
+            "has version 1 of X.509, and version 3 is needed; sign it anew with an extension: \
+             `openssl x509 -req … -extfile <(echo basicConstraints=CA:FALSE)`"
+        }
+        Some(webpki::Error::UnsupportedCriticalExtension) => {
+            "has a critical extension that is not supported; `openssl x509 -text -in FILE` lists them"
+        }
+        Some(webpki::Error::NameConstraintViolation | webpki::Error::PathLenConstraintViolated) => {
+            "violates a constraint of its CA on names or on the length of the chain; \
+             `openssl verify -CAfile CA FILE` says which"
+        }
+        _ => "or its chain is malformed; `openssl verify -x509_strict -CAfile CA FILE` says how",
+    }
+}
+
+/// `DnsName("a")` and `IpAddress(10.0.0.1)`, as the library writes names, without their kinds. `None` for a name that
+/// is not a host.
+fn bare(name: &str) -> Option<&str> {
+    let inner = name.strip_prefix("DnsName(").or_else(|| name.strip_prefix("IpAddress("))?;
+    Some(inner.trim_end_matches(')').trim_matches('"'))
 }
 
 /// Explains an alert from the peer.
@@ -122,12 +188,16 @@ fn explain_alert(alert: AlertDescription) -> String {
         AlertDescription::CertificateRequired => "it wants a certificate and we have shown none",
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
-        | AlertDescription::UnsupportedCertificate
-        | AlertDescription::AccessDenied => "it does not accept ours",
-        AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
-            return "no version or cipher suite of TLS is common to both sides".into();
+        | AlertDescription::DecryptError
+        | AlertDescription::UnsupportedCertificate => "it does not accept ours; its log says why",
+        AlertDescription::AccessDenied => {
+            "it denies access, as a node does while it cannot load its revocation list; its log says why"
         }
-        other => return format!("it ended the connection with the alert {other:?}"),
+        AlertDescription::NoApplicationProtocol => return NO_PROTOCOL.into(),
+        AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
+            return NOTHING_IN_COMMON.into();
+        }
+        other => return format!("it ended the connection with TLS alert {}", u8::from(other)),
     };
     format!("refused for the certificate: {why}")
 }

@@ -1,9 +1,9 @@
 //! Reads certificates, keys and certificate revocation lists (CRLs) from files.
 
 use crate::error::Error;
-use rustls::RootCertStore;
+use crate::revocations::Revocations;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -37,15 +37,25 @@ pub(crate) struct FileContents {
 }
 
 /// The files that are reloaded together.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FilePart {
     Own,
-    /// The CAs and the revocation lists. A CA without its list would accept revoked certificates.
-    Trust,
+    Revocations,
+    Authorities,
 }
 
 impl FilePart {
-    pub(crate) const ALL: [Self; 2] = [Self::Own, Self::Trust];
+    /// In the order of reloading.
+    pub(crate) const ALL: [Self; 3] = [Self::Own, Self::Revocations, Self::Authorities];
+
+    /// Its name in logs and metrics.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Own => "certificate",
+            Self::Revocations => "crl",
+            Self::Authorities => "ca",
+        }
+    }
 }
 
 impl Files {
@@ -64,10 +74,8 @@ impl Files {
         let pair = |own: &KeyPair| Ok((read(&own.certificate)?, read(&own.key)?));
         match part {
             FilePart::Own => contents.own = self.own.as_ref().map(pair).transpose()?,
-            FilePart::Trust => {
-                contents.authorities = optional(&self.authorities)?;
-                contents.revoked = optional(&self.revoked)?;
-            }
+            FilePart::Revocations => contents.revoked = optional(&self.revoked)?,
+            FilePart::Authorities => contents.authorities = optional(&self.authorities)?,
         }
         Ok(contents)
     }
@@ -81,44 +89,37 @@ impl Files {
             return Ok(None);
         };
         let chain = certificates(&files.certificate, chain)?;
-        let key = PrivateKeyDer::from_pem_slice(key)
-            .map_err(|_| Error::content(&files.key, "it holds no private key in PEM"))?;
+        let why = match String::from_utf8_lossy(key).contains("ENCRYPTED") {
+            true => "the key is encrypted; decrypt it with `openssl pkey -in FILE -out NEW`",
+            false => "it holds no private key in PEM",
+        };
+        let key =
+            PrivateKeyDer::from_pem_slice(key).map_err(|_| Error::content(&files.key, why))?;
         Ok(Some((chain, key)))
     }
 
-    /// The authorities that are trusted.
+    /// The trusted certificates, if a file names them.
     pub(crate) fn authorities(
         &self,
         contents: &FileContents,
-    ) -> Result<Option<RootCertStore>, Error> {
+    ) -> Result<Option<Vec<CertificateDer<'static>>>, Error> {
         let (Some(path), Some(text)) = (&self.authorities, &contents.authorities) else {
             return Ok(None);
         };
-        let mut store = RootCertStore::empty();
-        for certificate in certificates(path, text)? {
-            store.add(certificate).map_err(|why| Error::content(path, why))?;
+        let all = certificates(path, text)?;
+        if all.iter().any(|it| webpki::anchor_from_trusted_cert(it).is_err()) {
+            let why = "a certificate in it is malformed; `openssl storeutl -text FILE` shows which";
+            return Err(Error::content(path, why));
         }
-        Ok(Some(store))
+        Ok(Some(all))
     }
 
-    /// The lists of revoked certificates, in PEM or DER.
-    pub(crate) fn revoked(
-        &self,
-        contents: &FileContents,
-    ) -> Result<Vec<CertificateRevocationListDer<'static>>, Error> {
+    /// The entries of all revocation lists.
+    pub(crate) fn revoked(&self, contents: &FileContents) -> Result<Revocations, Error> {
         let (Some(path), Some(text)) = (&self.revoked, &contents.revoked) else {
-            return Ok(Vec::new());
+            return Ok(Revocations::default());
         };
-        // DER begins with the tag of an ASN.1 SEQUENCE.
-        if text.first() == Some(&0x30) {
-            return Ok(vec![text.clone().into()]);
-        }
-        let lists =
-            CertificateRevocationListDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>();
-        match lists {
-            Ok(lists) if !lists.is_empty() => Ok(lists),
-            _ => Err(Error::content(path, "it holds no list of revoked certificates")),
-        }
+        Revocations::read(text).map_err(|why| Error::content(path, why))
     }
 }
 

@@ -1,14 +1,15 @@
 //! Issues certificates, for clusters without a certificate authority and for tests.
 
+use crate::revocations::Revocations;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
     RevokedCertParams, SerialNumber,
 };
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use time::{Duration, OffsetDateTime};
-use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The allowance for clock skew, so that a new certificate is valid on a machine whose clock is behind.
 const CLOCK_SKEW: Duration = Duration::hours(1);
@@ -152,8 +153,10 @@ pub fn is_revoked(certificates: &str, list: &str) -> Result<bool, String> {
 /// The serial numbers of one or more certificates.
 fn serials_of(certificates: &str) -> Result<Vec<Vec<u8>>, String> {
     let serial = |der: Result<CertificateDer<'_>, _>| {
-        let der = der.map_err(text)?;
-        Ok(X509Certificate::from_der(&der).map_err(text)?.1.raw_serial().to_vec())
+        let der = der.map_err(|_| "a certificate is not valid PEM")?;
+        let (_, parsed) =
+            X509Certificate::from_der(&der).map_err(|_| "a certificate is malformed")?;
+        Ok(parsed.serial.to_bytes_be())
     };
     let all: Vec<_> = CertificateDer::pem_slice_iter(certificates.as_bytes())
         .map(serial)
@@ -161,11 +164,9 @@ fn serials_of(certificates: &str) -> Result<Vec<Vec<u8>>, String> {
     if all.is_empty() { Err("there is no certificate in PEM".into()) } else { Ok(all) }
 }
 
-/// The serial numbers in a CRL.
-fn serials(list: &str) -> Result<Vec<Vec<u8>>, String> {
-    let der = CertificateRevocationListDer::from_pem_slice(list.as_bytes()).map_err(text)?;
-    let (_, parsed) = CertificateRevocationList::from_der(&der).map_err(text)?;
-    Ok(parsed.iter_revoked_certificates().map(|one| one.raw_serial().to_vec()).collect())
+/// The serial numbers in one or more CRLs.
+fn serials(lists: &str) -> Result<Vec<Vec<u8>>, String> {
+    Ok(Revocations::read(lists.as_bytes())?.serials())
 }
 
 fn text(why: impl ToString) -> String {

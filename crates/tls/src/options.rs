@@ -1,16 +1,16 @@
 //! Builds rustls configurations from TLS options.
 
 use crate::certificate::Certificate;
-use crate::error::Error;
+use crate::error::{Error, explain};
 use crate::files::{FileContents, Files};
 use crate::rules::Rules;
 use crate::unverified::Unverified;
+use crate::verifier::{Trust, Verifier};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
 use tracing::warn;
 
@@ -20,6 +20,10 @@ const PROTOCOLS: [&[u8]; 2] = [b"http/1.1", b"h2"];
 
 /// Loading a certificate that expires sooner than this logs a warning.
 const DAYS_LEFT_MIN: i64 = 14;
+
+const UNSUPPORTED_KEY: &str = "this kind of key is not supported; there are RSA with 2048 bits or more, \
+    ECDSA with P-256, P-384 or P-521, and Ed25519. `openssl genpkey -algorithm EC -pkeyopt \
+    ec_paramgen_curve:P-256` makes one";
 
 /// The TLS configuration of one endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,23 +61,36 @@ pub enum Role {
     },
 }
 
-/// The rustls configurations and verifiers built from the files.
-#[derive(Debug, Default)]
+/// The rustls configurations built from the files.
+#[derive(Debug)]
 pub(crate) struct Loaded {
-    pub(crate) accepts: Option<(Arc<ServerConfig>, Arc<dyn ClientCertVerifier>)>,
-    pub(crate) dials: Option<(Arc<ClientConfig>, Arc<dyn ServerCertVerifier>)>,
+    pub(crate) accepts: Option<Arc<ServerConfig>>,
+    pub(crate) dials: Option<Arc<ClientConfig>>,
+    pub(crate) trust: Arc<Trust>,
+    /// Whether open connections end while the revocation list is unusable. Those between nodes stay, or one bad file
+    /// on all nodes would stop replication.
+    pub(crate) closes_unchecked: bool,
 }
 
 impl Options {
-    pub(crate) fn load(&self, contents: &FileContents) -> Result<Loaded, Error> {
-        let authorities = self.files.authorities(contents)?.map(Arc::new);
+    /// `is_list_unusable`: the revocation list in `contents` is not the present one, which cannot be loaded.
+    pub(crate) fn load(
+        &self,
+        contents: &FileContents,
+        is_list_unusable: bool,
+    ) -> Result<Loaded, Error> {
+        let authorities = match (self.files.authorities(contents)?, self.role) {
+            (Some(all), _) => all,
+            (None, Role::Client { verify: true }) => rustls_native_certs::load_native_certs().certs,
+            (None, _) => Vec::new(),
+        };
+        let revocations = self.files.revoked(contents)?;
+        let trust = Arc::new(Trust { authorities, revocations, is_list_unusable });
         let accepts = match self.role {
             Role::Server { client_certificates: false } => {
                 Some(WebPkiClientVerifier::no_client_auth())
             }
-            Role::Server { .. } | Role::Peer => {
-                Some(self.client_verifier(contents, authorities.clone())?)
-            }
+            Role::Server { .. } | Role::Peer => Some(self.client_verifier(&trust)?),
             Role::Client { .. } => None,
         };
         let dials = match self.role {
@@ -81,57 +98,31 @@ impl Options {
             Role::Client { verify: false } => {
                 Some(Arc::new(Unverified(self.rules.provider())) as Arc<dyn ServerCertVerifier>)
             }
-            Role::Peer | Role::Client { .. } => Some(self.server_verifier(contents, authorities)?),
+            Role::Peer | Role::Client { .. } => Some(self.server_verifier(&trust)?),
         };
         self.warn_of_expiry(contents)?;
-        let accepts = accepts.map(|verifier| {
-            Ok::<_, Error>((self.server(contents, Arc::clone(&verifier))?, verifier))
-        });
-        let dials = dials.map(|verifier| {
-            Ok::<_, Error>((self.client(contents, Arc::clone(&verifier))?, verifier))
-        });
-        Ok(Loaded { accepts: accepts.transpose()?, dials: dials.transpose()? })
+        Ok(Loaded {
+            accepts: accepts.map(|verifier| self.server(contents, verifier)).transpose()?,
+            dials: dials.map(|verifier| self.client(contents, verifier)).transpose()?,
+            trust,
+            closes_unchecked: self.role != Role::Peer,
+        })
     }
 
-    fn client_verifier(
-        &self,
-        contents: &FileContents,
-        authorities: Option<Arc<RootCertStore>>,
-    ) -> Result<Arc<dyn ClientCertVerifier>, Error> {
-        let authorities = authorities.ok_or_else(|| {
-            Error::Options("certificates of clients need a file of trusted authorities".into())
-        })?;
-        let mut builder =
-            WebPkiClientVerifier::builder_with_provider(authorities, self.rules.provider());
-        let revoked = self.files.revoked(contents)?;
-        if !revoked.is_empty() {
-            // A CRL covers only the certificates of its own CA.
-            builder = builder.with_crls(revoked).allow_unknown_revocation_status();
-        }
-        builder.build().map_err(|why| self.crl_error(&why))
+    fn client_verifier(&self, trust: &Arc<Trust>) -> Result<Arc<dyn ClientCertVerifier>, Error> {
+        let why = "certificates of clients need a file of trusted authorities";
+        let builder =
+            WebPkiClientVerifier::builder_with_provider(roots(trust), self.rules.provider());
+        let chains = builder.build().map_err(|_| Error::Options(why.into()))?;
+        Ok(Arc::new(Verifier { trust: Arc::clone(trust), chains }))
     }
 
-    fn server_verifier(
-        &self,
-        contents: &FileContents,
-        authorities: Option<Arc<RootCertStore>>,
-    ) -> Result<Arc<dyn ServerCertVerifier>, Error> {
-        let authorities = authorities.unwrap_or_else(|| Arc::new(system_roots()));
-        let mut builder =
-            WebPkiServerVerifier::builder_with_provider(authorities, self.rules.provider());
-        let revoked = self.files.revoked(contents)?;
-        if !revoked.is_empty() {
-            builder = builder.with_crls(revoked).allow_unknown_revocation_status();
-        }
-        Ok(builder.build().map_err(|why| self.crl_error(&why))?)
-    }
-
-    /// The CAs were validated earlier, so the error concerns the CRL if there is one.
-    fn crl_error(&self, why: &rustls::server::VerifierBuilderError) -> Error {
-        match &self.files.revoked {
-            Some(path) => Error::content(path, why),
-            None => Error::Options(format!("no trusted authorities: {why}")),
-        }
+    fn server_verifier(&self, trust: &Arc<Trust>) -> Result<Arc<dyn ServerCertVerifier>, Error> {
+        let why = "this machine has no trusted authorities; name a file of them with --cacert";
+        let builder =
+            WebPkiServerVerifier::builder_with_provider(roots(trust), self.rules.provider());
+        let chains = builder.build().map_err(|_| Error::Options(why.into()))?;
+        Ok(Arc::new(Verifier { trust: Arc::clone(trust), chains }))
     }
 
     fn server(
@@ -187,8 +178,11 @@ impl Options {
                 let certificate = own.certificate.display();
                 Error::content(&own.key, format!("it is not the key of {certificate}"))
             }
-            (Some(own), why) => Error::content(&own.certificate, why),
-            (None, why) => Error::Options(why.to_string()),
+            (Some(own), rustls::Error::InvalidCertificate(_)) => {
+                Error::content(&own.certificate, explain(why))
+            }
+            (Some(own), _) => Error::content(&own.key, UNSUPPORTED_KEY),
+            (None, why) => Error::Options(explain(why)),
         }
     }
 
@@ -206,68 +200,8 @@ impl Options {
     }
 }
 
-impl Loaded {
-    /// Whether a certificate is now revoked. It is verified for the time of the `handshake`, because its expiry would
-    /// be reported first.
-    pub(crate) fn revokes(
-        &self,
-        chain: &[CertificateDer<'_>],
-        dialled: Option<&ServerName<'_>>,
-        handshake: UnixTime,
-    ) -> bool {
-        let Some((own, others)) = chain.split_first() else { return false };
-        let outcome = match (dialled, &self.dials, &self.accepts) {
-            (Some(name), Some((_, verifier)), _) => {
-                verifier.verify_server_cert(own, others, name, &[], handshake).map(drop)
-            }
-            (None, _, Some((_, verifier))) => {
-                verifier.verify_client_cert(own, others, handshake).map(drop)
-            }
-            _ => Ok(()),
-        };
-        outcome == Err(rustls::Error::InvalidCertificate(CertificateError::Revoked))
-    }
-}
-
-/// The authorities that this machine trusts.
-fn system_roots() -> RootCertStore {
+fn roots(trust: &Trust) -> Arc<RootCertStore> {
     let mut store = RootCertStore::empty();
-    store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    store
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::issue::{Authority, Days, Purpose};
-    use rustls::pki_types::pem::PemObject;
-    use std::fs;
-    use std::time::Duration;
-
-    #[test]
-    fn a_certificate_that_expired_after_the_handshake_can_still_be_revoked() {
-        let ca = Authority::create("ca", Days { from: -9, until: 9 }).unwrap();
-        let authority = Authority::load(&ca).unwrap();
-        let (hosts, days) = (["localhost".to_owned()], Days { from: -9, until: -2 });
-        let issued = authority.issue("node", Purpose::Node(&hosts), days).unwrap();
-        let chain = [CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap()];
-        let five_days_ago = Duration::from_secs(UnixTime::now().as_secs() - 5 * 24 * 60 * 60);
-        let dir = std::env::temp_dir().join(format!("trimaran-expired-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        fs::write(dir.join("ca.crt"), &ca.certificate).unwrap();
-        let revokes = |list: String| {
-            fs::write(dir.join("crl.pem"), list).unwrap();
-            let (authorities, revoked) = (Some(dir.join("ca.crt")), Some(dir.join("crl.pem")));
-            let files = Files { own: None, authorities, revoked };
-            let contents = files.read().unwrap();
-            let options =
-                Options { files, rules: Rules::default(), role: Role::Client { verify: true } };
-            let name = ServerName::try_from("localhost").unwrap();
-            let handshake = UnixTime::since_unix_epoch(five_days_ago);
-            options.load(&contents).unwrap().revokes(&chain, Some(&name), handshake)
-        };
-        assert!(!revokes(authority.revoke_nothing().unwrap()));
-        assert!(revokes(authority.revoke(&issued.certificate, None).unwrap()));
-        fs::remove_dir_all(dir).unwrap();
-    }
+    store.add_parsable_certificates(trust.authorities.iter().cloned());
+    Arc::new(store)
 }

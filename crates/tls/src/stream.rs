@@ -3,7 +3,7 @@
 use crate::certificate::{self, Certificate};
 use crate::error::explained;
 use crate::options::Loaded;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::CertificateDer;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,21 +26,17 @@ pub enum Stream {
 #[derive(Clone, Debug)]
 pub struct Peer {
     pub(crate) chain: Vec<CertificateDer<'static>>,
-    /// The server name that was dialled; `None` for an accepted connection.
-    pub(crate) dialled: Option<ServerName<'static>>,
-    handshake: UnixTime,
     pub(crate) loaded: watch::Receiver<Arc<Loaded>>,
 }
 
 impl Stream {
-    /// Wraps a TLS stream. `dialled` is the server name of an outgoing connection.
+    /// Wraps a TLS stream.
     pub(crate) fn secure(
         stream: TlsStream<TcpStream>,
-        dialled: Option<ServerName<'static>>,
         loaded: watch::Receiver<Arc<Loaded>>,
     ) -> Self {
         let chain = stream.get_ref().1.peer_certificates().map(<[_]>::to_vec);
-        let peer = chain.map(|chain| Peer { chain, dialled, handshake: UnixTime::now(), loaded });
+        let peer = chain.map(|chain| Peer { chain, loaded });
         Self::Secure(Box::new(stream), peer)
     }
 
@@ -82,11 +78,19 @@ impl Peer {
         self.chain.first().is_some_and(|own| certificate::covers(own, host))
     }
 
-    /// Waits until a reloaded CRL revokes the peer's certificate.
+    /// Whether it may act as a server: no certificate of its chain is restricted to other purposes.
+    #[must_use]
+    pub fn is_for_servers(&self) -> bool {
+        self.chain.iter().all(|it| Certificate::read(it).is_some_and(|it| it.is_for_servers))
+    }
+
+    /// Waits until a reloaded CRL revokes the peer's certificate or, for a client, cannot be loaded.
     pub async fn revoked(mut self) {
         while self.loaded.changed().await.is_ok() {
-            let loaded = Arc::clone(&self.loaded.borrow_and_update());
-            if loaded.revokes(&self.chain, self.dialled.as_ref(), self.handshake) {
+            let Loaded { trust, closes_unchecked, .. } = &**self.loaded.borrow_and_update();
+            if trust.is_list_unusable && *closes_unchecked
+                || self.chain.iter().any(|it| trust.revocations.contains(it))
+            {
                 return;
             }
         }

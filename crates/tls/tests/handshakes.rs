@@ -6,6 +6,9 @@
     reason = "in a test a panic is the message"
 )]
 
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::fs;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -295,4 +298,75 @@ async fn a_rejected_client_can_send_its_request_and_then_read_the_reason() {
     let (why, accepted) = timeout(LONG, async { tokio::join!(near, far) }).await.unwrap();
     assert!(accepted.is_err());
     assert!(TlsFailure::of(&why).unwrap().to_string().contains("expired"), "{why}");
+}
+
+/// A certificate in the trusted file needs no chain, and everything else is still checked.
+#[tokio::test]
+async fn a_certificate_that_is_trusted_as_itself_keeps_its_dates_purpose_and_revocation() {
+    let home = Home::new("itself");
+    let expired = home.node("expired", LOCAL, Days { from: -9, until: -2 });
+    let early = home.node("early", LOCAL, Days { from: 2, until: 9 });
+    let (good, revoked) = (home.node("good", LOCAL, YEAR), home.node("revoked", LOCAL, YEAR));
+    home.write("client", &home.authority.issue("client", Purpose::Client, YEAR).unwrap());
+    let client = home.options("client", Role::Peer);
+    let read = |name| fs::read_to_string(home.dir.join(format!("{name}.crt"))).unwrap();
+    let trusted = ["expired", "early", "good", "revoked", "client"].map(read).concat();
+    fs::write(home.dir.join("ca.crt"), trusted).unwrap();
+    let list = home.authority.revoke(&read("revoked"), None).unwrap();
+    fs::write(home.dir.join("crl.pem"), list).unwrap();
+    let files = Files { revoked: Some(home.dir.join("crl.pem")), ..good.files.clone() };
+    let good = security(&Options { files, ..good });
+    assert!(meet(&good, &good, LOCAL).await.0.is_ok());
+    for (bad, part) in [(&expired, "expired on"), (&early, "valid from"), (&revoked, "is revoked")]
+    {
+        let bad = security(bad);
+        assert!(meet(&good, &bad, LOCAL).await.0.unwrap_err().contains(part), "{part}");
+        assert!(meet(&bad, &good, LOCAL).await.1.unwrap_err().contains(part), "{part}");
+    }
+    let why = meet(&good, &security(&client), LOCAL).await.0.unwrap_err();
+    assert!(why.contains("extended key usage"), "{why}");
+}
+
+/// For an expired certificate or a removed CA the check failed before it looked at the list,
+/// and the connection stayed open.
+#[tokio::test]
+async fn a_revocation_closes_a_connection_whose_chain_no_longer_verifies() {
+    let home = Home::new("gone");
+    let (mut server, client) = (home.node("server", LOCAL, YEAR), home.node("client", LOCAL, YEAR));
+    server.files.revoked = Some(home.dir.join("crl.pem"));
+    fs::write(home.dir.join("crl.pem"), home.authority.revoke_nothing().unwrap()).unwrap();
+    let server = security(&server);
+    let open = meet(&security(&client), &server, LOCAL).await.1.unwrap();
+    fs::write(home.dir.join("ca.crt"), Authority::create("next", YEAR).unwrap().certificate)
+        .unwrap();
+    let certificate = fs::read_to_string(home.dir.join("client.crt")).unwrap();
+    fs::write(home.dir.join("crl.pem"), home.authority.revoke(&certificate, None).unwrap())
+        .unwrap();
+    tokio::spawn(server.keep_fresh());
+    timeout(LONG, open.peer().unwrap().clone().revoked()).await.unwrap();
+}
+
+/// A trusted certificate is public, so showing it proves nothing.
+#[tokio::test]
+async fn a_certificate_that_is_trusted_as_itself_is_refused_without_its_key() {
+    let home = Home::new("stolen");
+    let (node, _) = (home.node("node", LOCAL, YEAR), home.node("thief", LOCAL, YEAR));
+    let trusted = CertificateDer::from_pem_file(home.dir.join("node.crt")).unwrap();
+    fs::copy(home.dir.join("node.crt"), home.dir.join("ca.crt")).unwrap();
+    let node = security(&node);
+    let key = PrivateKeyDer::from_pem_file(home.dir.join("thief.key")).unwrap();
+    let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap();
+    let shown = Arc::new(SingleCertAndKey::from(CertifiedKey::new(vec![trusted], key)));
+    for version in rustls::ALL_VERSIONS {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = rustls::ServerConfig::builder_with_provider(provider);
+        let config = config.with_protocol_versions(&[version]).unwrap();
+        let config = config.with_no_client_auth().with_cert_resolver(shown.clone());
+        let thief = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+        let listener = TcpListener::bind((LOCAL, 0)).await.unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        let far = async { thief.accept(listener.accept().await.unwrap().0).await };
+        let why = tokio::join!(dial(Some(&node), &url), far).0.unwrap_err().to_string();
+        assert!(why.contains("a signature that does not verify"), "{why}");
+    }
 }

@@ -40,7 +40,7 @@ fn random_password() -> Result<String, Failure> {
 }
 
 /// The server flags that name these files.
-pub(super) fn flags(dir: &Path, node: &str) -> [(&'static str, String); 7] {
+pub(super) fn flags(dir: &Path, node: &str) -> [(&'static str, String); 8] {
     let file = |name: String| dir.join(name).display().to_string();
     let (certificate, key) = (file(format!("{node}.crt")), file(format!("{node}.key")));
     let authority = file("ca.crt".into());
@@ -48,6 +48,7 @@ pub(super) fn flags(dir: &Path, node: &str) -> [(&'static str, String); 7] {
         ("cert-file", certificate.clone()),
         ("key-file", key.clone()),
         ("trusted-ca-file", authority.clone()),
+        ("client-cert-auth", "true".into()),
         ("peer-cert-file", certificate),
         ("peer-key-file", key),
         ("peer-trusted-ca-file", authority),

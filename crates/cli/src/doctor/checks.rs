@@ -3,10 +3,12 @@
 use super::facts::Cluster;
 use super::finding::{Check, DoctorReport};
 use super::machine::{self, MachineFacts};
-use super::{access, disks, divergence, members, quota, shards, skew, votes};
+use super::{access, connections, disks, divergence, members, quota, shards, skew, votes};
 
 const CLUSTER: &[Check<Cluster>] = &[
     ("leaders", shards::leaders),
+    ("dns", connections::dns),
+    ("tls", connections::tls),
     ("members", members::silent),
     ("links", members::without_leader),
     ("troubles", members::troubles),

@@ -16,6 +16,16 @@ pub(crate) struct Cluster {
     pub(crate) without_roles: Option<Vec<String>>,
     /// Days until the client's trusted CA expires, if one is configured.
     pub(crate) authority: Option<i64>,
+    /// Why members that do not respond cannot be dialled from here, where the cause is known.
+    pub(crate) obstacles: BTreeMap<u64, Obstacle>,
+}
+
+/// What prevents a connection to a member that may well be running.
+pub(crate) enum Obstacle {
+    /// Its name has no address.
+    Dns(String),
+    /// The TLS handshake fails.
+    Tls(String),
 }
 
 impl Cluster {
@@ -150,8 +160,8 @@ pub(super) mod tests {
         let responding = nodes.iter().filter(|node| node.status.is_some());
         let metrics = responding.map(|node| (node.member.id, MemberMetrics::default())).collect();
         let cluster_health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
-        let (hashes, without_roles, authority) = Default::default();
-        Cluster { cluster_health, metrics, hashes, without_roles, authority }
+        let (hashes, without_roles, authority, obstacles) = Default::default();
+        Cluster { cluster_health, metrics, hashes, without_roles, authority, obstacles }
     }
 
     #[test]

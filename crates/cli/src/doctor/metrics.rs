@@ -19,6 +19,10 @@ pub(crate) struct MemberMetrics {
     pub(crate) disk: Option<(f64, f64)>,
     /// For how many days its certificates hold, the one for clients and the one for peers, if it shows any.
     pub(crate) certificate: Option<i64>,
+    /// The TLS files that it cannot reload: the port, and which file.
+    pub(crate) unloaded: Vec<(String, String)>,
+    /// The peers that it cannot dial because of DNS.
+    pub(crate) unresolved: Vec<u64>,
 }
 
 /// The offset of a member's clock from the local one, in seconds.
@@ -48,6 +52,13 @@ impl MemberMetrics {
             files: number("process_open_fds").zip(number("process_max_fds")),
             disk: number("trimaran_disk_free_bytes").zip(number("trimaran_disk_bytes")),
             certificate: days_left(page),
+            unloaded: raised(page, "trimaran_tls_reload_failed{port=")
+                .filter_map(|labels| labels.split_once("\",file=\""))
+                .map(|(port, file)| (port.to_owned(), file.to_owned()))
+                .collect(),
+            unresolved: raised(page, "trimaran_peer_unresolved{To=")
+                .filter_map(|id| u64::from_str_radix(id.trim_start_matches('n'), 16).ok())
+                .collect(),
         }
     }
 }
@@ -55,6 +66,12 @@ impl MemberMetrics {
 /// What stands behind a name that has no labels.
 fn value<'a>(page: &'a str, name: &str) -> Option<&'a str> {
     page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+}
+
+/// The labels of the series that begin so and have the value 1, without the outer quotes.
+fn raised<'a>(page: &'a str, begins: &'a str) -> impl Iterator<Item = &'a str> {
+    page.lines()
+        .filter_map(move |line| line.strip_prefix(begins)?.strip_prefix('"')?.strip_suffix("\"} 1"))
 }
 
 /// The text in quotes behind `begins`.

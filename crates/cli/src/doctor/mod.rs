@@ -2,6 +2,7 @@
 
 mod access;
 pub(crate) mod checks;
+mod connections;
 mod disks;
 mod divergence;
 pub(crate) mod facts;

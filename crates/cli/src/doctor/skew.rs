@@ -22,7 +22,7 @@ pub(super) fn clocks(cluster: &Cluster) -> Found {
     let apart = most(&first.1) - least(&last.1);
     let finding = (apart > APART_SECONDS).then(|| {
         let what = format!("the clock of {} is {apart:.0} s ahead of that of {}", first.0, last.0);
-        let why = "what their logs and events tell cannot be put in order";
+        let why = "what their logs and events tell cannot be put in order, and certificates expire at different times";
         Finding::new(When::OneDay, what, why, "timedatectl set-ntp true on both machines")
     });
     Some(finding.into_iter().collect())

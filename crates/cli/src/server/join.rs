@@ -66,10 +66,12 @@ fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
     let files: Vec<&Files> = all.map(|options| &options.files).collect();
     let own = files.iter().find_map(|files| files.own.clone());
     let authorities = files.iter().find_map(|files| files.authorities.clone());
+    // The list for peers comes last, and is the one that names nodes.
+    let revoked = files.iter().rev().find_map(|files| files.revoked.clone());
     if own.is_none() {
         return Ok(Transport::default());
     }
-    transport::from_files(Files { own, authorities, revoked: None }, true)
+    transport::from_files(Files { own, authorities, revoked }, true)
 }
 
 /// One attempt. The inner error is permanent; the outer one may be retried.

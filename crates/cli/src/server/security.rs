@@ -29,6 +29,7 @@ pub(super) fn resolve(
             .to_owned());
     }
     config.client_tls = client(config, args, settings, &rules)?;
+    config.client_cert_auth = settings.is_set(&args.client_cert_auth, "client-cert-auth")?;
     config.peer_tls = peer(config, args, settings, rules)?;
     let names = |flag, name| {
         let all = settings.of(flag, name).unwrap_or_default();
@@ -91,6 +92,12 @@ fn client(
         };
     }
     let revoked = settings.of(&args.client_crl_file, "client-crl-file").map(PathBuf::from);
+    if revoked.is_some() && authorities.is_none() {
+        return Err(
+            "--client-crl-file needs --trusted-ca-file: without it no client shows a certificate"
+                .into(),
+        );
+    }
     // As in etcd, a trusted CA implies that client certificates are required.
     let role = Role::Server { client_certificates: authorities.is_some() };
     let files = Files { own, authorities, revoked };

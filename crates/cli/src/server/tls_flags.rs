@@ -15,7 +15,7 @@ pub(crate) struct TlsArgs {
     /// The authorities that sign the certificates of clients; with it clients must show one
     #[arg(long, value_name = "FILE")]
     pub(crate) trusted_ca_file: Option<String>,
-    /// Clients must show a certificate
+    /// The common name in a client's certificate is its user
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) client_cert_auth: Option<String>,
     /// Revoked certificates of clients; those who show one are cut off

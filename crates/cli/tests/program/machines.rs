@@ -14,7 +14,7 @@ stop() { terminal "$1" 'kill %1; wait'; }
 "#;
 
 /// Runs a script in a world with the machines n1 to n4, and says what it printed.
-fn play(script: &str) -> String {
+pub(crate) fn play(script: &str) -> String {
     let machines = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/machines.sh");
     let program = Path::new(env!("CARGO_BIN_EXE_trimaran"));
     let mut path = program.parent().expect("it is in a directory").as_os_str().to_owned();

@@ -3,8 +3,10 @@
 //! One program for all of these, because each test program links the whole server. What
 //! measures time or wants the machine for itself stands beside it.
 
+mod audit;
 mod backup;
 mod bench;
+mod certificates;
 mod connections;
 mod damage;
 mod dev;
@@ -17,6 +19,7 @@ mod logs;
 mod machines;
 mod members;
 mod memory;
+mod names;
 mod once;
 mod parity;
 mod protocol;
@@ -29,5 +32,6 @@ mod sim;
 mod stall;
 mod status;
 mod tls;
+mod tokens;
 mod users;
 mod verbs;

@@ -17,14 +17,14 @@ const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 
 /// Whoever connects so takes 64 KiB of all answers together, until it reads more.
-async fn connect(address: &str) -> SendRequest<Bytes> {
+pub(crate) async fn connect(address: &str) -> SendRequest<Bytes> {
     let socket = TcpStream::connect(address).await.expect("it listens");
     let (client, connection) = h2::client::handshake(socket).await.expect("it speaks HTTP/2");
     tokio::spawn(connection);
     client.ready().await.expect("it takes calls")
 }
 
-fn call(
+pub(crate) fn call(
     client: &mut SendRequest<Bytes>,
     path: &str,
     headers: &[(&str, &str)],
@@ -48,7 +48,7 @@ fn call(
 }
 
 /// gRPC's code and the message before it.
-async fn answer(response: ResponseFuture) -> (String, Vec<u8>) {
+pub(crate) async fn answer(response: ResponseFuture) -> (String, Vec<u8>) {
     let (head, mut body) = response.await.expect("it answers").into_parts();
     let mut message = Vec::new();
     while let Some(piece) = body.data().await {

@@ -249,7 +249,7 @@ impl Drop for Over<'_> {
 }
 
 /// A node alone, with this data.
-fn alone(dir: &Path, name: &str, flags: &[&str]) -> (Running, String) {
+pub(crate) fn alone(dir: &Path, name: &str, flags: &[&str]) -> (Running, String) {
     let port = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port");
     let mut program = command();
     program.args(["server", "--data-dir", text(&dir.join(name)), "--initial-cluster-token", name]);

@@ -12,30 +12,30 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// `trimaran certs --dir DIR WORDS`.
-fn certs(dir: &Path, words: &[&str]) -> Output {
+pub(crate) fn certs(dir: &Path, words: &[&str]) -> Output {
     run(&[&["certs", "--dir", text(dir)], words].concat())
 }
 
 /// A client that shows this certificate.
-fn showing(mut program: Command, dir: &Path, name: &str) -> Command {
+pub(crate) fn showing(mut program: Command, dir: &Path, name: &str) -> Command {
     program.env("ETCDCTL_CACERT", dir.join("ca.crt"));
     program.env("ETCDCTL_CERT", dir.join(format!("{name}.crt")));
     program.env("ETCDCTL_KEY", dir.join(format!("{name}.key")));
     program
 }
 
-fn output(mut program: Command, words: &[&str]) -> Output {
+pub(crate) fn output(mut program: Command, words: &[&str]) -> Output {
     program.args(words).output().expect("it runs").into()
 }
 
 /// Two addresses at which nobody listens.
-fn free() -> [String; 2] {
+pub(crate) fn free() -> [String; 2] {
     let all = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     all.map(|listener| listener.local_addr().expect("its address").to_string())
 }
 
 /// A node that listens for clients there, with these flags, and its log.
-fn server(name: &str, address: &str, flags: &[String]) -> (Running, PathBuf) {
+pub(crate) fn server(name: &str, address: &str, flags: &[String]) -> (Running, PathBuf) {
     let dir = directory(name);
     let log = dir.with_extension("log");
     let mut program = command();
@@ -45,7 +45,7 @@ fn server(name: &str, address: &str, flags: &[String]) -> (Running, PathBuf) {
     (Running::start(program), log)
 }
 
-fn logged(log: &Path, part: &str) {
+pub(crate) fn logged(log: &Path, part: &str) {
     wait_until(&format!("the log says {part:?}"), || {
         fs::read_to_string(log).unwrap_or_default().contains(part)
     });

@@ -199,7 +199,8 @@ impl Auth for AuthService {
         request: Request<wire::AuthUserAddRequest>,
     ) -> Done<wire::AuthUserAddResponse> {
         // Authorize first, because hashing is expensive.
-        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
+        let operation = ("AddUser", request.get_ref().name.as_str());
+        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root, operation).await?;
         let wire::AuthUserAddRequest { name, password, options, hashed_password } =
             request.get_ref().clone();
         let has_password = !options.is_some_and(|options| options.no_password);
@@ -240,7 +241,8 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthUserChangePasswordRequest>,
     ) -> Done<wire::AuthUserChangePasswordResponse> {
-        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
+        let operation = ("ChangePassword", request.get_ref().name.as_str());
+        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root, operation).await?;
         let wire::AuthUserChangePasswordRequest { name, password, hashed_password } =
             request.get_ref().clone();
         let password = self.new_hash(password, &hashed_password).await?;

@@ -35,7 +35,7 @@ impl ClientIdentity {
             }
             info!(
                 name = common_name.as_deref(),
-                "a client's certificate was revoked: its connection is closed"
+                "a client's certificate is revoked or cannot be checked: its connection is closed"
             );
         }
     }

@@ -4,7 +4,7 @@
 use super::failure::failure;
 use super::grpc::{mismatch, refused};
 use super::metadata::CallMetadata;
-use crate::audit::Audit;
+use crate::audit::{Audit, PendingAudit};
 use crate::authenticator::Authenticator;
 use crate::clock;
 use crate::event_loop::Execution;
@@ -18,8 +18,12 @@ use crate::replies::{Replies, ReplySlot, Responder};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::own::wire::OpenPorts;
-use base::{RequestId, WatchKey};
-use node::event::{Body, Event, Level, Request, RequestError, Response, StateQuery, WatchOpen};
+use base::{KeyspaceId, RequestId, WatchKey};
+use bytes::Bytes;
+use node::event::{
+    Answer, Body, Caller, Event, LeaseQuery, Level, Query, Request, RequestError, Response,
+    StateQuery, WatchOpen,
+};
 use node::users::{Need, UsersAnswer, UsersQuery};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -183,6 +187,34 @@ impl Dispatcher {
         bytes: usize,
     ) -> Result<(Response, Header), RequestError> {
         let mut record = self.audit().and_then(|audit| audit.record(&request));
+        if let Some(record) = &mut record
+            && let Some(lease) = self.audit().and_then(|audit| audit.revoked_lease(&request))
+        {
+            // A revocation whose keys cannot be logged is not submitted.
+            let keys = self.keys_of(request.keyspace, lease).await;
+            let keys = keys.inspect_err(|why| record.end(Err(&Status::from(*why).text)))?;
+            record.add_deleted(keys);
+        }
+        self.exchange(request, bytes, record).await
+    }
+
+    /// The keys that are attached to a lease, in all shards.
+    async fn keys_of(&self, keyspace: KeyspaceId, id: i64) -> Result<Vec<Bytes>, RequestError> {
+        let query = Query::Lease(LeaseQuery { id, renew: false });
+        let request = Request::new(Caller::Node, keyspace, Body::Read(query.into()));
+        match self.exchange(request, 0, None).await? {
+            (Response::Service(Answer::Lease { keys, .. }), _) => Ok(keys),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// Submits a request, awaits its response and logs the result in `record`.
+    async fn exchange(
+        &self,
+        request: Request,
+        bytes: usize,
+        mut record: Option<PendingAudit>,
+    ) -> Result<(Response, Header), RequestError> {
         let id = RequestId(self.number());
         let (answer, answered) = oneshot::channel();
         let (request, answer) = (request.into(), Responder::Caller(answer));
@@ -241,15 +273,19 @@ impl Dispatcher {
         &self.logins
     }
 
-    /// Checks that the caller has this right, for operations that the lane does not perform.
+    /// Checks that the caller has this right, for operations that the lane does not perform. The audit log names
+    /// the operation by `verb` and `target`.
     pub(super) async fn permit(
         &self,
         metadata: &CallMetadata,
         right: Need<'static>,
+        (verb, target): (&str, &str),
     ) -> Result<(), tonic::Status> {
         let query = StateQuery::Users(UsersQuery::Right(right));
         let request = metadata.request(Body::Read(query)).with(Level::Serializable);
-        match self.request(request, 0).await? {
+        let mut record = self.audit().and_then(|audit| audit.record(&request));
+        record.iter_mut().for_each(|it| it.rename(verb, target));
+        match self.exchange(request, 0, record).await.map_err(refused)? {
             (Response::Users(Ok(UsersAnswer::Done)), _) => Ok(()),
             _ => Err(mismatch()),
         }

@@ -18,7 +18,9 @@ impl Events for EventsService {
         &self,
         request: Request<wire::RecentEventsRequest>,
     ) -> Result<Response<wire::RecentEventsResponse>, Status> {
-        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::User).await?;
+        self.dispatcher
+            .permit(&CallMetadata::of_call(&request), Need::User, ("Events", ""))
+            .await?;
         let event =
             |RecordedEvent { at_ms, code, text }| wire::Event { at_ms, code: code.into(), text };
         let events = self.dispatcher.events().into_iter().map(event).collect();

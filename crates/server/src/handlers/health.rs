@@ -208,9 +208,10 @@ async fn read(dispatcher: &Dispatcher) -> Result<(), String> {
     let request = RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
     let ask = etcd_api::range(request).map_err(|why| why.text.into_owned())?;
     match dispatcher.request(CallMetadata::of_node().kv(ask), 0).await {
-        Ok((Response::Service(Answer::Kv(reply)), _)) => {
-            reply.result.map(|_| ()).map_err(|why| format!("{why:?}"))
-        }
+        Ok((Response::Service(Answer::Kv(reply)), _)) => reply
+            .result
+            .map(|_| ())
+            .map_err(|why| api::etcd::error::Status::from(why).text.into_owned()),
         Ok(_) => Err("no answer to a read".into()),
         Err(why) => Err(why.message().into()),
     }

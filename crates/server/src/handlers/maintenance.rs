@@ -50,7 +50,7 @@ impl Maintenance for MaintenanceService {
             AlarmOperation::List(kind) => self.alarms(&metadata, kind).await,
             AlarmOperation::Change(change) => self.change_alarm(&metadata, change).await,
             AlarmOperation::Nothing => {
-                self.dispatcher.permit(&metadata, Need::User).await?;
+                self.dispatcher.permit(&metadata, Need::User, ("Alarm", "")).await?;
                 Ok(alarm::listed(&[], None, self.dispatcher.header()))
             }
         }
@@ -61,7 +61,9 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::DefragmentRequest>,
     ) -> Result<Response<wire::DefragmentResponse>, Status> {
-        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
+        self.dispatcher
+            .permit(&CallMetadata::of_call(&request), Need::Root, ("Defragment", ""))
+            .await?;
         info!("defragment: nothing to do, the storage does not fragment");
         Ok(Response::new(etcd_api::defragment()))
     }
@@ -117,7 +119,13 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::DowngradeRequest>,
     ) -> Result<Response<wire::DowngradeResponse>, Status> {
-        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root).await?;
+        self.dispatcher
+            .permit(
+                &CallMetadata::of_call(&request),
+                Need::Root,
+                ("Downgrade", &request.get_ref().version),
+            )
+            .await?;
         Err(refusal(downgrade(request.get_ref())))
     }
 }

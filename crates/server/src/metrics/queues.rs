@@ -21,6 +21,11 @@ type Labels<const N: usize> = [(&'static str, String); N];
 /// Names of [`Class::ALL`].
 const CLASSES: [&str; Class::COUNT] = ["urgent", "bulk", "freight"];
 
+/// The name of a class in metrics and logs.
+pub(crate) fn class_name(class: Class) -> &'static str {
+    CLASSES.get(class as usize).copied().unwrap_or_default()
+}
+
 /// Gauges of the lane and its inbox, refreshed on each scrape.
 #[derive(Debug, Default)]
 pub(super) struct QueueGauges {
@@ -150,6 +155,7 @@ pub(crate) struct LiveMetrics {
     peer_failures: Family<Labels<1>, Counter>,
     peer_sent: Family<Labels<1>, Counter>,
     peer_received: Family<Labels<1>, Counter>,
+    peer_unresolved: Family<Labels<1>, Gauge>,
     round_trips: RoundTripHistograms,
 }
 
@@ -194,6 +200,8 @@ impl LiveMetrics {
         let failures = "Frames that were not sent";
         to.register("etcd_network_peer_sent_failures", failures, self.peer_failures.clone());
         to.register("etcd_network_peer_sent_bytes", "Bytes to peers", self.peer_sent.clone());
+        let unresolved = "Whether a peer cannot be dialled and the DNS lookup of its name fails";
+        to.register("trimaran_peer_unresolved", unresolved, self.peer_unresolved.clone());
         let received = "Bytes from peers";
         to.register("etcd_network_peer_received_bytes", received, self.peer_received.clone());
         let name = "etcd_network_peer_round_trip_time_seconds";
@@ -213,7 +221,7 @@ impl LiveMetrics {
 
     /// The metrics of one peer connection.
     pub(crate) fn peer(&self, to: NodeId, class: Class) -> PeerMeter {
-        let name = CLASSES.get(class as usize).copied().unwrap_or_default().to_owned();
+        let name = class_name(class).to_owned();
         let both = [("To", to.to_string()), ("class", name)];
         let one = [("To", to.to_string())];
         PeerMeter {
@@ -234,6 +242,7 @@ impl LiveMetrics {
         }
         self.peer_failures.remove(&to);
         self.peer_sent.remove(&to);
+        self.peer_unresolved.remove(&to);
         self.round_trips.0.remove(&to);
         self.peer_received.remove(&[("From", peer.to_string())]);
     }
@@ -242,6 +251,11 @@ impl LiveMetrics {
     pub(crate) fn round_trip(&self, peer: NodeId, took: Duration) {
         let to = [("To", peer.to_string())];
         self.round_trips.0.get_or_create(&to).observe(took.as_secs_f64());
+    }
+
+    /// The gauge that says whether DNS keeps this node from dialling a peer.
+    pub(crate) fn unresolved(&self, peer: NodeId) -> Gauge {
+        self.peer_unresolved.get_or_create(&[("To", peer.to_string())]).clone()
     }
 
     /// The counter of bytes received from a peer.

@@ -4,6 +4,7 @@ use super::frame;
 use super::handshake::{self, HandshakeError};
 use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode, revoked};
 use crate::evict::EvictOldest;
+use crate::metrics::class_name;
 use crate::process::files_max;
 use crate::socket;
 use base::NodeId;
@@ -105,7 +106,12 @@ impl PeerAcceptor {
             () = remote.retired() => "it is no peer any more, or reached elsewhere".into(),
         };
         remote.link.incoming_closed(hello.class);
-        info!(peer = remote.name, class = ?hello.class, why, "a connection from a peer closed");
+        info!(
+            peer = remote.name,
+            class = class_name(hello.class),
+            why,
+            "a connection from a peer closed"
+        );
     }
 
     fn stream_of(&self, hello: &Hello) -> Arc<InboundStream> {
@@ -137,7 +143,10 @@ impl PeerAcceptor {
                         return std::io::ErrorKind::ConnectionAborted.into();
                     }
                     remote.received.inc_by(frame.len() as u64);
-                    self.peers.inbox.push_frame(hello.node, hello.class, frame).await;
+                    match frame::clock_in(&frame) {
+                        Some(wall_ms) => self.peers.clocks.report(hello.node, wall_ms),
+                        None => self.peers.inbox.push_frame(hello.node, hello.class, frame).await,
+                    }
                 }
                 Err(why) => return why,
             }

@@ -2,19 +2,24 @@
 //! use the same certificate authority.
 
 use crate::config::PeerNames;
-use tls::Peer;
+use tls::{Peer, Target};
 
 /// Checks the certificate against `names` or, if there are none, against the hosts in `urls`.
 pub(super) fn check<'a>(
     peer: Option<&Peer>,
     names: &PeerNames,
-    mut urls: impl Iterator<Item = &'a str>,
+    mut urls: impl Iterator<Item = &'a Target>,
 ) -> Result<(), String> {
     // Without TLS there is no certificate.
     let Some(peer) = peer else { return Ok(()) };
+    // A node shows one certificate in both directions. One for clients only is not a node's, whatever it names.
+    if !peer.is_for_servers() {
+        return Err(describe_certificate(peer)
+            + ", and is for clients only: a node's has the extended key usages serverAuth and clientAuth");
+    }
     let PeerNames { common_names, hosts } = names;
     if common_names.is_empty() && hosts.is_empty() {
-        return match urls.any(|url| peer.covers(host_of(url))) {
+        return match urls.any(|url| peer.covers(url.host())) {
             true => Ok(()),
             false => Err(describe_certificate(peer)
                 + ", and for no host at which the cluster reaches that node"),
@@ -33,22 +38,4 @@ fn describe_certificate(peer: &Peer) -> String {
     let (name, hosts) = certificate.map(|it| (it.common_name, it.hosts)).unwrap_or_default();
     let hosts = if hosts.is_empty() { "no host".into() } else { hosts.join(", ") };
     format!("its certificate is that of {:?}, for {hosts}", name.unwrap_or_default())
-}
-
-/// The host of a URL, without its port.
-fn host_of(url: &str) -> &str {
-    let address = url.split_once("://").map_or(url, |(_, address)| address);
-    let address = address.split_once('/').map_or(address, |(address, _)| address);
-    address.rsplit_once(':').map_or(address, |(host, _)| host)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_host_of_a_url_is_found() {
-        for url in ["http://a:1", "https://a:1/", "a:1", "http://a:1/x/y"] {
-            assert_eq!(super::host_of(url), "a");
-        }
-        assert_eq!(super::host_of("https://[::1]:2380"), "[::1]");
-    }
 }

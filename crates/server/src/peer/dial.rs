@@ -1,18 +1,21 @@
 //! Maintains outgoing peer connections: dials, performs the handshake, sends and reconnects. At the node's request,
 //! dials a standby for a connection that may be dead.
 
-use super::admission;
 use super::handshake::{self, HandshakeError};
 use super::peers::{NewPeers, PeerConnections, PeerOptions, RemoteNode, revoked};
-use crate::socket;
+use super::{admission, frame};
+use crate::event_loop::Execution;
+use crate::metrics::class_name;
+use crate::{clock, socket};
 use base::NodeId;
 use base::prng::Prng;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use node::event::{Class, Connections};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{io, iter};
-use tls::Stream;
+use tls::{Stream, Target};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -31,6 +34,12 @@ const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 
 /// How long an attempt may take: some round trips through full queues.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long an attempt waits for a name's first address. The lookup goes on, and a later attempt uses its answer.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often a node reports its wall clock to each peer.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts one connection task per class for every new peer.
 pub(crate) async fn dial(peers: Arc<PeerConnections>, mut new_peers: NewPeers, seed: u64) {
@@ -58,7 +67,12 @@ async fn maintain_connection(
     let (mut pause, mut last_failure) = (PAUSE_MIN, String::new());
     loop {
         let began = Instant::now();
-        match open(peers, class, remote).await {
+        let opened = open(peers, class, remote).await;
+        if class == Class::Urgent {
+            let is_unresolved = remote.urls.iter().any(|url| url.dns_failure().is_some());
+            remote.unresolved.set((opened.is_err() && is_unresolved).into());
+        }
+        match opened {
             Ok(connection) => {
                 last_failure.clear();
                 let mut next = Some(connection);
@@ -109,8 +123,7 @@ async fn attempt(
     let mut outcome = Err(HandshakeError::NoAddress);
     let count = remote.urls.len();
     for url in remote.urls.iter().cycle().skip(number % count.max(1)).take(count) {
-        let call = timeout(ATTEMPT_TIMEOUT, call(peers, remote.id, class, url));
-        outcome = call.await.unwrap_or(Err(HandshakeError::Slow));
+        outcome = resolve_and_call(peers, remote.id, class, url).await;
         if outcome.is_ok() {
             break;
         }
@@ -118,14 +131,29 @@ async fn attempt(
     outcome
 }
 
+/// The lookup and the connection have separate time limits, and an error says if DNS may be its cause.
+async fn resolve_and_call(
+    peers: &PeerConnections,
+    to: NodeId,
+    class: Class,
+    url: &Target,
+) -> Result<Stream, HandshakeError> {
+    url.resolve(LOOKUP_TIMEOUT).await?;
+    let outcome = timeout(ATTEMPT_TIMEOUT, call(peers, to, class, url)).await;
+    outcome.unwrap_or(Err(HandshakeError::Slow)).map_err(|why| match url.dns_failure() {
+        Some(dns) => HandshakeError::StaleAddress { why: Box::new(why), dns },
+        None => why,
+    })
+}
+
 async fn call(
     peers: &PeerConnections,
     to: NodeId,
     class: Class,
-    url: &str,
+    url: &Target,
 ) -> Result<Stream, HandshakeError> {
     let PeerOptions { silence, tls } = &peers.options;
-    let mut connection = tls::dial(tls.security.as_deref(), url).await?;
+    let mut connection = tls::dial_target(tls.security.as_deref(), url).await?;
     socket::tune_peer(connection.socket(), *silence)?;
     // The TLS handshake has already verified that the certificate covers the host.
     admission::check(connection.peer(), &tls.names, iter::once(url))
@@ -137,7 +165,7 @@ async fn call(
 /// Logs a failure only if it differs from the previous one.
 fn log_failure(last: &mut String, why: String, class: Class, remote: &RemoteNode) {
     if *last != why {
-        info!(peer = remote.name, ?class, why, "cannot reach a peer; retrying");
+        info!(peer = remote.name, class = class_name(class), why, "cannot reach a peer; retrying");
         *last = why;
     }
 }
@@ -161,18 +189,28 @@ async fn send_loop(
     let why = tokio::select! {
         why = send_queue.send_loop(&writing) => why,
         why = reading.end() => why,
+        never = report_clock(remote), if class == Class::Urgent => match never {},
         () = revoked => io::Error::other("its certificate was revoked"),
         next = successor(orders, peers, class, remote) => {
             let lost = send_queue.close();
             socket::abort(writing.socket());
-            info!(peer = remote.name, ?class, lost, "a silent connection to a peer was replaced");
+            info!(peer = remote.name, class = class_name(class), lost, "a silent connection to a peer was replaced");
             return Some(next);
         }
     };
     let lost = send_queue.close();
     report_closed(class, remote);
-    info!(peer = remote.name, ?class, %why, lost, "a connection to a peer closed");
+    info!(peer = remote.name, class = class_name(class), %why, lost, "a connection to a peer closed");
     None
+}
+
+/// Tells the peer this node's time, by which the tokens that this node issues expire there.
+async fn report_clock(remote: &RemoteNode) -> Infallible {
+    loop {
+        let frame = frame::of_clock(clock::wall_ms());
+        remote.connection(Class::Urgent).send_queue.push(Execution::Deferred, frame);
+        sleep(CLOCK_INTERVAL).await;
+    }
 }
 
 /// Returns a replacement for the open connection. Dials only when the node requests it.
@@ -234,10 +272,8 @@ async fn end_of(connection: &mut (impl AsyncRead + Unpin)) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use super::super::frame;
     use super::super::peers::LocalIdentity;
     use super::*;
-    use crate::event_loop::Execution;
     use crate::inbox::Inbox;
     use crate::item::InboxItem;
     use crate::metrics::LiveMetrics;
@@ -287,7 +323,9 @@ mod tests {
                 match hello.map(|hello| hello.class) {
                     Ok(Class::Bulk) => return connection,
                     // The others stay open.
-                    _ => drop(tokio::spawn(async move { end_of(&mut connection).await })),
+                    _ => drop(tokio::spawn(async move {
+                        tokio::io::copy(&mut connection, &mut tokio::io::sink()).await
+                    })),
                 }
             }
         }

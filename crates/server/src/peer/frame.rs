@@ -9,6 +9,9 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 const HEADER_BYTES: usize = 8;
 
+/// Begins a frame that reports a clock. The node's own frames begin with their version, which is never 0.
+const CLOCK: [u8; 2] = [0, 0];
+
 /// Linux's limit on the slices in one vectored write.
 const SLICES_MAX: usize = 1024;
 
@@ -81,6 +84,16 @@ impl FrameQueue {
             self.frames.pop_front();
         }
     }
+}
+
+/// The frame that reports the sender's wall clock.
+pub(super) fn of_clock(wall_ms: u64) -> Bytes {
+    [&CLOCK[..], &wall_ms.to_le_bytes()].concat().into()
+}
+
+/// The time in a frame that reports a clock.
+pub(super) fn clock_in(frame: &[u8]) -> Option<u64> {
+    frame.strip_prefix(&CLOCK)?.try_into().ok().map(u64::from_le_bytes)
 }
 
 /// The next frame; an error is the end of the connection.

@@ -34,6 +34,10 @@ pub(super) enum HandshakeError {
     UnknownNode(NodeId),
     #[error("too many handshakes at once")]
     Busy,
+    #[error("{0}")]
+    Dns(#[from] tls::DnsFailure),
+    #[error("{why}; its address may be out of date, because {dns}")]
+    StaleAddress { why: Box<Self>, dns: tls::DnsFailure },
     #[error("no address")]
     NoAddress,
 }

@@ -3,6 +3,7 @@
 use super::admission;
 use super::link::LinkMonitor;
 use super::send_queue::SendQueue;
+use crate::clock::PeerClocks;
 use crate::event_loop::Execution;
 use crate::inbox::Inbox;
 use crate::metrics::{LiveMetrics, PeerMeter};
@@ -13,9 +14,11 @@ use node::boot::Peer;
 use node::event::{Class, Connections};
 use node::hello::Hello;
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
+use tls::Target;
 use tokio::sync::{Notify, mpsc, watch};
 
 /// How long the dialling side may take for its part of the handshake.
@@ -63,6 +66,7 @@ pub(crate) struct PeerConnections {
     pub(super) identity: LocalIdentity,
     pub(super) options: PeerOptions,
     pub(super) inbox: Arc<Inbox>,
+    pub(crate) clocks: Arc<PeerClocks>,
     counted: LiveMetrics,
     remotes: RwLock<BTreeMap<NodeId, Arc<RemoteNode>>>,
     /// Peers still to be dialled; bounded by the number of peers.
@@ -77,7 +81,9 @@ pub(crate) type NewPeers = mpsc::UnboundedReceiver<Arc<RemoteNode>>;
 pub(crate) struct RemoteNode {
     pub(super) id: NodeId,
     pub(super) name: String,
-    pub(super) urls: Vec<String>,
+    pub(super) urls: Vec<Target>,
+    /// 1 while it cannot be dialled and its name cannot be resolved.
+    pub(super) unresolved: Gauge,
     pub(super) link: Arc<LinkMonitor>,
     pub(super) outbound: [OutboundConnection; Class::COUNT],
     /// Bytes that came from it.
@@ -108,9 +114,11 @@ impl RemoteNode {
             OutboundConnection { send_queue, redial: Notify::new() }
         });
         let received = if member { counted.received_from(peer.id) } else { Counter::default() };
+        let unresolved = if member { counted.unresolved(peer.id) } else { Gauge::default() };
         let Peer { id, name, urls } = peer;
+        let urls = urls.iter().map(|url| Target::new(url)).collect();
         let (orders, retired) = (watch::Sender::new(Connections::Keep), watch::Sender::new(false));
-        Self { id, name, urls, link, outbound, received, orders, retired }
+        Self { id, name, urls, unresolved, link, outbound, received, orders, retired }
     }
 
     /// Subscribes to the lane's orders for the connections.
@@ -144,7 +152,8 @@ impl PeerConnections {
     ) -> (Self, NewPeers) {
         let (new_peers, dialled) = mpsc::unbounded_channel();
         let (inbox, counted, remotes) = (Arc::clone(inbox), counted.clone(), RwLock::default());
-        let all = Self { identity, options, inbox, counted, remotes, new_peers };
+        let all =
+            Self { identity, options, inbox, clocks: Arc::default(), counted, remotes, new_peers };
         all.replace(peers);
         (all, dialled)
     }
@@ -154,7 +163,9 @@ impl PeerConnections {
         let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *remotes);
         for peer in peers {
-            let same = before.remove(&peer.id).filter(|remote| remote.urls == peer.urls);
+            let same = before
+                .remove(&peer.id)
+                .filter(|remote| remote.urls.iter().map(Target::url).eq(&peer.urls));
             let remote = same.unwrap_or_else(|| {
                 let remote = Arc::new(RemoteNode::new(peer, &self.inbox, &self.counted));
                 // Fails only during shutdown.
@@ -167,6 +178,7 @@ impl PeerConnections {
             remote.retired.send_replace(true);
             if !remotes.contains_key(&remote.id) {
                 self.counted.forget(remote.id);
+                self.clocks.forget(remote.id);
             }
         }
     }
@@ -182,7 +194,7 @@ impl PeerConnections {
         let remotes = self.remotes.read().unwrap_or_else(PoisonError::into_inner);
         let known = remotes.get(&id).filter(|remote| !remote.urls.is_empty());
         let candidates = known.map_or_else(|| remotes.values().collect(), |remote| vec![remote]);
-        let urls = candidates.into_iter().flat_map(|remote| &remote.urls).map(String::as_str);
+        let urls = candidates.into_iter().flat_map(|remote| &remote.urls);
         admission::check(peer, &self.options.tls.names, urls)
     }
 

@@ -185,10 +185,13 @@ fn only_who_shows_the_certificate_of_a_member_is_heard_on_the_peer_port() {
     let member = options("member", Purpose::Node(here));
     let client = options("client", Purpose::Client);
     let elsewhere = options("elsewhere", Purpose::Node(there));
-    let named = PeerNames { common_names: vec!["member".into(), "client".into()], hosts: vec![] };
+    let named = PeerNames {
+        common_names: ["member", "client", "elsewhere"].map(String::from).into(),
+        hosts: vec![],
+    };
     for (name, names, heard) in [
         ("secure", PeerNames::default(), [true, false, false]),
-        ("secure-named", named, [true, true, false]),
+        ("secure-named", named, [true, false, true]),
     ] {
         let world = World::secure(name, 3, &member, &names);
         world.ready();

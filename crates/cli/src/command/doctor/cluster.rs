@@ -1,12 +1,12 @@
 //! Collects the facts for the cluster checks. All members get the same short timeout, and a member that did not
-//! answer the status request is not queried again.
+//! answer the status request is only dialled again.
 
-use super::page::page;
+use super::page::{obstacle, page};
 use crate::caller::ClientContext;
 use crate::cluster_health::ClusterHealth;
-use crate::command::fan_out::{Reached, query_members};
+use crate::command::fan_out::{Reached, join_all, query_members};
 use crate::command::status;
-use crate::doctor::facts::Cluster;
+use crate::doctor::facts::{Cluster, Obstacle};
 use crate::doctor::metrics::MemberMetrics;
 use crate::failure::Failure;
 use client::Client;
@@ -23,15 +23,28 @@ pub(super) async fn collect_facts(caller: &ClientContext) -> Result<Cluster, Fai
     let cluster_health = status::collect_facts(caller).await?;
     let responding = cluster_health.nodes.iter().filter(|node| node.status.is_some());
     let members: Vec<Member> = responding.map(|node| node.member.clone()).collect();
-    let (metrics, hashes, without_roles) = tokio::join!(
+    let (metrics, hashes, obstacles, without_roles) = tokio::join!(
         metrics(caller, &members),
         hashes(caller, &members, &cluster_health),
+        obstacles(caller, &cluster_health),
         without_roles(&caller.client)
     );
     let authorities = caller.security().map(|it| it.authorities()).unwrap_or_default();
     // While an authority is replaced both are trusted.
     let authority = authorities.iter().map(Certificate::days_left).max();
-    Ok(Cluster { cluster_health, metrics, hashes, without_roles, authority })
+    Ok(Cluster { cluster_health, metrics, hashes, without_roles, authority, obstacles })
+}
+
+/// Dials the members that did not respond, to learn whether DNS or TLS is the cause.
+async fn obstacles(caller: &ClientContext, health: &ClusterHealth) -> BTreeMap<u64, Obstacle> {
+    let silent = health.nodes.iter().filter(|node| node.status.is_none());
+    let members: Vec<Member> = silent.map(|node| node.member.clone()).collect();
+    let probes = members.iter().map(|member| {
+        let (url, security) = (member.client_urls.first().cloned(), caller.security());
+        let time_limit = caller.timeouts.dial;
+        async move { obstacle(security.as_deref(), &url?, time_limit).await }
+    });
+    by_member(&members, join_all(probes).await.into_iter().map(Option::flatten).collect())
 }
 
 async fn without_roles(client: &Client) -> Option<Vec<String>> {

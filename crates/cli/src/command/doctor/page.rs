@@ -1,8 +1,11 @@
 //! Fetches an HTTP page from a member's client port.
 
+use crate::doctor::facts::Obstacle;
 use crate::server::urls::address_of;
-use tls::Security;
+use std::time::Duration;
+use tls::{Security, Target, TlsFailure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
 
 /// A metrics page has some tens of kilobytes.
 const PAGE_BYTES_MAX: u64 = 4 << 20;
@@ -17,6 +20,27 @@ pub(super) async fn page(security: Option<&Security>, url: &str, path: &str) -> 
     // A TLS connection may close without `close_notify`; the response is still complete.
     let _ = socket.take(PAGE_BYTES_MAX).read_to_end(&mut answer).await;
     body(&String::from_utf8_lossy(&answer))
+}
+
+/// Why a URL cannot be used from here, if DNS or TLS is the cause.
+pub(super) async fn obstacle(
+    security: Option<&Security>,
+    url: &str,
+    time_limit: Duration,
+) -> Option<Obstacle> {
+    let target = Target::new(url);
+    if let Err(why) = target.resolve(time_limit).await {
+        return Some(Obstacle::Dns(why.to_string()));
+    }
+    let security = security.filter(|_| url.starts_with("https://"))?;
+    let exchange = async {
+        let mut socket = tls::dial_target(Some(security), &target).await?;
+        // Under TLS 1.3 only a read shows that the server has refused the certificate.
+        socket.write_all(b"GET /version HTTP/1.0\r\n\r\n").await?;
+        socket.read_u8().await
+    };
+    let why = timeout(time_limit, exchange).await.ok()?.err()?;
+    TlsFailure::of(&why).map(|why| Obstacle::Tls(why.to_string()))
 }
 
 fn body(answer: &str) -> Option<String> {

@@ -1,0 +1,129 @@
+//! The audit log names what was changed or attempted, and a stranger cannot fill it.
+
+use crate::harness::{Output, Running, directory, run, text, wait_until};
+use crate::readers::{answer, call, connect};
+use crate::secure::alone;
+use client::wire::request_op::Request as Op;
+use client::wire::{PutRequest, RequestOp, TxnRequest};
+use std::fs;
+use std::path::PathBuf;
+use std::time::Instant;
+use tokio::runtime::Runtime;
+
+/// A node with an audit log and the users `root` and `ann`, who may use the keys that begin with `a`.
+struct Audited {
+    _server: Running,
+    at: String,
+    file: PathBuf,
+}
+
+impl Audited {
+    fn start(name: &str, flags: &[&str]) -> Self {
+        let dir = directory(name);
+        fs::create_dir_all(&dir).expect("a directory");
+        let file = dir.join("audit");
+        let flag = format!("--audit-log={}", text(&file));
+        let (server, at) = alone(&dir, "node", &[&[flag.as_str()], flags].concat());
+        let node = Self { _server: server, at, file };
+        wait_until("it serves", || node.call("root", "get k").code == Some(0));
+        for words in [
+            "user add root:pw",
+            "user add ann:pw",
+            "role add a",
+            "role grant-permission a readwrite a --prefix",
+            "user grant-role ann a",
+            "auth enable",
+        ] {
+            node.call("root", words).ok();
+        }
+        node
+    }
+
+    fn call(&self, user: &str, words: &str) -> Output {
+        let flags =
+            ["--endpoints", &self.at, "--command-timeout=60s", "--user", &format!("{user}:pw")];
+        run(&[&flags[..], &Vec::from_iter(words.split(' '))].concat())
+    }
+
+    fn text(&self) -> String {
+        fs::read_to_string(&self.file).unwrap_or_default()
+    }
+
+    /// Everything that has been logged so far.
+    fn flushed(&self, marker: &str) -> String {
+        self.call("root", &format!("role add {marker}")).ok();
+        wait_until("the marker is logged", || self.text().contains(marker));
+        self.text()
+    }
+}
+
+fn has_line(log: &str, parts: &[&str]) -> bool {
+    log.lines().any(|line| parts.iter().all(|part| line.contains(part)))
+}
+
+#[test]
+fn the_keys_that_a_revocation_deletes_are_logged() {
+    let node = Audited::start("audit-lease", &["--audit-also=writes", "--audit-prefix=a/"]);
+    node.call("root", "keyspace create wide --shards 4").ok();
+    for (user, keyspace) in [("ann", "default"), ("root", "wide")] {
+        let call = |words: &str| node.call(user, &format!("--keyspace {keyspace} {words}")).ok();
+        let granted = call("lease grant 600");
+        let lease = granted.split(' ').nth(1).expect("an id");
+        let keys = Vec::from_iter((0..20).map(|number| format!("a/{keyspace}{number}")));
+        keys.iter().for_each(|key| drop(call(&format!("put {key} v --lease {lease}"))));
+        call(&format!("lease revoke {lease}"));
+        let log = node.flushed(&format!("after-{keyspace}"));
+        for key in keys {
+            assert!(
+                has_line(&log, &["LeaseRevoke", &format!("\"{key}\""), user, "\"ok\""]),
+                "{key}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_target_of_a_refused_change_is_logged() {
+    let node = Audited::start("audit-target", &[]);
+    for words in ["user add mallory:pw", "compaction 17", "user get root", "defrag"] {
+        assert_ne!(node.call("ann", words).code, Some(0), "{words}");
+    }
+    // Forty permitted writes come before the one that is refused.
+    let keys = (0..40).map(|number| format!("a{number}")).chain(["secret".to_owned()]);
+    Runtime::new().expect("a runtime").block_on(async {
+        let client = client::Client::connect(&[&node.at], client::Timeouts::default());
+        let client = client.expect("an address").as_user("ann", "pw");
+        client.txn(puts(keys)).await.expect_err("it is refused");
+    });
+    let log = node.flushed("marker");
+    for target in ["AddUser mallory", "Compact 17", "ReadUsers root", "Defragment", "\"secret\""] {
+        assert!(has_line(&log, &[target, "\"ann\"", "permission denied"]), "{target}: {log}");
+    }
+}
+
+fn puts(keys: impl Iterator<Item = String>) -> TxnRequest {
+    let put = |key: String| PutRequest { key: key.into(), ..Default::default() };
+    let success = keys.map(|key| RequestOp { request: Some(Op::RequestPut(put(key))) }).collect();
+    TxnRequest { success, ..Default::default() }
+}
+
+/// 577 kB of requests wrote 117 MB.
+#[test]
+fn a_stranger_cannot_fill_the_log_nor_hide_a_user() {
+    let node = Audited::start("audit-flood", &[]);
+    let (before, began) = (node.text().len(), Instant::now());
+    let txn = puts((0..16).map(|number| format!("{number}{}", "\u{1}".repeat(250))));
+    Runtime::new().expect("a runtime").block_on(async {
+        let mut client = connect(&node.at).await;
+        for headers in [&[][..], &[("token", "forged")]].repeat(300) {
+            let (code, _) = answer(call(&mut client, "/etcdserverpb.KV/Txn", headers, &txn)).await;
+            assert_ne!(code, "0");
+        }
+    });
+    assert_ne!(node.call("ann", "put secret v").code, Some(0));
+    let log = node.flushed("marker");
+    // The burst, one line beyond it, and the rate.
+    let allowed = (64 + 48 + began.elapsed().as_secs()) << 10;
+    assert!(((log.len() - before) as u64) < allowed, "{} bytes", log.len() - before);
+    assert!(has_line(&log, &["\"secret\"", "\"ann\""]) && log.contains("missing_before"));
+}

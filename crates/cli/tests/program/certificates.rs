@@ -1,0 +1,195 @@
+//! What a certificate gives and what it does not, with certificates and revocation lists that OpenSSL has made.
+
+use crate::harness::{Cluster, Output, Running, command, directory, run, text, wait_until};
+use crate::tls::{certs, free, logged, output, server, showing};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Runs `openssl WORDS` in a directory.
+pub(crate) fn openssl(dir: &Path, words: &str) {
+    fs::create_dir_all(dir).expect("a directory");
+    let ran = Command::new("openssl").current_dir(dir).args(words.split(' ')).output();
+    Output::from(ran.expect("openssl is installed")).ok();
+}
+
+/// Makes `NAME.crt` and `NAME.key`; self-signed unless `more` names a CA.
+fn request(dir: &Path, name: &str, more: &str) {
+    let files = format!("-keyout {name}.key -out {name}.crt");
+    openssl(dir, &format!("req -x509 -newkey rsa:2048 -nodes -subj /CN={name} {files} {more}"));
+}
+
+/// A CA with a certificate for the node n1 and for these clients.
+fn authority(name: &str, clients: &[&str]) -> PathBuf {
+    let dir = directory(name);
+    certs(&dir, &["init"]).ok();
+    certs(&dir, &["node", "n1", "127.0.0.1"]).ok();
+    clients.iter().for_each(|name| drop(certs(&dir, &["client", name]).ok()));
+    dir
+}
+
+fn files(dir: &Path, flags: &[(&str, &str)]) -> Vec<String> {
+    flags.iter().map(|(flag, name)| format!("--{flag}={}", text(&dir.join(name)))).collect()
+}
+
+const N1: [(&str, &str); 3] =
+    [("cert-file", "n1.crt"), ("key-file", "n1.key"), ("trusted-ca-file", "ca.crt")];
+
+/// A node that serves, and its URL.
+fn serving(name: &str, flags: &[String]) -> (Running, String, PathBuf) {
+    let [address, _] = free();
+    let (running, log) = server(name, &address, flags);
+    logged(&log, "ready to serve client requests");
+    (running, format!("https://{address}"), log)
+}
+
+fn call(dir: &Path, name: &str, at: &str, words: &[&str]) -> Output {
+    let patient = ["--endpoints", at, "--dial-timeout=60s", "--command-timeout=60s"];
+    output(showing(command(), dir, name), &[&patient, words].concat())
+}
+
+#[test]
+fn a_common_name_is_a_user_only_with_client_cert_auth() {
+    let dir = authority("cn-user", &["root"]);
+    fs::write(dir.join("password"), "secret").expect("room for a file");
+    for is_on in [false, true] {
+        let mut flags = files(&dir, &[&N1[..], &[("root-password-file", "password")]].concat());
+        flags.extend([format!("--client-cert-auth={is_on}"), "--bcrypt-cost=4".into()]);
+        let (_server, at, _) = serving("cn-user-data", &flags);
+        call(&dir, "root", &at, &["--user", "root:secret", "put", "k", "v"]).ok();
+        let got = call(&dir, "root", &at, &["get", "k"]);
+        assert_eq!(got.code == Some(0), is_on, "{got:?}");
+        assert_eq!(got.err.contains("user name is empty"), !is_on, "{got:?}");
+    }
+}
+
+#[test]
+fn a_certificate_for_clients_only_does_not_open_the_peer_port_though_it_names_the_host() {
+    let dir = authority("client-only", &[]);
+    let extensions = "-addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth";
+    let signed = "-CA ca.crt -CAkey ca.key -addext subjectAltName=IP:127.0.0.1";
+    request(&dir, "app", &format!("{signed} {extensions}"));
+    let ([client1, peer1], [client2, peer2]) = (free(), free());
+    let start = |name: &str, client: &str, peer: &str| {
+        let (certificate, key) = (format!("{name}.crt"), format!("{name}.key"));
+        let own = [("peer-cert-file", &*certificate), ("peer-key-file", &*key)];
+        let mut flags =
+            files(&dir, &[&N1[..], &own, &[("peer-trusted-ca-file", "ca.crt")]].concat());
+        flags.push(format!("--name={name}"));
+        flags.push(format!("--listen-peer-urls=https://{peer}"));
+        flags.push(format!("--initial-cluster=n1=https://{peer1},app=https://{peer2}"));
+        server(&format!("client-only-{name}"), client, &flags)
+    };
+    let ((_n1, log), _app) = (start("n1", &client1, &peer1), start("app", &client2, &peer2));
+    logged(&log, "is for clients only");
+}
+
+#[test]
+fn every_revocation_list_in_a_file_counts() {
+    let dir = authority("two-lists", &["first", "second", "good"]);
+    let empty = fs::read(dir.join("crl.pem")).expect("a list");
+    certs(&dir, &["revoke", "first"]).ok();
+    // Without a `crlnumber`, OpenSSL writes a list of version 1.
+    let config =
+        "[ca]\ndefault_ca=own\n[own]\ndatabase=index\ndefault_md=sha256\ndefault_crl_days=1\n";
+    fs::write(dir.join("config"), config).expect("room for a file");
+    fs::write(dir.join("index"), "").expect("room for a file");
+    for words in ["-revoke second.crt", "-gencrl -out second.pem"] {
+        openssl(&dir, &format!("ca -config config -cert ca.crt -keyfile ca.key {words}"));
+    }
+    let [first, second] =
+        ["crl.pem", "second.pem"].map(|it| fs::read(dir.join(it)).expect("a list"));
+    let flags = files(&dir, &[&N1[..], &[("client-crl-file", "all.pem")]].concat());
+    for (lists, revoked) in [([&empty, &first], "first"), ([&first, &second], "second")] {
+        fs::write(dir.join("all.pem"), lists.map(Vec::as_slice).concat()).expect("room for a file");
+        let (_server, at, _) = serving("two-lists-data", &flags);
+        call(&dir, "good", &at, &["get", "k"]).ok();
+        let got = call(&dir, revoked, &at, &["get", "k"]);
+        assert!(got.err.contains("ours is revoked"), "{revoked}: {got:?}");
+    }
+}
+
+#[test]
+fn nobody_gets_in_while_the_revocation_list_cannot_be_loaded() {
+    let dir = authority("broken-list", &["good", "bad"]);
+    let flags = files(&dir, &[&N1[..], &[("client-crl-file", "served.pem")]].concat());
+    fs::copy(dir.join("crl.pem"), dir.join("served.pem")).expect("a copy");
+    let (_server, at, log) = serving("broken-list-data", &flags);
+    call(&dir, "bad", &at, &["put", "k", "before"]).ok();
+    let mut watch = showing(command(), &dir, "bad");
+    watch.args(["--endpoints", &at, "watch", "k", "--rev", "1"]);
+    let mut watch = Running::start(watch);
+    watch.until("before");
+    certs(&dir, &["revoke", "bad"]).ok();
+    let list = fs::read_to_string(dir.join("crl.pem")).expect("a list");
+    fs::write(dir.join("served.pem"), list.split_at(list.len() / 2).0).expect("room for a file");
+    let is_denied =
+        |name, words| call(&dir, name, &at, words).err.contains("cannot load its revocation list");
+    wait_until("the revoked client is refused", || is_denied("bad", &["get", "k"]));
+    logged(&log, "its connection is closed");
+    assert!(is_denied("good", &["doctor"]));
+    // A broken file of CAs holds back no list.
+    fs::rename(dir.join("ca.crt"), dir.join("ca.away")).expect("a file");
+    fs::write(dir.join("served.pem"), list).expect("room for a file");
+    let away = dir.join("ca.away");
+    let get = |name| call(&dir, name, &at, &["--cacert", text(&away), "get", "k"]);
+    wait_until("the others are served again", || get("good").code == Some(0));
+    assert!(get("bad").err.contains("ours is revoked"));
+    let doctor = call(&dir, "good", &at, &["--cacert", text(&away), "doctor"]);
+    assert!(doctor.out.contains("cannot load its trusted CAs for clients"), "{doctor:?}");
+}
+
+#[test]
+fn doctor_reports_a_revocation_list_for_peers_that_cannot_be_loaded() {
+    let list = authority("peer-list-other", &[]).join("crl.pem");
+    let flag = format!("peer-crl-file={}", text(&list));
+    let cluster = Cluster::up_with("peer-list", 3, &["--secure", "--with", &flag]);
+    let (dir, at) = (cluster.dir.join("certs"), format!("https://{}", cluster.leader().endpoint));
+    fs::write(&list, "garbage").expect("room for a file");
+    logged(&cluster.dir.join("n1.log"), "cannot load a changed");
+    let doctor = call(&dir, "root", &at, &["doctor"]);
+    assert!(doctor.out.contains("n1 cannot load its revocation list for peers"), "{doctor:?}");
+    assert_eq!(doctor.code, Some(5));
+    logged(&cluster.dir.join("n1.log"), "all certificates are refused");
+    call(&dir, "root", &at, &["put", "replication", "goes on"]).ok();
+}
+
+/// It was refused with `Other(OtherError(CaUsedAsEndEntity))`.
+#[test]
+fn a_self_signed_certificate_that_is_trusted_as_itself_is_accepted_for_its_hosts() {
+    let dir = directory("self-signed");
+    for name in ["ca", "other"] {
+        request(&dir, name, "-addext subjectAltName=IP:127.0.0.1");
+    }
+    let own = [("cert-file", "ca.crt"), ("key-file", "ca.key"), ("trusted-ca-file", "ca.crt")];
+    let (_server, at, log) = serving("self-signed-data", &files(&dir, &own));
+    assert_eq!(call(&dir, "ca", &at, &["put", "k", "v"]).ok(), "OK\n");
+    let elsewhere = call(&dir, "ca", &at.replace("127.0.0.1", "localhost"), &["get", "k"]);
+    assert!(elsewhere.err.contains("is for 127.0.0.1, not for localhost"), "{elsewhere:?}");
+    assert_ne!(call(&dir, "other", &at, &["get", "k"]).code, Some(0));
+    logged(&log, "is not itself trusted; add it to the trusted file");
+    let other = run(&["--endpoints", &at, "--cacert", text(&dir.join("other.crt")), "get", "k"]);
+    assert!(other.err.contains("basicConstraints=CA:FALSE"), "{other:?}");
+}
+
+#[test]
+fn a_certificate_or_key_that_stays_refused_is_named_with_the_command_that_mends_it() {
+    let dir = directory("refused-files");
+    request(&dir, "nameless", "-days 1");
+    request(&dir, "short", "-newkey rsa:1024");
+    openssl(&dir, "pkey -in nameless.key -aes128 -passout pass:secret -out encrypted.key");
+    let flags = |name: &str, key: &str| {
+        files(&dir, &[("cert-file", &format!("{name}.crt")), ("key-file", &format!("{key}.key"))])
+    };
+    for (name, key, mend) in
+        [("short", "short", "`openssl genpkey"), ("nameless", "encrypted", "`openssl pkey -in")]
+    {
+        let mut program = command();
+        program.args(["server", "--listen-client-urls=https://127.0.0.1:0"]).args(flags(name, key));
+        let refused = output(program, &["--data-dir", text(&dir.join("data"))]);
+        assert!(refused.err.contains(mend), "{refused:?}");
+    }
+    let (_server, at, _) = serving("refused-files-data", &flags("nameless", "nameless"));
+    let got = run(&["--endpoints", &at, "--cacert", text(&dir.join("nameless.crt")), "get", "k"]);
+    assert!(got.err.contains("-addext subjectAltName=IP:127.0.0.1"), "{got:?}");
+}

@@ -1,0 +1,72 @@
+//! Members that are known by name, with the system's resolver and name servers or addresses that do not answer.
+
+use crate::harness::program;
+use crate::machines::play;
+
+/// Gives n1 and n2 the further addresses 10.0.0.101 and 10.0.0.102, and lets 10.0.0.9 drop all packets. The resolver
+/// asks the name server, if `sources` has `dns`, and then reads `hosts`. `node N` starts a member of two, which are
+/// known as `n1.test` and `n2.test`.
+fn world(sources: &str, hosts: &str) -> String {
+    format!(
+        r#"
+cd $MACHINES
+printf '{hosts}' > hosts
+echo 'hosts: {sources}' > nsswitch.conf
+printf 'nameserver 10.0.0.9\noptions timeout:6 attempts:1\n' > resolv.conf
+for file in hosts nsswitch.conf resolv.conf; do mount --bind $file /etc/$file; done
+export RESOLV_MULTI=on
+for number in 1 2; do
+  on n$number ip address add 10.0.0.10$number/24 dev eth0
+  on n$number ip neighbour add 10.0.0.9 lladdr 02:00:00:00:00:09 dev eth0
+done
+node() {{
+  start n$1 "{program} server --name n$1 --insecure --listen-peer-urls http://10.0.0.10$1:2380 \
+    --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://10.0.0.$1:2379 \
+    --initial-advertise-peer-urls http://n$1.test:2380 \
+    --initial-cluster n1=http://n1.test:2380,n2=http://n2.test:2380"
+}}
+"#,
+        program = program()
+    )
+}
+
+const BOTH: &str = r"10.0.0.101 n1.test\n10.0.0.102 n2.test\n";
+
+/// The lookup and the connection shared a time limit that one silent name server used up.
+#[test]
+fn a_cluster_forms_though_a_name_server_is_silent() {
+    let script = "node 1; node 2; serves n1; on n1 cat /var/log/trimaran.log";
+    let output = play(&(world("dns files", BOTH) + script));
+    assert!(output.contains("the DNS lookup of n2.test has had no answer yet"), "{output}");
+}
+
+#[test]
+fn nodes_and_clients_connect_though_the_first_address_of_a_name_drops_packets() {
+    let hosts = format!(r"10.0.0.9 n1.test n2.test\n{BOTH}");
+    let script = "on n1 getent ahosts n2.test | head -1
+node 1; node 2; serves n1
+on n1 trimaran --endpoints n2.test:2379 --dial-timeout 30s --command-timeout 30s get there";
+    let output = play(&(world("files", &hosts) + script));
+    assert!(output.starts_with("10.0.0.9 ") && output.ends_with("there\nyes\n"), "{output}");
+}
+
+#[test]
+fn a_name_without_an_address_is_reported_and_its_last_address_is_kept() {
+    let script = r#"
+node 1
+terminal n1 'until trimaran doctor 2>&1 | grep "DNS lookup"; do sleep 0.1; done'
+on n1 grep -m 1 -o 'the DNS lookup of n2.test failed' /var/log/trimaran.log
+on n1 trimaran --endpoints n2.test:2379 get there 2>&1 || true
+echo '10.0.0.102 n2.test' >> hosts
+node 2; serves n1; stop n2
+echo '10.0.0.101 n1.test' > hosts
+terminal n1 'until grep -q "may be out of date" /var/log/trimaran.log; do sleep 0.1; done'
+node 2; serves n1
+"#;
+    let output = play(&(world("files", r"10.0.0.101 n1.test\n") + script));
+    assert!(
+        output.contains("n1 cannot reach n2: the DNS lookup of its peer URL fails"),
+        "{output}"
+    );
+    assert_eq!(output.matches("the DNS lookup of n2.test failed").count(), 2, "{output}");
+}

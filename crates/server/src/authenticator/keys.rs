@@ -1,0 +1,140 @@
+//! Reads the keys that sign and verify JSON Web Tokens, in the forms that OpenSSL writes.
+
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
+};
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, crypto};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject;
+use std::path::Path;
+
+const METHODS: &str =
+    "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384 and HS512";
+
+const NEW_SECRET: &str = "`openssl rand -hex 32 > FILE` makes one";
+
+/// Any message serves to try a key.
+const PROBE: &[u8] = b"probe";
+
+/// The operator's keys.
+pub(super) struct JwtKeys {
+    /// `None` on a node that only verifies tokens.
+    pub(super) sign: Option<EncodingKey>,
+    pub(super) verify: DecodingKey,
+    pub(super) algorithm: Algorithm,
+}
+
+impl JwtKeys {
+    /// Reads the keys and checks that they fit the method and each other, so that a mistake stops the start and not
+    /// the first login.
+    pub(super) fn read(
+        method: &str,
+        private: Option<&Path>,
+        public: Option<&Path>,
+    ) -> Result<Self, String> {
+        let algorithm: Algorithm = method
+            .parse()
+            .map_err(|_| format!("sign-method {method} is not supported; there are {METHODS}"))?;
+        if algorithm.family() == AlgorithmFamily::Hmac {
+            let secret = secret(method, private)?;
+            let (sign, verify) =
+                (EncodingKey::from_secret(&secret), DecodingKey::from_secret(&secret));
+            return Ok(Self { sign: Some(sign), verify, algorithm });
+        }
+        let pair = private.map(|path| key_pair(method, algorithm, path)).transpose()?;
+        let (sign, derived) = pair.unzip();
+        let Some(path) = public else {
+            let verify =
+                derived.ok_or(format!("{method} needs priv-key=FILE, pub-key=FILE or both"))?;
+            return Ok(Self { sign, verify, algorithm });
+        };
+        let wrong = |what: &str| {
+            let path = path.display();
+            format!(
+                "pub-key {path} {what}; `openssl pkey -in PRIVATE-KEY -pubout` writes the right one"
+            )
+        };
+        let verify = public_key(algorithm, &read(path)?)
+            .ok_or_else(|| wrong(&format!("holds no public key for {method} in PEM")))?;
+        if sign.as_ref().is_some_and(|sign| !fit(sign, &verify, algorithm)) {
+            return Err(wrong("does not belong to priv-key"));
+        }
+        Ok(Self { sign, verify, algorithm })
+    }
+}
+
+/// Whoever knows the secret of an HMAC can sign, so nothing that is public may serve as one.
+fn secret(method: &str, private: Option<&Path>) -> Result<Vec<u8>, String> {
+    let path = private.ok_or_else(|| {
+        format!(
+            "{method} signs and verifies with one secret, and a public key is none: write priv-key=FILE \
+             ({NEW_SECRET}), or choose a sign-method with a key pair, such as RS256"
+        )
+    })?;
+    let secret = read(path)?;
+    let text = String::from_utf8_lossy(&secret);
+    let is_public = ["PUBLIC KEY-----", "CERTIFICATE-----"].iter().any(|it| text.contains(it));
+    if is_public && !text.contains("PRIVATE KEY-----") || text.trim().is_empty() {
+        let path = path.display();
+        return Err(format!(
+            "priv-key {path} is empty or public, and {method} needs a secret: {NEW_SECRET}"
+        ));
+    }
+    Ok(secret)
+}
+
+/// A private key and the public key that follows from it.
+fn key_pair(
+    method: &str,
+    algorithm: Algorithm,
+    path: &Path,
+) -> Result<(EncodingKey, DecodingKey), String> {
+    let derive = |sign: EncodingKey| {
+        let verify = DecodingKey::from_jwk(&Jwk::from_encoding_key(&sign, algorithm).ok()?).ok()?;
+        fit(&sign, &verify, algorithm).then_some((sign, verify))
+    };
+    private_key(algorithm, &read(path)?).and_then(derive).ok_or_else(|| {
+        let kind = match algorithm {
+            Algorithm::ES256 => "EC -pkeyopt ec_paramgen_curve:P-256",
+            Algorithm::ES384 => "EC -pkeyopt ec_paramgen_curve:P-384",
+            Algorithm::EdDSA => "ED25519",
+            _ => "RSA -pkeyopt rsa_keygen_bits:2048",
+        };
+        format!(
+            "priv-key {} holds no unencrypted private key for {method} in PEM; \
+             `openssl genpkey -algorithm {kind}` makes one",
+            path.display()
+        )
+    })
+}
+
+fn private_key(algorithm: Algorithm, pem: &[u8]) -> Option<EncodingKey> {
+    let curve = match algorithm {
+        Algorithm::ES256 => &ECDSA_P256_SHA256_FIXED_SIGNING,
+        Algorithm::ES384 => &ECDSA_P384_SHA384_FIXED_SIGNING,
+        Algorithm::EdDSA => return EncodingKey::from_ed_pem(pem).ok(),
+        _ => return EncodingKey::from_rsa_pem(pem).ok(),
+    };
+    // `openssl ecparam -genkey` writes SEC 1 after a block of parameters; the library reads only PKCS #8.
+    let der = PrivateKeyDer::from_pem_slice(pem).ok()?;
+    let pair = EcdsaKeyPair::from_private_key_der(curve, der.secret_der()).ok()?;
+    Some(EncodingKey::from_ec_der(pair.to_pkcs8v1().ok()?.as_ref()))
+}
+
+fn public_key(algorithm: Algorithm, pem: &[u8]) -> Option<DecodingKey> {
+    match algorithm.family() {
+        AlgorithmFamily::Ec => DecodingKey::from_ec_pem(pem).ok(),
+        AlgorithmFamily::Ed => DecodingKey::from_ed_pem(pem).ok(),
+        _ => DecodingKey::from_rsa_pem(pem).ok(),
+    }
+}
+
+fn fit(sign: &EncodingKey, verify: &DecodingKey, algorithm: Algorithm) -> bool {
+    let signature = crypto::sign(PROBE, sign, algorithm);
+    signature.and_then(|it| crypto::verify(&it, PROBE, verify, algorithm)).unwrap_or(false)
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|why| format!("{}: {why}", path.display()))
+}

@@ -7,6 +7,7 @@ mod cores;
 mod cost;
 #[path = "../../xtask/src/etcd.rs"]
 mod etcd;
+mod events;
 mod failover;
 mod failure;
 mod figures;
@@ -44,6 +45,9 @@ Usage: cargo run --release --manifest-path bench/Cargo.toml -- <COMMAND>
   watch [--watchers N] [--rate N] [--seconds N] ...
                        many watchers with open-loop puts, for Trimaran and etcd: put latency,
                        memory and watcher lag
+  events [--pairs N] [--seconds N]
+                       time from a put to its event with 100,000 watched keys and with 10,000
+                       watched prefixes, and watches that start in the past, for Trimaran and etcd
   restart [--keys N] [--seconds N] ...
                        a million keys in Trimaran and etcd: memory, puts during checkpoints, time
                        to the first read after a restart
@@ -90,6 +94,7 @@ fn run(words: &[&str]) -> Outcome {
         ["failover", words @ ..] => failover::run(words),
         ["links", words @ ..] => links::run(words),
         ["watch", words @ ..] => watch::run(words),
+        ["events", words @ ..] => events::run(words),
         ["restart", words @ ..] => restart::run(words),
         ["cost", words @ ..] => cost::run(words),
         ["protocols", words @ ..] => speak::run(words),

@@ -7,7 +7,7 @@
 
 mod answer;
 mod args;
-mod cpu;
+pub(crate) mod cpu;
 mod fault;
 mod gap;
 mod heard;
@@ -26,7 +26,7 @@ mod tally;
 mod targets;
 mod template;
 mod timer;
-mod watch;
+pub(crate) mod watch;
 mod wire;
 mod workload;
 

@@ -34,18 +34,7 @@ impl Ear {
         keyspace: Option<&str>,
         watchers: usize,
     ) -> Result<Self, Fault> {
-        let (mut link, pump) = dial(endpoint, keyspace).await?;
-        // It ends with the connection, and the calls on it learn why.
-        tokio::task::spawn_local(async move { drop(pump.await) });
-        std::future::poll_fn(|cx| link.sender.poll_ready(cx)).await?;
-        let (response, mut ask) = link.open(&route(endpoint, WATCH)?)?;
-        let create = framed(&create());
-        for _ in 0..watchers {
-            ask.send_data(create.clone(), false)?;
-        }
-        let stream = response.await?.into_body();
-        let (buffer, heard) = (BytesMut::new(), BTreeMap::new());
-        let mut ear = Self { stream, buffer, heard, _ask: ask, _link: link };
+        let mut ear = Self::create(endpoint, keyspace, vec![prefix(PREFIX); watchers]).await?;
         while ear.heard.len() < watchers {
             let answer = ear.next().await?;
             if answer.canceled || !answer.created {
@@ -55,6 +44,26 @@ impl Ear {
             let _ = ear.heard.insert(answer.watch_id, revision);
         }
         Ok(ear)
+    }
+
+    /// Opens a stream and requests these watches on it, without waiting for their confirmation.
+    pub(crate) async fn create(
+        endpoint: &str,
+        keyspace: Option<&str>,
+        watches: Vec<WatchCreateRequest>,
+    ) -> Result<Self, Fault> {
+        let (mut link, pump) = dial(endpoint, keyspace).await?;
+        // It ends with the connection, and the calls on it learn why.
+        tokio::task::spawn_local(async move { drop(pump.await) });
+        std::future::poll_fn(|cx| link.sender.poll_ready(cx)).await?;
+        let (response, mut ask) = link.open(&route(endpoint, WATCH)?)?;
+        for create in watches {
+            let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+            ask.send_data(framed(&request), false)?;
+        }
+        let stream = response.await?.into_body();
+        let (buffer, heard) = (BytesMut::new(), BTreeMap::new());
+        Ok(Self { stream, buffer, heard, _ask: ask, _link: link })
     }
 
     /// The watchers, and the revision that each heard of last.
@@ -106,7 +115,7 @@ impl Ear {
     }
 
     /// The next message, which need not end where a DATA frame ends.
-    async fn next(&mut self) -> Result<WatchResponse, Fault> {
+    pub(crate) async fn next(&mut self) -> Result<WatchResponse, Fault> {
         loop {
             if let Some(message) = take(&mut self.buffer) {
                 return WatchResponse::decode(message).map_err(|_| Fault::Answer);
@@ -135,18 +144,14 @@ fn stamped(value: &Bytes, origin: Instant) -> Option<Instant> {
     origin.checked_add(Duration::from_nanos(nanos))
 }
 
-/// Watches every key of ours.
-fn create() -> WatchRequest {
-    let mut end = PREFIX.to_vec();
+/// A watch of every key that begins with `prefix`, whose last byte is below 255.
+pub(crate) fn prefix(prefix: &[u8]) -> WatchCreateRequest {
+    let mut end = prefix.to_vec();
     if let Some(last) = end.last_mut() {
         *last += 1;
     }
-    let create = WatchCreateRequest {
-        key: Bytes::from_static(PREFIX),
-        range_end: end.into(),
-        ..WatchCreateRequest::default()
-    };
-    WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+    let key = Bytes::copy_from_slice(prefix);
+    WatchCreateRequest { key, range_end: end.into(), ..WatchCreateRequest::default() }
 }
 
 #[cfg(test)]

@@ -21,6 +21,16 @@ pub const TXN_OPS_MAX: usize = 128;
 /// Transactions inside one another; deeper ones are refused, so that recursion is bounded.
 pub const TXN_DEPTH_MAX: usize = 32;
 
+/// The accounted bytes that the comparisons and ranges of a transaction may read beyond one pass over the keyspace.
+/// Replicas must agree on this limit and the next two: a change needs a new kind of log entry.
+pub const TXN_READ_BYTES: u64 = 64 << 20;
+
+/// Bytes of existing values that the puts of a transaction may keep, and so copy.
+pub const TXN_COPY_BYTES_MAX: u64 = 32 << 20;
+
+/// Ranges of several keys at a named revision in one transaction.
+pub const TXN_OLD_RANGES_MAX: u64 = 2 * TXN_OPS_MAX as u64;
+
 /// Entry bytes in one message between replicas; a single larger entry still goes, alone.
 pub const PROTOCOL_MESSAGE_BYTES_MAX: usize = 1 << 20;
 
@@ -94,6 +104,9 @@ pub const WATCH_BATCH_REVISIONS_MAX: usize = 256;
 /// Bytes of keys and values handed to a watch at once, unless one revision alone
 /// has more: clients refuse messages that are too large, many above 4 MiB.
 pub const WATCH_BATCH_BYTES_MAX: u64 = 1 << 20;
+
+/// Bytes of changes that a group keeps for watches that have yet to receive them, whatever is compacted meanwhile.
+pub const WATCH_BACKLOG_BYTES_MAX: u64 = 64 << 20;
 
 /// The maximum lease TTL in seconds, as in etcd.
 pub const LEASE_TTL_S_MAX: u64 = 9_000_000_000;

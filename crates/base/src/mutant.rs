@@ -100,6 +100,12 @@ mutants! {
     WholeInOldTerm,
     /// A watch loses its place when a checkpoint is taken over.
     WatchSkipsInstall,
+    /// Watches read only the service's history, so a compaction cancels those that are caught up.
+    CompactionOvertakesWatch,
+    /// A transaction may read any amount.
+    TxnUnbounded,
+    /// A replica on which nobody waits for a large response caches a shortened one.
+    CutResponseCached,
     /// A checkpoint says that it holds one entry more than it does.
     CheckpointPlaceAhead,
     /// A checkpoint is current before its last chunk is on disk.

@@ -406,6 +406,8 @@ pub enum KvError {
     },
     /// A transaction has more operations than allowed.
     TooManyOps,
+    /// A transaction would read or copy more than allowed.
+    TxnTooCostly,
     /// One branch writes a key twice, or writes one that it also deletes.
     DuplicateKey,
     /// The revision is no longer kept.

@@ -11,14 +11,14 @@
 //! put       (kind 1)  key b | flags u8: 1 value follows, 2 lease follows,
 //!           4 previous wanted | value b? | lease i64?
 //! delete    (kind 2)  range | previous wanted u8
-//! txn       (kind 3)  n v, n compares | n v, n ops | n v, n ops
+//! txn       (kind 12) n v, n compares | n v, n ops | n v, n ops
 //! compact   (kind 5)  revision v | physical u8
 //! grant     (kind 6)  lease i64 | seconds v
 //! revoke    (kind 7)  lease i64
 //! expire    (kind 8)  n v | n leases i64, n at most 500
 //! alarm     (kind 9)  member v | kind u8: 1 no space, 2 corrupt | raise u8
 //! fence     (kind 11) revision of the users v
-//! op        kind u8: 1, 2, 3 as above, or 4 and a query
+//! op        kind u8: 1 and a put, 2 and a delete, 3 and a txn, or 4 and a query
 //! compare   range | how u8 | target u8 | i64, or b for the value
 //! range     0 key b | 1 start b, end b | 2 start b        (first a u8)
 //! query     range | flags u8: 1 revision follows, 2 keys only, 4 count only
@@ -28,7 +28,8 @@
 //! ```
 //!
 //! `v` is a LEB128 number and `b` a byte string with a LEB128 length prefix. Other numbers are little-endian.
-//! Transactions nest up to `TXN_DEPTH_MAX`.
+//! Transactions nest up to `TXN_DEPTH_MAX`. Older logs have transactions of kind 3, which are applied without a bound
+//! on what they read; that kind is no longer written.
 
 mod read;
 mod write;
@@ -64,6 +65,13 @@ pub fn number(body: &Bytes) -> Option<(ClientId, u64)> {
     read::envelope(&mut Reader::new(body.clone())).ok()?.number()
 }
 
+/// Whether the body is a transaction from before transactions had a bound.
+#[must_use]
+pub fn is_unbounded_txn(body: &Bytes) -> bool {
+    let mut reader = Reader::new(body.clone());
+    read::envelope(&mut reader).is_ok() && reader.u8() == Ok(kind::TXN)
+}
+
 /// Kinds of commands and operations.
 mod kind {
     pub(super) const PUT: u8 = 1;
@@ -78,6 +86,7 @@ mod kind {
     pub(super) const ALARM: u8 = 9;
     pub(super) const LEASE_RENEW: u8 = 10;
     pub(super) const FENCE: u8 = 11;
+    pub(super) const BOUNDED_TXN: u8 = 12;
 }
 
 /// Kinds of ranges.

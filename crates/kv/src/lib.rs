@@ -7,6 +7,7 @@
 extern crate alloc;
 
 mod alarm;
+mod budget;
 pub mod check;
 pub mod command;
 pub mod encode;

@@ -4,10 +4,11 @@
 //! that applied the same entries are in the same state and gave the same
 //! replies, on whatever machine and build.
 
+use crate::budget::{ResponseBudget, TxnBudget};
 use crate::check::{check, check_range, check_txn};
 use crate::command::{
-    Alarm, Command, DeleteRange, Envelope, KeyRange, KvError, Lease, LeaseTime, OpReply, Put,
-    RangeQuery, Reply, Txn,
+    Alarm, Changes, Command, DeleteRange, Envelope, KeyRange, KvError, Lease, LeaseTime, OpReply,
+    Put, RangeQuery, Reply, Txn,
 };
 use crate::encode;
 use crate::hash::digest;
@@ -86,6 +87,30 @@ impl Machine {
         clock: u64,
         body: &Bytes,
     ) -> Result<Reply, UnknownCommand> {
+        self.apply_within(index, clock, body, &mut ResponseBudget::new(&|| true))
+    }
+
+    /// Like [`Machine::apply`], but a large reply is built only if `is_awaited` says that a client of this node may
+    /// wait for it; otherwise the result is `None`. The new state is the same in both cases.
+    pub fn apply_for(
+        &mut self,
+        index: Index,
+        clock: u64,
+        body: &Bytes,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Result<Option<Reply>, UnknownCommand> {
+        let mut response = ResponseBudget::new(is_awaited);
+        let reply = self.apply_within(index, clock, body, &mut response)?;
+        Ok((!response.is_dropped()).then_some(reply))
+    }
+
+    fn apply_within(
+        &mut self,
+        index: Index,
+        clock: u64,
+        body: &Bytes,
+        response: &mut ResponseBudget<'_>,
+    ) -> Result<Reply, UnknownCommand> {
         let (envelope, command) = self.decode(body).map_err(|why| UnknownCommand { index, why })?;
         self.skip(index);
         self.clock = self.clock.max(clock);
@@ -93,7 +118,7 @@ impl Machine {
             return Ok(self.reply(Err(KvError::RightsChanged)));
         }
         let sequence = base::mutant!(SequenceForgotten, envelope.number(), None);
-        let Some(sequence) = sequence else { return Ok(self.run(&command)) };
+        let Some(sequence) = sequence else { return Ok(self.run(&command, body, response)) };
         Ok(match self.sequences.check_sequence(sequence) {
             SequenceCheck::Duplicate(reply) => {
                 base::sometimes!(SequenceRepeated);
@@ -105,7 +130,7 @@ impl Machine {
             }
             SequenceCheck::Error(why) => self.reply(Err(why)),
             SequenceCheck::New => {
-                let reply = self.run(&command);
+                let reply = self.run(&command, body, response);
                 if reply.result.is_ok() || base::mutant!(RefusalNotRemembered, true, false) {
                     self.sequences.record(sequence, index, &reply);
                 }
@@ -188,11 +213,22 @@ impl Machine {
         base::invariant!(I60, txn.is_read());
         // The snapshot costs nothing and lets reads and writes share their code.
         let mut snapshot = self.state.clone();
-        let result = check_txn(txn).and_then(|()| run::run_txn(&mut snapshot, txn));
+        let (budget, mut response) =
+            (TxnBudget::new(&snapshot.store), ResponseBudget::new(&|| true));
+        let result =
+            check_txn(txn).and_then(|()| run::run_txn(&mut snapshot, txn, budget, &mut response));
         self.reply(result)
     }
 
-    /// The changes that match `filter` from revision `from` on. Examines at most `revisions_max` revisions.
+    /// All changes from revision `from` on, in order.
+    pub fn changes_since(
+        &self,
+        from: Revision,
+    ) -> Result<impl Iterator<Item = Changes> + '_, Compacted> {
+        watch::check_retained(&self.state.store, from).map(|()| self.state.store.since(from))
+    }
+
+    /// The changes that match `filter` from revision `from` on, of at most `revisions_max` revisions.
     pub fn changes(
         &self,
         filter: &WatchFilter,
@@ -244,7 +280,7 @@ impl Machine {
         let put = Put { key: key.clone(), value, lease, want_previous: false };
         let delete = DeleteRange { range: KeyRange::One(key), want_previous: false };
         for command in [Command::Put(put), Command::DeleteRange(delete)] {
-            self.run(&command);
+            self.run(&command, &Bytes::new(), &mut ResponseBudget::new(&|| false));
         }
         self.forget_history();
     }
@@ -387,9 +423,16 @@ impl Machine {
         }
     }
 
-    fn run(&mut self, command: &Command) -> Reply {
+    fn run(&mut self, command: &Command, body: &Bytes, response: &mut ResponseBudget<'_>) -> Reply {
         let before = self.revision();
-        let result = check(command).and_then(|()| run::run(&mut self.state, command, self.clock));
+        let budget = TxnBudget::new(&self.state.store);
+        let mut run = |budget| run::run(&mut self.state, command, self.clock, budget, response);
+        let result = match check(command).and_then(|()| run(budget)) {
+            Err(KvError::TxnTooCostly) if encode::is_unbounded_txn(body) => {
+                run(TxnBudget::unlimited())
+            }
+            result => result,
+        };
         base::invariant!(I55, result.is_ok() || self.revision() == before);
         self.reply(result)
     }

@@ -4,6 +4,7 @@
 //! exhausted.
 
 use crate::command::{Command, Put, Txn, TxnOp};
+use base::limits::{ENTRY_BYTES_MAX, TXN_COPY_BYTES_MAX};
 use base::mutant;
 
 /// The overhead of a put on top of its key and value.
@@ -27,6 +28,27 @@ pub fn cost(command: &Command) -> u64 {
         | Command::Alarm(_)
         | Command::Fence { .. } => 0,
     }
+}
+
+/// The most bytes that the command copies beyond its own size: a put that keeps a value stores that value again, and
+/// the value may grow before the command is applied.
+#[must_use]
+pub fn copied_bytes(command: &Command) -> usize {
+    let kept = match command {
+        Command::Put(put) => usize::from(put.value.is_none()),
+        Command::Txn(txn) => kept_values(txn),
+        _ => 0,
+    };
+    kept.saturating_mul(ENTRY_BYTES_MAX).min(TXN_COPY_BYTES_MAX as usize)
+}
+
+fn kept_values(txn: &Txn) -> usize {
+    let of_op = |op: &TxnOp| match op {
+        TxnOp::Put(put) => usize::from(put.value.is_none()),
+        TxnOp::Txn(txn) => kept_values(txn),
+        TxnOp::Range(_) | TxnOp::DeleteRange(_) => 0,
+    };
+    txn.success.iter().chain(&txn.failure).map(of_op).sum()
 }
 
 fn of_put(put: &Put) -> u64 {

@@ -1,5 +1,6 @@
 //! Evaluates range queries: collects, filters, sorts and truncates, in that order.
 
+use crate::budget::ResponseBudget;
 use crate::command::{KeyRange, KeyValue, KvError, RangeQuery, RangeReply, SortTarget};
 use crate::pair::{Fields, Pair};
 use crate::store::{RangePage, Store};
@@ -40,8 +41,30 @@ pub(crate) fn evaluate(store: &Store, query: &RangeQuery, newest: Revision) -> R
     reply(store.range(&query.range, at, fetched(query)), query)
 }
 
+/// Like [`evaluate`], for a range in a transaction: the reply has only the pairs that `budget` admits.
+pub(crate) fn evaluate_within(
+    store: &Store,
+    query: &RangeQuery,
+    newest: Revision,
+    budget: &mut ResponseBudget<'_>,
+) -> RangeReply {
+    if budget.is_cut() {
+        return RangeReply::default();
+    }
+    let page = store.range(&query.range, query.revision.unwrap_or(newest), fetched(query));
+    reply_with(page, query, |pairs| budget.admit(pairs))
+}
+
 /// Builds the reply from the fetched pairs and their count.
 pub(crate) fn reply(page: RangePage, query: &RangeQuery) -> RangeReply {
+    reply_with(page, query, |_| {})
+}
+
+fn reply_with(
+    page: RangePage,
+    query: &RangeQuery,
+    admit: impl FnOnce(&mut Vec<Pair>),
+) -> RangeReply {
     let looked = if query.count_only { page.count } else { page.pairs.len() as u64 };
     let count = base::mutant!(CountStopsAtLimit, page.count, looked);
     let mut pairs = page.pairs;
@@ -50,8 +73,15 @@ pub(crate) fn reply(page: RangePage, query: &RangeQuery) -> RangeReply {
     }
     sort(&mut pairs, query);
     let more = !query.count_only && cut(&mut pairs, query.limit);
+    admit(&mut pairs);
     let kvs = pairs.into_iter().map(|kv| answer(kv, query.keys_only)).collect();
     RangeReply { kvs, more, count }
+}
+
+/// Whether the query returns values or sorts by them.
+pub(crate) fn reads_values(query: &RangeQuery) -> bool {
+    let target = query.sort.map(|(target, order)| order.map_or(target, |order| order.target));
+    !query.count_only && (!query.keys_only || target == Some(SortTarget::Value))
 }
 
 /// The number of pairs to fetch. Filtering and sorting need all of them, except for order NONE with a non-key target,

@@ -1,5 +1,6 @@
 //! Executes commands against the state.
 
+use crate::budget::{ResponseBudget, TxnBudget};
 use crate::command::{AlarmKind, Command, Compact, KvError, OpReply, Put, Txn};
 use crate::revision::RevisionDraft;
 use crate::state::State;
@@ -7,14 +8,20 @@ use crate::txn;
 use alloc::vec::Vec;
 
 /// Runs a command that was checked. One that is refused changes nothing.
-pub(crate) fn run(state: &mut State, command: &Command, clock: u64) -> Result<OpReply, KvError> {
+pub(crate) fn run<'a>(
+    state: &mut State,
+    command: &'a Command,
+    clock: u64,
+    budget: TxnBudget<'a>,
+    response: &mut ResponseBudget<'_>,
+) -> Result<OpReply, KvError> {
     state.alarms.admit(command)?;
     match command {
         Command::Put(put) => run_put(state, put),
-        Command::Txn(txn) => run_txn(state, txn),
+        Command::Txn(txn) => run_txn(state, txn, budget, response),
         Command::DeleteRange(delete) => {
             let mut draft = RevisionDraft::begin(state);
-            let reply = txn::run_delete(&mut draft, delete);
+            let reply = txn::run_delete(&mut draft, delete, response);
             draft.seal();
             Ok(reply)
         }
@@ -52,10 +59,15 @@ fn run_put(state: &mut State, put: &Put) -> Result<OpReply, KvError> {
 }
 
 /// Also for a transaction that only reads: then the state stays as it is.
-pub(crate) fn run_txn(state: &mut State, txn: &Txn) -> Result<OpReply, KvError> {
-    let plan = txn::plan(state, txn)?;
+pub(crate) fn run_txn<'a>(
+    state: &mut State,
+    txn: &'a Txn,
+    mut budget: TxnBudget<'a>,
+    response: &mut ResponseBudget<'_>,
+) -> Result<OpReply, KvError> {
+    let plan = txn::plan(state, txn, &mut budget)?;
     let mut draft = RevisionDraft::begin(state);
-    let reply = txn::run(&mut draft, &plan);
+    let reply = txn::run(&mut draft, &plan, response);
     draft.seal();
     Ok(OpReply::Txn(reply))
 }

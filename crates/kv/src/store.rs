@@ -28,9 +28,11 @@ use crate::command::{Change, Changes, KeyRange};
 use crate::hash::digest;
 use crate::pair::Pair;
 use crate::tree::{self, Tree};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::Revision;
 use core::mem::size_of;
+pub(crate) use cost::VERSION as VERSION_COST;
 pub(crate) use kept::{Contradiction, KeptVersion, RestoredPair, RestoredVersion, VersionCursor};
 use key_versions::{KeyVersions, Older};
 pub use page::{REVISION_EMPTY, RangePage};
@@ -127,9 +129,69 @@ impl Store {
         range: &'a KeyRange,
         at: Revision,
     ) -> impl Iterator<Item = &'a Pair> {
-        let index = self.index.iter_from(range.start());
-        let index = index.take_while(|entry| range.contains(tree::Item::key(*entry)));
-        index.filter_map(move |entry| entry.at(at))
+        // Keys that are deleted now matter only to a read of the past.
+        self.entries(range, at >= self.newest).filter_map(move |entry| entry.at(at))
+    }
+
+    /// For each key of the range that the last compaction has left, its pair at revision `at`, if it had one. Sweep
+    /// progress does not affect the result.
+    pub(crate) fn retained<'a>(
+        &'a self,
+        range: &'a KeyRange,
+        at: Revision,
+    ) -> impl Iterator<Item = Option<&'a Pair>> {
+        let compacted = self.compacted.unwrap_or_default();
+        let is_retained =
+            move |entry: &&KeyVersions| entry.now().is_some() || entry.last.modified() >= compacted;
+        self.entries(range, false).filter(is_retained).map(move |entry| entry.at(at))
+    }
+
+    fn entries<'a>(
+        &'a self,
+        range: &'a KeyRange,
+        skip_deleted: bool,
+    ) -> impl Iterator<Item = &'a KeyVersions> {
+        let entries = self.index.iter_from(range.start()).skip_weightless(skip_deleted);
+        entries.take_while(|entry| range.contains(tree::Item::key(*entry)))
+    }
+
+    /// The changes of a range in the first `revisions_max` revisions from `from` on that have any, found through the
+    /// versions of its keys; also the number of keys. `None` if the range has more than `keys_max` keys, deleted ones
+    /// included. `from` must not be below the compacted revision.
+    pub(crate) fn changes_by_key(
+        &self,
+        range: &KeyRange,
+        from: Revision,
+        revisions_max: usize,
+        keys_max: usize,
+    ) -> Option<(Vec<Changes>, usize)> {
+        let entries: Vec<_> = self.entries(range, false).take(keys_max + 1).collect();
+        if entries.len() > keys_max {
+            return None;
+        }
+        let mut positions = BTreeMap::<Revision, Vec<u32>>::new();
+        for entry in &entries {
+            for version in entry.versions_from(from) {
+                let is_full = positions.len() >= revisions_max;
+                if is_full && positions.last_key_value()?.0 < &version.modified() {
+                    break;
+                }
+                positions.entry(version.modified()).or_default().push(version.sub_revision());
+                if positions.len() > revisions_max {
+                    positions.pop_last();
+                }
+            }
+        }
+        let changes = |(revision, mut positions): (Revision, Vec<u32>)| {
+            let all = &self.history.get(&revision)?.changes;
+            if positions.len() == all.len() {
+                return Some(Changes { revision, changes: all.clone() });
+            }
+            positions.sort_unstable();
+            let changes = positions.iter().map(|at| all.get(*at as usize).cloned());
+            Some(Changes { revision, changes: changes.collect::<Option<_>>()? })
+        };
+        Some((positions.into_iter().map(changes).collect::<Option<_>>()?, entries.len()))
     }
 
     /// Writes `key` in the revision that is being built. `make` gets the current pair and the sub-revision of the

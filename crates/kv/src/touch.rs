@@ -94,7 +94,7 @@ impl Command {
         ranges
     }
 
-    /// The leases to which the command attaches keys.
+    /// The leases to which the command attaches keys, each once: authorization visits all keys of each.
     #[must_use]
     pub fn leases(&self) -> Vec<i64> {
         let mut leases = Vec::new();
@@ -103,6 +103,8 @@ impl Command {
             Self::Txn(txn) => leases_of(txn, &mut leases),
             _ => {}
         }
+        leases.sort_unstable();
+        leases.dedup();
         leases
     }
 }

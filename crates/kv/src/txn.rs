@@ -3,11 +3,12 @@
 //!
 //! So nothing can fail half way, and there is nothing to undo.
 
+use crate::budget::{ResponseBudget, TxnBudget};
 use crate::command::{
-    Compare, CompareHow, CompareWith, DeleteRange, KeyValue, KvError, OpReply, Put, RangeQuery,
-    Txn, TxnOp, TxnReply,
+    Compare, CompareHow, CompareWith, DeleteRange, KeyRange, KeyValue, KvError, OpReply, Put,
+    RangeQuery, Txn, TxnOp, TxnReply,
 };
-use crate::pair::Fields;
+use crate::pair::{Fields, Pair};
 use crate::range;
 use crate::revision::RevisionDraft;
 use crate::state::State;
@@ -41,26 +42,40 @@ enum TxnStep<'a> {
     Txn(TxnPlan<'a>),
 }
 
-/// Selects the branches, including nested ones, and checks their operations, all against the initial state.
-pub(crate) fn plan<'a>(state: &State, txn: &'a Txn) -> Result<TxnPlan<'a>, KvError> {
-    let succeeded = txn.compare.iter().all(|compare| holds(&state.store, compare));
+/// Selects the branches, including nested ones, and checks their operations and their cost, all against the initial
+/// state.
+pub(crate) fn plan<'a>(
+    state: &State,
+    txn: &'a Txn,
+    budget: &mut TxnBudget<'a>,
+) -> Result<TxnPlan<'a>, KvError> {
+    let mut succeeded = true;
+    for compare in &txn.compare {
+        succeeded = succeeded && holds(&state.store, compare, budget)?;
+    }
     let taken = if succeeded { &txn.success } else { &txn.failure };
-    let steps = taken.iter().map(|op| step(state, op)).collect::<Result<_, _>>()?;
+    let steps = taken.iter().map(|op| step(state, op, budget)).collect::<Result<_, _>>()?;
     Ok(TxnPlan { succeeded, steps })
 }
 
-fn step<'a>(state: &State, op: &'a TxnOp) -> Result<TxnStep<'a>, KvError> {
+fn step<'a>(
+    state: &State,
+    op: &'a TxnOp,
+    budget: &mut TxnBudget<'a>,
+) -> Result<TxnStep<'a>, KvError> {
     Ok(match op {
         TxnOp::Range(query) => {
             range::check_window(&state.store, query)?;
+            budget.range(&state.store, query)?;
             TxnStep::Range(query)
         }
         TxnOp::Put(put) => {
             check_put(state, put)?;
+            budget.put(&state.store, put)?;
             TxnStep::Put(put)
         }
         TxnOp::DeleteRange(delete) => TxnStep::Delete(delete),
-        TxnOp::Txn(txn) => TxnStep::Txn(plan(state, txn)?),
+        TxnOp::Txn(txn) => TxnStep::Txn(plan(state, txn, budget)?),
     })
 }
 
@@ -77,21 +92,29 @@ pub(crate) fn check_put(state: &State, put: &Put) -> Result<(), KvError> {
 }
 
 /// Runs a plan. Operations see what earlier ones did.
-pub(crate) fn run(draft: &mut RevisionDraft<'_>, plan: &TxnPlan<'_>) -> TxnReply {
-    let replies = plan.steps.iter().map(|step| run_step(draft, step)).collect();
+pub(crate) fn run(
+    draft: &mut RevisionDraft<'_>,
+    plan: &TxnPlan<'_>,
+    response: &mut ResponseBudget<'_>,
+) -> TxnReply {
+    let replies = plan.steps.iter().map(|step| run_step(draft, step, response)).collect();
     TxnReply { succeeded: plan.succeeded, replies }
 }
 
-fn run_step(draft: &mut RevisionDraft<'_>, step: &TxnStep<'_>) -> OpReply {
+fn run_step(
+    draft: &mut RevisionDraft<'_>,
+    step: &TxnStep<'_>,
+    response: &mut ResponseBudget<'_>,
+) -> OpReply {
     match step {
         TxnStep::Range(query) => {
             let before = draft.store().revision();
             let newest = base::mutant!(TxnReadsBefore, draft.revision(), before);
-            OpReply::Range(range::evaluate(draft.store(), query, newest))
+            OpReply::Range(range::evaluate_within(draft.store(), query, newest, response))
         }
         TxnStep::Put(put) => run_put(draft, put),
-        TxnStep::Delete(delete) => run_delete(draft, delete),
-        TxnStep::Txn(plan) => OpReply::Txn(run(draft, plan)),
+        TxnStep::Delete(delete) => run_delete(draft, delete, response),
+        TxnStep::Txn(plan) => OpReply::Txn(run(draft, plan, response)),
     }
 }
 
@@ -102,21 +125,38 @@ pub(crate) fn run_put(draft: &mut RevisionDraft<'_>, put: &Put) -> OpReply {
 }
 
 /// A deletion; it has nothing to check.
-pub(crate) fn run_delete(draft: &mut RevisionDraft<'_>, delete: &DeleteRange) -> OpReply {
+pub(crate) fn run_delete(
+    draft: &mut RevisionDraft<'_>,
+    delete: &DeleteRange,
+    response: &mut ResponseBudget<'_>,
+) -> OpReply {
     let gone = draft.delete(&delete.range);
     let deleted = gone.len() as u64;
-    let previous = gone.into_iter().filter(|_| delete.want_previous);
-    OpReply::DeleteRange { deleted, previous: previous.map(KeyValue::from).collect() }
+    let mut previous = if delete.want_previous { gone } else { Vec::new() };
+    response.admit(&mut previous);
+    OpReply::DeleteRange { deleted, previous: previous.into_iter().map(KeyValue::from).collect() }
 }
 
 /// Whether a comparison holds for every key of its range. A range without keys counts as one all-zero pair, except
 /// that every value comparison fails, even `NotEqual`.
-fn holds(store: &Store, compare: &Compare) -> bool {
-    let page = store.range(&compare.range, store.revision(), usize::MAX);
-    if page.pairs.is_empty() {
-        return !matches!(compare.with, CompareWith::Value(_)) && holds_for(compare, &NOTHING);
+fn holds(store: &Store, compare: &Compare, budget: &mut TxnBudget<'_>) -> Result<bool, KvError> {
+    let operand = if let CompareWith::Value(value) = &compare.with { Some(value) } else { None };
+    let mut test = |kv: &Pair| {
+        let kv = kv.fields();
+        budget.visit(kv.key.len() + operand.map_or(0, |it| it.len().min(kv.value.len())))?;
+        Ok(holds_for(compare, &kv))
+    };
+    let mut found = None;
+    if let KeyRange::One(key) = &compare.range {
+        found = store.get(key, store.revision()).map(test).transpose()?;
+    } else {
+        for kv in store.pairs(&compare.range, store.revision()) {
+            if !*found.insert(test(kv)?) {
+                break;
+            }
+        }
     }
-    page.pairs.iter().all(|kv| holds_for(compare, &kv.fields()))
+    Ok(found.unwrap_or_else(|| operand.is_none() && holds_for(compare, &NOTHING)))
 }
 
 const NOTHING: Fields<'_> = Fields {

@@ -48,7 +48,9 @@ impl WatchFilter {
         (!selected.is_empty()).then_some(Changes { revision: changes.revision, changes: selected })
     }
 
-    fn trim(&self, change: &Change) -> Change {
+    /// The change as the watch receives it.
+    #[must_use]
+    pub fn trim(&self, change: &Change) -> Change {
         Change {
             kv: change.kv.clone(),
             deleted: change.deleted,
@@ -65,6 +67,8 @@ pub struct ChangesPage {
     /// The revision at which to resume. It is above the current revision once all history was examined, even if
     /// nothing matched.
     pub next: Revision,
+    /// How many keys and changes were visited: the cost of the page.
+    pub visited: usize,
 }
 
 /// The requested history has been compacted.
@@ -74,41 +78,67 @@ pub struct Compacted {
     pub oldest: Revision,
 }
 
-/// The matching changes of at most `revisions_max` (at least one) revisions from `from` on. The limit counts examined
-/// revisions, matching or not, to bound the cost, so a page may be empty although more follow. A page also ends at
+impl Change {
+    /// The bytes of its keys and values, the previous ones included.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.kv.bytes().saturating_add(self.previous.as_ref().map_or(0, Pair::bytes))
+    }
+}
+
+/// Rejects a watch from a compacted revision.
+pub(crate) fn check_retained(store: &Store, from: Revision) -> Result<(), Compacted> {
+    let oldest = store.compacted().filter(|oldest| from < *oldest);
+    oldest.map_or(Ok(()), |oldest| Err(Compacted { oldest }))
+}
+
+/// The matching changes of at most `revisions_max` (at least one) revisions from `from` on. A page also ends at
 /// `WATCH_BATCH_BYTES_MAX`.
+///
+/// A range of few keys is read through their versions, so that changes of other keys cost nothing. Otherwise the
+/// history is scanned, and the limit counts all revisions, matching or not: a page may be empty although more follow.
 pub(crate) fn changes(
     store: &Store,
     filter: &WatchFilter,
     from: Revision,
     revisions_max: usize,
 ) -> Result<ChangesPage, Compacted> {
-    if let Some(oldest) = store.compacted().filter(|oldest| from < *oldest) {
-        return Err(Compacted { oldest });
-    }
+    check_retained(store, from)?;
     if from > store.revision() {
-        return Ok(ChangesPage { batches: Vec::new(), next: from });
+        return Ok(ChangesPage { batches: Vec::new(), next: from, visited: 0 });
     }
-    let mut page = ChangesPage { batches: Vec::new(), next: store.revision().next() };
-    let mut bytes = 0u64;
-    for (seen, changes) in store.since(from).enumerate() {
-        let wanted = filter.select(&changes);
-        bytes = bytes.saturating_add(wanted.as_ref().map_or(0, size));
-        let full = bytes > WATCH_BATCH_BYTES_MAX && !page.batches.is_empty();
-        if seen >= revisions_max.max(1) || full {
-            page.next = changes.revision;
-            break;
-        }
-        page.batches.extend(wanted);
-    }
+    let (limit, end) = (revisions_max.max(1), store.revision().next());
+    let keys_max = usize::try_from(end.0 - from.0).map_or(limit, |behind| behind.min(limit));
+    // The revision after the last one that fits says where the next page begins.
+    let page = match store.changes_by_key(&filter.range, from, limit.saturating_add(1), keys_max) {
+        Some((changes, keys)) => page(filter, changes.into_iter(), limit, end, keys),
+        None => page(filter, store.since(from), limit, end, keys_max),
+    };
     base::invariant!(I59, page.next > from);
     Ok(page)
 }
 
-/// The bytes of keys and values that are sent to the client.
-fn size(changes: &Changes) -> u64 {
-    let of = |change: &Change| {
-        change.kv.bytes().saturating_add(change.previous.as_ref().map_or(0, Pair::bytes))
-    };
-    changes.changes.iter().map(of).fold(0, u64::saturating_add)
+/// Filters the first revisions of `history`, which ends before `end`. Finding it has already cost `visited`.
+fn page(
+    filter: &WatchFilter,
+    history: impl Iterator<Item = Changes>,
+    limit: usize,
+    end: Revision,
+    visited: usize,
+) -> ChangesPage {
+    let mut page = ChangesPage { batches: Vec::new(), next: end, visited };
+    let mut bytes = 0u64;
+    for (seen, changes) in history.enumerate() {
+        if seen >= limit {
+            return ChangesPage { next: changes.revision, ..page };
+        }
+        page.visited += changes.changes.len();
+        let Some(wanted) = filter.select(&changes) else { continue };
+        bytes = wanted.changes.iter().map(Change::bytes).fold(bytes, u64::saturating_add);
+        if bytes > WATCH_BATCH_BYTES_MAX && !page.batches.is_empty() {
+            return ChangesPage { next: changes.revision, ..page };
+        }
+        page.batches.push(wanted);
+    }
+    page
 }

@@ -51,7 +51,7 @@ pub(crate) fn write(
         if !turn.space.admits(log.me, log.members(), command.is_free(), left) {
             return Err(RequestError::NoSpace);
         }
-        turn.requests.admit(now, id, group, body.len())?;
+        turn.requests.admit(now, id, group, body.len() + command.copied_bytes())?;
         if command.waits_for_sweep() {
             writes.wait_for_sweep(id);
         }

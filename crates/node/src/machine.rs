@@ -37,8 +37,12 @@ impl GroupMachine {
         }
     }
 
-    /// Applies one committed entry.
-    pub(crate) fn apply(&mut self, entry: &Entry) -> Result<Option<Response>, UnknownCommand> {
+    /// Applies one committed entry. `is_awaited` says whether a client of this node may wait for its response.
+    pub(crate) fn apply(
+        &mut self,
+        entry: &Entry,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Result<Option<Response>, UnknownCommand> {
         let command = entry.kind == EntryKind::Command;
         match self {
             Self::Metadata(metadata) => {
@@ -58,8 +62,9 @@ impl GroupMachine {
                 Ok(metadata.apply(entry.index, change.map(|(_, change)| change)))
             }
             Self::Service(state) if command => {
-                let answer = state.apply(entry.index, entry.clock, &entry.body)?;
-                Ok(Some(Response::Service(answer)))
+                let answer = state.apply(entry.index, entry.clock, &entry.body, is_awaited)?;
+                let dropped = Response::Error(RequestError::OutcomeLost);
+                Ok(Some(answer.map_or(dropped, Response::Service)))
             }
             Self::Service(state) => {
                 state.skip(entry.index);

@@ -159,7 +159,7 @@ impl Replica {
     }
 
     fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
-        let Self { log, state, writes, .. } = self;
+        let Self { log, state, writes, watches, .. } = self;
         let group = log.sender.group;
         turn.wal.committed(turn.clock, group, log.retained.incarnation, commit);
         while state.machine.applied() < commit {
@@ -168,11 +168,14 @@ impl Replica {
                 base::invariant!(I75, false, "{index} is committed and not in the log");
                 return;
             };
-            let Ok(response) = state.apply(entry, turn.now) else {
+            let Ok(response) = state.apply(entry, turn.now, &|| writes.pending.awaits(entry))
+            else {
                 *turn.halt = Some(Halt::UnknownCommand { group, index });
                 return;
             };
             writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
+            // Before the next entry, which may compact these changes.
+            state.service().into_iter().for_each(|service| watches.on_changed(service));
         }
         writes.resolve_old_writes(turn.now, log, state);
     }
@@ -362,9 +365,7 @@ impl Replica {
         let members = Members::decode(&kept.contents.members);
         let members = members.unwrap_or_else(|_| self.initial_members.clone());
         turn.out.push(Action::Job(Job::drop_state(state.replace(machine, place, clock))));
-        if let Some(service) = base::mutant!(WatchSkipsInstall, None, state.machine.service()) {
-            self.watches.skip_history(State::revision(service));
-        }
+        state.service().into_iter().for_each(|service| self.watches.on_installed(service));
         checkpoints.stored.on_installed(kept);
         writes.pending.on_skipped(index, &mut writes.outcomes);
         self.advance(turn);

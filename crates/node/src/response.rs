@@ -194,6 +194,8 @@ pub struct Queues {
     pub watches_stalled: usize,
     /// How often a watch has run out of credit since the lane started.
     pub watch_stalls: u64,
+    /// Bytes of changes that watches have yet to receive, at most [`base::limits::WATCH_BACKLOG_BYTES_MAX`].
+    pub watch_backlog_bytes: u64,
 }
 
 /// A notification to a watch.

@@ -12,8 +12,9 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::limits::WATCHES_MAX;
-use base::{GroupId, Revision, Time, WatchKey, mutant};
+use base::{GroupId, Time, WatchKey, mutant};
 use core::ops::Bound;
+use service::state::Compacted;
 
 /// How many watches one turn authorizes again: all of them in less than a second.
 const CHECKS_PER_TURN: usize = WATCHES_MAX / 8;
@@ -46,11 +47,9 @@ impl WatchTable {
         open: WatchOpen,
         out: &mut Vec<Action>,
     ) {
-        let (term, event) = match self.try_open(host, authorizer, now, key, open) {
-            Ok((term, revision)) => (term, WatchEvent::Opened { revision }),
-            Err(why) => (1, WatchEvent::Error(why)),
-        };
-        out.push(Action::Watch { key, term, event });
+        if let Err(why) = self.try_open(host, authorizer, now, key, open, out) {
+            out.push(Action::Watch { key, term: 1, event: WatchEvent::Error(why) });
+        }
     }
 
     fn try_open(
@@ -60,7 +59,8 @@ impl WatchTable {
         now: Time,
         key: WatchKey,
         open: WatchOpen,
-    ) -> Result<(u64, Revision), RequestError> {
+        out: &mut Vec<Action>,
+    ) -> Result<(), RequestError> {
         if !knows_users(host) {
             return Err(RequestError::RightsUnconfirmed);
         }
@@ -80,11 +80,18 @@ impl WatchTable {
             return Err(RequestError::TooManyRequests);
         }
         let replica = host.wake(now, group).ok_or(RequestError::NoSuchKeyspace)?;
-        let state = replica.machine().service().filter(|it| it.can_watch(&open.filter));
-        let current = state.ok_or(RequestError::NoSuchKeyspace)?.revision();
-        self.all.insert(key, WatchEntry { group, request });
+        let state = replica.state.service().filter(|it| it.can_watch(&open.filter));
+        let (state, term) = (state.ok_or(RequestError::NoSuchKeyspace)?, replica.log.term());
+        let event = WatchEvent::Opened { revision: state.revision() };
+        out.push(Action::Watch { key, term, event });
+        match replica.watches.open(key, open, state) {
+            Ok(()) => drop(self.all.insert(key, WatchEntry { group, request })),
+            Err(Compacted { oldest }) => {
+                out.push(Action::Watch { key, term, event: WatchEvent::Compacted { oldest } });
+            }
+        }
         replica.log.dirty = true;
-        Ok((replica.log.term(), replica.watches.open(key, open, current)))
+        Ok(())
     }
 
     /// Runs `update` on the watches of the group that serves `key`.

@@ -1,26 +1,28 @@
-//! Serves the watches of one group. A watch is a cursor into the applied history that advances only while it has
+//! Serves the watches of one group. A watch is a cursor into the group's changes that advances only while it has
 //! credit, so no queue can overflow.
 //!
-//! Watches with the same filter and revision form a cohort, whose events are read once and shared, even across turns.
-//! Notifications have the lowest priority, and are bounded per turn and rate-limited. Cohorts are served round-robin,
-//! and one that had to wait gets a larger batch. So a put never waits for ten thousand watchers.
+//! Each new change wakes only the watches of its key ([`feeds`]). Watches with the same filter and revision form a
+//! cohort, whose events are read once and shared, even across turns. Notifications have the lowest priority, and are
+//! bounded per turn and rate-limited. Cohorts are served round-robin, and one that had to wait gets a larger batch. So
+//! a put never waits for ten thousand watchers.
 
 mod cohorts;
+mod feeds;
+mod index;
 mod limiter;
 
 use crate::event::{Action, Queues, WatchEvent, WatchOpen};
 use alloc::collections::BTreeMap;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::limits::WATCH_BATCH_REVISIONS_MAX;
+use base::limits::WATCH_BACKLOG_BYTES_MAX;
 use base::{Revision, Time, WatchKey, sometimes};
-use cohorts::{CohortBatch, CohortId, Cohorts};
+use cohorts::{CohortBatch, CohortId, Cohorts, WatchCursor};
+use feeds::Feeds;
 use limiter::RateLimiter;
-use service::request::Filter;
-use service::state::{self, Compacted, State};
+use service::state::{Compacted, State, WatchPage};
 
-/// Scanning this many revisions costs as much as notifying one watch.
-const REVISIONS_PER_WORK: u64 = 16;
+/// Visiting this many changes costs as much as notifying one watch.
+const VISITS_PER_WORK: usize = 16;
 
 #[derive(Debug)]
 struct Watch {
@@ -29,25 +31,24 @@ struct Watch {
 }
 
 /// I110: a watch is either in exactly one cohort or out of credit.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 enum WatchPosition {
     /// A member of this cohort.
     InCohort(CohortId),
     /// Out of credit.
-    Stalled(Arc<Filter>, Revision),
+    Stalled(WatchCursor),
 }
 
 /// The watches of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
     open: BTreeMap<WatchKey, Watch>,
-    /// All watches that have credit.
     cohorts: Cohorts,
+    feeds: Feeds,
     /// Each has the watch to notify and the watches that must be up to date.
     progress_requests: Vec<(WatchKey, Vec<WatchKey>)>,
     /// The watches that ended since the last `fill`.
     ended: Vec<WatchKey>,
-    seen: Revision,
     limiter: RateLimiter,
     /// The number of watches without credit. `stalls` counts how often one ran out.
     stalled: usize,
@@ -55,41 +56,56 @@ pub(crate) struct Watches {
 }
 
 impl Watches {
-    /// Opens a watch and returns the current revision.
-    pub(crate) fn open(&mut self, key: WatchKey, open: WatchOpen, current: Revision) -> Revision {
+    /// Opens a watch, unless it starts at a compacted revision.
+    pub(crate) fn open(
+        &mut self,
+        key: WatchKey,
+        open: WatchOpen,
+        state: &State,
+    ) -> Result<(), Compacted> {
+        self.on_changed(state);
         let WatchOpen { filter, from, credit, .. } = open;
-        if from.is_some_and(|from| from <= current) {
+        let next = from.unwrap_or(state.revision().next());
+        if next <= state.revision() {
             sometimes!(WatchCaughtUp);
+            state.check_retained(next).inspect_err(|_| sometimes!(WatchCompacted))?;
         }
-        let (filter, next) = (self.cohorts.shared(filter), from.unwrap_or(current.next()));
-        let position = WatchPosition::Stalled(filter, next);
+        let cursor = (self.feeds.of(filter), next);
+        self.cohorts.stall(cursor);
         self.stalled += 1;
-        self.open.insert(key, Watch { credit: 0, position });
+        self.open.insert(key, Watch { credit: 0, position: WatchPosition::Stalled(cursor) });
+        self.feeds.update(cursor.0, &self.cohorts);
         self.credit(key, credit);
-        current
+        Ok(())
     }
 
     /// Grants a watch more credit.
     pub(crate) fn credit(&mut self, key: WatchKey, batches: u32) {
         let Some(watch) = self.open.get_mut(&key) else { return };
         watch.credit = watch.credit.saturating_add(batches);
-        if let WatchPosition::Stalled(filter, next) = &watch.position
+        if let WatchPosition::Stalled((feed, next)) = watch.position
             && watch.credit > 0
         {
-            let next = base::mutant!(SlowWatchSkips, *next, self.seen.next().max(*next));
-            let cursor = (Arc::clone(filter), next);
-            watch.position = WatchPosition::InCohort(self.cohorts.join(cursor, key, self.seen));
+            self.cohorts.unstall((feed, next));
             self.stalled -= 1;
+            let next = base::mutant!(SlowWatchSkips, next, self.feeds.seen.next().max(next));
+            let cohort = self.cohorts.join((feed, next), key, &self.feeds);
+            watch.position = WatchPosition::InCohort(cohort);
         }
     }
 
     /// Closes a watch.
     pub(crate) fn close(&mut self, key: WatchKey) {
+        let Some((feed, _)) = self.cursor(key) else { return };
         match self.open.remove(&key).map(|watch| watch.position) {
             Some(WatchPosition::InCohort(cohort)) => self.cohorts.leave(cohort, key),
-            Some(WatchPosition::Stalled(..)) => self.stalled -= 1,
+            Some(WatchPosition::Stalled(cursor)) => {
+                self.cohorts.unstall(cursor);
+                self.stalled -= 1;
+            }
             None => {}
         }
+        self.feeds.update(feed, &self.cohorts);
     }
 
     /// Counts the open and the stalled watches.
@@ -98,26 +114,35 @@ impl Watches {
             watches: self.open.len(),
             watches_stalled: self.stalled,
             watch_stalls: self.stalls,
+            watch_backlog_bytes: self.feeds.bytes(),
             ..Queues::default()
         }
     }
 
-    /// A deliberate bug for a mutant: skips all watches ahead to `current` when the state is replaced.
-    pub(crate) fn skip_history(&mut self, current: Revision) {
-        let keys: Vec<WatchKey> = self.open.keys().copied().collect();
-        for key in keys {
-            let Some(Watch { credit, position }) = self.open.get(&key) else { continue };
-            let cursor = match position {
-                WatchPosition::InCohort(cohort) => self.cohorts.cursor(*cohort),
-                WatchPosition::Stalled(filter, next) => Some((Arc::clone(filter), *next)),
-            };
-            let (credit, Some((filter, next))) = (*credit, cursor) else { continue };
-            self.close(key);
-            self.stalled += 1;
-            let position = WatchPosition::Stalled(filter, next.max(current.next()));
-            self.open.insert(key, Watch { credit: 0, position });
-            self.credit(key, credit);
+    /// Takes the new changes of the state for the watches of their keys. Must be called after each applied entry.
+    pub(crate) fn on_changed(&mut self, state: &State) {
+        let Self { cohorts, feeds, .. } = self;
+        let (from, newest) = (feeds.seen.next(), state.revision());
+        if from <= newest && feeds.any_waits() {
+            let mut matched = Vec::new();
+            let read = state.each_change(from, |change| {
+                let revision = change.revision();
+                feeds.on_change(change, &mut matched);
+                matched.iter().for_each(|feed| cohorts.wake(*feed, revision));
+                feeds.shrink_to(WATCH_BACKLOG_BYTES_MAX, cohorts);
+            });
+            if read.is_err() {
+                feeds.skip_to(newest, cohorts);
+                cohorts.wake_all(feeds);
+            }
         }
+        feeds.seen = feeds.seen.max(newest);
+    }
+
+    /// The state was replaced by a checkpoint. The watches continue if its history reaches back far enough.
+    pub(crate) fn on_installed(&mut self, state: &State) {
+        self.feeds.seen = base::mutant!(WatchSkipsInstall, self.feeds.seen, state.revision());
+        self.on_changed(state);
     }
 
     /// Asks, at the end of the turn, whether all of these are up to date.
@@ -138,23 +163,20 @@ impl Watches {
         term: u64,
         out: &mut Vec<Action>,
     ) -> Vec<WatchKey> {
-        let revision = state.revision();
-        if revision > self.seen {
-            self.seen = revision;
-            self.cohorts.wake(revision);
-        }
         let budget = self.limiter.budget(now);
         let mut work = budget;
         while work > 0
             && let Some(cohort) = self.cohorts.turn()
+            && let Some(cursor) = self.cohorts.cursor(cohort)
         {
-            match self.cohorts.page(cohort, self.seen) {
+            match self.cohorts.page(cohort, self.feeds.seen) {
                 Some(page) => self.notify(cohort, &page, term, &mut work, out),
                 None => self.read(cohort, state, term, &mut work, out),
             }
+            self.feeds.update(cursor.0, &self.cohorts);
         }
         self.limiter.spend(now, budget - work);
-        self.notify_progress(revision, term, out);
+        self.notify_progress(state.revision(), term, out);
         core::mem::take(&mut self.ended)
     }
 
@@ -167,26 +189,27 @@ impl Watches {
         work: &mut usize,
         out: &mut Vec<Action>,
     ) {
-        let Some((filter, from)) = self.cohorts.cursor(cohort) else { return };
-        match state.changes(&filter, from, WATCH_BATCH_REVISIONS_MAX) {
+        let Some((feed, from)) = self.cohorts.cursor(cohort) else { return };
+        let Some(read) = self.feeds.read(feed, from, state) else { return };
+        match read {
             Err(Compacted { oldest }) => {
                 self.end(cohort, &WatchEvent::Compacted { oldest }, term, work, out);
             }
-            Ok(state::WatchPage { changes, next }) => {
+            Ok(WatchPage { changes, next, visited }) => {
                 base::invariant!(I72, next > from, "{next:?} after {from:?}");
-                *work = work.saturating_sub(read_cost(next, from));
                 if changes.is_empty() {
-                    if let Some((moved, to)) = self.cohorts.advance(cohort, next, self.seen) {
+                    *work -= 1;
+                    if let Some((moved, to)) = self.cohorts.advance(cohort, next, &self.feeds) {
                         moved
                             .iter()
                             .for_each(|key| self.set_position(*key, WatchPosition::InCohort(to)));
                     }
                 } else {
-                    let full = next <= state.revision();
-                    let page = CohortBatch { changes, filter, next, full };
+                    let page = CohortBatch { changes, next, full: next <= state.revision() };
                     self.cohorts.keep(cohort, page.clone());
                     self.notify(cohort, &page, term, work, out);
                 }
+                *work = work.saturating_sub(visited / VISITS_PER_WORK);
             }
         }
     }
@@ -200,23 +223,25 @@ impl Watches {
         work: &mut usize,
         out: &mut Vec<Action>,
     ) {
-        let (CohortBatch { changes, filter, next, .. }, revision) = (page, self.seen);
+        let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
+        let (cursor, revision) = ((feed, page.next), self.feeds.seen);
         while let Some(key) = (*work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
             *work -= 1;
             let Some(watch) = self.open.get_mut(&key) else { continue };
-            let event = WatchEvent::Changes { revision, changes: changes.clone() };
+            let event = WatchEvent::Changes { revision, changes: page.changes.clone() };
             out.push(Action::Watch { key, term, event });
             watch.credit -= 1;
-            let cursor = (Arc::clone(filter), *next);
             if watch.credit > 0 {
-                watch.position = WatchPosition::InCohort(self.cohorts.join(cursor, key, revision));
+                watch.position =
+                    WatchPosition::InCohort(self.cohorts.join(cursor, key, &self.feeds));
             } else {
-                watch.position = WatchPosition::Stalled(cursor.0, cursor.1);
+                watch.position = WatchPosition::Stalled(cursor);
+                self.cohorts.stall(cursor);
                 self.stalled += 1;
                 self.stalls += 1;
             }
         }
-        self.cohorts.put_back(cohort, revision);
+        self.cohorts.schedule(cohort, &self.feeds);
     }
 
     fn set_position(&mut self, key: WatchKey, position: WatchPosition) {
@@ -241,12 +266,16 @@ impl Watches {
             self.ended.push(key);
             out.push(Action::Watch { key, term, event: event.clone() });
         }
-        self.cohorts.put_back(cohort, self.seen);
+        self.cohorts.schedule(cohort, &self.feeds);
     }
 
     fn notify_progress(&mut self, revision: Revision, term: u64, out: &mut Vec<Action>) {
         for (key, all) in core::mem::take(&mut self.progress_requests) {
-            let up_to_date = all.iter().all(|key| self.next(*key) == Some(revision.next()));
+            let up_to_date = all.iter().all(|key| {
+                self.cursor(*key).is_some_and(|(feed, next)| {
+                    next <= revision.next() && !self.feeds.has_news(feed, next)
+                })
+            });
             if base::mutant!(ProgressTooEarly, up_to_date, true) {
                 sometimes!(ProgressNotified);
                 let event = WatchEvent::Progress { revision, all };
@@ -255,17 +284,11 @@ impl Watches {
         }
     }
 
-    /// The next revision of an open watch.
-    fn next(&self, key: WatchKey) -> Option<Revision> {
-        match &self.open.get(&key)?.position {
-            WatchPosition::InCohort(cohort) => self.cohorts.next(*cohort),
-            WatchPosition::Stalled(_, next) => Some(*next),
+    /// The cursor of an open watch.
+    fn cursor(&self, key: WatchKey) -> Option<WatchCursor> {
+        match self.open.get(&key)?.position {
+            WatchPosition::InCohort(cohort) => self.cohorts.cursor(cohort),
+            WatchPosition::Stalled(cursor) => Some(cursor),
         }
     }
-}
-
-/// The cost of reading a batch, in work units.
-fn read_cost(next: Revision, from: Revision) -> usize {
-    let looked = next.0.saturating_sub(from.0) / REVISIONS_PER_WORK;
-    usize::try_from(looked).unwrap_or(usize::MAX).saturating_add(1)
 }

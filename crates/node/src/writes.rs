@@ -235,6 +235,12 @@ impl Writes {
         self.placed.entry(index).or_default().push(PlacedWrite { owner, ballot, body });
     }
 
+    /// Whether this entry may be one of these writes.
+    pub(crate) fn awaits(&self, entry: &Entry) -> bool {
+        self.placed.contains_key(&entry.index)
+            || self.forwarded.values().any(|it| it.body == entry.body)
+    }
+
     /// Resolves the writes that waited for this index.
     pub(crate) fn on_applied(
         &mut self,

@@ -112,6 +112,15 @@ pub enum Filter {
     Counter,
 }
 
+/// One change of a service's state. A clone shares its keys and values.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// A change to an etcd key.
+    Etcd(kv::command::Change),
+    /// A new value of a counter.
+    Counter(Count),
+}
+
 /// A batch of watch events: whole revisions in order, shared by all watches that receive the same batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchChanges {
@@ -222,6 +231,15 @@ impl Command {
         }
     }
 
+    /// The most bytes that applying the command stores beyond its own size.
+    #[must_use]
+    pub fn copied_bytes(&self) -> usize {
+        match self {
+            Self::Etcd(command) => kv::quota::copied_bytes(command),
+            Self::Counter(_) => 0,
+        }
+    }
+
     /// Whether the response waits until the compacted data has been freed.
     #[must_use]
     pub const fn waits_for_sweep(&self) -> bool {
@@ -312,7 +330,71 @@ impl Query {
     }
 }
 
+impl Change {
+    /// The key by which watches find it; see [`Filter::keys`].
+    #[must_use]
+    pub fn key(&self) -> &[u8] {
+        match self {
+            Self::Etcd(change) => change.kv.key(),
+            Self::Counter(_) => &[],
+        }
+    }
+
+    /// The revision that it belongs to.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        match self {
+            Self::Etcd(change) => change.kv.modified(),
+            Self::Counter(count) => count.revision,
+        }
+    }
+
+    /// The bytes of the keys and values that it keeps in memory.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        match self {
+            Self::Etcd(change) => change.bytes(),
+            Self::Counter(_) => 0,
+        }
+    }
+}
+
 impl Filter {
+    /// A range that holds the key of every change that the watch may want.
+    #[must_use]
+    pub fn keys(&self) -> KeyRange {
+        match self {
+            Self::Etcd(filter) => filter.range.clone(),
+            Self::Counter => KeyRange::From(Bytes::new()),
+        }
+    }
+
+    /// Makes a batch of those `changes` that the watch wants. They must be whole revisions, in order.
+    pub fn select<'a>(&self, changes: impl Iterator<Item = &'a Change>) -> WatchChanges {
+        match self {
+            Self::Etcd(filter) => {
+                let wanted = changes.filter_map(|change| match change {
+                    Change::Etcd(change) => filter.wants(change).then(|| filter.trim(change)),
+                    Change::Counter(_) => None,
+                });
+                let wanted: Vec<_> = wanted.collect();
+                let revisions = wanted.chunk_by(|a, b| a.kv.modified() == b.kv.modified());
+                let batches = revisions.filter_map(|changes| {
+                    let revision = changes.first()?.kv.modified();
+                    Some(Changes { revision, changes: changes.into() })
+                });
+                WatchChanges::Etcd(batches.collect())
+            }
+            Self::Counter => {
+                let counts = changes.filter_map(|change| match change {
+                    Change::Counter(count) => Some(*count),
+                    Change::Etcd(_) => None,
+                });
+                WatchChanges::Counter(counts.collect())
+            }
+        }
+    }
+
     /// Calls `need` for each permission that the watch requires.
     pub fn each_need(&self, mut need: impl FnMut(Need)) {
         match self {

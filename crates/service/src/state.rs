@@ -2,7 +2,7 @@
 
 use crate::counter::{self, Counter};
 use crate::etcd;
-use crate::request::{Answer, ClientId, Command, Filter, Query, ServiceKind, WatchChanges};
+use crate::request::{Answer, Change, ClientId, Command, Filter, Query, ServiceKind, WatchChanges};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,6 +13,7 @@ use core::fmt;
 use kv::command::{Alarm, AlarmKind, KvError, Reply};
 use kv::machine::Machine;
 use kv::snapshot::SnapshotError;
+use kv::watch::ChangesPage;
 pub use kv::watch::Compacted;
 
 /// The state of one shard.
@@ -50,6 +51,8 @@ pub struct WatchPage {
     pub changes: WatchChanges,
     /// The revision at which to resume; above the current revision once all history was examined.
     pub next: Revision,
+    /// How many keys and changes were visited: the cost of the page.
+    pub visited: usize,
 }
 
 impl Summary {
@@ -83,16 +86,20 @@ impl State {
         }
     }
 
-    /// Applies the command at `index`, which the leader stamped with `clock`.
+    /// Applies the command at `index`, which the leader stamped with `clock`. A large response is built only if
+    /// `is_awaited` says that a client of this node may wait for it; otherwise the result is `None`.
     pub fn apply(
         &mut self,
         index: Index,
         clock: u64,
         body: &Bytes,
-    ) -> Result<Answer, UnknownCommand> {
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Result<Option<Answer>, UnknownCommand> {
         match self {
-            Self::Etcd(machine) => machine.apply(index, clock, body).map(Answer::Kv).ok(),
-            Self::Counter(counter) => counter.apply(index, body).map(Answer::Count).ok(),
+            Self::Etcd(machine) => {
+                machine.apply_for(index, clock, body, is_awaited).map(|it| it.map(Answer::Kv)).ok()
+            }
+            Self::Counter(counter) => counter.apply(index, body).map(Answer::Count).map(Some).ok(),
         }
         .ok_or(UnknownCommand)
     }
@@ -160,7 +167,32 @@ impl State {
         }
     }
 
-    /// The changes that match `filter` from revision `from` on. Examines at most `most` revisions.
+    /// Rejects a watch from a revision that is no longer kept.
+    pub fn check_retained(&self, from: Revision) -> Result<(), Compacted> {
+        match self {
+            Self::Etcd(machine) => machine.changes_since(from).map(drop),
+            Self::Counter(counter) => counter.changes(from, 1).map(drop),
+        }
+    }
+
+    /// Calls `visit` for every change from revision `from` on, in order.
+    pub fn each_change(
+        &self,
+        from: Revision,
+        mut visit: impl FnMut(Change),
+    ) -> Result<(), Compacted> {
+        match self {
+            Self::Etcd(machine) => machine.changes_since(from)?.for_each(|revision| {
+                revision.changes.iter().cloned().map(Change::Etcd).for_each(&mut visit);
+            }),
+            Self::Counter(counter) => {
+                counter.changes(from, usize::MAX)?.into_iter().map(Change::Counter).for_each(visit);
+            }
+        }
+        Ok(())
+    }
+
+    /// The changes that match `filter` from revision `from` on, of at most `most` revisions.
     pub fn changes(
         &self,
         filter: &Filter,
@@ -169,18 +201,19 @@ impl State {
     ) -> Result<WatchPage, Compacted> {
         match (self, filter) {
             (Self::Etcd(machine), Filter::Etcd(filter)) => {
-                let page = machine.changes(filter, from, most)?;
-                Ok(WatchPage { changes: WatchChanges::Etcd(page.batches.into()), next: page.next })
+                let ChangesPage { batches, next, visited } = machine.changes(filter, from, most)?;
+                Ok(WatchPage { changes: WatchChanges::Etcd(batches.into()), next, visited })
             }
             (Self::Counter(counter), Filter::Counter) => {
                 let changes = counter.changes(from, most)?;
                 let next = changes.last().map_or(counter.count().revision, |last| last.revision);
-                let next = next.next().max(from);
-                Ok(WatchPage { changes: WatchChanges::Counter(changes.into()), next })
+                let (next, visited) = (next.next().max(from), changes.len());
+                Ok(WatchPage { changes: WatchChanges::Counter(changes.into()), next, visited })
             }
             _ => Ok(WatchPage {
                 changes: WatchChanges::Etcd(Arc::new([])),
                 next: self.revision().next(),
+                visited: 0,
             }),
         }
     }

@@ -53,7 +53,7 @@ pub fn command(prng: &mut Prng, keys: u64, value: &str, leases: &[i64]) -> Comma
             Command::Put(vary(prng, put, leases))
         }
         5 | 6 => Command::DeleteRange(delete(prng, keys)),
-        7 => Command::Txn(nested(prng, keys, value)),
+        7 => Command::Txn(maybe_amplify(&mut prng.clone().fork(), nested(prng, keys, value))),
         _ => Command::Txn(txn(prng, keys, value)),
     }
 }
@@ -202,6 +202,24 @@ fn nested(prng: &mut Prng, keys: u64, value: &str) -> Txn {
     let (success, failure) = (vec![TxnOp::Put(beside), TxnOp::Txn(inner.clone())], vec![]);
     let deeper = Txn { compare, success, failure };
     Txn { compare: inner.compare, success: vec![TxnOp::Txn(deeper)], failure: inner.failure }
+}
+
+/// Sometimes adds hundreds of ranges to a transaction. Either their response is too large to be built on replicas where
+/// nobody waits for it, or they are more than a transaction may read.
+fn maybe_amplify(prng: &mut Prng, mut txn: Txn) -> Txn {
+    if !prng.chance(1, 6) {
+        return txn;
+    }
+    let revision = prng.chance(1, 2).then_some(Revision(1));
+    let range =
+        TxnOp::Range(RangeQuery { revision, keys_only: true, ..RangeQuery::of(everything()) });
+    let many = |op, count| {
+        TxnOp::Txn(Txn { compare: Vec::new(), success: vec![op; count], failure: Vec::new() })
+    };
+    let ranges = many(many(range, 16), prng.between(12, 20) as usize);
+    txn.success.push(ranges.clone());
+    txn.failure.push(ranges);
+    txn
 }
 
 fn compare(prng: &mut Prng, key: Bytes, value: &str) -> Compare {

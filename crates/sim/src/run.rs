@@ -456,6 +456,7 @@ impl Simulation {
                     }
                     chaos.on_leader(node, world);
                 }
+                Observed::Installed { node } => watchers.on_installed(node),
                 Observed::Behind { node } => chaos.on_behind(node, world),
                 Observed::Left { node } => operator.on_left(node, world),
                 Observed::Gone { node } => {

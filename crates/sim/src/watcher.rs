@@ -28,6 +28,9 @@ struct OpenWatch {
     stream: WatchClient,
     /// Received batches whose credit has not been returned.
     owed: u32,
+    /// It needs no history: it was opened at the present, or has had a progress notification. No compaction may
+    /// cancel it, however late its credit comes, unless its node installs a checkpoint.
+    caught_up: bool,
 }
 
 /// All watchers.
@@ -164,21 +167,29 @@ impl Watchers {
         &mut self,
         watcher: usize,
         received: WatchMessage,
-        world: &World,
+        world: &mut World,
         history: &mut History,
     ) {
         let Some(slot) = self.open.get_mut(watcher) else { return };
         let Some(place) = self.watch_histories.get_mut(watcher) else { return };
         let Some(watch_history) = history.watch_histories.get_mut(*place) else { return };
+        let Some(open) = slot.as_mut() else { return };
         match received {
             WatchMessage::Created(revision) => {
+                open.caught_up = watch_history.resume().is_none_or(|from| from > revision);
                 watch_history.from = watch_history.from.or(Some(revision.next()))
             }
             WatchMessage::Events(batches) => watch_history.batches.extend(batches),
             WatchMessage::Bookmark(revision) => {
+                open.caught_up = true;
                 watch_history.progress.push((revision, watch_history.batches.len()))
             }
             WatchMessage::Compacted(oldest) => {
+                if open.caught_up {
+                    let what =
+                        format!("watcher {watcher} was caught up, and compacted at {oldest}");
+                    world.found.push(Violation::new("watch", what));
+                }
                 watch_history.compacted = Some((oldest, world.applied()));
                 let next = watch_history.after(oldest);
                 *slot = None;
@@ -187,6 +198,12 @@ impl Watchers {
             }
             WatchMessage::Ended => *slot = None,
         }
+    }
+
+    /// A node has skipped entries. Its watches lack their changes if these are compacted.
+    pub fn on_installed(&mut self, node: usize) {
+        let of_node = self.open.iter_mut().flatten().filter(|open| open.node == node);
+        of_node.for_each(|open| open.caught_up = false);
     }
 
     /// A node is gone, and the watches at it.
@@ -227,7 +244,7 @@ fn open(
     match WatchClient::open(connection, watch_history, world.id(node), key, credit) {
         Ok((stream, open)) => {
             world.watch(node, key, open);
-            Some(OpenWatch { node, key, stream, owed: 0 })
+            Some(OpenWatch { node, key, stream, owed: 0, caught_up: false })
         }
         Err(what) => {
             world.found.push(Violation::new("api", what));

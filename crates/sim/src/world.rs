@@ -174,6 +174,11 @@ pub enum Observed {
         /// Which node.
         node: usize,
     },
+    /// A node has replaced its state of the default group with a checkpoint.
+    Installed {
+        /// Which node.
+        node: usize,
+    },
     /// A node takes over a checkpoint.
     Behind {
         /// Which node.

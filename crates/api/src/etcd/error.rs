@@ -58,6 +58,8 @@ statuses! {
     LEASE_PROVIDED = InvalidArgument, "lease is provided";
     /// A transaction is too large or too deep.
     TOO_MANY_OPS = InvalidArgument, "too many operations in txn request";
+    /// A transaction would read or copy more than a replica may spend on one entry. Not in etcd.
+    TXN_TOO_COSTLY = InvalidArgument, "txn request reads too much data, split it into smaller ones";
     /// One branch writes a key twice, or writes one that it also deletes.
     DUPLICATE_KEY = InvalidArgument, "duplicate key given in txn request";
     /// A sort order or target that does not exist.
@@ -258,6 +260,7 @@ impl From<KvError> for Status {
             KvError::KeyNotFound => Self::KEY_NOT_FOUND,
             KvError::LeaseNotFound => Self::LEASE_NOT_FOUND,
             KvError::TooManyOps => Self::TOO_MANY_OPS,
+            KvError::TxnTooCostly => Self::TXN_TOO_COSTLY,
             KvError::DuplicateKey => Self::DUPLICATE_KEY,
             KvError::Compacted { .. } => Self::COMPACTED,
             KvError::FutureRevision => Self::FUTURE_REVISION,

@@ -35,3 +35,4 @@ mod tls;
 mod tokens;
 mod users;
 mod verbs;
+mod watches;

@@ -1,7 +1,11 @@
 //! What a server takes in memory.
 
 use crate::harness::{Cluster, command, send, wait_until};
+use client::wire::request_op::Request as Op;
+use client::wire::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use client::{Client, Timeouts};
 use rustix::process::Signal;
+use tokio::runtime::Runtime;
 
 /// A field of `/proc/PID/status`, in KiB.
 fn kibibytes(pid: i32, field: &str) -> u64 {
@@ -28,4 +32,48 @@ fn a_start_takes_little_more_memory_than_running() {
     wait_until("it serves", put);
     let most = kibibytes(cluster.node(&node.name).pid.expect("it runs"), "VmHWM");
     assert!(most < running + (32 << 10), "{most} KiB, and {running} before");
+}
+
+fn txn(ops: impl IntoIterator<Item = Op>) -> TxnRequest {
+    let success = ops.into_iter().map(|op| RequestOp { request: Some(op) }).collect();
+    TxnRequest { success, ..Default::default() }
+}
+
+/// 20 x 20 x 20 nested ranges over 1,000 keys took more than a gigabyte on every node, and again at each start.
+#[test]
+fn a_small_transaction_cannot_take_the_memory_of_the_cluster() {
+    let cluster = Cluster::up("costly-txn", 3);
+    let nodes = cluster.ps();
+    let put = |key: String| Op::RequestPut(PutRequest { key: key.into(), ..Default::default() });
+    let range = RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
+    let many = |op, count| Op::RequestTxn(txn(vec![op; count]));
+    let peak = |at: usize| kibibytes(nodes[at].pid.expect("it runs"), "VmHWM") >> 10;
+    Runtime::new().expect("a runtime").block_on(async {
+        let connect = |at: usize| Client::connect(&[&nodes[at].endpoint], Timeouts::default());
+        let clients = [0, 1, 2].map(|at| connect(at).expect("the endpoint is valid"));
+        for hundred in 0..10 {
+            let puts = (0..100).map(|at| put(format!("k{hundred}{at:02}")));
+            clients[0].txn(txn(puts)).await.expect("it is written");
+        }
+        let before = [0, 1, 2].map(peak);
+        let ranges = Op::RequestRange(range.clone());
+        let cubed = many(many(many(ranges.clone(), 20), 20), 20);
+        let refused = clients[0].txn(txn([put("k-mark".into()), cubed])).await;
+        let refused = refused.expect_err("it reads too much").to_string();
+        assert!(refused.contains("reads too much data"), "{refused}");
+
+        // One that fits is answered in full, and only the node that was asked builds the response.
+        let fits = txn([many(many(ranges, 20), 10), put("other".into())]);
+        assert!(
+            prost::Message::encoded_len(&clients[0].txn(fits).await.expect("it fits")) > 2 << 20
+        );
+        for (at, client) in clients.iter().enumerate().skip(1) {
+            assert_eq!(client.range(range.clone()).await.expect("it serves").count, 1000);
+            assert!(peak(at) < before[at] + 16, "{} MiB, and {} before", peak(at), before[at]);
+        }
+
+        let RangeRequest { key, range_end, .. } = range;
+        let delete = DeleteRangeRequest { key, range_end, prev_kv: true };
+        assert_eq!(clients[1].delete(delete).await.expect("it deletes").prev_kvs.len(), 1000);
+    });
 }

@@ -20,7 +20,7 @@ pub(super) fn body(reader: &mut Reader) -> Read<(Envelope, Command)> {
     let command = match reader.u8()? {
         kind::PUT => Command::Put(read_put(reader)?),
         kind::DELETE_RANGE => Command::DeleteRange(read_delete(reader)?),
-        kind::TXN => Command::Txn(read_txn(reader, TXN_DEPTH_MAX)?),
+        kind::BOUNDED_TXN | kind::TXN => Command::Txn(read_txn(reader, TXN_DEPTH_MAX)?),
         kind::COMPACT => Command::Compact(Compact {
             revision: Revision(reader.varint()?),
             physical: read_flags(reader, 1, "compaction flags")? != 0,

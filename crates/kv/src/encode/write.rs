@@ -15,7 +15,7 @@ pub(super) fn body(out: &mut Vec<u8>, envelope: &Envelope, command: &Command) {
     match command {
         Command::Put(put) => write_put(out, put),
         Command::DeleteRange(delete) => write_delete(out, delete),
-        Command::Txn(txn) => write_txn(out, txn),
+        Command::Txn(txn) => write_txn(out, kind::BOUNDED_TXN, txn),
         Command::Compact(compact) => {
             out.put_u8(kind::COMPACT);
             out.put_varint(compact.revision.0);
@@ -93,8 +93,8 @@ fn write_delete(out: &mut Vec<u8>, delete: &DeleteRange) {
     out.put_u8(u8::from(delete.want_previous));
 }
 
-fn write_txn(out: &mut Vec<u8>, txn: &Txn) {
-    out.put_u8(kind::TXN);
+fn write_txn(out: &mut Vec<u8>, kind: u8, txn: &Txn) {
+    out.put_u8(kind);
     out.put_varint(txn.compare.len() as u64);
     txn.compare.iter().for_each(|compare| write_compare(out, compare));
     for branch in [&txn.success, &txn.failure] {
@@ -107,7 +107,7 @@ fn write_op(out: &mut Vec<u8>, op: &TxnOp) {
     match op {
         TxnOp::Put(put) => write_put(out, put),
         TxnOp::DeleteRange(delete) => write_delete(out, delete),
-        TxnOp::Txn(txn) => write_txn(out, txn),
+        TxnOp::Txn(txn) => write_txn(out, kind::TXN, txn),
         TxnOp::Range(query) => write_query(out, query),
     }
 }

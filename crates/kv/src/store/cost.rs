@@ -5,7 +5,7 @@
 use crate::pair::Pair;
 
 /// The overhead of a version: the pair's header, its tree slot, and slack in the tree and the allocator.
-pub(super) const VERSION: u64 = 320;
+pub(crate) const VERSION: u64 = 320;
 
 /// The overhead of a change in the history, including its revision's record.
 pub(super) const CHANGE: u64 = 128;

@@ -107,6 +107,13 @@ impl KeyVersions {
         !gone
     }
 
+    /// The versions from revision `from` on, the oldest first.
+    pub(super) fn versions_from(&self, from: Revision) -> impl Iterator<Item = &Pair> {
+        let older = self.older.iter().flat_map(move |older| older.iter_from(&from));
+        let last = Some(&self.last).filter(|last| last.modified() >= from);
+        older.map(|older| &older.pair).chain(last)
+    }
+
     /// Every version, the oldest first.
     pub(super) fn versions(&self) -> impl Iterator<Item = &Pair> {
         let older = self.older.iter().flat_map(Tree::iter);

@@ -42,11 +42,8 @@ fn kept_of(
 ) -> impl Iterator<Item = KeptVersion<'_>> {
     let compacted = compacted.unwrap_or_default();
     let retained_from = retained_from(entry, compacted);
-    let from = from.max(retained_from);
-    let older = entry.older.iter().flat_map(move |older| older.iter_from(&from));
-    let last = Some(&entry.last).filter(|last| last.modified() >= from);
     let first = first_at(entry, retained_from);
-    older.map(|older| &older.pair).chain(last).map(move |version| KeptVersion {
+    entry.versions_from(from.max(retained_from)).map(move |version| KeptVersion {
         first: version.modified() == first,
         sub_revision: if version.modified() >= compacted { version.sub_revision() } else { 0 },
         version,

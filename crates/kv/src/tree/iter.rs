@@ -11,17 +11,19 @@ pub(crate) struct Iter<'a, T: Item> {
     /// What is still to be visited, the deepest last.
     above: Vec<slice::Iter<'a, Branch<T>>>,
     leaf: slice::Iter<'a, T>,
+    /// Subtrees that weigh less are skipped.
+    weight_min: u64,
 }
 
 impl<'a, T: Item> Iter<'a, T> {
     pub(super) fn from_start(root: &'a TreeNode<T>) -> Self {
-        let mut iter = Self { above: Vec::new(), leaf: [].iter() };
+        let mut iter = Self { above: Vec::new(), leaf: [].iter(), weight_min: 0 };
         iter.descend(root);
         iter
     }
 
     pub(super) fn from(root: &'a TreeNode<T>, key: &T::Key) -> Self {
-        let mut iter = Self { above: Vec::new(), leaf: [].iter() };
+        let mut iter = Self { above: Vec::new(), leaf: [].iter(), weight_min: 0 };
         let mut node = root;
         loop {
             match node {
@@ -41,6 +43,11 @@ impl<'a, T: Item> Iter<'a, T> {
         }
     }
 
+    /// Skips the remaining subtrees without weight if `skip` is set. Single items without weight are still returned.
+    pub(crate) fn skip_weightless(self, skip: bool) -> Self {
+        Self { weight_min: u64::from(skip), ..self }
+    }
+
     fn descend(&mut self, mut node: &'a TreeNode<T>) {
         loop {
             match node {
@@ -50,7 +57,7 @@ impl<'a, T: Item> Iter<'a, T> {
                 }
                 TreeNode::Inner(branches) => {
                     let mut rest = branches.iter();
-                    let Some(branch) = rest.next() else { return };
+                    let Some(branch) = rest.find(|it| it.weight >= self.weight_min) else { return };
                     self.above.push(rest);
                     node = &branch.node;
                 }
@@ -60,7 +67,7 @@ impl<'a, T: Item> Iter<'a, T> {
 
     fn next_leaf(&mut self) -> Option<()> {
         let branch = loop {
-            match self.above.last_mut()?.next() {
+            match self.above.last_mut()?.find(|it| it.weight >= self.weight_min) {
                 Some(branch) => break branch,
                 None => self.above.pop(),
             };

@@ -26,7 +26,7 @@ pub(super) enum TreeNode<T: Item> {
 pub(super) struct Branch<T: Item> {
     /// At or below every key in the node, above every key of the branch before.
     fence: T::Fence,
-    weight: u64,
+    pub(super) weight: u64,
     pub(super) node: Arc<TreeNode<T>>,
 }
 

@@ -46,7 +46,9 @@ proptest! {
             bytes[at] = byte;
         }
         let bytes = Bytes::from(bytes);
-        if let Ok((envelope, command)) = decode(bytes.clone()) {
+        if let Ok((envelope, command)) = decode(bytes.clone())
+            && !kv::encode::is_unbounded_txn(&bytes)
+        {
             prop_assert_eq!(encode(&envelope, &command), bytes);
         }
     }

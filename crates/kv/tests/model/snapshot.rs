@@ -49,6 +49,7 @@ fn is_same(one: &Machine, other: &Machine) {
         assert_eq!(one.hash_at(revision), other.hash_at(revision));
         assert_eq!(one.query(&everything(revision)), other.query(&everything(revision)));
         let pages = [one, other].map(|it| it.changes(&filter, revision, usize::MAX));
+        let pages = pages.map(|page| page.map(|page| (page.batches, page.next)));
         assert_eq!(pages[0], pages[1]);
         assert_eq!(pages[0].is_ok(), revision >= oldest);
     }

@@ -1,6 +1,7 @@
 //! One test per rule of the keyspace.
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
+mod budget;
 mod build;
 mod compaction;
 mod large;

@@ -30,7 +30,8 @@ fn a_page_ends_between_revisions_and_says_where_to_go_on() {
     let keyspace = sample();
     let page = keyspace.0.changes(&of(all()), Revision(4), 2).unwrap();
     assert_eq!((story(&page.batches).len(), page.next), (2, Revision(6)));
-    let page = keyspace.0.changes(&of(one("d")), Revision(2), 2).unwrap();
+    let deletions = WatchFilter { no_put: true, ..of(all()) };
+    let page = keyspace.0.changes(&deletions, Revision(2), 2).unwrap();
     assert_eq!((page.batches.len(), page.next), (0, Revision(4)), "empty, but more to come");
     let page = keyspace.0.changes(&of(all()), Revision(6), 1).unwrap();
     assert_eq!((story(&page.batches), page.next), (vec!["6: -b -c".into()], Revision(7)));
@@ -108,4 +109,21 @@ fn a_page_ends_before_it_has_too_many_bytes() {
         from = page.next;
     }
     assert_eq!(sizes, [3, 3, 2, 1], "one revision alone is told whatever its size");
+}
+
+/// Each of 200 watches of one key that started 50,000 revisions back read all of these revisions.
+#[test]
+fn a_watch_of_few_keys_visits_no_changes_of_other_keys() {
+    let mut keyspace = Keyspace::with(&[("b1", "first")]);
+    for round in 0..5 {
+        let puts: Vec<_> = (0..100).map(|at| op_put(&format!("c{round}-{at}"), "v")).collect();
+        keyspace.txn(txn(puts));
+    }
+    keyspace.txn(txn([op_put("b2", "2"), op_put("a", "1"), op_delete(one("b1"))]));
+    for (range, last) in [(one("b1"), "8: -b1"), (span("b", "c"), "8: b2=2 -b1")] {
+        let page = keyspace.0.changes(&of(range), Revision(2), 3).unwrap();
+        assert_eq!(story(&page.batches), ["2: b1=first", last]);
+        assert_eq!(page.next, Revision(9));
+        assert!(page.visited <= 5, "{}", page.visited);
+    }
 }

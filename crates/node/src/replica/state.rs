@@ -32,13 +32,15 @@ impl AppliedState {
         Self { machine, place, clock, volatile, limits }
     }
 
-    /// Applies the next committed entry. Returns the response if the entry is a command.
+    /// Applies the next committed entry. Returns the response if the entry is a command. A large response is built
+    /// only if `is_awaited` says so.
     pub(super) fn apply(
         &mut self,
         entry: &Entry,
         now: Time,
+        is_awaited: &dyn Fn() -> bool,
     ) -> Result<Option<Response>, UnknownCommand> {
-        let response = self.machine.apply(entry)?;
+        let response = self.machine.apply(entry, is_awaited)?;
         (self.place, self.clock) = (entry.place(self.place.ballot), entry.clock);
         if let Some(state) = self.machine.service() {
             self.volatile.on_applied(state, now);

@@ -95,7 +95,7 @@ impl GroupCopy {
             let unknown = |_| {
                 RescueError::Unreadable(format!("a newer version wrote the command at {index}"))
             };
-            self.machine.apply(&entry).map_err(unknown)?;
+            self.machine.apply(&entry, &|| false).map_err(unknown)?;
             self.place = entry.place(self.place.ballot);
             self.clock = self.clock.max(entry.clock);
         }

@@ -1,10 +1,11 @@
 //! Groups watches with the same filter and revision into cohorts that share history reads, and schedules the cohorts
 //! round-robin.
 
+use super::feeds::{Cursors, FeedId, Feeds};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::sync::Arc;
+use alloc::vec::Vec;
 use base::{Revision, WatchKey};
-use service::request::{Filter, WatchChanges};
+use service::request::WatchChanges;
 
 /// Names a cohort; never used twice.
 pub(super) type CohortId = u64;
@@ -12,14 +13,13 @@ pub(super) type CohortId = u64;
 /// A cached batch is read again once this many newer revisions exist.
 const REREAD_REVISIONS: u64 = 64;
 
-/// A filter and the next revision to deliver.
-type WatchCursor = (Arc<Filter>, Revision);
+/// A feed and the next revision to deliver.
+pub(super) type WatchCursor = (FeedId, Revision);
 
 /// A batch of events for a cohort.
 #[derive(Clone, Debug)]
 pub(super) struct CohortBatch {
     pub(super) changes: WatchChanges,
-    pub(super) filter: Arc<Filter>,
     /// The members' next revision after this batch.
     pub(super) next: Revision,
     /// The batch is at its size limit, so reading again would give the same result.
@@ -29,38 +29,53 @@ pub(super) struct CohortBatch {
 /// A cohort, which is never empty.
 #[derive(Debug)]
 struct Cohort {
-    filter: Arc<Filter>,
+    feed: FeedId,
     /// I72: every earlier revision was delivered to all members or does not match the filter.
     next: Revision,
     members: BTreeSet<WatchKey>,
     /// The batch from `next` on that some watches already received. The rest get the same one, so it is built once
     /// and all end up in one cohort again.
     page: Option<CohortBatch>,
-    /// It has pending history and is in the queue.
-    due: bool,
 }
 
-/// All watches that have credit.
+/// The cursors of all watches, and the cohorts of those that have credit.
 #[derive(Debug, Default)]
 pub(super) struct Cohorts {
     all: BTreeMap<CohortId, Cohort>,
     /// I111: each cursor has at most one cohort, and each cohort is indexed under its cursor.
     cursors: BTreeMap<WatchCursor, CohortId>,
-    /// The cohorts that wait for new revisions.
-    parked: BTreeSet<(Revision, CohortId)>,
+    /// The cursors of the cohorts that wait for new changes.
+    parked: BTreeSet<WatchCursor>,
+    /// How many watches without credit stand at each cursor.
+    stalled: BTreeMap<WatchCursor, usize>,
     /// The cohorts with pending history, in service order. Removed cohorts are skipped lazily.
     queue: VecDeque<CohortId>,
     last: CohortId,
 }
 
+impl Cursors for Cohorts {
+    fn first(&self, feed: FeedId, from: Revision) -> Option<Revision> {
+        let range = (feed, from)..=(feed, Revision(u64::MAX));
+        let cohort = self.cursors.range(range.clone()).next().map(|(cursor, _)| cursor.1);
+        let stalled = self.stalled.range(range).next().map(|(cursor, _)| cursor.1);
+        cohort.into_iter().chain(stalled).min()
+    }
+}
+
 impl Cohorts {
-    /// A cohort's next revision.
-    pub(super) fn next(&self, id: CohortId) -> Option<Revision> {
-        self.all.get(&id).map(|cohort| cohort.next)
+    pub(super) fn cursor(&self, id: CohortId) -> Option<WatchCursor> {
+        self.all.get(&id).map(|cohort| (cohort.feed, cohort.next))
     }
 
-    pub(super) fn cursor(&self, id: CohortId) -> Option<WatchCursor> {
-        self.all.get(&id).map(|cohort| (Arc::clone(&cohort.filter), cohort.next))
+    /// Records a watch without credit.
+    pub(super) fn stall(&mut self, cursor: WatchCursor) {
+        *self.stalled.entry(cursor).or_default() += 1;
+    }
+
+    /// Undoes [`Cohorts::stall`].
+    pub(super) fn unstall(&mut self, cursor: WatchCursor) {
+        let left = self.stalled.remove(&cursor).map(|count| count - 1);
+        self.stalled.extend(left.filter(|left| *left > 0).map(|left| (cursor, left)));
     }
 
     /// A cohort's cached batch, unless many newer revisions exist. Lagging watches would never catch up if they
@@ -79,23 +94,11 @@ impl Cohorts {
         }
     }
 
-    /// Interns a filter, so that equal ones are stored once.
-    pub(super) fn shared(&self, filter: Filter) -> Arc<Filter> {
-        let from = (Arc::new(filter), Revision::ZERO);
-        let known = self.cursors.range(&from..).next().map(|((filter, _), _)| filter);
-        known.filter(|known| **known == from.0).map_or(from.0, Arc::clone)
-    }
-
     /// Adds a watch to the cohort at a cursor and returns that cohort.
-    pub(super) fn join(
-        &mut self,
-        cursor: WatchCursor,
-        key: WatchKey,
-        newest: Revision,
-    ) -> CohortId {
+    pub(super) fn join(&mut self, cursor: WatchCursor, key: WatchKey, feeds: &Feeds) -> CohortId {
         let id = match self.cursors.get(&cursor) {
             Some(id) => *id,
-            None => self.create(cursor, newest),
+            None => self.create(cursor, feeds),
         };
         self.add(id, key);
         id
@@ -108,24 +111,22 @@ impl Cohorts {
         }
     }
 
-    fn create(&mut self, cursor: WatchCursor, newest: Revision) -> CohortId {
+    fn create(&mut self, cursor: WatchCursor, feeds: &Feeds) -> CohortId {
         self.last += 1;
-        let (id, (filter, next)) = (self.last, cursor.clone());
-        let cohort = Cohort { filter, next, members: BTreeSet::new(), page: None, due: false };
-        self.all.insert(id, cohort);
+        let (id, (feed, next)) = (self.last, cursor);
+        self.all.insert(id, Cohort { feed, next, members: BTreeSet::new(), page: None });
         base::invariant!(I111, self.cursors.insert(cursor, id).is_none());
-        self.schedule(id, newest);
+        self.schedule(id, feeds);
         id
     }
 
-    /// Queues an unqueued cohort if it has pending history, and parks it otherwise.
-    fn schedule(&mut self, id: CohortId, newest: Revision) {
-        let Some(cohort) = self.all.get_mut(&id) else { return };
-        cohort.due = cohort.next <= newest;
-        if cohort.due {
+    /// Queues a cohort that is neither queued nor parked if it has something to read, and parks it otherwise.
+    pub(super) fn schedule(&mut self, id: CohortId, feeds: &Feeds) {
+        let Some((feed, next)) = self.cursor(id) else { return };
+        if feeds.has_news(feed, next) {
             self.queue.push_back(id);
         } else {
-            self.parked.insert((cohort.next, id));
+            self.parked.insert((feed, next));
         }
     }
 
@@ -147,17 +148,25 @@ impl Cohorts {
         if self.all.get(&id).is_some_and(|cohort| cohort.members.is_empty())
             && let Some(cohort) = self.all.remove(&id)
         {
-            self.parked.remove(&(cohort.next, id));
-            self.cursors.remove(&(cohort.filter, cohort.next));
+            self.parked.remove(&(cohort.feed, cohort.next));
+            self.cursors.remove(&(cohort.feed, cohort.next));
         }
     }
 
-    /// Queues the cohorts that have pending history up to `newest`.
-    pub(super) fn wake(&mut self, newest: Revision) {
-        while let Some((next, id)) = self.parked.first().copied().filter(|it| it.0 <= newest) {
-            self.parked.remove(&(next, id));
-            self.schedule(id, newest);
+    /// Queues the parked cohorts of a feed that has a change at `revision`.
+    pub(super) fn wake(&mut self, feed: FeedId, revision: Revision) {
+        let waiting = (feed, Revision::ZERO)..=(feed, revision);
+        while let Some(cursor) = self.parked.range(waiting.clone()).next().copied() {
+            self.parked.remove(&cursor);
+            self.queue.extend(self.cursors.get(&cursor));
         }
+    }
+
+    /// Schedules all parked cohorts again.
+    pub(super) fn wake_all(&mut self, feeds: &Feeds) {
+        let parked = core::mem::take(&mut self.parked);
+        let ids: Vec<_> = parked.iter().filter_map(|it| self.cursors.get(it).copied()).collect();
+        ids.into_iter().for_each(|id| self.schedule(id, feeds));
     }
 
     /// Whether any cohort is queued.
@@ -165,20 +174,9 @@ impl Cohorts {
         !self.queue.is_empty()
     }
 
-    /// Dequeues the next cohort. The caller must notify it, advance it or put it back.
+    /// Dequeues the next cohort. The caller must advance it or schedule it again.
     pub(super) fn turn(&mut self) -> Option<CohortId> {
-        loop {
-            let id = self.queue.pop_front()?;
-            if let Some(cohort) = self.all.get_mut(&id) {
-                cohort.due = false;
-                return Some(id);
-            }
-        }
-    }
-
-    /// Queues the remaining members of a partly served cohort again.
-    pub(super) fn put_back(&mut self, id: CohortId, newest: Revision) {
-        self.schedule(id, newest);
+        core::iter::from_fn(|| self.queue.pop_front()).find(|id| self.all.contains_key(id))
     }
 
     /// Advances a dequeued cohort to `next`. If another cohort is there, the smaller merges into the larger; returns
@@ -187,10 +185,10 @@ impl Cohorts {
         &mut self,
         id: CohortId,
         next: Revision,
-        newest: Revision,
+        feeds: &Feeds,
     ) -> Option<(BTreeSet<WatchKey>, CohortId)> {
         let cohort = self.all.get_mut(&id)?;
-        let old = (Arc::clone(&cohort.filter), cohort.next);
+        let old = (cohort.feed, cohort.next);
         (cohort.next, cohort.page) = (next, None);
         self.cursors.remove(&old);
         let cursor = (old.0, next);
@@ -202,12 +200,10 @@ impl Cohorts {
             Some((other, _)) => (other, Some(id)),
         };
         let moved = goes.and_then(|goes| self.all.remove(&goes));
-        if let Some(gone) = other.filter(|_| stays == id) {
-            self.parked.remove(&(next, gone));
-        }
         if stays == id {
+            self.parked.remove(&cursor);
             self.cursors.insert(cursor, id);
-            self.schedule(id, newest);
+            self.schedule(id, feeds);
         }
         let members = moved?.members;
         members.iter().for_each(|key| self.add(stays, *key));

@@ -1,12 +1,13 @@
 //! Many watches at once: each is told everything, a bounded number in a turn.
 
-use crate::harness::{Cluster, KEYSPACE, revision};
+use crate::harness::{Cluster, KEYSPACE, plain, put, revision};
+use base::limits::WATCH_BACKLOG_BYTES_MAX;
 use base::prng::Prng;
 use base::{Revision, WatchKey};
 use bytes::Bytes;
-use kv::command::KeyRange;
+use kv::command::{Command, Compact, KeyRange};
 use kv::watch::WatchFilter;
-use node::event::{Caller, Event, Filter, WatchChanges, WatchEvent, WatchOpen};
+use node::event::{Body, Caller, Event, Filter, WatchChanges, WatchEvent, WatchOpen};
 use std::collections::BTreeMap;
 
 /// More than one turn tells.
@@ -246,4 +247,80 @@ fn a_short_page_is_not_left_to_those_for_whom_there_is_much_more() {
         };
         assert!(batches.len() >= 64, "{}", batches.len());
     }
+}
+
+fn compact(cluster: &mut Cluster, at: usize, revision: u64) {
+    let compact = Compact { revision: Revision(revision), physical: true };
+    crate::harness::revision(
+        &cluster.answer(at, plain(Body::Write(Command::Compact(compact).into()))),
+    );
+}
+
+fn cancelled(cluster: &Cluster) -> Vec<WatchKey> {
+    let is_end = |(_, event): &&(_, WatchEvent)| matches!(event, WatchEvent::Compacted { .. });
+    cluster.watched.iter().filter(is_end).map(|(key, _)| *key).collect()
+}
+
+/// Every revision woke every watch: with 100,000 watches of different keys an event took 11 seconds.
+#[test]
+fn a_write_costs_nothing_for_the_watches_of_other_keys() {
+    let mut cluster = Cluster::new();
+    let name = |number: u64| Bytes::from(format!("w/{number:05}"));
+    for number in 0..30_000 {
+        let range = match number % 2 {
+            0 => KeyRange::One(name(number)),
+            _ => KeyRange::Span { start: name(number), end: name(number + 1) },
+        };
+        cluster.step(0, Event::Watch { key: WatchKey(number), open: open(range, None, PLENTY) });
+    }
+    for number in (0..30_000).step_by(301) {
+        cluster.watched.clear();
+        let revision = revision(&cluster.answer(0, put(&format!("w/{number:05}"), "v"))).0;
+        assert_eq!(told(&cluster), [(WatchKey(number), vec![revision])].into(), "in the same turn");
+        assert!(!is_due(&cluster), "no other watch has work");
+    }
+    assert_eq!(cluster.status(0).queues.watch_backlog_bytes, 0);
+}
+
+/// A compaction that was applied before the events had left cancelled a watch that was caught up.
+#[test]
+fn a_compaction_takes_nothing_from_a_watch_that_was_caught_up() {
+    let mut cluster = Cluster::new();
+    let (busy, idle, late) = (WatchKey(1), WatchKey(2), WatchKey(3));
+    let first = put_at(&mut cluster, "k") + 1;
+    cluster.step(0, Event::Watch { key: busy, open: open(one("k"), None, 0) });
+    cluster.step(0, Event::Watch { key: idle, open: open(one("rare"), None, 0) });
+    let written = [put_at(&mut cluster, "k"), put_at(&mut cluster, "k")];
+    let newest = put_at(&mut cluster, "other");
+    compact(&mut cluster, 0, newest);
+    // The changes are kept for those that waited for them, not for a watch that comes later.
+    cluster.step(0, Event::Watch { key: late, open: open(one("k"), Some(first), 1) });
+    cluster.step(0, Event::Credit { keys: vec![busy, idle], batches: PLENTY });
+    let rare = put_at(&mut cluster, "rare");
+    assert_eq!(told(&cluster), [(busy, written.into()), (idle, vec![rare])].into());
+    assert_eq!(cancelled(&cluster), [late]);
+}
+
+#[test]
+fn watches_that_do_not_read_keep_a_bounded_backlog_and_then_read_history() {
+    let mut cluster = Cluster::new();
+    let (slow, gone, fast) = (WatchKey(1), WatchKey(2), WatchKey(3));
+    cluster.step(0, Event::Watch { key: slow, open: open(one("k"), None, 0) });
+    cluster.step(0, Event::Watch { key: gone, open: open(all(), None, 0) });
+    cluster.step(0, Event::Watch { key: fast, open: open(one("k"), None, PLENTY) });
+    // The cursor of `slow` now stands in compacted history, but it has missed nothing there.
+    let newest = (0..3).map(|_| put_at(&mut cluster, "0")).max().unwrap();
+    compact(&mut cluster, 0, newest);
+    let (value, mut written) = ("v".repeat(1 << 20), Vec::new());
+    for _ in 0..36 {
+        written.push(revision(&cluster.answer(0, put("k", &value))).0);
+        let kept = cluster.status(0).queues.watch_backlog_bytes;
+        assert!(kept <= WATCH_BACKLOG_BYTES_MAX, "{kept}");
+    }
+    assert_eq!(cluster.status(0).queues.watch_backlog_bytes, 0, "both slow ones were given up");
+    cluster.step(0, Event::Credit { keys: vec![slow], batches: PLENTY });
+    compact(&mut cluster, 0, written[35]);
+    cluster.step(0, Event::Credit { keys: vec![gone], batches: PLENTY });
+    assert_eq!(told(&cluster), [(slow, written.clone()), (fast, written)].into());
+    assert_eq!(cancelled(&cluster), [gone]);
 }

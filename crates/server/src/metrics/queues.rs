@@ -42,6 +42,7 @@ pub(super) struct QueueGauges {
     watches: Number,
     watches_stalled: Number,
     watch_stalls: Number,
+    watch_backlog_bytes: Number,
 }
 
 impl QueueGauges {
@@ -70,6 +71,11 @@ impl QueueGauges {
                 "trimaran_watch_stalls",
                 "How often a watch began to wait for its client",
                 &self.watch_stalls,
+            ),
+            (
+                "trimaran_watch_backlog_bytes",
+                "Bytes of changes that watches have yet to receive",
+                &self.watch_backlog_bytes,
             ),
         ];
         for (name, help, gauge) in numbers {
@@ -101,6 +107,7 @@ impl QueueGauges {
         set(&self.watches, lane.watches);
         set(&self.watches_stalled, lane.watches_stalled);
         self.watch_stalls.set(lane.watch_stalls);
+        self.watch_backlog_bytes.set(lane.watch_backlog_bytes);
     }
 }
 

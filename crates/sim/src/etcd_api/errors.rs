@@ -30,6 +30,10 @@ const TEXTS: &[(&str, Meaning)] = &[
     ("mvcc: database space exceeded", Keyspace(KvError::NoSpace)),
     ("corrupt cluster", Keyspace(KvError::Corrupt)),
     ("too many operations in txn request", Keyspace(KvError::TooManyOps)),
+    (
+        "txn request reads too much data, split it into smaller ones",
+        Keyspace(KvError::TxnTooCostly),
+    ),
     ("duplicate key given in txn request", Keyspace(KvError::DuplicateKey)),
     (
         "mvcc: required revision has been compacted",

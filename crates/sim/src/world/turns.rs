@@ -233,6 +233,9 @@ impl World {
             Note::Checkpoint { group, index, .. } | Note::Installed { group, index, .. } => {
                 let own = matches!(note, Note::Checkpoint { .. });
                 self.counts.installs += u64::from(!own);
+                if !own && *group == GroupId::DEFAULT {
+                    self.observed.push(Observed::Installed { node });
+                }
                 let host = self.host_mut(node);
                 host.checkpoints.on_current(*group, *index, own, &host.disk);
                 let lane = host.lane.as_ref();

@@ -3,6 +3,7 @@
 use super::select::{Pairs, holds, inside, range};
 use super::unversioned::Unversioned;
 use base::Revision;
+use base::limits::TXN_OLD_RANGES_MAX;
 use bytes::Bytes;
 use kv::command::{
     Change, Command, DeleteRange, KeyValue, KvError, OpReply, Put, RangeQuery, RangeReply, Txn,
@@ -44,7 +45,7 @@ impl<'a> ModelView<'a> {
             Command::Txn(it) => TxnOp::Txn(it.clone()),
             other => unreachable!("{other:?} works on no pairs"),
         };
-        if let Some(why) = self.refusal(&op) {
+        if let Some(why) = self.refusal(&op, &mut 0) {
             return Err(why);
         }
         let mut draft = self.draft();
@@ -52,10 +53,15 @@ impl<'a> ModelView<'a> {
         Ok((draft.changes, reply))
     }
 
-    /// Why an operation cannot be done on the state before.
-    fn refusal(self, op: &TxnOp) -> Option<KvError> {
+    /// Why an operation cannot be done on the state before. Of a transaction's bounds, simulated keyspaces are large
+    /// enough only for that on `old_ranges`.
+    fn refusal(self, op: &TxnOp, old_ranges: &mut u64) -> Option<KvError> {
         match op {
-            TxnOp::Range(query) => self.outside(query),
+            TxnOp::Range(query) => {
+                *old_ranges += u64::from(query.revision.is_some() && !query.range.is_one());
+                let too_many = *old_ranges > TXN_OLD_RANGES_MAX;
+                self.outside(query).or(too_many.then_some(KvError::TxnTooCostly))
+            }
             TxnOp::Put(put) => {
                 let pairs = self.state(self.at);
                 let keeps = put.value.is_none() || put.lease.is_none();
@@ -67,7 +73,7 @@ impl<'a> ModelView<'a> {
                     .or_else(|| no_lease.then_some(KvError::LeaseNotFound))
             }
             TxnOp::DeleteRange(_) => None,
-            TxnOp::Txn(txn) => self.taken(txn).1.iter().find_map(|op| self.refusal(op)),
+            TxnOp::Txn(txn) => self.taken(txn).1.iter().find_map(|op| self.refusal(op, old_ranges)),
         }
     }
 

@@ -1,0 +1,243 @@
+//! Measures how long an event takes when every watch has keys of its own, for Trimaran and etcd.
+//!
+//! Each workload runs on a fresh cluster of three nodes, with the writer and the watches at the leader.
+
+use crate::Outcome;
+use crate::cluster::{Cluster, Make};
+use crate::load::cpu;
+use crate::load::watch::{Ear, prefix};
+use crate::options::Options;
+use crate::peers::{Place, prepare};
+use client::wire::{PutRequest, WatchCreateRequest};
+use client::{Client, Timeouts};
+use std::fmt::Debug;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+use tokio::task::{JoinSet, LocalSet, spawn_local};
+use tokio::time::{sleep, sleep_until, timeout};
+
+const KEYS: usize = 100_000;
+const PUTS_PER_SECOND: u64 = 100;
+const PREFIXES: usize = 10_000;
+const PREFIX_PUTS: usize = 1000;
+/// The history of the third workload: its revisions, its keys, and how many of these are watched.
+const REVISIONS: usize = 50_000;
+const HISTORY_KEYS: usize = 1000;
+const HISTORY_WATCHES: usize = 200;
+
+/// The watches are spread over this many connections, with one stream each.
+const STREAMS: usize = 16;
+/// A run fails if no confirmation or event comes for this long.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Named figures in milliseconds; lower is better.
+type Figures = Vec<(&'static str, f64)>;
+
+#[derive(Clone, Copy)]
+enum Workload {
+    Keys,
+    Prefixes,
+    History,
+}
+
+pub(crate) fn run(words: &[&str]) -> Outcome {
+    let options = Options::parse(words)?;
+    let place = prepare(&options)?;
+    let workloads = [
+        (Workload::Keys, "100,000 watches on different keys, 100 puts per second"),
+        (Workload::Prefixes, "10,000 watched prefixes, one put at a time"),
+        (Workload::History, "200 watches of one key each that start 50,000 revisions back"),
+    ];
+    for (workload, name) in workloads {
+        println!("{name}");
+        let mut runs = [Vec::new(), Vec::new()];
+        for pair in 0..options.pairs {
+            // The servers take turns in going first.
+            for at in [pair % 2, 1 - pair % 2] {
+                let make = [Make::Ours, Make::Etcd][at];
+                let figures = measure(&place, make, workload, options.seconds)?;
+                println!("  {} of {}, {}: {figures:.2?}", pair + 1, options.pairs, make.name());
+                runs[at].push(figures);
+            }
+        }
+        for (at, (figure, _)) in runs[0][0].iter().enumerate() {
+            let [ours, etcd] = runs.each_ref().map(|runs| {
+                percentile(&mut runs.iter().map(|run| run[at].1).collect::<Vec<_>>(), 50)
+            });
+            println!("  median {figure}: {ours:.2} ms, etcd {etcd:.2} ms: {:.2}x", ours / etcd);
+        }
+    }
+    Ok(())
+}
+
+fn measure(place: &Place, make: Make, workload: Workload, seconds: u64) -> Result<Figures, String> {
+    let cluster = Cluster::start(make, place.program(make), &place.dir.join("run"))?;
+    cluster.wait_until_it_serves(&place.trimaran)?;
+    let endpoint = cluster.endpoint(cluster.leader(&place.trimaran)?);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    LocalSet::new().block_on(&runtime.map_err(text)?, async {
+        let client = Client::connect(&[&endpoint], Timeouts::default()).map_err(text)?.plain();
+        match workload {
+            Workload::Keys => keys(&client, &endpoint, &cluster.processes(), seconds).await,
+            Workload::Prefixes => prefixes(&client, &endpoint).await,
+            Workload::History => history(&client, &endpoint).await,
+        }
+    })
+}
+
+/// An open loop: a put starts on time whether or not the last event has come.
+async fn keys(
+    client: &Client,
+    endpoint: &str,
+    pids: &[u32],
+    seconds: u64,
+) -> Result<Figures, String> {
+    let watches =
+        (0..KEYS).map(|at| WatchCreateRequest { key: key(at).into(), ..Default::default() });
+    let mut events = Events::open(endpoint, watches.collect()).await?;
+    events.confirmed(client).await?;
+    let (count, before) = (seconds * PUTS_PER_SECOND, cpu::used(pids).map_err(text)?);
+    let (begun, mut puts) = (tokio::time::Instant::now(), JoinSet::new());
+    for at in 0..count {
+        sleep_until(begun + Duration::from_millis(at * 1000 / PUTS_PER_SECOND)).await;
+        let (client, sent) = (client.clone(), Instant::now());
+        puts.spawn_local(
+            async move { Ok((put(&client, key(spread(at as usize, KEYS))).await?, sent)) },
+        );
+    }
+    let mut sent = puts.join_all().await.into_iter().collect::<Result<Vec<_>, String>>()?;
+    let mut received = events.take(sent.len()).await?;
+    let cpu = cpu::used(pids).map_err(text)? - before;
+    sent.sort_unstable();
+    received.sort_unstable();
+    if !sent.iter().map(|it| it.0).eq(received.iter().map(|it| it.0)) {
+        return Err("the events are not those of the puts".into());
+    }
+    let times = sent.iter().zip(&received).map(|(sent, received)| millis(received.1 - sent.1));
+    let mut figures = latencies(times.collect());
+    figures.push(("CPU of the servers per put", millis(cpu) / count as f64));
+    Ok(figures)
+}
+
+async fn prefixes(client: &Client, endpoint: &str) -> Result<Figures, String> {
+    let watches = (0..PREFIXES).map(|at| prefix(format!("{}/", key(at)).as_bytes()));
+    let mut events = Events::open(endpoint, watches.collect()).await?;
+    events.confirmed(client).await?;
+    let mut times = Vec::new();
+    for at in 0..PREFIX_PUTS {
+        let sent = Instant::now();
+        let revision = put(client, format!("{}/leaf", key(spread(at, PREFIXES)))).await?;
+        match events.take(1).await?[..] {
+            [(event, received)] if event == revision => times.push(millis(received - sent)),
+            _ => return Err("the event is not that of the put".into()),
+        }
+    }
+    Ok(latencies(times))
+}
+
+async fn history(client: &Client, endpoint: &str) -> Result<Figures, String> {
+    const WRITERS: usize = 100;
+    let start_revision = put(client, "start".into()).await? + 1;
+    let mut writers = JoinSet::new();
+    for first in 0..WRITERS {
+        let client = client.clone();
+        writers.spawn_local(async move {
+            for at in (first..REVISIONS).step_by(WRITERS) {
+                put(&client, key(at % HISTORY_KEYS)).await?;
+            }
+            Ok(())
+        });
+    }
+    writers.join_all().await.into_iter().collect::<Outcome>()?;
+    sleep(Duration::from_secs(1)).await;
+    let watch =
+        |at| WatchCreateRequest { key: key(at).into(), start_revision, ..Default::default() };
+    let begun = Instant::now();
+    let mut events = Events::open(endpoint, (0..HISTORY_WATCHES).map(watch).collect()).await?;
+    events.take(HISTORY_WATCHES * REVISIONS / HISTORY_KEYS).await?;
+    Ok(vec![("time until the last event", millis(begun.elapsed()))])
+}
+
+/// What comes on all watch streams.
+struct Events {
+    watches: usize,
+    created: mpsc::UnboundedReceiver<()>,
+    /// The revision of each event, and when it came.
+    received: mpsc::UnboundedReceiver<(i64, Instant)>,
+}
+
+impl Events {
+    async fn open(endpoint: &str, watches: Vec<WatchCreateRequest>) -> Result<Self, String> {
+        let (on_created, created) = mpsc::unbounded_channel();
+        let (on_event, received) = mpsc::unbounded_channel();
+        for share in watches.chunks(watches.len().div_ceil(STREAMS)) {
+            let mut stream = Ear::create(endpoint, None, share.to_vec()).await.map_err(text)?;
+            let (on_created, on_event) = (on_created.clone(), on_event.clone());
+            spawn_local(async move {
+                while let Some(response) = stream.next().await.ok().filter(|it| !it.canceled) {
+                    let now = Instant::now();
+                    if response.created {
+                        let _ = on_created.send(());
+                    }
+                    for kv in response.events.into_iter().filter_map(|event| event.kv) {
+                        let _ = on_event.send((kv.mod_revision, now));
+                    }
+                }
+            });
+        }
+        Ok(Self { watches: watches.len(), created, received })
+    }
+
+    /// Waits until all watches are confirmed, the writer is connected and the servers have settled.
+    async fn confirmed(&mut self, client: &Client) -> Outcome {
+        take(&mut self.created, self.watches).await?;
+        put(client, "start".into()).await?;
+        sleep(Duration::from_secs(2)).await;
+        Ok(())
+    }
+
+    async fn take(&mut self, count: usize) -> Result<Vec<(i64, Instant)>, String> {
+        take(&mut self.received, count).await
+    }
+}
+
+async fn take<T>(from: &mut mpsc::UnboundedReceiver<T>, count: usize) -> Result<Vec<T>, String> {
+    let mut all = Vec::new();
+    while all.len() < count {
+        let next = timeout(PATIENCE, from.recv()).await.ok().flatten();
+        all.push(next.ok_or_else(|| format!("only {} of {count} responses came", all.len()))?);
+    }
+    Ok(all)
+}
+
+/// Writes 256 bytes and returns the revision.
+async fn put(client: &Client, key: String) -> Result<i64, String> {
+    let put = PutRequest { key: key.into(), value: vec![b'v'; 256].into(), ..Default::default() };
+    Ok(client.put(put).await.map_err(text)?.header.unwrap_or_default().revision)
+}
+
+fn key(number: usize) -> String {
+    format!("/bench/watched/{number:06}")
+}
+
+/// Spreads successive numbers over `0..count`.
+const fn spread(number: usize, count: usize) -> usize {
+    number * 7919 % count
+}
+
+fn latencies(mut times: Vec<f64>) -> Figures {
+    vec![("p50", percentile(&mut times, 50)), ("p99", percentile(&mut times, 99))]
+}
+
+fn percentile(values: &mut [f64], percent: usize) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() * percent / 100).copied().unwrap_or(f64::NAN)
+}
+
+fn millis(time: Duration) -> f64 {
+    time.as_secs_f64() * 1000.0
+}
+
+fn text(error: impl Debug) -> String {
+    format!("{error:?}")
+}

@@ -94,6 +94,12 @@ mutants! {
     NonVotingVotes,
     /// A node whose log lost something is not known to be non-voting.
     HealingUnmarked,
+    /// A start does not look at the durable position, and takes a log that lost its end for a torn write.
+    DurablePositionIgnored,
+    /// A follower that lacks entries which it has acknowledged goes on as a voter, and never catches up.
+    RollbackIgnored,
+    /// A replica goes on with peers that have committed other entries than it has.
+    ContradictionIgnored,
     /// A replica that lost part of its log counts as soon as it knows a leader.
     WholeWithoutLog,
     /// A replica that lost part of its log counts in a term older than its promises.

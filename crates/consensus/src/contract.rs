@@ -105,6 +105,9 @@ pub enum Input {
         /// The requested change.
         change: Change,
     },
+    /// This replica has turned out to lack promises that it made. It is non-voting from now on (see
+    /// [`Setup::non_voting`]), and ends its leadership or campaign.
+    LoseVote,
     /// This non-voting replica lost its promises and is about to become a voter again. It persists a vote for the
     /// current term, so that it cannot contradict a lost one.
     PersistVote,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 pub enum EntryKind {
     /// A command of a client, for the state machine.
     Command = 1,
-    /// A new leader's first entry: it carries the leader's clock and no command.
+    /// A new leader's first entry: it carries the leader's clock, a body that names its process, and no command.
     Open = 2,
     /// The group's membership from this entry on.
     Members = 3,

@@ -140,6 +140,29 @@ impl Protocol {
         }
     }
 
+    /// Sets the body of the entry that opens a leadership of this replica. A random one tells two leaderships apart
+    /// even if a disk went back and they have the same ballot. Under Zab the caller proposes that entry.
+    pub fn set_opening_body(&mut self, body: Bytes) {
+        match self {
+            Self::Raft(raft) => raft.opening_body = body,
+            Self::Paxos(paxos) => paxos.opening_body = body,
+            Self::Zab(_) => {}
+        }
+    }
+
+    /// If this replica leads: the position up to which `peer` has acknowledged the log as durable in this leadership.
+    /// It is comparable with the peer's [`Self::last`]; its ballot is zero if unknown.
+    #[must_use]
+    pub fn acknowledged(&self, peer: NodeId) -> Option<Place> {
+        match self {
+            Self::Raft(raft) => raft.acknowledged(peer),
+            Self::Paxos(paxos) => {
+                paxos.acknowledged(peer).map(|place| Place { ballot: Ballot::ZERO, ..place })
+            }
+            Self::Zab(zab) => zab.accepted_by(peer),
+        }
+    }
+
     /// The membership history in the log.
     #[must_use]
     pub const fn roster(&self) -> &Roster {

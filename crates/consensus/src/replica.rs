@@ -87,6 +87,12 @@ pub(crate) trait Replica {
         self.leading().map_or_else(Vec::new, |leader| leader.peers.late(now))
     }
 
+    /// See `Protocol::acknowledged`.
+    fn acknowledged(&self, peer: NodeId) -> Option<Place> {
+        let index = self.leading()?.peers.get(&peer)?.as_ref().acks().matched;
+        Some(self.core().log().place(index).unwrap_or(Place { index, ..Place::default() }))
+    }
+
     /// Completes a committed membership change.
     fn follow_members(&mut self, now: Time, out: &mut Outbox) {
         let (Some(leader), core) = self.parts() else { return };

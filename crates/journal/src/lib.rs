@@ -11,6 +11,7 @@ pub mod checkpoint;
 mod cut;
 pub mod disk;
 pub mod disk_view;
+mod durable_position;
 mod files;
 mod floor;
 pub mod history;

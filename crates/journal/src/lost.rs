@@ -1,10 +1,12 @@
 //! Quarantines a log that lost durable records: its files are renamed but not modified, and the lane starts a new log
 //! without votes or entries.
 //!
-//! The marker file is written first and removed last. Segments are renamed oldest first, then the floor file. After a
-//! crash at any point the remaining log lacks its start, so it is still corrupt and is quarantined again.
+//! The marker file is written first and removed last. Segments are renamed oldest first, then the floor file and the
+//! durable position. After a crash at any point the remaining log lacks its start, so it is still corrupt and is
+//! quarantined again.
 
 use crate::disk::{Disk, DiskError, DiskOp};
+use crate::durable_position;
 use crate::floor;
 use crate::segment;
 use alloc::format;
@@ -15,6 +17,10 @@ use bytes::Bytes;
 /// The marker file that exists from the loss of durable records until the node is repaired.
 pub const MARK_FILE: &str = "node.healing";
 
+/// The marker file of a node that has stopped because a quorum contradicts its committed entries. Only an operator
+/// removes it.
+pub const DIVERGED_FILE: &str = "node.diverged";
+
 /// An upper bound on the length of the description in the marker file.
 const MARK_BYTES_MAX: u64 = 4096;
 
@@ -24,10 +30,25 @@ const QUARANTINE_PREFIX: &str = "lost-";
 /// Returns the description of the loss if the node awaits repair. The existence of the marker file decides that,
 /// whatever its content.
 pub fn marked(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
-    if !disk.list()?.iter().any(|(name, _)| name == MARK_FILE) {
+    read_marker(disk, MARK_FILE)
+}
+
+/// Returns why the node has stopped, if [`DIVERGED_FILE`] exists.
+pub fn diverged(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
+    read_marker(disk, DIVERGED_FILE)
+}
+
+/// The operation that writes a marker file with its description.
+#[must_use]
+pub fn write_marker(file: &str, why: &str) -> DiskOp {
+    DiskOp::Replace { file: file.into(), content: Bytes::copy_from_slice(why.as_bytes()) }
+}
+
+fn read_marker(disk: &mut dyn Disk, file: &str) -> Result<Option<String>, DiskError> {
+    if !disk.list()?.iter().any(|(name, _)| name == file) {
         return Ok(None);
     }
-    let text = disk.read(MARK_FILE, MARK_BYTES_MAX)?;
+    let text = disk.read(file, MARK_BYTES_MAX)?;
     Ok(Some(String::from_utf8_lossy(&text).into_owned()))
 }
 
@@ -35,8 +56,7 @@ pub fn marked(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
 /// kept: a log started since then holds nothing of value.
 pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskError> {
     if !base::mutant!(HealingUnmarked, marked(disk)?.is_some(), true) {
-        let content = Bytes::copy_from_slice(why.as_bytes());
-        disk.sync(DiskOp::Replace { file: MARK_FILE.into(), content })?;
+        disk.sync(write_marker(MARK_FILE, why))?;
     }
     let files = disk.list()?;
     let mut segments: Vec<(u64, &String)> = files
@@ -44,9 +64,9 @@ pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskE
         .filter_map(|(name, _)| Some((segment::number_of(lane, name)?, name)))
         .collect();
     segments.sort_unstable();
-    let beginning = floor::file_name(lane);
-    let floors = files.iter().map(|(name, _)| name).filter(|name| **name == beginning);
-    for from in segments.into_iter().map(|(_, name)| name).chain(floors).cloned() {
+    let others = [floor::file_name(lane), durable_position::file_name(lane)];
+    let others = others.iter().filter(|other| files.iter().any(|(name, _)| name == *other));
+    for from in segments.into_iter().map(|(_, name)| name).chain(others).cloned() {
         let to = format!("{QUARANTINE_PREFIX}{from}");
         let taken = files.iter().any(|(name, _)| *name == to);
         disk.sync(if taken { DiskOp::remove(from) } else { DiskOp::Rename { from, to } })?;

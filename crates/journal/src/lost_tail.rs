@@ -22,11 +22,13 @@ pub(crate) struct MissingRecords {
     pub(crate) to: Lsn,
 }
 
-/// Returns the missing records, if the durable watermark lies past the end of the readable log.
+/// Returns the missing records, if the durable watermark lies past the end of the readable log. `position` is what
+/// the file of the durable position says.
 pub(crate) fn find_missing(
     disk: &mut dyn Disk,
     options: &Options,
     history: &History,
+    position: Lsn,
     end: Option<&LogEnd>,
     later: &[SegmentFile],
 ) -> Result<Option<MissingRecords>, DiskError> {
@@ -34,8 +36,8 @@ pub(crate) fn find_missing(
     let newest = end.map_or((floor.number, floor.generation), |end| {
         (end.segment.number, end.segment.seal.generation())
     });
-    let mut scan =
-        TailScan { watermark: history.recorded, headless: None, newest, floor: floor.number };
+    let watermark = history.recorded.max(position);
+    let mut scan = TailScan { watermark, headless: None, newest, floor: floor.number };
     if let Some(end) = end {
         let offset = end.segment.offset as usize;
         let file = WindowReader::new(disk, &end.file, end.size);

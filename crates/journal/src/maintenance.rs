@@ -1,7 +1,8 @@
-//! Log file maintenance, kept off the write path: preallocates the next segment, advances the floor, and recycles or
-//! removes obsolete segment files.
+//! Log file maintenance, kept off the write path: preallocates the next segment, advances the floor, recycles or
+//! removes obsolete segment files, and writes the durable position.
 
 use crate::disk::DiskOp;
+use crate::durable_position::DurablePosition;
 use crate::floor::{self, Floor};
 use crate::options::Options;
 use crate::segment::{self, RetiredSegment};
@@ -21,6 +22,7 @@ pub(crate) struct Maintenance {
     stale: Vec<RetiredSegment>,
     /// There was no space for the next segment's file.
     disk_full: bool,
+    pub(crate) position: DurablePosition,
     /// I39: at most one job is under way.
     task: Option<MaintenanceTask>,
 }
@@ -33,13 +35,21 @@ enum MaintenanceTask {
     Raise(Floor),
     /// Files below the floor are removed.
     Remove,
+    /// The durable position is written.
+    Position,
 }
 
 impl Maintenance {
-    /// Starts from what recovery found: the size of the next segment's file, and the files below the floor.
-    pub(crate) fn new(options: &Options, next: Option<u64>, below: Vec<RetiredSegment>) -> Self {
+    /// Starts from what recovery found: the size of the next segment's file, the files below the floor, and the
+    /// durable position.
+    pub(crate) fn new(
+        options: &Options,
+        next: Option<u64>,
+        below: Vec<RetiredSegment>,
+        position: DurablePosition,
+    ) -> Self {
         let next = next.filter(|size| *size >= options.segment_bytes);
-        let mut maintenance = Self { next, ..Self::default() };
+        let mut maintenance = Self { next, position, ..Self::default() };
         maintenance.retire(options, below);
         maintenance
     }
@@ -88,6 +98,10 @@ impl Maintenance {
         if !self.stale.is_empty() {
             return Some(vec![self.remove(options)]);
         }
+        if self.position.is_due() {
+            self.task = Some(MaintenanceTask::Position);
+            return Some(vec![self.position.write(options)]);
+        }
         lacks.then(|| vec![self.prepare(options, number, needed)])
     }
 
@@ -123,7 +137,7 @@ impl Maintenance {
                 let below = segment_index.raise(floor);
                 self.retire(options, below);
             }
-            Some(MaintenanceTask::Remove) => {}
+            Some(MaintenanceTask::Remove | MaintenanceTask::Position) => {}
             None => base::invariant!(I39, false, "nothing was under way beside the log"),
         }
     }
@@ -135,7 +149,7 @@ impl Maintenance {
                 (self.next, self.spare, self.disk_full) = (next, spare, true);
             }
             Some(MaintenanceTask::Raise(_)) => {}
-            Some(MaintenanceTask::Remove) | None => {
+            Some(MaintenanceTask::Remove | MaintenanceTask::Position) | None => {
                 base::invariant!(I39, false, "nothing needed room")
             }
         }

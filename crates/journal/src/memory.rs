@@ -11,6 +11,7 @@ mod torn_write;
 
 use crate::checkpoint;
 use crate::disk::{Disk, DiskDone, DiskError, DiskOp};
+use crate::durable_position;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -236,6 +237,13 @@ impl MemoryDisk {
     #[must_use]
     pub fn pieces(&self, lane: u16) -> Vec<LogExtent> {
         pieces::pieces(&self.seen, lane)
+    }
+
+    /// The durable position of a lane's log, if its file can be read.
+    #[must_use]
+    pub fn durable_position(&self, lane: u16) -> Option<base::Lsn> {
+        let content = self.seen.get(&durable_position::file_name(lane))?;
+        durable_position::position_in(&content.read(0, usize::MAX))
     }
 
     /// The groups that have checkpoint files.

@@ -1,11 +1,13 @@
 //! Log recovery: replays a lane's files, finds the end of the log, and distinguishes a torn write from corruption.
 //!
-//! The durable watermark is the highest `durable` of any valid record or segment head, at any offset. A record
-//! missing at or below it is corruption: recovery reports it and changes nothing. Invalid data above it was never
-//! known to be durable: it is a torn write and is erased before the log resumes.
+//! The durable watermark is the highest `durable` of any valid record or segment head, at any offset, or the
+//! durable position, which has a file of its own. A record missing at or below it is corruption: recovery reports it
+//! and changes nothing. Invalid data above it was never known to be durable: it is a torn write and is erased before
+//! the log resumes.
 
 use crate::cut::cut;
 use crate::disk::{Disk, DiskError, DiskOp};
+use crate::durable_position::DurablePosition;
 use crate::files::{LogEnd, SegmentFile, list_and_sync};
 use crate::floor::{self, DecodedFloor, Floor};
 use crate::history::{GroupRecovered, History};
@@ -173,21 +175,27 @@ pub fn recover(
         read += 1;
     }
     let later = files.get(read..).unwrap_or_default();
-    if let Some(missing) = find_missing(disk, options, &history, end.as_ref(), later)?
+    let position = DurablePosition::read(disk, options)?;
+    let vouched = base::mutant!(DurablePositionIgnored, position, None).unwrap_or_default().stored;
+    if let Some(missing) = find_missing(disk, options, &history, vouched, end.as_ref(), later)?
         && base::mutant!(DamageTakenForTornWrite, true, false)
     {
         return Err(missing.into());
     }
+    if end.is_none() && files.is_empty() && options.must_exist {
+        return Err(RecoverError::Gone);
+    }
+    let position = position.map_or_else(|| DurablePosition::create(disk, options), Ok)?;
     match end {
         Some(end) => {
             let retired =
                 |file: SegmentFile| RetiredSegment { number: file.number, size: file.size };
             let below = below.into_iter().map(retired).collect();
             let next = later.iter().find(|file| file.number == end.segment.number + 1);
-            let maintenance = Maintenance::new(options, next.map(|file| file.size), below);
+            let maintenance =
+                Maintenance::new(options, next.map(|file| file.size), below, position);
             finish(disk, options, history, &end, maintenance)
         }
-        None if files.is_empty() && options.must_exist => Err(RecoverError::Gone),
         None => begin(disk, options, history),
     }
 }
@@ -327,12 +335,13 @@ fn recovered(
     options: &Options,
     history: History,
     segment: Segment,
-    maintenance: Maintenance,
+    mut maintenance: Maintenance,
     report: RecoveryReport,
 ) -> Recovered {
     let History { tail, recorded, last_data, groups, segment_index, .. } = history;
     // The replayed records are durable, but no watermark on disk may record that yet.
     let due = (last_data > recorded).then_some(Time::ZERO);
+    maintenance.position.wanted = last_data;
     let watermark = Watermark { last_data, recorded, due };
     let wal =
         Wal::new(*options, InitialState { segment, segment_index, maintenance, tail, watermark });

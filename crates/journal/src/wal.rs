@@ -23,6 +23,9 @@ use core::time::Duration;
 /// The longest that an idle lane delays its watermark record, however slow the disk is.
 const WITNESS_DELAY_MAX: Duration = Duration::from_secs(10);
 
+/// How often the durable position is written while writes do not pause.
+const POSITION_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The log of one lane. Made by [`crate::recover::recover`].
 #[derive(Debug)]
 pub struct Wal {
@@ -44,6 +47,8 @@ pub struct Wal {
     write_started: Time,
     write_latency: Duration,
     watermark: Watermark,
+    /// When the durable position was last asked to move.
+    position_moved: Time,
     commits: PendingCommits,
     failed: Option<DiskError>,
 }
@@ -146,6 +151,7 @@ impl Wal {
             write_started: Time::ZERO,
             write_latency: Duration::ZERO,
             watermark,
+            position_moved: Time::ZERO,
             commits: PendingCommits::default(),
             failed: None,
         }
@@ -348,6 +354,7 @@ impl Wal {
     }
 
     fn on_written(&mut self, now: Time, batch: &WriteBatch) {
+        let is_first = self.segment.offset == HEAD_BYTES as u64;
         self.segment.offset += batch.bytes as u64;
         self.write_latency = now.since(self.write_started);
         invariant!(I34, self.segment.offset <= self.segment.size);
@@ -359,6 +366,19 @@ impl Wal {
         watermark.recorded = watermark.recorded.max(batch.durable);
         watermark.last_data = batch.last_data.unwrap_or(watermark.last_data);
         watermark.due = (watermark.last_data > watermark.recorded).then_some(due);
+        // A batch without data shows that writes have paused.
+        let has_paused = batch.last_data.is_none();
+        if is_first || has_paused || now.since(self.position_moved) >= POSITION_INTERVAL {
+            (self.maintenance.position.wanted, self.position_moved) = (watermark.last_data, now);
+        }
+    }
+
+    /// The last operation before a stop: it stores the durable position, and needs no [`Self::on_done`]. It may follow
+    /// an operation that is in flight. `None` if the disk has failed.
+    pub fn close(&mut self) -> Option<DiskOp> {
+        let position = &mut self.maintenance.position;
+        position.wanted = self.watermark.last_data;
+        self.failed.is_none().then(|| position.write(&self.options))
     }
 
     /// Writes as many buffered records as fit into the segment and into one operation.

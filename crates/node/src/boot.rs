@@ -6,7 +6,7 @@ mod log;
 mod resolve;
 
 use crate::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
-use crate::control::ControlPlane;
+use crate::control::{ControlPlane, Repair};
 use crate::eligibility::Eligibility;
 use crate::event::Member;
 use crate::factory::{Factory, NewReplica};
@@ -169,8 +169,16 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     }
     // These shards were deleted, were moved away, or are being created.
     recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));
-    let parts =
-        LaneParts { owner, non_voting, healing, wal: recovered.wal, stables, retained_votes };
+    let divergence = journal::lost::diverged(disk).map_err(BootError::Disk)?;
+    let parts = LaneParts {
+        owner,
+        non_voting,
+        healing,
+        divergence,
+        wal: recovered.wal,
+        stables,
+        retained_votes,
+    };
     let lane = assemble(parts, &mut states, bootstrap, options, now)?;
     let incarnation = owner.incarnation;
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report })
@@ -207,7 +215,7 @@ fn report(
     );
     if let Some(damage) = healing {
         line.push_str(&format!(
-            "; the log was damaged and is set aside: {damage}; it will be repaired from peers, and \
+            "; the log was damaged: {damage}; it will be repaired from peers, and \
              until then this node does not vote or count towards a quorum"
         ));
     }
@@ -254,6 +262,7 @@ struct LaneParts {
     owner: Owner,
     non_voting: bool,
     healing: Option<String>,
+    divergence: Option<String>,
     wal: Wal,
     stables: BTreeMap<GroupId, Stable>,
     retained_votes: BTreeMap<GroupId, RetainedVote>,
@@ -266,7 +275,8 @@ fn assemble(
     options: &BootOptions,
     now: Time,
 ) -> Result<Lane, BootError> {
-    let LaneParts { owner, non_voting, healing, wal, mut stables, mut retained_votes } = parts;
+    let LaneParts { owner, non_voting, healing, divergence, wal, mut stables, mut retained_votes } =
+        parts;
     let mut prng = base::prng::Prng::new(options.seed);
     let mut groups = BTreeMap::new();
     let factory = Factory {
@@ -307,7 +317,11 @@ fn assemble(
     let host = ReplicaHost::new(own, groups, factory, wal, options.request_timeout, prng, now);
     Ok(Lane::new(
         host,
-        ControlPlane::new(options.replace_after, retained_votes, eligibility, healing),
+        ControlPlane::new(
+            options.replace_after,
+            retained_votes,
+            Repair::new(eligibility, healing, divergence),
+        ),
     ))
 }
 

@@ -12,7 +12,6 @@ mod planner;
 mod repair;
 pub(crate) mod shards;
 
-use crate::eligibility::Eligibility;
 use crate::event::{Action, Member, MemberChange, Note, Response};
 use crate::execute::{ExecuteResult, write_metadata};
 use crate::groups::Selection;
@@ -34,7 +33,7 @@ use cluster::plan::PlanError;
 use core::time::Duration;
 use membership::MembershipReconciler;
 use planner::{DUTIES, Planner, PlannerStep, PlannerView};
-use repair::Repair;
+pub(crate) use repair::Repair;
 use shards::ShardReconciler;
 
 /// The control plane of one node.
@@ -49,18 +48,16 @@ pub(crate) struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// `damage` describes what the log has lost, if anything.
     pub(crate) fn new(
         replace_after: Option<Duration>,
         retained_votes: BTreeMap<GroupId, RetainedVote>,
-        eligibility: Eligibility,
-        damage: Option<String>,
+        repair: Repair,
     ) -> Self {
         Self {
             planner: Planner::new(replace_after),
             membership: MembershipReconciler::default(),
             shards: ShardReconciler::new(retained_votes),
-            repair: Repair::new(eligibility, damage),
+            repair,
             leaving: None,
         }
     }
@@ -73,6 +70,7 @@ impl ControlPlane {
         now: Time,
         out: &mut Vec<Action>,
     ) {
+        self.repair.write_marker(out);
         self.repair.check_eligibility(host, out);
         self.membership.reconcile(host, now, out);
         move_leaders_off_full_disk(host, now, out);

@@ -259,6 +259,31 @@ pub enum Note {
     Ready,
     /// The node lost an earlier disk and the promises on it. It follows and serves, but counts for no quorum.
     NonVoting,
+    /// A leader has shown that this node lacks entries which it had acknowledged. It does not vote until it is
+    /// repaired.
+    RolledBack {
+        /// The evidence.
+        why: String,
+    },
+    /// A peer has committed other entries than this node. The two replicas ignore each other.
+    Contradicted {
+        /// The group.
+        group: GroupId,
+        /// The other node.
+        peer: NodeId,
+        /// The lowest index that is known to differ.
+        index: Index,
+    },
+    /// A quorum has committed other entries than this node. It stops serving and keeps its data.
+    Diverged {
+        /// The evidence.
+        why: String,
+    },
+    /// A chunk of a local checkpoint cannot be read. A new checkpoint replaces it.
+    CheckpointDamaged {
+        /// The chunk's file.
+        file: String,
+    },
     /// The node's damaged log is repaired, and the node votes again.
     Healed,
     /// After [`Event::Leave`], the leadership transfers have finished or timed out. The node may stop.

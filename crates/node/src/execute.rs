@@ -1,5 +1,6 @@
 //! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
 
+use crate::control::Repair;
 use crate::event::{Action, Level, Queues, RequestError, Response, ShardStatus, Status};
 use crate::host::ReplicaHost;
 use crate::metadata::Change;
@@ -183,8 +184,8 @@ pub(crate) fn move_leader(
     Ok(None)
 }
 
-/// The status of this node and its replica of `default`. `damage` describes data that is being repaired.
-pub(crate) fn status(host: &ReplicaHost, now: Time, damage: Option<&str>) -> ExecuteResult {
+/// The status of this node and its replica of `default`.
+pub(crate) fn status(host: &ReplicaHost, now: Time, repair: &Repair) -> ExecuteResult {
     let replica = host.groups.get(GroupId::DEFAULT).ok_or(RequestError::NoSuchKeyspace)?;
     let (asks, request_bytes) = host.requests.pending();
     let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
@@ -196,7 +197,8 @@ pub(crate) fn status(host: &ReplicaHost, now: Time, damage: Option<&str>) -> Exe
         lagging: host.connectivity.lagging.len(),
         disk_stalled: host.stall.stalled(now),
         stalled_disks: host.stall.blocking(host.own.me, replica.log.members()),
-        healing: damage.map(Box::from),
+        healing: repair.damage().map(Box::from),
+        diverged: repair.divergence().map(Box::from),
         queues: Queues { asks, request_bytes, log_bytes, messages, ..status.queues },
         ..status
     }))))

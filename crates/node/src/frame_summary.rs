@@ -90,9 +90,11 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::Part { plain, .. } => What::Part { bytes: plain.len() },
         PeerMessage::Gone { .. } => What::Gone,
         PeerMessage::IncarnationQuery | PeerMessage::IncarnationAnswer { .. } => What::Eligibility,
-        PeerMessage::Heartbeat { .. } | PeerMessage::Stamp(_) | PeerMessage::Lost { .. } => {
-            What::Heartbeat
-        }
+        PeerMessage::Heartbeat { .. }
+        | PeerMessage::Stamp(_)
+        | PeerMessage::Acknowledged(_)
+        | PeerMessage::Timeline(_)
+        | PeerMessage::Lost { .. } => What::Heartbeat,
         PeerMessage::PositionQuery { .. } | PeerMessage::PositionAnswer(_) => What::Healing,
         PeerMessage::MemberAddress { .. }
         | PeerMessage::VerifyRemoval { .. }

@@ -52,6 +52,8 @@ enum JobKind {
     Install(Box<Install>),
     /// Removes the non-voting marker file.
     RegainVote(Option<DiskOp>),
+    /// Writes a marker file.
+    Mark(Option<DiskOp>),
     /// Removes a quarantined log and its marker file.
     Healed(Option<VecDeque<DiskOp>>),
     /// Frees the memory of an obsolete state.
@@ -99,6 +101,10 @@ impl Job {
         Self::new(JobKind::RegainVote(Some(DiskOp::remove(identity::NON_VOTING_FILE))))
     }
 
+    pub(crate) const fn mark(op: DiskOp) -> Self {
+        Self::new(JobKind::Mark(Some(op)))
+    }
+
     pub(crate) const fn healed() -> Self {
         Self::new(JobKind::Healed(None))
     }
@@ -128,7 +134,7 @@ impl Job {
             JobKind::ChunkSearch(job) => job.next(),
             JobKind::Save(job) => job.next(),
             JobKind::Install(job) => job.next(),
-            JobKind::RegainVote(op) => op.take(),
+            JobKind::RegainVote(op) | JobKind::Mark(op) => op.take(),
             JobKind::Healed(None) => Some(DiskOp::LIST),
             JobKind::Clear(_, None) => Some(kept::list_all()),
             JobKind::Healed(Some(ops)) | JobKind::Clear(_, Some(ops)) => ops.pop_front(),
@@ -175,6 +181,7 @@ impl Job {
             JobKind::Save(job) => job.finish(),
             JobKind::Install(job) => job.finish(),
             JobKind::RegainVote(_) => Outcome::VoteRegained,
+            JobKind::Mark(_) => Outcome::Marked,
             JobKind::Healed(_) => Outcome::Healed,
             JobKind::Drop(_) => Outcome::Nothing,
             JobKind::Clear(groups, _) => Outcome::Cleared(groups),
@@ -199,6 +206,7 @@ impl JobKind {
     const fn wanted(&self) -> Option<FailedWrite> {
         match self {
             Self::Maintenance(_) => Some(FailedWrite::Maintenance),
+            Self::Mark(_) => Some(FailedWrite::Marker),
             Self::Save(job) => Some(FailedWrite::Save(job.group)),
             Self::Install(job) => Some(FailedWrite::Install(job.group())),
             _ => None,

@@ -8,6 +8,7 @@
 //!   job done -> scheduler --------------------------+
 //! ```
 
+mod diverged;
 mod frames;
 mod inspect;
 mod pipeline;
@@ -30,6 +31,7 @@ use base::time::earliest;
 use base::{GroupId, NodeId, RequestId, Time};
 use consensus::contract::Input;
 use core::time::Duration;
+use journal::disk::DiskOp;
 
 /// Several consensus groups with one write-ahead log and one event loop. The server and the simulator drive it.
 #[derive(Debug)]
@@ -94,6 +96,9 @@ impl Lane {
     }
 
     fn on_event(&mut self, now: Time, event: Event, out: &mut Vec<Action>) {
+        if self.has_diverged() && diverged::ignores(&event, out) {
+            return;
+        }
         let Self { host, watches, router, control, .. } = self;
         match event {
             Event::Request { id, request } => {
@@ -140,6 +145,12 @@ impl Lane {
         }
     }
 
+    /// The disk operation that the driver performs last when the node stops, after the one in flight. It lets the next
+    /// start notice if the log has lost any record since.
+    pub fn close(&mut self) -> Option<DiskOp> {
+        self.host.wal.close()
+    }
+
     /// The round-trip times to other nodes that were measured since the last call.
     pub fn take_round_trips(&mut self) -> BTreeMap<NodeId, Duration> {
         self.host.round_trips.take()
@@ -178,11 +189,20 @@ impl Lane {
         for (group, id) in self.host.requests.expired(now) {
             expired.entry(group).or_default().insert(id);
         }
-        for (group, ids) in expired {
-            self.authorizer.expire(&mut self.host, &ids);
-            self.router.remote.expire(&mut self.host, &ids);
-            self.host.with_replica(now, out, group, |replica, turn| replica.expire(turn, &ids));
-        }
+        expired.into_iter().for_each(|(group, ids)| self.expire(now, group, &ids, out));
+    }
+
+    /// Ends requests that still wait.
+    fn expire(
+        &mut self,
+        now: Time,
+        group: GroupId,
+        ids: &BTreeSet<RequestId>,
+        out: &mut Vec<Action>,
+    ) {
+        self.authorizer.expire(&mut self.host, ids);
+        self.router.remote.expire(&mut self.host, ids);
+        self.host.with_replica(now, out, group, |replica, turn| replica.expire(turn, ids));
     }
 
     /// Batches the work of the turn's events: one disk operation, and one frame per connection.
@@ -199,6 +219,9 @@ impl Lane {
         self.deliver_responses(now, out);
         let host = &mut self.host;
         host.requests.forget_answered();
+        if self.control.repair.divergence().is_some() {
+            host.outgoing.flush(&mut Vec::new());
+        }
         host.outgoing.flush(out);
         self.watches.end_turn(host, &mut self.authorizer, now, out);
         host.quiesce_replicas(now, out);

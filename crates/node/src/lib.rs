@@ -57,6 +57,7 @@ pub mod snapshot;
 mod stall;
 mod stored_checkpoints;
 mod subrequests;
+mod timeline;
 mod turn;
 pub mod users;
 mod watch_table;

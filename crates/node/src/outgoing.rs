@@ -68,6 +68,8 @@ impl Outgoing {
             | PeerMessage::Stamp(_) => Class::Urgent,
             PeerMessage::PositionQuery { .. }
             | PeerMessage::PositionAnswer(_)
+            | PeerMessage::Acknowledged(_)
+            | PeerMessage::Timeline(_)
             | PeerMessage::Lost { .. } => Class::Urgent,
             PeerMessage::MemberAddress { .. }
             | PeerMessage::VerifyRemoval { .. }
@@ -76,6 +78,17 @@ impl Outgoing {
             PeerMessage::RemoteRequest { .. } | PeerMessage::RemoteAnswer { .. } => Class::Bulk,
             PeerMessage::Part { .. } => Class::Checkpoints,
         };
+        self.send_over(class, sender, to, message);
+    }
+
+    /// Puts a message into the frame for one connection.
+    pub(crate) fn send_over(
+        &mut self,
+        class: Class,
+        sender: Sender,
+        to: NodeId,
+        message: PeerMessage,
+    ) {
         let place = self.frame(to, class);
         let Some((.., frame)) = self.frames.get_mut(place) else { return };
         let Sender { group, era, incarnation } = sender;

@@ -12,6 +12,7 @@ pub(crate) mod log;
 mod messages;
 pub(crate) mod pending_changes;
 mod read_path;
+pub(crate) mod rollback;
 mod state;
 mod timers;
 mod write_path;
@@ -29,7 +30,7 @@ use crate::turn::TurnContext;
 use crate::watches::Watches;
 use crate::writes::{WriteOrigin, WriteOutcome};
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{Index, NodeId, RequestId, Time};
 use bytes::Bytes;
@@ -79,6 +80,8 @@ pub(crate) struct Replica {
     non_voting: bool,
     /// Set while a lost part of the log is being repaired from peers.
     pub(crate) healing: Option<Healing>,
+    /// The peers that have committed other entries, and from which index on. Their messages are dropped.
+    contradicted: BTreeMap<NodeId, Index>,
 }
 
 impl Replica {
@@ -104,6 +107,7 @@ impl Replica {
             reconciled: Index::ZERO,
             non_voting: setup.non_voting,
             healing,
+            contradicted: BTreeMap::new(),
             log,
         }
     }
@@ -160,7 +164,7 @@ impl Replica {
 
     fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
         let Self { log, state, writes, watches, .. } = self;
-        let group = log.sender.group;
+        let (group, ballot) = (log.sender.group, state.place.ballot);
         turn.wal.committed(turn.clock, group, log.retained.incarnation, commit);
         while state.machine.applied() < commit {
             let index = state.machine.applied().next();
@@ -178,6 +182,9 @@ impl Replica {
             state.service().into_iter().for_each(|service| watches.on_changed(service));
         }
         writes.resolve_old_writes(turn.now, log, state);
+        if state.place.ballot != ballot {
+            self.broadcast_timeline(turn);
+        }
     }
 
     fn complete_writes(&mut self, turn: &mut TurnContext<'_>) {
@@ -237,8 +244,8 @@ impl Replica {
         self.log.dirty = false;
     }
 
-    /// Begins a leadership with an empty entry if the protocol does not. Once it is applied, every node knows the
-    /// outcome of the writes that it sent to former leaders.
+    /// Begins a leadership with an entry that has no command, if the protocol does not. Once it is applied, every
+    /// node knows the outcome of the writes that it sent to former leaders.
     fn propose_first_entry(&mut self, turn: &mut TurnContext<'_>) {
         let (protocol, ballot) = (self.log.protocol(), self.log.lead.ballot);
         if self.log.leads()
@@ -246,7 +253,7 @@ impl Replica {
             && protocol.entry(protocol.status().last).is_none_or(|entry| entry.ballot < ballot)
         {
             // If the log is busy, a later turn tries again.
-            let _ = self.log.propose(turn, EntryKind::Open, Bytes::new());
+            let _ = self.log.propose(turn, EntryKind::Open, self.log.opening_body.clone());
             self.advance(turn);
         }
     }
@@ -427,6 +434,7 @@ impl Replica {
             disk_stalled: None,
             stalled_disks: Vec::new(),
             healing: None,
+            diverged: None,
             queues: Queues {
                 writes_parked,
                 writes_forwarded,

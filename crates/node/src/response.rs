@@ -136,6 +136,8 @@ pub struct Status {
     pub stalled_disks: Vec<NodeId>,
     /// Describes log damage that is not repaired yet. Until it is, the node counts for no quorum.
     pub healing: Option<Box<str>>,
+    /// Why the node has stopped serving, if a quorum has committed other entries than it has.
+    pub diverged: Option<Box<str>>,
     /// The lane's queue lengths.
     pub queues: Queues,
 }

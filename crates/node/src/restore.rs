@@ -8,10 +8,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{Ballot, GroupId, Index};
+use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
-use journal::checkpoint::{self, Contents, Found};
+use journal::checkpoint::{self, Chunk, Contents, Found};
 use journal::disk::{Disk, DiskDone, DiskError};
 use journal::record::Owner;
 
@@ -54,10 +55,8 @@ pub(crate) fn restore(
         };
         match read(disk, owner, &kept)? {
             Ok(machine) => {
-                let older = found.find_map(|it| match it {
-                    Found::Good { slot, contents } => Some(StoredCheckpoint { contents, slot }),
-                    Found::Damaged { .. } => None,
-                });
+                let older = found.next().map(|older| verify(disk, owner, older));
+                let older = older.and_then(|it| it.map_err(|why| damaged.push(why)).ok());
                 return Ok(restored(machine, kept, older, damaged));
             }
             Err(why) => {
@@ -88,6 +87,37 @@ pub(crate) fn restored(
     Restored { machine, place: Place { ballot, index }, clock, protocol, members, stored, damaged }
 }
 
+/// The older checkpoint if all of it is intact, or what is wrong with it. Nothing on disk records that an earlier
+/// start found it damaged, and it must not pass for a fallback.
+fn verify(disk: &mut dyn Disk, owner: &Owner, found: Found) -> Result<StoredCheckpoint, String> {
+    let kept = match found {
+        Found::Good { slot, contents } => StoredCheckpoint { contents, slot },
+        Found::Damaged { file, why, .. } => return Err(format!("{file}: {why}")),
+    };
+    for chunk in &kept.contents.chunks {
+        // The start does not need this checkpoint, so not even a read error ends it.
+        read_chunk(disk, owner, &kept, chunk).map_err(|error| format!("{error}"))??;
+    }
+    Ok(kept)
+}
+
+/// The verified content of a chunk, or what is wrong with it.
+fn read_chunk(
+    disk: &mut dyn Disk,
+    owner: &Owner,
+    kept: &StoredCheckpoint,
+    chunk: &Chunk,
+) -> Result<Result<Bytes, String>, DiskError> {
+    let (group, slot) = (kept.contents.group, kept.slot);
+    let file = match disk.perform(checkpoint::read_chunk(group, slot, chunk)) {
+        DiskDone::Read(file) => file,
+        DiskDone::Failed(error) => return Err(error),
+        DiskDone::Listed(_) | DiskDone::Synced => Bytes::new(),
+    };
+    let plain = checkpoint::open_chunk(owner, group, chunk, &file);
+    Ok(plain.map_err(|why| format!("{}: {why}", checkpoint::chunk_name(group, slot, chunk.id))))
+}
+
 /// The state of one checkpoint, or what is wrong with it.
 fn read(
     disk: &mut dyn Disk,
@@ -97,15 +127,10 @@ fn read(
     let StoredCheckpoint { contents, slot } = kept;
     let mut restoring = StateRestore::new(contents.group);
     for chunk in &contents.chunks {
-        let file = match disk.perform(checkpoint::read_chunk(contents.group, *slot, chunk)) {
-            DiskDone::Read(file) => file,
-            DiskDone::Failed(error) => return Err(error),
-            DiskDone::Listed(_) | DiskDone::Synced => Default::default(),
-        };
         let name = || checkpoint::chunk_name(contents.group, *slot, chunk.id);
-        let plain = match checkpoint::open_chunk(owner, contents.group, chunk, &file) {
+        let plain = match read_chunk(disk, owner, kept, chunk)? {
             Ok(plain) => plain,
-            Err(why) => return Ok(Err(format!("{}: {why}", name()))),
+            Err(why) => return Ok(Err(why)),
         };
         if let Err(why) = restoring.add(&plain) {
             return Ok(Err(format!("{}: {why}", name())));

@@ -96,8 +96,13 @@ impl JobScheduler {
             Outcome::Cancelled(group) => {
                 host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
             }
-            Outcome::Loaded { group, to, id, plain } => {
+            Outcome::Loaded { group, to, id, slot, plain } => {
                 host.loads.on_read();
+                if plain.is_none() {
+                    host.with_replica(now, out, group, |it, turn| {
+                        it.checkpoints.on_unreadable(turn, &it.log, slot, id);
+                    });
+                }
                 let part = plain.map(|plain| PeerMessage::Part { id, plain });
                 let message = part.unwrap_or(PeerMessage::Gone { id });
                 host.with_replica(now, out, group, |it, turn| it.log.send(turn, to, message));
@@ -119,6 +124,7 @@ impl JobScheduler {
                 host.with_replica(now, out, group, |replica, turn| replica.install(turn, result));
             }
             Outcome::VoteRegained => control.repair.on_vote_regained(host, now, out),
+            Outcome::Marked => control.repair.on_marked(true),
             Outcome::Healed => control.repair.on_repaired(host, now, out),
             Outcome::Cleared(groups) => control.shards.on_cleared(host, groups),
             Outcome::Planned { id, new, placed } => {
@@ -148,6 +154,7 @@ impl JobScheduler {
                 host.wal.on_maintenance(Err(why.clone()));
                 host.space.on_log_full(now, timeout);
             }
+            FailedWrite::Marker => return control.repair.on_marked(false),
             FailedWrite::Checkpoint(group) => {
                 base::sometimes!(CheckpointNoSpace);
                 self.round.clear();

@@ -13,6 +13,8 @@ pub(crate) struct StoredCheckpoints {
     /// I79: newest.index >= older.index, and they are in different slots.
     newest: Option<StoredCheckpoint>,
     older: Option<StoredCheckpoint>,
+    /// The slots whose checkpoints were found damaged while the node ran, and are not replaced yet.
+    damaged: Vec<Slot>,
     /// The one that is being made.
     writing: Option<CheckpointInProgress>,
     /// Log bytes written since the newest checkpoint.
@@ -34,7 +36,7 @@ impl StoredCheckpoints {
         newest: Option<StoredCheckpoint>,
         older: Option<StoredCheckpoint>,
     ) -> Self {
-        Self { newest, older, writing: None, since: 0 }
+        Self { newest, older, damaged: Vec::new(), writing: None, since: 0 }
     }
 
     /// Counts an appended entry with `body` bytes. Includes the record overhead, which dominates for small writes.
@@ -60,7 +62,25 @@ impl StoredCheckpoints {
         let holds = |kept: &Option<StoredCheckpoint>| {
             kept.as_ref().is_some_and(|it| it.contents.index == applied)
         };
-        holds(&self.newest) && holds(&self.older)
+        holds(&self.newest) && holds(&self.older) && !self.is_damaged()
+    }
+
+    /// Whether a checkpoint must be replaced because it is damaged.
+    pub(crate) const fn is_damaged(&self) -> bool {
+        !self.damaged.is_empty()
+    }
+
+    /// Records that a chunk cannot be read. Returns whether that is news: it may have been removed since.
+    pub(crate) fn on_unreadable(&mut self, slot: Slot, id: ChunkId) -> bool {
+        let is_replaced = self.is_writing() && slot == self.next_slot();
+        let mut kept = [&self.newest, &self.older].into_iter().flatten();
+        let is_needed =
+            kept.any(|it| it.slot == slot && it.contents.chunks.iter().any(|it| it.id == id));
+        let is_news = is_needed && !is_replaced && !self.damaged.contains(&slot);
+        if is_news {
+            self.damaged.push(slot);
+        }
+        is_news
     }
 
     /// The slot for the next checkpoint, which replaces the older one.
@@ -98,6 +118,7 @@ impl StoredCheckpoints {
     /// Records a checkpoint that has become durable.
     pub(crate) fn on_written(&mut self, kept: StoredCheckpoint) {
         self.since = self.writing.take().map_or(self.since, |writing| writing.since);
+        self.damaged.retain(|slot| *slot != kept.slot);
         if self.newest.as_ref().is_none_or(|newest| newest.contents.index <= kept.contents.index) {
             self.older = self.newest.replace(kept);
         }
@@ -110,11 +131,17 @@ impl StoredCheckpoints {
     /// Records a fetched checkpoint. Older ones are useless, because the log between them and it is missing.
     pub(crate) fn on_installed(&mut self, kept: StoredCheckpoint) {
         (self.newest, self.older) = (Some(kept), None);
+        self.damaged.clear();
         self.since = 0;
     }
 
     pub(crate) const fn newest(&self) -> Option<&StoredCheckpoint> {
         self.newest.as_ref()
+    }
+
+    /// The newest checkpoint, unless it is known to be damaged.
+    pub(crate) fn newest_intact(&self) -> Option<&StoredCheckpoint> {
+        self.newest().filter(|newest| !self.damaged.contains(&newest.slot))
     }
 
     /// The index up to which the log can be discarded while either checkpoint stays usable. Zero until there are two.

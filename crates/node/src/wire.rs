@@ -8,16 +8,18 @@ use crate::heartbeat::{put_heartbeats, take_heartbeats};
 use crate::hello::VERSION;
 use crate::metadata::{put_strings, take_strings};
 use crate::round_trip::Stamp;
+use crate::timeline::Timeline;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX};
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
+use consensus::entry::Place;
 use consensus::heal::SoFar;
 use consensus::message::ProtocolMessage;
 use core::time::Duration;
-pub(crate) use message::{CallId, GroupMessage, NotProposed, PeerMessage};
+pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PeerMessage};
 use service::request::{Answer, Query};
 
 const KIND_MESSAGE: u8 = 1;
@@ -44,6 +46,8 @@ const KIND_REMOTE_ANSWER: u8 = 21;
 const KIND_VERIFY_REMOVAL: u8 = 22;
 const KIND_LOST: u8 = 23;
 const KIND_STAMP: u8 = 24;
+const KIND_ACKNOWLEDGED: u8 = 25;
+const KIND_TIMELINE: u8 = 26;
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -121,6 +125,11 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::PositionAnswer(position) => {
             put_position(frame, position);
             KIND_POSITION_ANSWER
+        }
+        PeerMessage::Acknowledged(acknowledged) => put_acknowledged(frame, acknowledged),
+        PeerMessage::Timeline(timeline) => {
+            timeline.encode(frame);
+            KIND_TIMELINE
         }
         PeerMessage::MemberAddress { node, urls } => {
             frame.put_u64(node.0);
@@ -212,6 +221,20 @@ fn take_position(body: &mut Reader) -> Result<SoFar, CodecError> {
     let (ctx, term) = (body.u64()?, body.u64()?);
     let (non_voting, leads) = (body.u8()? != 0, body.u8()? != 0);
     Ok(SoFar { ctx, term, non_voting, leads, last: Index(body.u64()?) })
+}
+
+fn put_acknowledged(frame: &mut Vec<u8>, acknowledged: &Acknowledged) -> u8 {
+    let Acknowledged { ballot, place, incarnation } = *acknowledged;
+    put_ballot(frame, ballot);
+    put_ballot(frame, place.ballot);
+    frame.put_u64(place.index.0);
+    put_number(frame, incarnation, KIND_ACKNOWLEDGED)
+}
+
+fn take_acknowledged(body: &mut Reader) -> Result<Acknowledged, CodecError> {
+    let ballot = take_ballot(body)?;
+    let place = Place { ballot: take_ballot(body)?, index: Index(body.u64()?) };
+    Ok(Acknowledged { ballot, place, incarnation: body.u64()? })
 }
 
 fn put_stamp(frame: &mut Vec<u8>, Stamp { process, sent, echo }: Stamp) {
@@ -330,6 +353,8 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_STAMP => PeerMessage::Stamp(take_stamp(body)?),
         KIND_POSITION_QUERY => PeerMessage::PositionQuery { ctx: body.u64()? },
         KIND_POSITION_ANSWER => PeerMessage::PositionAnswer(take_position(body)?),
+        KIND_ACKNOWLEDGED => PeerMessage::Acknowledged(take_acknowledged(body)?),
+        KIND_TIMELINE => PeerMessage::Timeline(Timeline::decode(body)?),
         KIND_MEMBER_ADDRESS => {
             PeerMessage::MemberAddress { node: NodeId(body.u64()?), urls: take_strings(body)? }
         }
@@ -357,7 +382,6 @@ mod tests {
     use crate::heartbeat::DiskHealth;
     use crate::quiescence::Activity;
     use consensus::coordinator::Heartbeat;
-    use consensus::entry::Place;
     use kv::command::LeaseStatus;
     use service::request::LeaseQuery;
 
@@ -448,6 +472,12 @@ mod tests {
                 sent: Time(7000),
                 echo: Some((Time(5000), Duration::from_micros(9))),
             })),
+            envelope(PeerMessage::Acknowledged(Acknowledged {
+                ballot,
+                place: last,
+                incarnation: 6,
+            })),
+            envelope(PeerMessage::Timeline(Timeline::starting_at(last))),
             envelope(PeerMessage::PositionQuery { ctx: 7 }),
             envelope(PeerMessage::PositionAnswer(SoFar {
                 ctx: 7,

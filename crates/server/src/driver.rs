@@ -22,7 +22,11 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, SyncSender};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tracing::{debug, info, warn};
+use tracing::{debug, error, info, warn};
+
+/// What a node logs when a quorum contradicts its committed entries, and at every later start.
+pub(crate) const DIVERGED: &str = "this node has stopped serving: it has committed writes that the \
+    others lack. Keep its data directory, and run `trimaran doctor`";
 
 /// With more than this in flight, the lane counts as under load.
 const IDLE_REQUESTS_MAX: usize = 4;
@@ -67,7 +71,11 @@ impl EventLoop for Driver {
     fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
         let now = clock::now();
         for item in batch.drain(..) {
-            let Some(event) = self.waiting.register(item) else { return Ok(LoopControl::Stop) };
+            let Some(event) = self.waiting.register(item) else {
+                // The log thread finishes what it was given before it exits.
+                self.lane.close().into_iter().for_each(|op| drop(self.log.send(op)));
+                return Ok(LoopControl::Stop);
+            };
             if let Event::Disk(_) = event {
                 self.writing = 0;
             }
@@ -195,6 +203,18 @@ impl Driver {
                 "this node lost its previous disk: it replicates and serves, but does not vote, \
                  because its earlier votes are unknown"
             ),
+            Note::RolledBack { why } => warn!(
+                why,
+                "this node lost part of its log: it does not vote or count towards a quorum until \
+                 the log is repaired from peers"
+            ),
+            Note::Contradicted { group, peer, index } => {
+                warn!(%group, %peer, %index, "a peer has committed other entries than this node");
+            }
+            Note::Diverged { why } => error!(why, "{DIVERGED}"),
+            Note::CheckpointDamaged { file } => {
+                warn!(file, "a checkpoint is damaged: writing a new one")
+            }
             Note::Healed => info!("the log was repaired from peers, and this node votes again"),
             Note::Left => {
                 info!("no longer leads any group");

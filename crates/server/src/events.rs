@@ -88,6 +88,13 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         }
         Note::Lagging { peer } => ("lagging", format!("follower {peer} lags by more than 5 s")),
         Note::NonVoting => ("non-voting", "lost its previous disk, and does not vote".into()),
+        Note::RolledBack { why } => ("rolled-back", why.clone()),
+        Note::Contradicted { group, peer, index } => (
+            "contradicted",
+            format!("{peer} has committed other entries of {group} from {index} on"),
+        ),
+        Note::Diverged { why } => ("diverged", format!("stopped serving: {why}")),
+        Note::CheckpointDamaged { file } => ("damaged", format!("{file} cannot be read")),
         Note::Healed => ("healed", "the log was repaired from peers".into()),
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::Ready => ("ready", "ready to serve".into()),

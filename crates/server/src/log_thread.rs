@@ -13,14 +13,15 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Instant;
 
-/// Starts the thread. When the sender is dropped, it finishes the current operation and exits.
+/// Starts the thread. When the sender is dropped, it finishes the operations that it was given and exits.
 pub(crate) fn start(
     disk: RealDisk,
     inbox: Arc<Inbox>,
     metrics: Arc<Metrics>,
     breakdown: Breakdown,
 ) -> io::Result<(SyncSender<DiskOp>, Handle)> {
-    let (ops, waiting) = sync_channel(1);
+    // The operation in flight, and the last one of a lane that stops.
+    let (ops, waiting) = sync_channel(2);
     let handle = threads::spawn("log", breakdown, move || serve(disk, &waiting, &inbox, &metrics))?;
     Ok((ops, handle))
 }

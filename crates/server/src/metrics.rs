@@ -81,6 +81,7 @@ struct ScrapeGauges {
     has_leader: Gauge,
     is_leader: Gauge,
     healing: Gauge,
+    diverged: Gauge,
     committed: Gauge<u64, AtomicU64>,
     applied: Gauge<u64, AtomicU64>,
     bytes: Gauge<u64, AtomicU64>,
@@ -147,6 +148,9 @@ impl Metrics {
         to.register("etcd_server_is_leader", leads, gauges.is_leader.clone());
         let heals = "Whether part of the log was lost and is not here again: no vote until then";
         to.register("trimaran_healing", heals, gauges.healing.clone());
+        let diverged =
+            "Whether this node has stopped serving because a majority contradicts its writes";
+        to.register("trimaran_diverged", diverged, gauges.diverged.clone());
         let numbers = [
             (
                 "etcd_server_proposals_committed_total",
@@ -265,6 +269,7 @@ impl Metrics {
         gauges.has_leader.set(status.leader.is_some().into());
         gauges.is_leader.set((status.leader == Some(self.me)).into());
         gauges.healing.set(status.healing.is_some().into());
+        gauges.diverged.set(status.diverged.is_some().into());
         gauges.committed.set(status.commit.0);
         gauges.applied.set(status.applied.0);
         gauges.bytes.set(status.state.bytes);

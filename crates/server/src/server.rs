@@ -5,7 +5,7 @@ use crate::authenticator::Authenticator;
 use crate::clock;
 use crate::config::ServerConfig;
 use crate::disk::RealDisk;
-use crate::driver::{Driver, Waiters};
+use crate::driver::{DIVERGED, Driver, Waiters};
 use crate::error::ServerError;
 use crate::handlers::{self, Dispatcher, Endpoint, ServeOptions};
 use crate::inbox::Inbox;
@@ -37,7 +37,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 /// Election timeouts after which a stream that requires a leader fails without one, as in etcd.
 const ELECTIONS_WITHOUT_LEADER: u32 = 3;
@@ -49,7 +49,7 @@ const GRACE: Duration = Duration::from_secs(2);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running node with its threads and sockets. Dropping it stops it like a crash, except that the current disk
-/// operation finishes.
+/// operation finishes and the durable position is stored.
 #[derive(Debug)]
 pub struct Server {
     inbox: Arc<Inbox>,
@@ -250,6 +250,9 @@ fn open(config: &ServerConfig) -> Result<(RealDisk, Booted), ServerError> {
             "this node lost part of its log: it does not vote or count towards a quorum until \
              the log is repaired from peers"
         );
+    }
+    if booted.lane.has_diverged() {
+        error!("{DIVERGED}");
     }
     Ok((disk, booted))
 }

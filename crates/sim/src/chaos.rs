@@ -25,14 +25,24 @@ pub struct Chaos {
     leader: Option<usize>,
     /// A fault is due, and waits until more than so many entries are applied.
     waits: Option<usize>,
+    /// The node whose disk was copied and is to go back.
+    copied: Option<usize>,
 }
 
 impl Chaos {
     /// Creates the injector and schedules the first fault.
     pub fn new(draw: FaultDraw, prng: Prng, world: &mut World) -> Self {
         let harm = prng.clone().fork();
-        let mut chaos =
-            Self { draw, prng, harm, stopped: false, figure8: None, leader: None, waits: None };
+        let mut chaos = Self {
+            draw,
+            prng,
+            harm,
+            stopped: false,
+            figure8: None,
+            leader: None,
+            waits: None,
+            copied: None,
+        };
         chaos.schedule_next(world);
         chaos
     }
@@ -72,6 +82,16 @@ impl Chaos {
         if self.stopped || self.figure8.is_some() {
             return;
         }
+        if self.copied.is_none() && self.harm.chance(self.draw.harm, 10_000) {
+            let node = self.harm.below(world.size() as u64) as usize;
+            if world.copy_disk(node) {
+                self.copied = Some(node);
+                world.set_timer(
+                    self.harm.span(Duration::ZERO, self.draw.election * 4),
+                    Timer::RollBack,
+                );
+            }
+        }
         if self.prng.chance(self.draw.losses, 10_000) {
             return self.lose_one(world);
         }
@@ -103,6 +123,14 @@ impl Chaos {
         }
     }
 
+    /// Puts the copied disk back if that is safe now, or else tries again soon.
+    pub fn on_roll_back(&mut self, world: &mut World) {
+        self.copied.take_if(|node| self.stopped || world.roll_back(*node));
+        if self.copied.is_some() {
+            world.set_timer(self.draw.election / 50, Timer::RollBack);
+        }
+    }
+
     /// A node comes back; sometimes it crashes while it reads its log.
     pub fn on_restart(&mut self, node: usize, world: &mut World) {
         if self.stopped || world.up().contains(&node) {
@@ -125,7 +153,7 @@ impl Chaos {
         if self.prng.chance(self.draw.rot_both, 10_000) {
             world.rot(node, Rot::Both);
         } else if self.harm.chance(self.draw.harm, 10_000) {
-            world.rot(node, Rot::Log);
+            world.rot(node, if self.harm.chance(1, 2) { Rot::Log } else { Rot::Tail });
         } else if self.prng.chance(self.draw.rot, 10_000) {
             let older = self.prng.chance(1, 4);
             world.rot(node, if older { Rot::Older } else { Rot::Newest });

@@ -106,6 +106,10 @@ counts! {
     rots "corrupted checkpoints",
     /// Corrupted logs.
     harms "corrupted log records",
+    /// Logs that lost their durable end.
+    lost_ends "logs that lost their end",
+    /// Disks that went back to an older copy.
+    rollbacks "disks rolled back",
     /// Starts that failed for lack of disk space.
     no_start "starts without disk space",
     /// Completed repairs after a partial loss of the log.
@@ -190,6 +194,8 @@ impl Counts {
             + self.losses
             + self.rots
             + self.harms
+            + self.lost_ends
+            + self.rollbacks
             + self.pauses
             + self.fills
             + self.isolations

@@ -210,6 +210,11 @@ impl SimDisk {
         (self.sick, self.toll) = (None, CrashLosses::default());
     }
 
+    /// The files go back to those of an earlier clone.
+    pub fn restore(&mut self, copy: Self) {
+        (self.memory, self.flipped) = (copy.memory, copy.flipped);
+    }
+
     /// Ends an operation.
     pub fn finish(&mut self, op_id: OpId) -> DiskDone {
         self.memory.finish(op_id)

@@ -24,6 +24,8 @@ pub(crate) struct Host {
     pub(crate) disk: SimDisk,
     /// What is known of the checkpoints on the disk.
     pub(crate) checkpoints: Checkpoints,
+    /// An older copy of both.
+    pub(crate) copy: Option<Box<(SimDisk, Checkpoints)>>,
     /// Incremented on every crash, so that events for an earlier process are ignored.
     pub(crate) process: u64,
     /// The process, if it runs.
@@ -99,6 +101,7 @@ impl Host {
             id: NodeId::ZERO,
             disk: SimDisk::new(disk(draw, node)),
             checkpoints: Checkpoints::default(),
+            copy: None,
             process: 0,
             lane: None,
             inbox: Vec::new(),
@@ -179,7 +182,7 @@ impl Host {
     /// Its disk is gone, and with it all that it knew.
     pub(crate) fn lose_disk(&mut self) {
         self.disk.lose();
-        self.checkpoints = Checkpoints::default();
+        (self.checkpoints, self.copy) = (Checkpoints::default(), None);
     }
 
     /// Configures the host to start as the new member `me`.

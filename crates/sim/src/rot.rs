@@ -20,6 +20,8 @@ pub enum Rot {
     Both,
     /// Something durable in the log.
     Log,
+    /// The end of the log, with every record that vouches for it.
+    Tail,
 }
 
 /// What is known of the checkpoints on one disk.
@@ -28,6 +30,8 @@ pub(crate) struct Checkpoints {
     groups: BTreeMap<GroupId, Group>,
     /// Acknowledged data may be lost, and no repair has been reported yet.
     pub(crate) lost_data: bool,
+    /// The disk went back to an older copy, so a leader may send the node into repair at any time.
+    pub(crate) rolled_back: bool,
     /// The next start must report log corruption.
     reported: bool,
 }
@@ -92,7 +96,7 @@ impl Checkpoints {
         let newest = group.newest.as_ref().and_then(slot_of)?.to_owned();
         let older = other_slot(&newest)?;
         let slots: &[&String] = match rot {
-            Rot::Newest | Rot::Log => &[&newest],
+            Rot::Newest | Rot::Log | Rot::Tail => &[&newest],
             Rot::Older => &[&older],
             Rot::Both => &[&newest, &older],
         };
@@ -117,6 +121,18 @@ impl Checkpoints {
         let what = log::corrupt(disk, prng)?;
         (self.lost_data, self.reported) = (true, true);
         Some(what)
+    }
+
+    /// The log loses records at its end that were durable; says which.
+    pub(crate) fn lose_tail(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
+        let what = log::lose_tail(disk, prng)?;
+        (self.lost_data, self.reported) = (true, true);
+        Some(what)
+    }
+
+    /// A node has started although a read failed. That was of an older checkpoint, which it does not count on.
+    pub(crate) fn on_misread(&mut self) {
+        self.groups.values_mut().for_each(|group| group.spare = false);
     }
 
     /// A node has started, and this is what it found. It must have noticed that

@@ -383,6 +383,7 @@ impl Simulation {
                     settle.on_timer(callers, world, history);
                 }
             }
+            Some(Timer::RollBack) => chaos.on_roll_back(world),
             Some(Timer::SampleProgress) => {
                 if let Some(monitor) = &mut self.monitor {
                     world.found.extend(monitor.on_sample(world.now(), &world.sample()));

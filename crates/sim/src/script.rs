@@ -99,6 +99,16 @@ pub enum Intervention {
         /// Which node.
         node: usize,
     },
+    /// A disk is copied.
+    CopyDisk {
+        /// Which node.
+        node: usize,
+    },
+    /// A node is killed, and its disk goes back to that copy.
+    RollBack {
+        /// Which node.
+        node: usize,
+    },
     /// A checkpoint goes bad on the disk of a node that is down.
     Rot {
         /// Which node.
@@ -179,7 +189,9 @@ fn ends(first: &ScriptAction, second: &ScriptAction) -> bool {
     };
     match (first, second) {
         (
-            Intervention::Crash { node, .. } | Intervention::Lose { node },
+            Intervention::Crash { node, .. }
+            | Intervention::Lose { node }
+            | Intervention::RollBack { node },
             Intervention::Start { node: again, .. },
         )
         | (Intervention::Fill { node, .. }, Intervention::Free { node: again }) => node == again,
@@ -239,12 +251,17 @@ impl fmt::Display for Intervention {
             Self::Fill { node, .. } => write!(f, "the disk of {} is full", name(*node)),
             Self::Free { node } => write!(f, "the disk of {} has free space again", name(*node)),
             Self::Lose { node } => write!(f, "the disk of {} is lost", name(*node)),
+            Self::CopyDisk { node } => write!(f, "the disk of {} is copied", name(*node)),
+            Self::RollBack { node } => {
+                write!(f, "the disk of {} goes back to its copy", name(*node))
+            }
             Self::Rot { node, rot } => {
                 let which = match rot {
                     Rot::Newest => "the newest checkpoint",
                     Rot::Older => "the older checkpoint",
                     Rot::Both => "both checkpoints",
                     Rot::Log => "some of the log",
+                    Rot::Tail => "the last records of the log",
                 };
                 write!(f, "{which} on the disk of {} rot", name(*node))
             }

@@ -152,6 +152,8 @@ fn reaches(left: &[Unit], node: usize) -> bool {
             | Intervention::Fill { node: it, .. }
             | Intervention::Free { node: it }
             | Intervention::Lose { node: it }
+            | Intervention::CopyDisk { node: it }
+            | Intervention::RollBack { node: it }
             | Intervention::Rot { node: it, .. }
             | Intervention::Leave { node: it }
             | Intervention::Backup { node: it },

@@ -3,6 +3,7 @@
 mod connections;
 mod faults;
 mod query;
+mod rollback;
 mod turns;
 
 use crate::applied_log::{AppliedEntry, AppliedLog};
@@ -130,6 +131,8 @@ pub enum Timer {
     Operator,
     /// A node is to lose its disk.
     Loss(usize),
+    /// A disk goes back to an older copy.
+    RollBack,
     /// An isolated node receives a burst of writes.
     Flood(usize),
     /// The step of this number of a script is due.

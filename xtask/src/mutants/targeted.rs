@@ -91,6 +91,11 @@ const fn sick(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/sick.rs", protocol: "" }
 }
 
+/// Disks that lose the end of their log, or go back to an older copy.
+const fn rollback(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/suite/rollback.rs", protocol: "" }
+}
+
 /// Quiescent groups.
 const fn rest(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/suite/rest.rs", protocol: "" }
@@ -108,6 +113,7 @@ const fn users(name: &'static str) -> TargetedMutant {
 
 pub(super) const MUTANTS: &[TargetedMutant] = &[
     schedules("raft", "RestoreForgetsStale"),
+    rollback("ContradictionIgnored"),
     TargetedMutant {
         name: "CommitBeyondMessage",
         test: "crates/consensus/tests/suite/paper.rs",

@@ -21,6 +21,9 @@ const DISK_STALLED: &str = "the disk has not answered for";
 const HEALING: &str =
     "this member lost part of its log and is left out of quorums until the log is repaired";
 
+const DIVERGED: &str =
+    "this member has stopped serving, because it holds writes that the others lack";
+
 /// What `HashKV` shows as the last compaction before there was one.
 const NEVER_COMPACTED: i64 = -1;
 
@@ -53,6 +56,8 @@ pub struct NodeStatus {
     /// The part of the log that this member lost. Until it is repaired, the member neither votes nor counts towards a
     /// quorum.
     pub healing: Option<String>,
+    /// Why this member has stopped serving, if a majority has committed other entries than it has.
+    pub diverged: Option<String>,
 }
 
 /// The hash of a keyspace's pairs at a revision, equal on all members.
@@ -135,6 +140,9 @@ fn size(bytes: u64) -> i64 {
 }
 
 fn errors(status: &NodeStatus) -> Vec<String> {
+    if let Some(why) = &status.diverged {
+        return Vec::from([format!("{DIVERGED}: {why}")]);
+    }
     let leaderless = status.leader.is_none().then(|| Status::NO_LEADER.text.to_string());
     let disk_full = status.disk_full.then(|| DISK_FULL.to_string());
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
@@ -170,6 +178,7 @@ mod tests {
             disk_stalled: None,
             learner: true,
             healing: None,
+            diverged: None,
         }
     }
 

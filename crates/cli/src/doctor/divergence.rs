@@ -27,16 +27,8 @@ pub(super) fn differ(cluster: &Cluster) -> Found {
         let labels: Vec<String> = sides.iter().map(|ids| names(ids)).collect();
         let what = format!("at revision {revision} data differs between {}", labels.join(" and "));
         let why = "what a reader gets depends on whom it asks";
-        let remedy = match sides.as_slice() {
-            [most, few] if most.len() > few.len() => {
-                format!(
-                    "replace {}, beginning with: trimaran member remove {}",
-                    names(few),
-                    names(few)
-                )
-            }
-            _ => "trimaran snapshot save FILE from each, before anything else".to_owned(),
-        };
+        // The larger side need not be right: a single member may hold writes that the others have lost.
+        let remedy = "keep a copy of the data directory of each side before anything else (see docs/guides/damage.md)";
         Finding::new(When::Now, what, why, remedy)
     });
     Some(findings.collect())
@@ -66,10 +58,8 @@ mod tests {
         assert_eq!(hashed(&[(7, 5), (7, 5), (7, 5)]), Some(Vec::new()));
         let found = hashed(&[(7, 5), (8, 5), (7, 5)]).unwrap();
         assert_eq!(found[0].what, "at revision 90 data differs between n1, n3 and n2");
-        assert!(found[0].remedy.ends_with("trimaran member remove n2"), "{found:?}");
+        assert!(found[0].remedy.starts_with("keep a copy"), "n2 may have the only copy of a write");
         assert_eq!(found[0].when, When::Now);
-        let found = hashed(&[(7, 5), (8, 5)]).unwrap();
-        assert!(found[0].remedy.starts_with("trimaran snapshot save"), "nobody knows who is right");
     }
 
     #[test]

@@ -45,6 +45,9 @@ const LOOK: &str = "look there for what keeps it busy or broken, with iostat -x 
 /// What more, if the others can write without that node.
 const STOP: &str = "; if it stays so, stop the node: the others go on without it";
 
+/// What a member says whose committed writes a majority contradicts.
+const DIVERGED: &str = "this member has stopped serving";
+
 /// How a member ends its complaint that it hears no leader.
 const NO_LEADER: &str = "no leader";
 
@@ -76,6 +79,12 @@ pub(super) fn troubles(cluster: &Cluster) -> Found {
             let (why, remedy) = if error.starts_with(STALLED) {
                 let why = "no write can count on it, so the disks of the others have to answer";
                 (why, format!("{LOOK}{}", if enough { STOP } else { "" }))
+            } else if error.starts_with(DIVERGED) {
+                let why = "another member went back to older data and voted, so the cluster has lost \
+                           acknowledged writes; this member may have the only copy";
+                let remedy = "keep its data directory. Stop it, and read its writes with: trimaran \
+                              unsafe-recover DIR --into NEW (see docs/guides/damage.md)";
+                (why, remedy.to_owned())
             } else {
                 let remedy = "look at its disk and at: trimaran events";
                 ("until that is over it may not count", remedy.to_owned())

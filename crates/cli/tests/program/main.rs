@@ -26,6 +26,7 @@ mod protocol;
 mod readers;
 mod removal;
 mod ring;
+mod rollback;
 mod secure;
 mod shards;
 mod sim;

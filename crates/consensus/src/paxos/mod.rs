@@ -30,6 +30,7 @@ use crate::members::{Roster, Viewer};
 use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
 use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
+use bytes::Bytes;
 use message::{Content, Message};
 use state::{Core, PromisePart, Role};
 
@@ -40,12 +41,14 @@ pub struct Paxos {
     role: Role,
     /// The value last reported in the outbox.
     lead: Lead,
+    /// The body of its first entry as a leader.
+    pub(crate) opening_body: Bytes,
 }
 
 impl Paxos {
     const fn new(core: Core, role: Role) -> Self {
         let lead = Lead { ballot: core.promised, leader: None };
-        Self { core, role, lead }
+        Self { core, role, lead, opening_body: Bytes::new() }
     }
 
     /// Processes one input.
@@ -75,6 +78,7 @@ impl Paxos {
             }
             Input::Change { id, change } => self.change(now, id, change, out),
             Input::Transfer { to } => self.transfer(now, to, out),
+            Input::LoseVote => self.lose_vote(now, out),
             Input::RegainVote => self.regain_vote(out),
             // A promise includes its ballot, and the promise to the leader is already written.
             Input::PersistVote => {}

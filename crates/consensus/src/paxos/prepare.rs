@@ -197,7 +197,7 @@ impl Paxos {
             .into_iter()
             .map(|(peer, promise)| (peer, Peer::new(promise, opening.index, now)));
         self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), clock, now));
-        self.append(now, EntryKind::Open, Bytes::new(), out);
+        self.append(now, EntryKind::Open, self.opening_body.clone(), out);
     }
 }
 

@@ -14,7 +14,6 @@ use crate::read_index::ReadRequests;
 use crate::replica::Replica;
 use base::Ballot;
 use base::{Lsn, NodeId, Time, invariant, mutant, sometimes};
-use bytes::Bytes;
 use core::time::Duration;
 
 impl Raft {
@@ -155,6 +154,13 @@ impl Raft {
             return out.drop_message("this replica votes already");
         }
         self.core.non_voting = false;
+    }
+
+    pub(super) fn lose_vote(&mut self, now: Time, out: &mut Outbox) {
+        self.core.non_voting = true;
+        if !matches!(self.role, Role::Follower(_)) {
+            self.follow(now, None, out);
+        }
     }
 
     /// If the link to the leader closed, forgets the leader and campaigns when it is this replica's turn.
@@ -435,7 +441,7 @@ impl Raft {
         let peers = self.core.peers().into_iter().map(|peer| (peer, Progress::new(index, now)));
         let clock = self.core.log.clock();
         self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), clock, now));
-        self.append(now, EntryKind::Open, Bytes::new(), out);
+        self.append(now, EntryKind::Open, self.opening_body.clone(), out);
     }
 
     /// Any role -> Follower, of `leader` if one is known.

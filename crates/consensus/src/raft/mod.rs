@@ -25,6 +25,7 @@ use crate::members::{Roster, Viewer};
 use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
 use base::{Ballot, Index, NodeId, Time, mutant};
+use bytes::Bytes;
 use message::{Content, Message};
 use state::{Core, Role};
 
@@ -35,12 +36,14 @@ pub struct Raft {
     role: Role,
     /// The value last reported in the outbox.
     lead: Lead,
+    /// The body of its first entry as a leader.
+    pub(crate) opening_body: Bytes,
 }
 
 impl Raft {
     fn new(core: Core, role: Role) -> Self {
         let lead = Lead { ballot: Ballot::new(core.term, NodeId::ZERO), leader: None };
-        Self { core, role, lead }
+        Self { core, role, lead, opening_body: Bytes::new() }
     }
 
     /// Processes one input.
@@ -72,6 +75,7 @@ impl Raft {
             Input::Change { id, change } => self.change(now, id, change, out),
             Input::Transfer { to } => self.transfer(now, to, out),
             Input::PersistVote => self.persist_vote(out),
+            Input::LoseVote => self.lose_vote(now, out),
             Input::RegainVote => self.regain_vote(out),
             Input::Flush => self.flush(now, out),
         }

@@ -184,7 +184,10 @@ impl Raft {
         let (core, Role::Follower(follower)) = (&mut self.core, &mut self.role) else { return };
         // A non-voting replica has lost entries that it acknowledged before its restart.
         let commit = if core.non_voting { commit.min(follower.held) } else { commit };
-        if commit <= core.log.last().index {
+        // A log that went back unnoticed may hold other entries there, unless it ends in this term.
+        let last = core.log.last();
+        let agrees = commit <= follower.held || last.ballot.round == core.term;
+        if commit <= last.index && mutant!(HeartbeatCommitsAll, agrees, true) {
             follower.held = follower.held.max(commit);
             core.log.commit_to(commit, out);
         }

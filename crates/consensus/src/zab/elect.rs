@@ -134,6 +134,13 @@ impl Zab {
         self.core.non_voting = false;
     }
 
+    pub(super) fn lose_vote(&mut self, now: Time, out: &mut Outbox) {
+        self.core.non_voting = true;
+        if !matches!(self.role, Role::Follower(_)) {
+            self.follow(now, None, out);
+        }
+    }
+
     /// If the link to the leader closed, forgets the leader and campaigns when it is this replica's turn.
     /// Only a hint: the leader is followed again if it makes contact.
     pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {

@@ -77,6 +77,7 @@ impl Zab {
             Input::Transfer { to } => self.transfer(now, to, out),
             // It has already promised the epoch to its leader alone.
             Input::PersistVote => {}
+            Input::LoseVote => self.lose_vote(now, out),
             Input::RegainVote => self.regain_vote(out),
             Input::Flush => self.flush(now, out),
         }
@@ -165,6 +166,13 @@ impl Zab {
     #[must_use]
     pub fn last(&self) -> Place {
         Place { ballot: self.core.accepted, index: self.core.log.last().index }
+    }
+
+    /// What a follower has acknowledged, once it has accepted this leader's history, in the order of [`Self::last`].
+    pub(crate) fn accepted_by(&self, peer: NodeId) -> Option<Place> {
+        let counts = self.leading()?.peers.get(&peer)?.counts;
+        let place = self.acknowledged(peer).filter(|_| counts)?;
+        Some(Place { ballot: self.core.promised, ..place })
     }
 
     /// The entry at `index`, if the log in memory reaches there.

@@ -302,3 +302,15 @@ fn after_its_persist_vote_nobody_else_gets_its_vote_of_the_term() {
     assert!(!format!("{seen:?}").contains("granted: true"), "{seen:?}");
     assert_eq!(world.replica(3).status().leader, Some(NodeId(1)));
 }
+
+/// Its disk went back to a copy with an entry that was never committed. The leader still has its acknowledgement of
+/// that index, so the heartbeat's commit index covers it.
+#[test]
+fn a_heartbeat_commits_nothing_that_an_earlier_term_left_in_the_log() {
+    let mut world = led(3);
+    world.propose(1, "never committed");
+    let last = world.replica(1).status().last;
+    tell(&mut world, 2, 1, 2, Content::Heartbeat { commit: last, round: 0 });
+    assert_eq!(world.replica(1).status().leader, Some(NodeId(2)));
+    assert!(world.replica(1).status().commit < last);
+}

@@ -1,5 +1,5 @@
 //! Gives a node its vote back after it has started with a new disk ([`crate::eligibility`]) or a damaged log
-//! ([`consensus::heal`]).
+//! ([`consensus::heal`]), and takes it away when its peers show that data was lost ([`crate::replica::rollback`]).
 
 use crate::eligibility::Eligibility;
 use crate::event::{Action, Note};
@@ -9,10 +9,13 @@ use crate::metadata::Change;
 use crate::replica::Replica;
 use crate::replica::pending_changes::pending_changes;
 use crate::wire::PeerMessage;
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, Lsn, NodeId, Time};
 use consensus::contract::Input;
+use journal::disk::DiskOp;
+use journal::lost;
 
 /// What keeps this node from voting.
 #[derive(Debug)]
@@ -20,6 +23,12 @@ pub(crate) struct Repair {
     eligibility: Eligibility,
     /// If the log is damaged: a description for operators, and how far the repair is.
     damage: Option<(String, RepairStage)>,
+    /// Why the node has stopped serving, if a quorum contradicts its committed entries.
+    divergence: Option<String>,
+    /// The writes of marker files that are not durable yet: at most one for each of the two above.
+    markers: VecDeque<DiskOp>,
+    /// The first of them is under way.
+    is_marking: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,8 +42,66 @@ enum RepairStage {
 }
 
 impl Repair {
-    pub(super) fn new(eligibility: Eligibility, damage: Option<String>) -> Self {
-        Self { eligibility, damage: damage.map(|what| (what, RepairStage::CatchingUp)) }
+    /// `damage` and `divergence` are what the marker files say.
+    pub(crate) fn new(
+        eligibility: Eligibility,
+        damage: Option<String>,
+        divergence: Option<String>,
+    ) -> Self {
+        let damage = damage.map(|what| (what, RepairStage::CatchingUp));
+        Self { eligibility, damage, divergence, markers: VecDeque::new(), is_marking: false }
+    }
+
+    /// Why the node has stopped serving, if it has.
+    pub(crate) fn divergence(&self) -> Option<&str> {
+        self.divergence.as_deref()
+    }
+
+    /// One replica lacks what it has acknowledged, so all may have forgotten promises: they share a disk.
+    pub(crate) fn on_rollback(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        why: String,
+        out: &mut Vec<Action>,
+    ) {
+        match &mut self.damage {
+            // The leader reminds the replica again.
+            Some((_, RepairStage::RemovingMarker)) => return,
+            Some((_, stage)) => *stage = RepairStage::CatchingUp,
+            None => {
+                self.markers.push_back(lost::write_marker(lost::MARK_FILE, &why));
+                self.damage = Some((why.clone(), RepairStage::CatchingUp));
+                out.push(Action::Note(Note::RolledBack { why }));
+                self.write_marker(out);
+            }
+        }
+        let ctx = host.prng.next();
+        host.for_all_replicas(now, out, |replica, turn| replica.lose_vote(turn, ctx));
+    }
+
+    /// Records that the node has stopped serving, also for its later starts.
+    pub(crate) fn on_diverged(&mut self, why: String, out: &mut Vec<Action>) {
+        self.markers.push_back(lost::write_marker(lost::DIVERGED_FILE, &why));
+        self.divergence = Some(why.clone());
+        out.push(Action::Note(Note::Diverged { why }));
+        self.write_marker(out);
+    }
+
+    /// Starts the write of the next marker file. Every tick retries one that found the disk full.
+    pub(super) fn write_marker(&mut self, out: &mut Vec<Action>) {
+        if let Some(op) = self.markers.front().filter(|_| !self.is_marking) {
+            self.is_marking = true;
+            out.push(Action::Job(Job::mark(op.clone())));
+        }
+    }
+
+    /// That write has ended.
+    pub(crate) fn on_marked(&mut self, is_written: bool) {
+        self.is_marking = false;
+        if is_written {
+            self.markers.pop_front();
+        }
     }
 
     /// Whether the node is known not to have lost a disk.
@@ -107,7 +174,7 @@ impl Repair {
     /// Moves the repair of a damaged log to its next stage if possible.
     pub(crate) fn advance(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         let Some((_, stage)) = &mut self.damage else { return };
-        if *stage == RepairStage::CatchingUp {
+        if *stage == RepairStage::CatchingUp && self.markers.is_empty() {
             // No short circuit: each replica remembers the moment at which it was complete.
             let mut complete = true;
             for Replica { healing, log, .. } in host.groups.all_mut() {

@@ -23,7 +23,7 @@ pub(crate) enum Outcome {
     /// A checkpoint of this group was not needed any more.
     Cancelled(GroupId),
     /// A chunk for `to`; nothing if it cannot be read any more.
-    Loaded { group: GroupId, to: NodeId, id: ChunkId, plain: Option<Bytes> },
+    Loaded { group: GroupId, to: NodeId, id: ChunkId, slot: Slot, plain: Option<Bytes> },
     /// The chunks that are missing from the local disk.
     MissingChunks { group: GroupId, lacking: Vec<Chunk> },
     /// A fetched chunk was written, or (unless `good`) did not match its id.
@@ -37,6 +37,8 @@ pub(crate) enum Outcome {
     DiskFull { wanted: FailedWrite, why: DiskError },
     /// This node may vote again.
     VoteRegained,
+    /// A marker file is on disk.
+    Marked,
     /// This node's repair is complete.
     Healed,
     /// The checkpoints of these removed groups are deleted.
@@ -56,6 +58,8 @@ pub(crate) enum FailedWrite {
     Maintenance,
     /// A checkpoint of a group; what was written of it is removed.
     Checkpoint(GroupId),
+    /// A marker file.
+    Marker,
     /// A chunk fetched from another node.
     Save(GroupId),
     /// The manifest that makes another node's checkpoint current.

@@ -35,8 +35,8 @@ impl Load {
     }
 
     pub(super) fn finish(self) -> Outcome {
-        let Self { group, to, plain, chunk, .. } = self;
-        Outcome::Loaded { group, to, id: chunk.id, plain }
+        let Self { group, to, plain, chunk, slot, .. } = self;
+        Outcome::Loaded { group, to, id: chunk.id, slot, plain }
     }
 }
 

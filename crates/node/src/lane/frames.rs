@@ -4,6 +4,7 @@ use super::Lane;
 use crate::control::shards::is_stale_sender;
 use crate::event::{Action, Class, Note};
 use crate::groups::Selection;
+use crate::replica::rollback::Rollback;
 use crate::wire::{self, GroupMessage, PeerMessage};
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -33,6 +34,9 @@ impl Lane {
             });
         }
         for envelope in envelopes {
+            if self.has_diverged() {
+                return;
+            }
             if let Err(why) = self.on_message(now, from, envelope, out) {
                 out.push(dropped(why));
             }
@@ -91,9 +95,13 @@ impl Lane {
                     return Err("an earlier replica");
                 }
                 let handled = host.with_replica(now, out, group, |replica, turn| {
-                    replica.on_message(turn, from, incarnation, message);
+                    replica.on_message(turn, from, incarnation, message)
                 });
-                handled.ok_or("unknown group")?;
+                match handled.ok_or("unknown group")? {
+                    Some(Rollback::Own(why)) => control.repair.on_rollback(host, now, why, out),
+                    Some(Rollback::Diverged(why)) => self.on_diverged(now, why, out),
+                    None => {}
+                }
             }
         }
         Ok(())

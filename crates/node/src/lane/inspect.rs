@@ -111,6 +111,12 @@ impl Lane {
         self.control.repair.damage().is_some()
     }
 
+    /// Whether this node has stopped serving because a quorum has committed other entries than it has.
+    #[must_use]
+    pub fn has_diverged(&self) -> bool {
+        self.control.repair.divergence().is_some()
+    }
+
     /// Whether this node has recently confirmed its copy of the users.
     #[must_use]
     pub fn knows_rights(&self, now: Time) -> bool {

@@ -1,7 +1,7 @@
 //! The request pipeline: authorize, route, execute, respond. Every request takes it, whether a client, another
 //! node or the lane itself has made it.
 
-use super::Lane;
+use super::{Lane, diverged};
 use crate::authorizer::knows_users;
 use crate::event::{Action, RequestError, Response, WatchEvent, WatchOpen};
 use crate::execute::{self, ExecuteResult};
@@ -25,6 +25,9 @@ impl Lane {
         request: Box<Request>,
         out: &mut Vec<Action>,
     ) {
+        if self.has_diverged() && !diverged::serves(&request) {
+            return self.host.requests.refuse(id, diverged::REFUSAL);
+        }
         let Self { host, authorizer, router, subrequests, .. } = self;
         let routed = match authorizer.authorize(host, subrequests, now, id, request) {
             Ok(Some(request)) => router.route(host, subrequests, now, id, request),
@@ -63,7 +66,7 @@ impl Lane {
                 execute::query_leader(host, now, id, group, query, out)
             }
             Body::Read(query) => execute::read(host, now, id, group, query, request.consistency),
-            Body::Status => execute::status(host, now, control.repair.damage()),
+            Body::Status => execute::status(host, now, &control.repair),
             Body::Shards => Ok(Some(execute::shards(host, now))),
             Body::MoveLeader(to) => execute::move_leader(host, now, id, to, out),
             Body::ChangeKeyspaces(change) => control.change_keyspaces(host, now, id, change, out),

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use consensus::coordinator::ElectionCoordinator;
 use consensus::entry::Place;
 use core::time::Duration;
-use journal::checkpoint::{Chunk, Contents};
+use journal::checkpoint::{self, Chunk, Contents, Slot};
 
 /// The checkpoints of one group on this node.
 #[derive(Debug)]
@@ -38,7 +38,9 @@ impl Checkpointer {
     /// one: a restart reads all of that anyway, and writing it again is expensive.
     pub(crate) fn is_due(&self) -> bool {
         let newest = self.stored.newest().map_or(0, |kept| kept.contents.bytes());
-        self.needed_by_follower || self.stored.since() > self.interval_bytes.max(newest / 2)
+        self.needed_by_follower
+            || self.stored.is_damaged()
+            || self.stored.since() > self.interval_bytes.max(newest / 2)
     }
 
     /// Whether another checkpoint would change anything.
@@ -113,7 +115,8 @@ impl Checkpointer {
         let reaches_log = |kept: &&StoredCheckpoint| {
             base::mutant!(TrimBeyondCheckpoint, kept.contents.index.next() >= first, true)
         };
-        let Some(StoredCheckpoint { contents, .. }) = self.stored.newest().filter(reaches_log)
+        let Some(StoredCheckpoint { contents, .. }) =
+            self.stored.newest_intact().filter(reaches_log)
         else {
             self.needed_by_follower = true;
             return;
@@ -147,6 +150,20 @@ impl Checkpointer {
         if !queued {
             // The other node resumes with the next offer, and keeps the chunks that it has.
             log.send(turn, from, PeerMessage::Gone { id });
+        }
+    }
+
+    /// A chunk could not be read for another node. If a checkpoint still needs it, that one is replaced.
+    pub(crate) fn on_unreadable(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+        slot: Slot,
+        id: ChunkId,
+    ) {
+        if self.stored.on_unreadable(slot, id) {
+            let file = checkpoint::chunk_name(log.sender.group, slot, id);
+            turn.out.push(Action::Note(Note::CheckpointDamaged { file }));
         }
     }
 

@@ -26,6 +26,8 @@ pub(crate) struct ReplicatedLog {
     pub(crate) me: NodeId,
     pub(super) election_timeout: Duration,
     protocol: Protocol,
+    /// The body of the entry that opens a leadership: random for each process (see [`crate::timeline`]).
+    pub(super) opening_body: Bytes,
     pub(super) outbox: Outbox,
     /// The protocol was stepped, and its output is still in `outbox`.
     has_output: bool,
@@ -49,19 +51,22 @@ pub(crate) struct ReplicatedLog {
 
 impl ReplicatedLog {
     pub(crate) fn new(
-        protocol: Protocol,
+        mut protocol: Protocol,
         setup: &Setup,
         sender: Sender,
         retained: RetainedVote,
         pending_bytes_max: usize,
         now: Time,
     ) -> Self {
+        let opening_body = Bytes::copy_from_slice(&setup.seed.to_le_bytes());
+        protocol.set_opening_body(opening_body.clone());
         let status = protocol.status();
         Self {
             sender,
             me: setup.me,
             election_timeout: setup.timing.election,
             protocol,
+            opening_body,
             outbox: Outbox::default(),
             has_output: false,
             retained,

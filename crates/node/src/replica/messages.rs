@@ -1,7 +1,8 @@
 //! Passes messages and connection events to the parts of a replica.
 
 use super::Replica;
-use crate::event::Class;
+use super::rollback::Rollback;
+use crate::event::{Action, Class, Note};
 use crate::fetch::Fetch;
 use crate::reads::ReadOrigin;
 use crate::turn::TurnContext;
@@ -18,7 +19,12 @@ impl Replica {
         from: NodeId,
         incarnation: Incarnation,
         message: PeerMessage,
-    ) {
+    ) -> Option<Rollback> {
+        if self.contradicted.contains_key(&from) && !matches!(message, PeerMessage::Timeline(_)) {
+            let why = "it has committed other entries";
+            turn.out.push(Action::Note(Note::Dropped { from, why }));
+            return None;
+        }
         let Self { log, state, writes, reads, checkpoints, .. } = self;
         let applied = state.machine.applied();
         // The configuration may name another replica of the same node. This one then has no vote.
@@ -66,6 +72,8 @@ impl Replica {
                     healing.on_answer(from, progress);
                 }
             }
+            PeerMessage::Acknowledged(it) => return self.on_acknowledged(from, it),
+            PeerMessage::Timeline(timeline) => return self.on_timeline(turn, from, &timeline),
             // The lane handles these.
             PeerMessage::IncarnationQuery
             | PeerMessage::IncarnationAnswer { .. }
@@ -79,6 +87,7 @@ impl Replica {
             | PeerMessage::RemovalNotice { .. } => {}
         }
         self.advance(turn);
+        None
     }
 
     /// The link to a peer went up or down. A peer that is down will answer nothing.
@@ -98,6 +107,9 @@ impl Replica {
         peer: NodeId,
         class: Class,
     ) {
+        if class != Class::Checkpoints && self.log.participants().contains(&peer) {
+            self.send_timeline(turn, peer, class);
+        }
         match class {
             Class::Urgent => {
                 self.step(turn, Input::Lost { peer, bulk: false });

@@ -7,6 +7,7 @@ use crate::request::StateQuery;
 use crate::requests::Requests;
 use crate::rights::check_read;
 use crate::snapshot::{Snapshot, Source};
+use crate::timeline::Timeline;
 use base::{RequestId, Time};
 use consensus::entry::{Entry, Place};
 use service::request::Command;
@@ -21,6 +22,8 @@ pub(crate) struct AppliedState {
     pub(super) place: Place,
     /// The log time of that entry.
     pub(super) clock: u64,
+    /// The leaderships that led there.
+    pub(super) timeline: Timeline,
     /// What the service keeps in memory beside its replicated state.
     pub(super) volatile: Volatile<ReadOrigin>,
     pub(super) limits: Limits,
@@ -29,7 +32,7 @@ pub(crate) struct AppliedState {
 impl AppliedState {
     pub(super) fn new(machine: GroupMachine, place: Place, clock: u64, limits: Limits) -> Self {
         let volatile = machine.service().map_or(Volatile::None, |it| Volatile::new(it, limits));
-        Self { machine, place, clock, volatile, limits }
+        Self { machine, place, clock, timeline: Timeline::starting_at(place), volatile, limits }
     }
 
     /// Applies the next committed entry. Returns the response if the entry is a command. A large response is built
@@ -42,6 +45,7 @@ impl AppliedState {
     ) -> Result<Option<Response>, UnknownCommand> {
         let response = self.machine.apply(entry, is_awaited)?;
         (self.place, self.clock) = (entry.place(self.place.ballot), entry.clock);
+        self.timeline.push(entry, self.place.ballot);
         if let Some(state) = self.machine.service() {
             self.volatile.on_applied(state, now);
         }
@@ -65,6 +69,7 @@ impl AppliedState {
             self.volatile = Volatile::new(state, self.limits);
         }
         (self.place, self.clock) = (place, clock);
+        self.timeline = Timeline::starting_at(place);
         old
     }
 

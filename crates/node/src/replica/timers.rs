@@ -80,6 +80,10 @@ impl Replica {
         activity: Activity,
         heartbeat: Heartbeat,
     ) {
+        if self.contradicted.contains_key(&from) {
+            return;
+        }
+        self.remind_follower(turn, from, heartbeat.last);
         let position = (heartbeat.ballot, heartbeat.last);
         self.quiescence.on_activity(turn.now, from, activity, position);
         let leader_quiesces = self.log.leader() == Some(from) && activity == Activity::Quiescent;

@@ -5,12 +5,14 @@ use crate::fetch::Offer;
 use crate::heartbeat::{DiskHealth, GroupHeartbeat};
 use crate::response::RequestError;
 use crate::round_trip::Stamp;
+use crate::timeline::Timeline;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::CodecError;
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId};
 use bytes::Bytes;
+use consensus::entry::Place;
 use consensus::heal::SoFar;
 use consensus::message::ProtocolMessage;
 use service::request::{Answer, Query};
@@ -120,6 +122,10 @@ pub(crate) enum PeerMessage {
     },
     /// The sender's log position.
     PositionAnswer(SoFar),
+    /// Reminds a follower whose log seems too short of what it has acknowledged.
+    Acknowledged(Acknowledged),
+    /// The leaderships whose entries the sender has applied.
+    Timeline(Timeline),
     /// Announces a member that the receiver may not know: the sender or the leader.
     MemberAddress {
         /// The member.
@@ -159,6 +165,17 @@ pub(crate) enum PeerMessage {
         /// The answer.
         body: Bytes,
     },
+}
+
+/// What a follower has acknowledged to its leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Acknowledged {
+    /// The leader's ballot.
+    pub(crate) ballot: Ballot,
+    /// The follower's log was durable up to here.
+    pub(crate) place: Place,
+    /// Which of the node's successive replicas is meant; 0 if the members name none.
+    pub(crate) incarnation: u64,
 }
 
 /// Identifies a forwarded command, uniquely across restarts of the forwarding node.

@@ -28,6 +28,7 @@ mod moves;
 mod removal;
 mod rest;
 mod returns;
+mod rollback;
 mod services;
 mod stall;
 mod turnover;

@@ -201,5 +201,6 @@ fn to_api(status: &event::Status) -> NodeStatus {
         disk_full: status.disk_full,
         disk_stalled: status.disk_stalled,
         healing: status.healing.as_deref().map(String::from),
+        diverged: status.diverged.as_deref().map(String::from),
     }
 }

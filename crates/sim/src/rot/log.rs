@@ -1,8 +1,9 @@
-//! Injects silent log corruption. It targets only data that another record or header proves durable, so recovery
-//! cannot mistake it for a torn write.
+//! Injects silent log corruption. It targets only data that another record, a header or the durable position proves
+//! durable, so recovery must not mistake it for a torn write.
 
 use crate::disk::SimDisk;
 use base::prng::Prng;
+use journal::disk::{Disk, DiskOp};
 use journal::memory::{LogExtent, SECTOR_BYTES};
 
 /// The file that says where the log begins.
@@ -59,6 +60,27 @@ pub(super) fn corrupt(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
         return None;
     }
     Some(format!("{how:?} at {begin} of {file}"))
+}
+
+/// Truncates, zeroes or deletes the newest segment from a record on that the durable position covers. Returns a
+/// description.
+pub(super) fn lose_tail(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
+    let memory = disk.memory();
+    let (position, mut pieces) = (memory.durable_position(0)?, memory.pieces(0));
+    let file = pieces.last()?.file.clone();
+    pieces.retain(|it| it.file == file && it.lsn <= position);
+    let LogExtent { begin, lsn, .. } = *prng.pick(&pieces)?;
+    let mut content = memory.content(&file)?.to_vec();
+    let how = prng.below(3);
+    if how == 0 {
+        memory.sync(DiskOp::remove(&file)).ok()?;
+        return Some(format!("all of {file}"));
+    }
+    let size = if how == 1 { begin } else { content.len() };
+    content.truncate(begin);
+    content.resize(size, 0);
+    memory.put(&file, &content);
+    Some(format!("from {lsn} on, at {begin} of {file}"))
 }
 
 /// Which bytes go bad, of this piece or from its first sector on.

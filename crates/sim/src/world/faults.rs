@@ -5,7 +5,7 @@ use crate::check::Violation;
 use crate::disk::{Crash, DiskFault, Moment};
 use crate::draw::quorums::voter;
 use crate::history::name;
-use crate::host::StartError;
+use crate::host::{Host, StartError};
 use crate::net::{Cut, FrameRoute};
 use crate::recording::{Kind, Shot};
 use crate::rot::Rot;
@@ -34,7 +34,10 @@ impl World {
                 self.counts.torn_tails += u64::from(torn > 0);
                 self.counts.misreads += u64::from(misread);
                 let host = self.host_mut(node);
-                let found = host.checkpoints.on_start(&report);
+                if misread {
+                    host.checkpoints.on_misread();
+                }
+                let found = host.checkpoints.on_start(&report).filter(|_| !misread);
                 self.found.extend(found);
                 self.nodes.insert(id, node);
                 self.record_event(Kind::Start, node, || report.clone());
@@ -189,20 +192,26 @@ impl World {
         }
         let what = match rot {
             Rot::Log => host.checkpoints.rot_log(&mut host.disk, &mut prng),
+            Rot::Tail => host.checkpoints.lose_tail(&mut host.disk, &mut prng),
             _ => host.checkpoints.rot(&mut host.disk, rot, &mut prng).map(|it| it.join(" ")),
         };
         let Some(what) = what else { return };
-        self.counts.rots += u64::from(rot != Rot::Log);
-        self.counts.harms += u64::from(rot == Rot::Log);
+        *match rot {
+            Rot::Log => &mut self.counts.harms,
+            Rot::Tail => &mut self.counts.lost_ends,
+            Rot::Newest | Rot::Older | Rot::Both => &mut self.counts.rots,
+        } += 1;
         let content = || format!("rot   {} {rot:?} {what}", name(node));
         self.record_event(Kind::Disk, node, content);
         self.story.add(self.now, &[19, node as u64], content);
     }
 
     /// Whether a quorum remains without this node, the nodes that lost data, and those that were never voters.
-    fn may_lose_data(&self, node: usize) -> bool {
-        let lost_data =
-            |it: &usize| self.host(*it).checkpoints.lost_data || !self.host(*it).disk.votes();
+    pub(super) fn may_lose_data(&self, node: usize) -> bool {
+        let lost_data = |it: &usize| {
+            let Host { checkpoints, disk, .. } = self.host(*it);
+            checkpoints.lost_data || checkpoints.rolled_back || !disk.votes()
+        };
         let well: Vec<NodeId> =
             (0..self.size()).filter(|it| *it != node && !lost_data(it)).map(voter).collect();
         self.rotten || self.voters.are_enough(Quorum::Lead, |id| well.contains(&id))
@@ -277,6 +286,12 @@ impl World {
             Intervention::Free { node } => self.free(node),
             Intervention::Lose { node } => {
                 self.lose(node);
+            }
+            Intervention::CopyDisk { node } => {
+                self.copy_disk(node);
+            }
+            Intervention::RollBack { node } => {
+                self.roll_back(node);
             }
             Intervention::Rot { node, rot } => self.rot(node, rot),
             Intervention::Leave { node } => self.leave(node),

@@ -252,7 +252,13 @@ impl World {
             }
             Note::Healed => {
                 self.counts.repairs += 1;
-                self.host_mut(node).checkpoints.lost_data = false;
+                let known = &mut self.host_mut(node).checkpoints;
+                (known.lost_data, known.rolled_back) = (false, false);
+            }
+            Note::RolledBack { why } => self.on_rolled_back(node, why),
+            Note::Contradicted { group, index, .. } => {
+                let what = format!("{} finds that {group} has diverged at {index}", name(node));
+                self.found.push(Violation::new("agree", what));
             }
             Note::Behind { .. } => self.observed.push(Observed::Behind { node }),
             Note::Left => self.observed.push(Observed::Left { node }),

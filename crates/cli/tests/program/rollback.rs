@@ -1,0 +1,252 @@
+//! Real nodes whose disks forget without leaving damage behind, under every protocol: a log that lost its end, and a
+//! data directory that was put back from an older copy. The `victim` is the follower whose disk forgets.
+
+#![allow(clippy::indexing_slicing, reason = "in a test a panic is the message")]
+
+use crate::harness::{Output, Running, command, directory, ports, run, send, text, wait_until};
+use rustix::process::Signal;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+const PROTOCOLS: [&str; 3] = ["raft", "paxos", "zab"];
+
+/// Three servers. Unlike `dev start`, starting one does not wait until it serves.
+struct Servers {
+    home: PathBuf,
+    protocol: &'static str,
+    /// The client ports, then the peer ports.
+    ports: [u16; 6],
+    running: [Option<Running>; 3],
+}
+
+impl Servers {
+    /// A cluster in which all have `owner=nobody`, and its leader, victim and other node.
+    fn up(name: &str, protocol: &'static str) -> (Self, [usize; 3]) {
+        let home = directory(&format!("{name}-{protocol}"));
+        fs::create_dir_all(&home).expect("a directory");
+        let mut servers = Self { home, protocol, ports: ports(), running: [None, None, None] };
+        (0..3).for_each(|node| servers.start(node));
+        servers.put(0, "owner", "nobody");
+        (0..3).for_each(|node| servers.await_owner(node, "nobody"));
+        let mut leader = None;
+        wait_until("all vote, and one leads", || {
+            let status = servers.ask_all(&["status"]).out;
+            let leads = |node: &usize| {
+                status
+                    .lines()
+                    .any(|it| it.starts_with(&format!("n{node} ")) && it.contains(" leads "))
+            };
+            leader = (0..3).find(leads).filter(|_| status.starts_with("healthy: any one"));
+            leader.is_some()
+        });
+        let leader = leader.expect("it was found");
+        (servers, [leader, (leader + 1) % 3, (leader + 2) % 3])
+    }
+
+    fn url(&self, port: usize) -> String {
+        format!("http://127.0.0.1:{}", self.ports[port])
+    }
+
+    fn dir(&self, node: usize) -> PathBuf {
+        self.home.join(format!("n{node}"))
+    }
+
+    fn start(&mut self, node: usize) {
+        let all = [0, 1, 2].map(|it| format!("n{it}={}", self.url(3 + it))).join(",");
+        let mut server = command();
+        server.args(["server", "--name", &format!("n{node}"), "--data-dir", text(&self.dir(node))]);
+        server.args([
+            "--listen-client-urls",
+            &self.url(node),
+            "--listen-peer-urls",
+            &self.url(3 + node),
+        ]);
+        server.args(["--initial-cluster", &all, "--protocol", self.protocol]);
+        server.stderr(File::create(self.dir(node).with_extension("log")).expect("a log"));
+        self.running[node] = Some(Running::start(server));
+    }
+
+    fn stop(&mut self, node: usize, signal: Signal) {
+        let mut server = self.running[node].take().expect("it runs");
+        send(server.pid(), signal);
+        server.wait();
+    }
+
+    /// What the node has logged since it started last.
+    fn log(&self, node: usize) -> String {
+        fs::read_to_string(self.dir(node).with_extension("log")).expect("a log")
+    }
+
+    fn ask(&self, node: usize, words: &[&str]) -> Output {
+        run(&[&["--endpoints", &self.url(node)], words].concat())
+    }
+
+    fn ask_all(&self, words: &[&str]) -> Output {
+        run(&[&["--endpoints", &[0, 1, 2].map(|it| self.url(it)).join(",")], words].concat())
+    }
+
+    fn put(&self, node: usize, key: &str, value: &str) {
+        wait_until("a put succeeds", || self.ask(node, &["put", key, value]).code == Some(0));
+    }
+
+    fn await_owner(&self, node: usize, owner: &str) {
+        wait_until(owner, || self.ask(node, &["get", "owner"]).out == format!("owner\n{owner}\n"));
+    }
+
+    /// Copies the data directory of a node while it is stopped.
+    fn copy(&mut self, node: usize) -> PathBuf {
+        let copy = self.home.join("copy");
+        self.stop(node, Signal::TERM);
+        fs::create_dir(&copy).expect("a directory");
+        for file in files(&self.dir(node)) {
+            fs::copy(&file, copy.join(file.file_name().expect("a name"))).expect("a copy");
+        }
+        self.start(node);
+        copy
+    }
+
+    fn put_back(&self, node: usize, copy: &Path) {
+        fs::remove_dir_all(self.dir(node)).expect("it goes");
+        fs::rename(copy, self.dir(node)).expect("the copy takes its place");
+    }
+}
+
+impl Drop for Servers {
+    fn drop(&mut self) {
+        self.running = [None, None, None];
+        if !std::thread::panicking() {
+            let _ = fs::remove_dir_all(&self.home);
+        }
+    }
+}
+
+fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").path())
+}
+
+/// The segment that holds `owner=alice`, and where.
+fn find_alice(dir: &Path) -> (PathBuf, u64) {
+    let holds = |file: PathBuf| {
+        let at = fs::read(&file).ok()?.windows(5).take(1 << 20).position(|it| it == b"alice")?;
+        Some((file, at as u64))
+    };
+    files(dir)
+        .filter(|file| text(file).ends_with(".seg"))
+        .find_map(holds)
+        .expect("it is in the log")
+}
+
+/// The node logged "a torn end cut" and voted, and acknowledged writes were gone.
+#[test]
+fn a_log_that_lost_its_end_is_not_taken_for_a_torn_write() {
+    for protocol in PROTOCOLS {
+        let (mut servers, [leader, victim, other]) = Servers::up("lost-end", protocol);
+        servers.stop(other, Signal::KILL);
+        servers.put(leader, "owner", "alice");
+        servers.stop(victim, Signal::TERM);
+        servers.stop(leader, Signal::KILL);
+        let (segment, at) = find_alice(&servers.dir(victim));
+        File::options().write(true).open(segment).and_then(|it| it.set_len(at)).expect("it is cut");
+        servers.start(victim);
+        servers.start(other);
+        wait_until("it has started", || servers.log(victim).contains("opened the data directory"));
+        assert!(
+            servers.log(victim).contains("were durable and cannot be read"),
+            "{}",
+            servers.log(victim)
+        );
+        wait_until("status says so", || {
+            servers.ask_all(&["status"]).out.contains("lost part of its log")
+        });
+        let read = servers.ask(other, &["get", "owner", "--command-timeout", "3s"]);
+        assert_ne!(read.code, Some(0), "{read:?}");
+        servers.start(leader);
+        wait_until("it is repaired", || {
+            servers.log(victim).contains("the log was repaired from peers")
+        });
+        (0..3).for_each(|node| servers.await_owner(node, "alice"));
+    }
+}
+
+/// It never caught up, while `status` said that any one node could be lost.
+#[test]
+fn a_follower_that_went_back_is_repaired_and_counts_again() {
+    for protocol in PROTOCOLS {
+        let (mut servers, [leader, victim, other]) = Servers::up("went-back", protocol);
+        let copy = servers.copy(victim);
+        // Without the other node, a write proves that the leader has the victim's acknowledgement.
+        servers.await_owner(victim, "nobody");
+        servers.stop(other, Signal::KILL);
+        servers.put(leader, "owner", "alice");
+        servers.start(other);
+        servers.await_owner(other, "alice");
+        servers.stop(victim, Signal::KILL);
+        servers.put_back(victim, &copy);
+        servers.start(victim);
+        wait_until("it is repaired", || {
+            servers.log(victim).contains("the log was repaired from peers")
+        });
+        let log = servers.log(victim);
+        assert!(log.contains("older than what this node has acknowledged"), "{log}");
+        servers.stop(other, Signal::KILL);
+        servers.put(victim, "owner", "bob");
+    }
+}
+
+/// Under Multi-Paxos linearizable reads gave `bob`, `alice` and `bob` for ever, and `status` said "healthy". `doctor`
+/// advised removing the only member that had `alice`.
+#[test]
+fn a_member_whose_writes_are_contradicted_stops_and_keeps_them() {
+    for protocol in PROTOCOLS {
+        let (mut servers, [leader, victim, other]) = Servers::up("diverged", protocol);
+        let copy = servers.copy(victim);
+        servers.await_owner(victim, "nobody");
+        servers.stop(other, Signal::KILL);
+        servers.put(leader, "owner", "alice");
+        // With the next entry its log marks `alice` as committed.
+        servers.put(leader, "next", "entry");
+        servers.stop(victim, Signal::KILL);
+        servers.stop(leader, Signal::KILL);
+        servers.put_back(victim, &copy);
+        servers.start(victim);
+        servers.start(other);
+        servers.put(other, "owner", "bob");
+        servers.start(leader);
+        wait_until("it stops serving", || servers.dir(leader).join("node.diverged").exists());
+        for consistency in ["l", "s"] {
+            let read = servers.ask(
+                leader,
+                &["get", "owner", "--consistency", consistency, "--command-timeout", "1s"],
+            );
+            assert_ne!(read.code, Some(0), "{read:?}");
+        }
+        let stopped = format!("n{leader}: this member has stopped serving");
+        wait_until("status says so", || {
+            let status = servers.ask_all(&["status"]).out;
+            status.starts_with("degraded: no node can be lost") && status.contains(&stopped)
+        });
+        let doctor = servers.ask_all(&["doctor"]).out;
+        println!("{}{doctor}", servers.ask_all(&["status"]).out);
+        assert!(
+            doctor.contains(&stopped) && doctor.contains("keep its data directory"),
+            "{doctor}"
+        );
+        assert!(!doctor.contains("member remove"), "{doctor}");
+        assert_eq!(servers.ask_all(&["get", "owner"]).ok(), "owner\nbob\n");
+
+        servers.stop(leader, Signal::TERM);
+        let (kept, rescued) = (servers.dir(leader), servers.home.join("rescued"));
+        run(&["unsafe-recover", text(&kept), "--into", text(&rescued)]).ok();
+        let mut alone = command();
+        alone.args([
+            "server",
+            "--data-dir",
+            text(&rescued),
+            "--listen-client-urls",
+            &servers.url(leader),
+        ]);
+        alone.stderr(std::process::Stdio::null());
+        servers.running[leader] = Some(Running::start(alone));
+        servers.await_owner(leader, "alice");
+    }
+}

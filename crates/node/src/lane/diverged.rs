@@ -1,0 +1,45 @@
+//! Stops a node whose committed entries a quorum contradicts ([`crate::timeline`]). It may hold the only copy of
+//! acknowledged writes, so it neither takes the others' data nor serves its own. It still reports its status.
+
+use super::Lane;
+use crate::event::{Action, Body, Event, Level, Request, RequestError, StateQuery, WatchEvent};
+use crate::failure_detector::on_link;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{GroupId, NodeId, Time};
+
+/// The error for clients. It says that nothing was done, and makes them try another member.
+pub(super) const REFUSAL: RequestError = RequestError::NoLeader;
+
+impl Lane {
+    /// Cuts this node off from its peers, and ends all requests and watches.
+    pub(super) fn on_diverged(&mut self, now: Time, why: String, out: &mut Vec<Action>) {
+        self.control.repair.on_diverged(why, out);
+        for peer in self.host.peers.ids().collect::<Vec<NodeId>>() {
+            on_link(&mut self.host, now, peer, false, out);
+        }
+        for group in self.host.groups.iter().map(|(group, _)| group).collect::<Vec<GroupId>>() {
+            let waiting = self.host.requests.of(group).into_iter().collect();
+            self.expire(now, group, &waiting, out);
+        }
+        self.watches.fail(|_| true, 1, REFUSAL, out);
+    }
+}
+
+/// Whether a node that has diverged does not handle this event. Refuses a new watch.
+pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
+    if let Event::Watch { key, .. } = event {
+        out.push(Action::Watch { key: *key, term: 1, event: WatchEvent::Error(REFUSAL) });
+    }
+    matches!(event, Event::Watch { .. } | Event::Frame { .. } | Event::Link { .. })
+}
+
+/// Whether such a node serves this request: it does what an operator needs to log in and see its status.
+pub(super) fn serves(request: &Request) -> bool {
+    match &request.body {
+        Body::Status | Body::Shards => true,
+        Body::Read(StateQuery::Service(_) | StateQuery::Snapshot { .. }) => false,
+        Body::Read(_) => request.consistency == Level::Serializable,
+        _ => false,
+    }
+}

@@ -1,0 +1,129 @@
+//! Detects a data directory that went back in time, which looks intact to its own node. A leader knows what a
+//! follower has acknowledged, and every replica knows what it has committed. See docs/decisions/0015-healing.md.
+
+use super::Replica;
+use crate::event::{Action, Class, Note};
+use crate::timeline::Timeline;
+use crate::turn::TurnContext;
+use crate::wire::{Acknowledged, PeerMessage};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use base::{Index, NodeId, mutant};
+use consensus::contract::Input;
+use consensus::entry::Place;
+use consensus::heal::Healing;
+use consensus::quorum::Quorum;
+
+/// What a replica has learned that concerns its whole node, with a description for operators.
+#[derive(Debug)]
+pub(crate) enum Rollback {
+    /// This node lacks entries that it has acknowledged.
+    Own(String),
+    /// A quorum has committed other entries than this replica.
+    Diverged(String),
+}
+
+impl Replica {
+    /// Reminds a follower of its acknowledgements if its heartbeat shows a shorter log. The heartbeat may merely be
+    /// older than they are, so only the follower can judge.
+    pub(super) fn remind_follower(&self, turn: &mut TurnContext<'_>, peer: NodeId, last: Place) {
+        let log = &self.log;
+        if let Some(place) = log.protocol().acknowledged(peer).filter(|it| lacks(last, *it)) {
+            let (ballot, incarnation) = (log.lead.ballot, log.members().incarnation(peer));
+            let acknowledged = Acknowledged { ballot, place, incarnation };
+            log.send(turn, peer, PeerMessage::Acknowledged(acknowledged));
+        }
+    }
+
+    /// Judges such a reminder. Only a later leadership can take acknowledged entries out of a log.
+    pub(super) fn on_acknowledged(&self, from: NodeId, it: Acknowledged) -> Option<Rollback> {
+        let (log, Acknowledged { ballot, place, incarnation }) = (&self.log, it);
+        let last = log.protocol().last();
+        let is_about_me = incarnation == 0 || incarnation == log.sender.incarnation.0;
+        let is_lost = log.protocol().status().ballot <= ballot && lacks(last, place);
+        let is_news = is_about_me && is_lost && !self.non_voting && self.can_be_repaired();
+        mutant!(RollbackIgnored, is_news, false).then(|| {
+            Rollback::Own(format!(
+                "the data directory is older than what this node has acknowledged: node {from} has \
+                 its acknowledgement of {} up to {}, and its log ends at {}",
+                log.sender.group, place.index, last.index
+            ))
+        })
+    }
+
+    /// Whether the group can have a leader without this replica's vote, which a repair needs.
+    fn can_be_repaired(&self) -> bool {
+        let members = self.log.members();
+        members.voters().is_empty() || members.are_enough(Quorum::Lead, |id| id != self.log.me)
+    }
+
+    /// Begins a repair from peers. The log is kept: it is a state that this replica was once in.
+    pub(crate) fn lose_vote(&mut self, turn: &mut TurnContext<'_>, ctx: u64) {
+        if self.healing.is_none() && self.can_be_repaired() {
+            self.non_voting = true;
+            self.healing = Some(Healing::new(ctx, self.log.me, self.log.members().clone()));
+            self.step(turn, Input::LoseVote);
+        }
+    }
+
+    /// Sends the timeline to all other replicas, after a leadership has committed its first entry.
+    pub(super) fn broadcast_timeline(&self, turn: &mut TurnContext<'_>) {
+        for peer in self.log.participants().into_iter().filter(|peer| *peer != self.log.me) {
+            self.send_timeline(turn, peer, Class::Urgent);
+            self.send_timeline(turn, peer, Class::Bulk);
+        }
+    }
+
+    /// A connection delivers in order, so the peer compares timelines before it handles what follows on this one.
+    pub(super) fn send_timeline(&self, turn: &mut TurnContext<'_>, peer: NodeId, class: Class) {
+        let message = PeerMessage::Timeline(self.timeline());
+        turn.outgoing.send_over(class, self.log.sender, peer, message);
+    }
+
+    fn timeline(&self) -> Timeline {
+        let (log, mut timeline) = (&self.log, self.state.timeline.clone());
+        let is_current = log.leader().is_some() && log.lead.ballot == self.state.place.ballot;
+        timeline.is_ordered = is_current || !log.protocol().kind().has_gaps();
+        timeline
+    }
+
+    /// Compares a peer's timeline with this one. Two replicas that contradict each other ignore each other, and one
+    /// that a quorum contradicts stops.
+    pub(super) fn on_timeline(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        peer: NodeId,
+        timeline: &Timeline,
+    ) -> Option<Rollback> {
+        let found = mutant!(ContradictionIgnored, self.timeline().contradiction(timeline), None);
+        let Some(index) = found else {
+            self.contradicted.remove(&peer);
+            return None;
+        };
+        let group = self.log.sender.group;
+        if self.contradicted.insert(peer, index).is_none() {
+            turn.out.push(Action::Note(Note::Contradicted { group, peer, index }));
+            self.send_timeline(turn, peer, Class::Urgent);
+            self.on_link(turn, peer, false);
+        }
+        let members = self.log.members();
+        let is_outvoted = !members.voters().is_empty()
+            && members.are_enough(Quorum::Lead, |id| self.contradicted.contains_key(&id));
+        is_outvoted.then(|| {
+            let from = self.contradicted.values().copied().min().unwrap_or(Index::ZERO);
+            let peers: Vec<String> = self.contradicted.keys().map(ToString::to_string).collect();
+            Rollback::Diverged(format!(
+                "it has committed {group} up to {}, and nodes {} have committed other entries from \
+                 {from} on",
+                self.state.place.index,
+                peers.join(", ")
+            ))
+        })
+    }
+}
+
+/// Whether a log that ends at `last` cannot contain `place`.
+fn lacks(last: Place, place: Place) -> bool {
+    last.index < place.index || last.ballot < place.ballot
+}

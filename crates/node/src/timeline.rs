@@ -1,0 +1,156 @@
+//! Detects that two replicas have committed different entries at one index. Consensus rules that out unless a disk
+//! went back unnoticed and its node then voted. See docs/decisions/0015-healing.md.
+//!
+//! A *timeline* lists the leaderships whose entries a replica has applied, like the timeline history of `PostgreSQL` or
+//! Kafka's leader epochs. Two logs can part only where a leadership begins, so comparing these few points compares
+//! the logs.
+
+use alloc::vec::Vec;
+use base::checksum::crc32c;
+use base::codec::{CodecError, Reader, Writer};
+use base::{Ballot, Index, NodeId};
+use consensus::entry::{Entry, Place};
+
+/// The number of leaderships that a timeline remembers.
+const RUNS_MAX: usize = 16;
+
+/// Consecutive positions with one ballot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Run {
+    first: Index,
+    ballot: Ballot,
+    /// A checksum of the first entry; `None` if the run is known only from a checkpoint on. It tells two leaderships
+    /// apart that have the same ballot, because their node forgot the first one.
+    digest: Option<u32>,
+}
+
+/// The newest leaderships in the applied part of a log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Timeline {
+    /// Never empty, ascending by `first`.
+    runs: Vec<Run>,
+    /// The last applied index.
+    end: Index,
+    /// Whether no later position can have a ballot below the last one here. Multi-Paxos promises that only for a
+    /// ballot that has committed an entry itself.
+    pub(crate) is_ordered: bool,
+}
+
+impl Timeline {
+    /// The timeline of a state that was restored at `place`.
+    pub(crate) fn starting_at(place: Place) -> Self {
+        let run = Run { first: place.index, ballot: place.ballot, digest: None };
+        Self { runs: Vec::from([run]), end: place.index, is_ordered: false }
+    }
+
+    /// Adds the next applied entry, whose position has `ballot`.
+    pub(crate) fn push(&mut self, entry: &Entry, ballot: Ballot) {
+        self.end = entry.index;
+        if self.runs.last().is_some_and(|run| run.ballot == ballot) {
+            return;
+        }
+        if self.runs.len() == RUNS_MAX {
+            self.runs.remove(0);
+        }
+        let digest = crc32c(&entry.body) ^ crc32c(&entry.clock.to_le_bytes());
+        self.runs.push(Run { first: entry.index, ballot, digest: Some(digest) });
+    }
+
+    /// The lowest index at which the two logs are known to differ.
+    pub(crate) fn contradiction(&self, other: &Self) -> Option<Index> {
+        [self.first_foreign_run(other), other.first_foreign_run(self)].into_iter().flatten().min()
+    }
+
+    /// The start of the first run that cannot be part of the other log.
+    fn first_foreign_run(&self, other: &Self) -> Option<Index> {
+        let differs = |run: &&Run| {
+            other.run_at(run.first).is_some_and(|it| {
+                let digests = run.digest.zip(it.digest).filter(|_| run.first == it.first);
+                run.ballot != it.ballot || digests.is_some_and(|(one, other)| one != other)
+            })
+        };
+        // The timelines need not overlap for this: the other log got further under an earlier leadership.
+        let is_overtaken = |run: &&Run| {
+            let is_earlier = other.runs.last().is_some_and(|it| it.ballot < run.ballot);
+            self.is_ordered && run.first <= other.end && is_earlier
+        };
+        let run = self.runs.iter().find(differs).or_else(|| self.runs.last().filter(is_overtaken));
+        run.map(|run| run.first)
+    }
+
+    fn run_at(&self, index: Index) -> Option<&Run> {
+        self.runs.iter().rev().find(|run| run.first <= index).filter(|_| index <= self.end)
+    }
+
+    pub(crate) fn encode(&self, frame: &mut Vec<u8>) {
+        frame.put_varint(self.end.0);
+        frame.put_u8(u8::from(self.is_ordered));
+        for Run { first, ballot, digest } in &self.runs {
+            frame.put_varint(first.0);
+            frame.put_varint(ballot.round);
+            frame.put_varint(ballot.node.0);
+            frame.put_varint(digest.map_or(0, |digest| u64::from(digest) + 1));
+        }
+    }
+
+    /// Decodes the rest of a message.
+    pub(crate) fn decode(body: &mut Reader) -> Result<Self, CodecError> {
+        let (end, is_ordered) = (Index(body.varint()?), body.u8()? != 0);
+        let mut runs = Vec::new();
+        while runs.is_empty() || body.left() > 0 && runs.len() < RUNS_MAX {
+            let first = Index(body.varint()?);
+            let ballot = Ballot::new(body.varint()?, NodeId(body.varint()?));
+            let digest = body.varint()?.checked_sub(1).and_then(|it| u32::try_from(it).ok());
+            runs.push(Run { first, ballot, digest });
+        }
+        Ok(Self { runs, end, is_ordered })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consensus::entry::EntryKind;
+
+    /// The timeline from a checkpoint at `from` on, of a log with a letter for each entry. `a` and `A` are two
+    /// leaderships with one ballot.
+    fn of(log: &str, from: usize) -> Timeline {
+        let ballot = |letter: u8| Ballot::new(letter.to_ascii_lowercase().into(), NodeId(1));
+        let base = from.checked_sub(1).map_or(Ballot::ZERO, |at| ballot(log.as_bytes()[at]));
+        let mut timeline = Timeline::starting_at(Place { ballot: base, index: Index(from as u64) });
+        for (index, letter) in (1..).map(Index).zip(log.bytes()).skip(from) {
+            let (ballot, body) = (ballot(letter), Vec::from([letter]).into());
+            timeline.push(&Entry { index, ballot, kind: EntryKind::Open, clock: 0, body }, ballot);
+        }
+        Timeline { is_ordered: true, ..timeline }
+    }
+
+    #[test]
+    fn parts_of_one_log_never_contradict_each_other() {
+        let log = "aabbbcdefghijklmnopqrsstt";
+        let parts =
+            (0..=log.len()).flat_map(|end| (0..=end).map(move |from| of(&log[..end], from)));
+        let parts: Vec<Timeline> = parts.collect();
+        for one in &parts {
+            assert!(parts.iter().all(|other| one.contradiction(other).is_none()), "{one:?}");
+            let mut bytes = Vec::new();
+            one.encode(&mut bytes);
+            assert_eq!(Timeline::decode(&mut Reader::new(bytes.into())).as_ref(), Ok(one));
+        }
+    }
+
+    #[test]
+    fn logs_that_part_contradict_each_other() {
+        for (one, other, index) in [
+            (of("aaaa", 0), of("aab", 0), 3),
+            (of("aaaa", 0), of("aabbbbcc", 0), 3),
+            (of("aaaa", 0), of("aabbbbcc", 4), 4),
+            (of("aaaaaa", 6), of("aab", 0), 3),
+            (of("aacc", 0), of("aabbbbbb", 7), 3),
+            (of("aabbb", 0), of("aaB", 0), 3),
+        ] {
+            assert_eq!(one.contradiction(&other), Some(Index(index)), "{one:?} {other:?}");
+            assert_eq!(other.contradiction(&one), Some(Index(index)), "{one:?} {other:?}");
+        }
+    }
+}

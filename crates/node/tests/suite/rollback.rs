@@ -1,0 +1,353 @@
+//! Disks that forget without leaving damage behind: a log that lost its end, and a data directory that went back to an
+//! older copy. `leader`, `victim` and `other` are the three nodes; the victim's disk forgets.
+
+use crate::harness::{Cluster, KEYSPACE, get, options, put, revision};
+use base::{GroupId, Lsn, WatchKey};
+use journal::disk::{Disk, DiskOp};
+use journal::lost::DIVERGED_FILE;
+use journal::memory::MemoryDisk;
+use kv::watch::WatchFilter;
+use node::boot::{BootOptions, ProtocolKind, boot};
+use node::event::{
+    Caller, Event, Filter, KeyRange, Level, Note, RequestError, Response, WatchEvent, WatchOpen,
+};
+use std::time::Duration;
+
+const GROUPS: [GroupId; 2] = [GroupId::METADATA, GroupId::DEFAULT];
+
+fn with(protocol: ProtocolKind, name: &str, seed: u64) -> BootOptions {
+    BootOptions { protocol: Some(protocol), ..options(name, seed) }
+}
+
+/// A cluster of each protocol, and its leader, victim and other node.
+fn clusters() -> impl Iterator<Item = (Cluster, [usize; 3])> {
+    let all: [fn(&str, u64) -> BootOptions; 3] = [
+        |name, seed| with(ProtocolKind::Raft, name, seed),
+        |name, seed| with(ProtocolKind::Paxos, name, seed),
+        |name, seed| with(ProtocolKind::Zab, name, seed),
+    ];
+    all.into_iter().map(|options| {
+        let mut cluster = Cluster::started(options);
+        revision(&cluster.put(0, "owner", "nobody"));
+        wait(&mut cluster, 1);
+        let leader = cluster.leader();
+        println!("{:?}", cluster.status(leader).protocol);
+        (cluster, [leader, (leader + 1) % 3, (leader + 2) % 3])
+    })
+}
+
+fn wait(cluster: &mut Cluster, seconds: u64) {
+    let end = cluster.now + Duration::from_secs(seconds);
+    cluster.run(|cluster| cluster.now > end);
+}
+
+fn fill(cluster: &mut Cluster, at: usize, puts: usize) {
+    for number in 0..puts {
+        revision(&cluster.answer(at, put(&format!("key{}", number % 20), "value")));
+    }
+}
+
+fn is_whole(cluster: &Cluster) -> bool {
+    let lanes = || cluster.nodes.iter().flatten().map(|it| &it.lane);
+    let agree = |group| {
+        lanes().all(|it| lanes().all(|other| it.state_hash(group) == other.state_hash(group)))
+    };
+    GROUPS.into_iter().all(agree) && lanes().all(|it| !it.is_healing())
+}
+
+fn owner(cluster: &mut Cluster, at: usize) -> String {
+    String::from_utf8(cluster.get(at, "owner").unwrap().to_vec()).unwrap()
+}
+
+/// The segment that holds this value, and the offset of its record.
+fn record_of(disk: &MemoryDisk, value: &[u8]) -> (String, usize) {
+    let piece = disk.pieces(0).into_iter().find(|piece| {
+        let record = &disk.content(&piece.file).unwrap()[piece.begin..piece.end];
+        record.windows(value.len()).any(|it| it == value)
+    });
+    piece.map(|piece| (piece.file, piece.begin)).unwrap()
+}
+
+/// The log passed for one with a torn write, its node voted, and the writes were gone.
+#[test]
+fn a_log_that_lost_its_end_does_not_vote() {
+    let losses: [fn(&mut MemoryDisk, &str, usize); 3] = [
+        |disk, file, at| disk.put(file, &disk.content(file).unwrap().to_vec()[..at]),
+        |disk, file, at| {
+            let mut content = disk.content(file).unwrap().to_vec();
+            content[at..].fill(0);
+            disk.put(file, &content);
+        },
+        |disk, file, _| disk.sync(DiskOp::remove(file)).unwrap(),
+    ];
+    for lose in losses {
+        for (mut cluster, [leader, victim, other]) in clusters() {
+            cluster.kill(other);
+            fill(&mut cluster, leader, 300);
+            revision(&cluster.put(leader, "owner", "alice"));
+            wait(&mut cluster, 1);
+            cluster.kill(victim);
+            cluster.kill(leader);
+            let (file, at) = record_of(&cluster.disks[victim], b"alice");
+            lose(&mut cluster.disks[victim], &file, at);
+            cluster.start(victim);
+            cluster.start(other);
+            wait(&mut cluster, 10);
+            assert!(cluster.status(victim).healing.is_some());
+            assert_eq!(cluster.status(other).leader, None);
+            cluster.start(leader);
+            cluster.run(is_whole);
+            assert_eq!(owner(&mut cluster, victim), "alice");
+        }
+    }
+}
+
+/// The highest LSN of a disk's log.
+fn end(disk: &MemoryDisk) -> Lsn {
+    disk.pieces(0).iter().map(|it| it.lsn).max().unwrap()
+}
+
+#[test]
+fn the_durable_position_follows_writes_that_never_pause_and_a_stop() {
+    let mut cluster = Cluster::started(|name, seed| BootOptions {
+        segment_bytes: 1 << 20,
+        ..options(name, seed)
+    });
+    let mut ends = Vec::new();
+    for count in 0..200 {
+        revision(&cluster.put(0, "key", "value"));
+        let next = cluster.now + Duration::from_millis(20);
+        cluster.now = next;
+        ends.push(end(&cluster.disks[0]));
+        let position = cluster.disks[0].durable_position(0).unwrap();
+        assert!(count < 60 || position >= ends[count - 60], "{position} after {count} writes");
+    }
+    revision(&cluster.put(0, "key", "the last one"));
+    cluster.run(|cluster| cluster.outgoing.is_empty());
+    let last = cluster.nodes[0].as_mut().unwrap().lane.close().unwrap();
+    let disk = &mut cluster.disks[0];
+    disk.sync(last).unwrap();
+    let (file, at) = record_of(disk, b"the last one");
+    disk.put(&file, &disk.content(&file).unwrap().to_vec()[..at]);
+    assert!(boot(disk, &options("a", 9), cluster.now).unwrap().lane.is_healing());
+}
+
+/// Its leader ignored the answers that proved the loss, so it never caught up, and still counted as a spare.
+#[test]
+fn a_follower_that_went_back_is_repaired() {
+    // The leader's log still holds what it lacks, or does not.
+    for puts in [1, 20, 1500] {
+        for (mut cluster, [leader, victim, other]) in clusters() {
+            let copy = cluster.disks[victim].clone();
+            for round in 1..=2 {
+                fill(&mut cluster, leader, puts);
+                wait(&mut cluster, 2);
+                cluster.kill(victim);
+                cluster.disks[victim] = copy.clone();
+                cluster.start(victim);
+                let repairs = |cluster: &Cluster| {
+                    cluster.notes.iter().filter(|it| **it == (victim, Note::Healed)).count()
+                };
+                cluster.run(|cluster| repairs(cluster) == round && is_whole(cluster));
+            }
+            cluster.kill(other);
+            revision(&cluster.put(victim, "owner", "alice"));
+        }
+    }
+}
+
+/// It may have forgotten a vote for the node that is down.
+#[test]
+fn a_follower_that_went_back_has_no_vote_until_all_have_answered() {
+    for (mut cluster, [leader, victim, other]) in clusters() {
+        let copy = cluster.disks[victim].clone();
+        fill(&mut cluster, leader, 20);
+        wait(&mut cluster, 1);
+        cluster.kill(other);
+        cluster.kill(victim);
+        cluster.disks[victim] = copy;
+        for _ in 0..2 {
+            cluster.start(victim);
+            wait(&mut cluster, 10);
+            let status = cluster.status(victim);
+            assert!(status.healing.unwrap().contains("older than what this node has acknowledged"));
+            assert_eq!(status.leader, None);
+            cluster.kill(victim);
+        }
+        cluster.start(victim);
+        cluster.start(other);
+        cluster.run(is_whole);
+    }
+}
+
+/// Only the leader and the victim get `owner=alice`; then the victim goes back to `copy` and runs with the other node.
+fn lose_alice(
+    cluster: &mut Cluster,
+    [leader, victim, other]: [usize; 3],
+    copy: MemoryDisk,
+    puts: usize,
+) {
+    fill(cluster, leader, puts);
+    revision(&cluster.put(leader, "owner", "alice"));
+    wait(cluster, 1);
+    cluster.kill(victim);
+    if cluster.cut.is_none() {
+        cluster.kill(leader);
+    }
+    cluster.cut = cluster.cut.map(|_| leader);
+    cluster.disks[victim] = copy;
+    cluster.start(victim);
+    cluster.start(other);
+    assert_eq!(owner(cluster, other), "nobody", "nothing can know of the loss yet");
+}
+
+/// The former leader serves nothing and keeps its data, also after a restart, and the others go on.
+fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
+    for _ in 0..2 {
+        let reads = [Level::Linearizable, Level::Serializable]
+            .map(|it| cluster.ask(leader, get("owner", it)));
+        wait(cluster, 10);
+        for read in reads {
+            assert!(
+                matches!(cluster.replies[&read], Response::Error(_)),
+                "{:?}",
+                cluster.replies[&read]
+            );
+        }
+        assert!(cluster.status(leader).diverged.unwrap().contains("committed other entries"));
+        assert_eq!(cluster.put(leader, "owner", "carol"), Response::Error(RequestError::NoLeader));
+        let range = KeyRange::One("owner".into());
+        let filter = Filter::Etcd(WatchFilter {
+            range,
+            no_put: false,
+            no_delete: false,
+            want_previous: false,
+        });
+        let open = WatchOpen {
+            caller: Caller::Anonymous,
+            keyspace: KEYSPACE,
+            filter,
+            from: None,
+            credit: 1,
+        };
+        cluster.step(leader, Event::Watch { key: WatchKey(1), open });
+        assert!(matches!(cluster.watched.pop(), Some((_, WatchEvent::Error(_)))));
+        revision(&cluster.put(victim, "owner", "bob"));
+        assert_eq!(owner(cluster, other), "bob");
+        cluster.kill(leader);
+        cluster.start(leader);
+    }
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.disks[leader].sync(DiskOp::remove(DIVERGED_FILE)).unwrap();
+    cluster.start(leader);
+    wait(cluster, 10);
+    let kept = cluster.answer(leader, get("owner", Level::Serializable));
+    assert!(format!("{kept:?}").contains("alice"), "{kept:?}");
+}
+
+/// Under Multi-Paxos linearizable reads gave `bob`, `alice` and `bob` for ever.
+#[test]
+fn a_replica_whose_committed_entries_are_contradicted_stops_and_keeps_them() {
+    // Either history may be the longer one, and may have left the log for a checkpoint.
+    for (lost, since) in [(60, 0), (60, 1), (0, 60), (1500, 1), (60, 1500), (1500, 3000)] {
+        for (mut cluster, nodes @ [leader, victim, other]) in clusters() {
+            let copy = cluster.disks[victim].clone();
+            cluster.kill(other);
+            lose_alice(&mut cluster, nodes, copy, lost);
+            fill(&mut cluster, other, since);
+            cluster.start(leader);
+            assert_stops(&mut cluster, nodes);
+        }
+    }
+}
+
+#[test]
+fn so_does_one_that_was_only_cut_off() {
+    for (mut cluster, nodes @ [leader, victim, other]) in clusters() {
+        let copy = cluster.disks[victim].clone();
+        cluster.kill(other);
+        cluster.cut = Some(other);
+        lose_alice(&mut cluster, nodes, copy, 60);
+        wait(&mut cluster, 3);
+        cluster.cut = None;
+        for peer in [victim, other] {
+            cluster.reconnect(leader, peer);
+            cluster.reconnect(peer, leader);
+        }
+        cluster.run(|cluster| cluster.nodes[leader].as_ref().unwrap().lane.has_diverged());
+        assert_stops(&mut cluster, nodes);
+    }
+}
+
+/// The victim forgets that it has led, and leads again with the same ballot: both histories have the same positions.
+#[test]
+fn so_does_one_whose_history_has_the_same_ballots() {
+    for (mut cluster, _) in clusters() {
+        (0..3).for_each(|at| cluster.kill(at));
+        let before = cluster.disks.clone();
+        // Starts two nodes from those disks, and returns the term if the first one wins it.
+        let elect = |cluster: &mut Cluster, pair: [usize; 2]| {
+            for at in pair {
+                cluster.disks[at] = before[at].clone();
+                cluster.start(at);
+            }
+            wait(cluster, 3);
+            let term = (cluster.leader() == pair[0]).then(|| cluster.status(pair[0]).term);
+            if term.is_none() {
+                pair.into_iter().for_each(|at| cluster.kill(at));
+            }
+            term
+        };
+        let nodes = (0..90).map(|it| [(it + 1) % 3, it % 3, (it + 2) % 3]).find(|nodes| {
+            let [holder, victim, other] = *nodes;
+            let Some(term) = elect(&mut cluster, [victim, holder]) else { return false };
+            revision(&cluster.put(victim, "owner", "alice"));
+            wait(&mut cluster, 1);
+            [victim, holder].into_iter().for_each(|at| cluster.kill(at));
+            elect(&mut cluster, [victim, other]).inspect(|again| assert_eq!(*again, term)).is_some()
+        });
+        let nodes = nodes.unwrap();
+        cluster.start(nodes[0]);
+        assert_stops(&mut cluster, nodes);
+    }
+}
+
+/// The chunks of `default`'s checkpoints in slots `a` and `b`.
+fn chunks(disk: &mut MemoryDisk) -> [String; 2] {
+    let files = disk.list().unwrap();
+    ["state-1-a-", "state-1-b-"]
+        .map(|slot| files.iter().find(|(it, _)| it.starts_with(slot)).unwrap().0.clone())
+}
+
+/// A start did not read the chunks of the older checkpoint. One that was found damaged was a fallback again as soon as
+/// there was a newer one.
+#[test]
+fn every_start_finds_a_damaged_checkpoint_in_either_slot() {
+    let mut cluster = Cluster::new();
+    fill(&mut cluster, 0, 1500);
+    cluster.kill(0);
+    for chunk in chunks(&mut cluster.disks[0]) {
+        let mut disk = cluster.disks[0].clone();
+        assert!(disk.rot(&chunk, 70, 0x40));
+        for seed in [8, 9] {
+            let report = boot(&mut disk, &options("a", seed), cluster.now).unwrap().report;
+            assert!(report.contains(&chunk), "{report}");
+        }
+    }
+}
+
+/// The leader offered the same damaged checkpoint for ever.
+#[test]
+fn a_checkpoint_that_goes_bad_while_its_node_runs_is_replaced() {
+    for (mut cluster, [leader, victim, _]) in clusters() {
+        cluster.kill(victim);
+        fill(&mut cluster, leader, 1500);
+        wait(&mut cluster, 2);
+        for chunk in chunks(&mut cluster.disks[leader]) {
+            assert!(cluster.disks[leader].rot(&chunk, 70, 0x40));
+        }
+        cluster.start(victim);
+        cluster.run(is_whole);
+        assert!(cluster.notes.iter().any(|(_, it)| matches!(it, Note::CheckpointDamaged { .. })));
+    }
+}

@@ -1,0 +1,74 @@
+//! Puts an older copy of a node's disk back, where the system promises to survive that.
+
+use super::World;
+use crate::check::Violation;
+use crate::disk::Crash;
+use crate::history::name;
+use crate::recording::Kind;
+use crate::script::{Intervention, ScriptAction};
+use base::GroupId;
+use consensus::contract::Status;
+
+impl World {
+    /// Copies a node's disk, as a snapshot of its volume does, and returns whether it did.
+    pub fn copy_disk(&mut self, node: usize) -> bool {
+        let host = self.host_mut(node);
+        if !host.disk.votes() || host.disk.is_limited() {
+            return false;
+        }
+        host.copy = Some(Box::new((host.disk.clone(), host.checkpoints.clone())));
+        self.done(|| ScriptAction::Intervention(Intervention::CopyDisk { node }));
+        self.story
+            .add(self.now, &[40, node as u64], || format!("copy  the disk of {}", name(node)));
+        true
+    }
+
+    /// Kills a node and puts that copy back; returns whether it did.
+    ///
+    /// The node votes until a leader notices, so what it forgets must be safe without it: it is a follower, and all
+    /// other nodes have the same ballot and the same log on their disks.
+    pub fn roll_back(&mut self, node: usize) -> bool {
+        let is_settled = |group| self.is_settled(group, node);
+        let allowed = [GroupId::METADATA, GroupId::DEFAULT].into_iter().all(is_settled)
+            && !self.rotten
+            && !self.host(node).disk.is_limited()
+            && self.may_lose_data(node);
+        let Some(copy) = self.host_mut(node).copy.take_if(|_| allowed) else { return false };
+        self.done(|| ScriptAction::Intervention(Intervention::RollBack { node }));
+        self.counts.rollbacks += 1;
+        self.record_event(Kind::Disk, node, || "its disk goes back to an older copy".into());
+        self.crash_now(node, Crash::Kill);
+        let (host, (disk, checkpoints)) = (self.host_mut(node), *copy);
+        host.disk.restore(disk);
+        host.checkpoints = checkpoints;
+        host.checkpoints.rolled_back = true;
+        self.story
+            .add(self.now, &[41, node as u64], || format!("back  the disk of {}", name(node)));
+        true
+    }
+
+    /// Whether every node votes in the group and has all of the log of its leader, which is not `follower`.
+    fn is_settled(&self, group: GroupId, follower: usize) -> bool {
+        let status = |node| self.host(node).lane.as_ref()?.protocol_status(group);
+        let leader =
+            (0..self.size()).filter(|it| *it != follower).filter_map(status).find(|it| it.serves);
+        leader.is_some_and(|leader| {
+            let has_all = |it: Status| {
+                !it.non_voting
+                    && !it.synchronizing
+                    && (it.ballot, it.confirmed) == (leader.ballot, leader.last)
+            };
+            (0..self.size()).all(|node| status(node).is_some_and(has_all))
+        })
+    }
+
+    /// A node says that it lacks what it has acknowledged.
+    pub(super) fn on_rolled_back(&mut self, node: usize, why: &str) {
+        let known = &mut self.host_mut(node).checkpoints;
+        known.lost_data = true;
+        if !known.rolled_back {
+            let what = format!("{} makes up a rollback: {why}", name(node));
+            self.found.push(Violation::new("corruption", what));
+        }
+    }
+}

@@ -74,7 +74,8 @@ impl ClusterHealth {
         problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
         let lags =
             |node: &&NodeHealth| cluster_status.as_ref().is_some_and(|it| it.lags(node.member.id));
-        let lagging = nodes.iter().filter(|node| node.status.is_some()).filter(lags);
+        let lagging =
+            nodes.iter().filter(|it| it.status.is_some() && !it.has_diverged()).filter(lags);
         problems.extend(lagging.map(|node| format!("{} is more than 5 s behind", node.name())));
         problems.extend(errors(&nodes));
         if cluster_status.is_none() {

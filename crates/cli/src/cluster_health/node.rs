@@ -48,6 +48,12 @@ impl NodeHealth {
         self.misrouted_url.as_ref().map(|_| format!("start {name} {remedy}"))
     }
 
+    /// Whether it has stopped serving because a majority contradicts its committed writes.
+    pub(crate) fn has_diverged(&self) -> bool {
+        let mut errors = self.status.iter().flat_map(|status| &status.errors);
+        errors.any(|error| error.starts_with("this member has stopped serving"))
+    }
+
     /// Whether it responds and knows no leader.
     pub(crate) fn has_no_leader(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.leader == 0)

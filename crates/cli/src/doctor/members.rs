@@ -45,9 +45,6 @@ const LOOK: &str = "look there for what keeps it busy or broken, with iostat -x 
 /// What more, if the others can write without that node.
 const STOP: &str = "; if it stays so, stop the node: the others go on without it";
 
-/// What a member says whose committed writes a majority contradicts.
-const DIVERGED: &str = "this member has stopped serving";
-
 /// How a member ends its complaint that it hears no leader.
 const NO_LEADER: &str = "no leader";
 
@@ -79,7 +76,7 @@ pub(super) fn troubles(cluster: &Cluster) -> Found {
             let (why, remedy) = if error.starts_with(STALLED) {
                 let why = "no write can count on it, so the disks of the others have to answer";
                 (why, format!("{LOOK}{}", if enough { STOP } else { "" }))
-            } else if error.starts_with(DIVERGED) {
+            } else if node.has_diverged() {
                 let why = "another member went back to older data and voted, so the cluster has lost \
                            acknowledged writes; this member may have the only copy";
                 let remedy = "keep its data directory. Stop it, and read its writes with: trimaran \
@@ -99,7 +96,8 @@ pub(super) fn troubles(cluster: &Cluster) -> Found {
 pub(super) fn lag(cluster: &Cluster) -> Found {
     let newest =
         cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
-    let findings = cluster.responding().filter_map(|(node, status)| {
+    let following = cluster.responding().filter(|(node, _)| !node.has_diverged());
+    let findings = following.filter_map(|(node, status)| {
         let behind = newest.saturating_sub(status.raft_applied_index);
         let what = if behind > LAG {
             format!("{} is {behind} entries behind", node.name())

@@ -393,6 +393,7 @@ fn a_log_without_room_for_a_segment_goes_on_when_there_is_room() {
     assert_eq!(wal.free_bytes(), (12 << 10) - 9112);
     wal.append(entry(1, 2, false, &[2; 9000]));
     assert_eq!((wal.next_op(Time(1)), wal.waits_for_segment(), wal.free_bytes()), (None, true, 0));
+    assert_eq!(maintenance(&mut wal, &mut disk).len(), 1, "the durable position needs no room");
     assert_eq!(refused(&mut wal, &mut disk), first);
     assert_eq!(start(&mut disk.clone()).groups[&GroupId(1)].entries.len(), 1, "a restart works");
     disk.limit(None);

@@ -122,15 +122,9 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             KIND_STAMP
         }
         PeerMessage::PositionQuery { ctx } => put_number(frame, *ctx, KIND_POSITION_QUERY),
-        PeerMessage::PositionAnswer(position) => {
-            put_position(frame, position);
-            KIND_POSITION_ANSWER
-        }
+        PeerMessage::PositionAnswer(position) => put_position(frame, position),
         PeerMessage::Acknowledged(acknowledged) => put_acknowledged(frame, acknowledged),
-        PeerMessage::Timeline(timeline) => {
-            timeline.encode(frame);
-            KIND_TIMELINE
-        }
+        PeerMessage::Timeline(timeline) => put_timeline(frame, timeline),
         PeerMessage::MemberAddress { node, urls } => {
             frame.put_u64(node.0);
             put_strings(frame, urls);
@@ -208,19 +202,24 @@ fn put_place(frame: &mut Vec<u8>, place: Option<(Index, Ballot)>) -> u8 {
     KIND_FORWARDED
 }
 
-fn put_position(frame: &mut Vec<u8>, position: &SoFar) {
+fn put_position(frame: &mut Vec<u8>, position: &SoFar) -> u8 {
     let SoFar { ctx, term, non_voting, leads, last } = *position;
     frame.put_u64(ctx);
     frame.put_u64(term);
     frame.put_u8(u8::from(non_voting));
     frame.put_u8(u8::from(leads));
-    frame.put_u64(last.0);
+    put_number(frame, last.0, KIND_POSITION_ANSWER)
 }
 
 fn take_position(body: &mut Reader) -> Result<SoFar, CodecError> {
     let (ctx, term) = (body.u64()?, body.u64()?);
     let (non_voting, leads) = (body.u8()? != 0, body.u8()? != 0);
     Ok(SoFar { ctx, term, non_voting, leads, last: Index(body.u64()?) })
+}
+
+fn put_timeline(frame: &mut Vec<u8>, timeline: &Timeline) -> u8 {
+    timeline.encode(frame);
+    KIND_TIMELINE
 }
 
 fn put_acknowledged(frame: &mut Vec<u8>, acknowledged: &Acknowledged) -> u8 {

@@ -154,12 +154,22 @@ impl Driver {
             self.node_view.leads(leader.is_some());
         }
         self.node_view.events.note(note);
+        Self::log_note(note);
+        match note {
+            Note::Lead { group: GroupId::DEFAULT, leader: Some(leader), .. } => {
+                self.metrics.leads(*leader)
+            }
+            Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
+            Note::Left => self.left.send_modify(|left| *left = true),
+            Note::Ready => self.ready.send_modify(|ready| *ready = true),
+            _ => {}
+        }
+    }
+
+    fn log_note(note: &Note) {
         match note {
             Note::Lead { group, term, leader: Some(leader) } => {
                 info!(%group, term, %leader, "leader changed");
-                if *group == GroupId::DEFAULT {
-                    self.metrics.leads(*leader);
-                }
             }
             Note::Lead { group, term, leader: None } => info!(%group, term, "no leader is known"),
             Note::GivenUp { node } => {
@@ -171,10 +181,7 @@ impl Driver {
                 let (from, to, why) = (list(from), list(to), describe_reason(*why));
                 info!(%group, from, to, %leader, why, "reassigned a shard");
             }
-            Note::Dropped { from, why } => {
-                self.metrics.counted.dropped(why);
-                debug!(%from, why, "dropped a message");
-            }
+            Note::Dropped { from, why } => debug!(%from, why, "dropped a message"),
             Note::Checkpoint { group, index, chunks, bytes } => {
                 info!(%group, %index, chunks, bytes, "wrote a checkpoint");
             }
@@ -216,14 +223,8 @@ impl Driver {
                 warn!(file, "a checkpoint is damaged: writing a new one")
             }
             Note::Healed => info!("the log was repaired from peers, and this node votes again"),
-            Note::Left => {
-                info!("no longer leads any group");
-                self.left.send_replace(true);
-            }
-            Note::Ready => {
-                info!("ready to serve client requests");
-                self.ready.send_replace(true);
-            }
+            Note::Left => info!("no longer leads any group"),
+            Note::Ready => info!("ready to serve client requests"),
         }
     }
 }

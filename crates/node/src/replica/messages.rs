@@ -20,11 +20,25 @@ impl Replica {
         incarnation: Incarnation,
         message: PeerMessage,
     ) -> Option<Rollback> {
-        if self.contradicted.contains_key(&from) && !matches!(message, PeerMessage::Timeline(_)) {
-            let why = "it has committed other entries";
-            turn.out.push(Action::Note(Note::Dropped { from, why }));
-            return None;
+        match message {
+            PeerMessage::Timeline(timeline) => return self.on_timeline(turn, from, &timeline),
+            _ if self.contradicted.contains_key(&from) => {
+                let why = "it has committed other entries";
+                turn.out.push(Action::Note(Note::Dropped { from, why }));
+            }
+            PeerMessage::Acknowledged(it) => return self.on_acknowledged(from, it),
+            message => self.dispatch(turn, from, incarnation, message),
         }
+        None
+    }
+
+    fn dispatch(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        from: NodeId,
+        incarnation: Incarnation,
+        message: PeerMessage,
+    ) {
         let Self { log, state, writes, reads, checkpoints, .. } = self;
         let applied = state.machine.applied();
         // The configuration may name another replica of the same node. This one then has no vote.
@@ -72,10 +86,10 @@ impl Replica {
                     healing.on_answer(from, progress);
                 }
             }
-            PeerMessage::Acknowledged(it) => return self.on_acknowledged(from, it),
-            PeerMessage::Timeline(timeline) => return self.on_timeline(turn, from, &timeline),
-            // The lane handles these.
-            PeerMessage::IncarnationQuery
+            // The caller or the lane handles these.
+            PeerMessage::Acknowledged(_)
+            | PeerMessage::Timeline(_)
+            | PeerMessage::IncarnationQuery
             | PeerMessage::IncarnationAnswer { .. }
             | PeerMessage::Heartbeat { .. }
             | PeerMessage::Stamp(_)
@@ -87,7 +101,6 @@ impl Replica {
             | PeerMessage::RemovalNotice { .. } => {}
         }
         self.advance(turn);
-        None
     }
 
     /// The link to a peer went up or down. A peer that is down will answer nothing.

@@ -163,13 +163,22 @@ fn is_range_unbounded(query: &RangeQuery) -> bool {
     !(query.range.is_one() || query.count_only || few.contains(&query.limit))
 }
 
+/// Many small ranges add up to a large response.
 fn is_txn_unbounded(txn: &Txn) -> bool {
-    txn.success.iter().chain(&txn.failure).any(|op| match op {
-        TxnOp::Put(_) => false,
-        TxnOp::Range(query) => is_range_unbounded(query),
-        TxnOp::DeleteRange(delete) => delete.want_previous && !delete.range.is_one(),
-        TxnOp::Txn(txn) => is_txn_unbounded(txn),
-    })
+    txn_pairs(txn) > 2 * RANGE_PAIRS_AT_ONCE as u64
+}
+
+/// The most pairs that the ranges and deletions of a transaction can return.
+fn txn_pairs(txn: &Txn) -> u64 {
+    let pairs = |op: &TxnOp| match op {
+        TxnOp::Range(query) if is_range_unbounded(query) => u64::MAX,
+        TxnOp::Range(query) if !query.range.is_one() && !query.count_only => query.limit,
+        TxnOp::DeleteRange(delete) if delete.want_previous && !delete.range.is_one() => u64::MAX,
+        TxnOp::Txn(txn) => txn_pairs(txn),
+        TxnOp::Range(_) | TxnOp::DeleteRange(_) | TxnOp::Put(_) => 1,
+    };
+    let branch = |ops: &[TxnOp]| ops.iter().map(pairs).fold(0, u64::saturating_add);
+    branch(&txn.success).max(branch(&txn.failure))
 }
 
 fn of_put<'a>(put: &'a Put, visit: &mut impl FnMut(Cow<'a, KeyRange>, Access)) {

@@ -1,9 +1,27 @@
 //! Limits on the queues between the sockets and the lane, in both directions.
 
-use base::limits::FRAME_BYTES_MAX;
+use base::limits::{FRAME_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
+use std::time::Duration;
 
 /// Frame bytes per class that may be queued for the lane. Socket readers block at this limit.
 pub(crate) const INBOX_FRAME_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
+
+/// What a short call is charged in addition to its message. It covers a small response, and makes one budget stand for
+/// both of the lane's limits on requests.
+pub(crate) const CALL_BYTES: usize = REQUEST_BYTES_IN_FLIGHT_MAX / REQUESTS_MAX;
+
+/// What a long-lived call is charged in addition to its messages, and the budget for all of them.
+pub(crate) const STREAM_BYTES: usize = 16 << 10;
+pub(crate) const STREAM_BYTES_MAX: usize = 3 << 30;
+
+/// The limits for callers without a user while authentication is enabled: of one message, which suffices for a login,
+/// and of each budget, for one connection and for all.
+pub(crate) const STRANGER_MESSAGE_BYTES_MAX: usize = 4 << 10;
+pub(crate) const STRANGER_CONNECTION_BYTES_MAX: usize = 1 << 20;
+pub(crate) const STRANGER_BYTES_MAX: usize = 8 << 20;
+
+/// How long a client may take to send a request or to read a small response.
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Bytes of large responses that may be buffered for all clients, and for one connection. A response above the limit
 /// is buffered alone.

@@ -1,7 +1,8 @@
 //! Limits concurrent tasks by cancelling the oldest, so that idle unauthenticated connections cannot lock out new
-//! ones.
+//! ones. One address gets three quarters of the places, and then evicts only its own tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
@@ -22,9 +23,48 @@ pub(crate) struct EvictOldest {
 #[derive(Debug, Default)]
 struct Running {
     last: u64,
-    waiting: usize,
-    /// Tasks with their start times, oldest first. Dropping an entry cancels its task.
-    all: BTreeMap<u64, (Instant, oneshot::Sender<()>)>,
+    waiting: Tally,
+    /// Oldest first. Dropping an entry cancels its task.
+    all: BTreeMap<u64, Task>,
+    /// Counts `all`.
+    tasks: Tally,
+}
+
+#[derive(Debug)]
+struct Task {
+    from: Option<IpAddr>,
+    since: Instant,
+    _stays: oneshot::Sender<()>,
+}
+
+/// A count of tasks, in all and by address.
+#[derive(Debug, Default)]
+struct Tally {
+    all: usize,
+    by_address: HashMap<IpAddr, usize>,
+}
+
+impl Tally {
+    fn add(&mut self, from: Option<IpAddr>) {
+        self.all += 1;
+        if let Some(from) = from {
+            *self.by_address.entry(from).or_default() += 1;
+        }
+    }
+
+    fn remove(&mut self, from: Option<IpAddr>) {
+        self.all -= 1;
+        if let Some(from) = from
+            && let Some(own @ 2..) = self.by_address.remove(&from)
+        {
+            self.by_address.insert(from, own - 1);
+        }
+    }
+
+    /// Whether this address has its share of `max`.
+    fn has_share(&self, from: Option<IpAddr>, max: usize) -> bool {
+        from.and_then(|from| self.by_address.get(&from)).is_some_and(|own| *own >= max - max / 4)
+    }
 }
 
 impl EvictOldest {
@@ -39,14 +79,22 @@ impl EvictOldest {
         Self { grace, waiting_max, ..self }
     }
 
-    /// Runs `work` to completion. `None` if it was evicted or too many were waiting.
-    pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        self.run_numbered(async |_| work.await).await
+    /// Runs `work` for a connection from this address. `None` if it was evicted or too many were waiting.
+    pub(crate) async fn run<T>(&self, from: IpAddr, work: impl Future<Output = T>) -> Option<T> {
+        self.run_from(Some(from), async |_| work.await).await
     }
 
-    /// Like [`Self::run`], and passes `work` an increasing sequence number.
+    /// Like [`Self::run`] without a limit for an address, and passes `work` an increasing sequence number.
     pub(crate) async fn run_numbered<T>(&self, work: impl AsyncFnOnce(u64) -> T) -> Option<T> {
-        let (number, out) = self.enter().await?;
+        self.run_from(None, work).await
+    }
+
+    async fn run_from<T>(
+        &self,
+        from: Option<IpAddr>,
+        work: impl AsyncFnOnce(u64) -> T,
+    ) -> Option<T> {
+        let (number, out) = self.enter(from).await?;
         let _guard = RunGuard { number, of: self };
         tokio::select! {
             done = work(number) => Some(done),
@@ -57,34 +105,40 @@ impl EvictOldest {
     /// Cancels all tasks with lower numbers.
     pub(crate) fn evict_before(&self, number: u64) {
         let mut running = self.lock();
-        running.all = running.all.split_off(&number);
+        while let Some((&older, _)) = running.all.range(..number).next() {
+            running.remove(older);
+        }
     }
 
     /// Acquires a slot, waiting if necessary. `None` if too many are waiting.
-    async fn enter(&self) -> Option<(u64, oneshot::Receiver<()>)> {
+    async fn enter(&self, from: Option<IpAddr>) -> Option<(u64, oneshot::Receiver<()>)> {
         let mut waits = None;
         loop {
             let left = self.left.notified();
             let until = {
                 let mut running = self.lock();
-                let oldest = running.all.first_key_value().map(|(_, (since, _))| *since);
-                let due = oldest.map(|since| since + self.grace);
-                match due.filter(|_| running.all.len() >= self.max) {
-                    Some(due) if Instant::now() < due => {
+                let has_share = running.tasks.has_share(from, self.max);
+                let is_full = has_share || running.all.len() >= self.max;
+                let oldest = running.all.iter().find(|(_, task)| !has_share || task.from == from);
+                let oldest = oldest.map(|(number, task)| (*number, task.since + self.grace));
+                match oldest.filter(|_| is_full) {
+                    Some((_, due)) if Instant::now() < due => {
                         if waits.is_none() {
-                            if running.waiting >= self.waiting_max {
+                            if running.waiting.all >= self.waiting_max
+                                || running.waiting.has_share(from, self.waiting_max)
+                            {
                                 return None;
                             }
-                            running.waiting += 1;
-                            waits = Some(WaitGuard(self));
+                            running.waiting.add(from);
+                            waits = Some(WaitGuard(self, from));
                         }
                         due
                     }
-                    full => {
-                        if full.is_some() {
-                            running.all.pop_first();
+                    evicted => {
+                        if let Some((number, _)) = evicted {
+                            running.remove(number);
                         }
-                        return Some(running.enter());
+                        return Some(running.enter(from));
                     }
                 }
             };
@@ -101,20 +155,27 @@ impl EvictOldest {
 }
 
 impl Running {
-    fn enter(&mut self) -> (u64, oneshot::Receiver<()>) {
-        let (stays, out) = oneshot::channel();
+    fn enter(&mut self, from: Option<IpAddr>) -> (u64, oneshot::Receiver<()>) {
+        let (_stays, out) = oneshot::channel();
         self.last += 1;
-        self.all.insert(self.last, (Instant::now(), stays));
+        self.all.insert(self.last, Task { from, since: Instant::now(), _stays });
+        self.tasks.add(from);
         (self.last, out)
+    }
+
+    fn remove(&mut self, number: u64) {
+        if let Some(task) = self.all.remove(&number) {
+            self.tasks.remove(task.from);
+        }
     }
 }
 
 /// Counts a task as waiting until dropped.
-struct WaitGuard<'a>(&'a EvictOldest);
+struct WaitGuard<'a>(&'a EvictOldest, Option<IpAddr>);
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
-        self.0.lock().waiting -= 1;
+        self.0.lock().waiting.remove(self.1);
     }
 }
 
@@ -126,7 +187,7 @@ struct RunGuard<'a> {
 
 impl Drop for RunGuard<'_> {
     fn drop(&mut self) {
-        self.of.lock().all.remove(&self.number);
+        self.of.lock().remove(self.number);
         self.of.left.notify_one();
     }
 }
@@ -138,6 +199,8 @@ mod tests {
     use std::future::{pending, ready};
     use std::pin::Pin;
 
+    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
     fn is_over<F: Future>(run: &mut Pin<Box<F>>) -> bool {
         run.as_mut().now_or_never().is_some()
     }
@@ -145,23 +208,38 @@ mod tests {
     #[test]
     fn the_oldest_makes_room_and_who_is_done_needs_none() {
         let bound = EvictOldest::new(2);
-        let mut all: Vec<_> = (0..2).map(|_| Box::pin(bound.run(pending::<()>()))).collect();
+        let mut all: Vec<_> = (0..2).map(|_| Box::pin(bound.run(HERE, pending::<()>()))).collect();
         assert!(!all.iter_mut().any(is_over));
-        assert_eq!(bound.run(ready(7)).now_or_never(), Some(Some(7)));
+        assert_eq!(bound.run(HERE, ready(7)).now_or_never(), Some(Some(7)));
         assert!(is_over(&mut all[0]) && !is_over(&mut all[1]));
-        let mut third = Box::pin(bound.run(pending::<()>()));
+        let mut third = Box::pin(bound.run(HERE, pending::<()>()));
         assert!(!is_over(&mut third) && !is_over(&mut all[1]), "the one that is done has left");
     }
 
     #[tokio::test(start_paused = true)]
     async fn with_grace_a_burst_waits_and_who_does_nothing_still_makes_room() {
         let bound = EvictOldest::new(1).with_grace(Duration::from_secs(1), 1);
-        let mut idle = Box::pin(bound.run(pending::<()>()));
-        let mut next = Box::pin(bound.run(ready(7)));
+        let mut idle = Box::pin(bound.run(HERE, pending::<()>()));
+        let mut next = Box::pin(bound.run(HERE, ready(7)));
         assert!(!is_over(&mut idle) && !is_over(&mut next), "the first one has its time");
-        assert_eq!(bound.run(ready(8)).await, None, "only one may wait");
+        assert_eq!(bound.run(HERE, ready(8)).await, None, "only one may wait");
         assert_eq!(next.await, Some(7));
         assert!(is_over(&mut idle));
-        assert_eq!(bound.run(ready(9)).now_or_never(), Some(Some(9)), "nobody waits any more");
+        assert_eq!(
+            bound.run(HERE, ready(9)).now_or_never(),
+            Some(Some(9)),
+            "nobody waits any more"
+        );
+    }
+
+    /// One machine that opened silent connections kept all new clients and peers out.
+    #[tokio::test(start_paused = true)]
+    async fn one_address_takes_neither_all_places_nor_all_of_the_queue() {
+        let bound = EvictOldest::new(4).with_grace(Duration::from_secs(1), 4);
+        let mut flood: Vec<_> =
+            (0..10).map(|_| Box::pin(bound.run(HERE, pending::<()>()))).collect();
+        assert_eq!(flood.iter_mut().map(is_over).filter(|refused| *refused).count(), 4);
+        let other = [10, 0, 0, 1].into();
+        assert_eq!(bound.run(other, ready(7)).now_or_never(), Some(Some(7)));
     }
 }

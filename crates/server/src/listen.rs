@@ -2,8 +2,9 @@
 
 use crate::config::{Listen, ServerConfig};
 use crate::error::ServerError;
+use socket2::{Domain, Socket, Type};
 use std::io::{self, ErrorKind};
-use std::net::{self, SocketAddr};
+use std::net::{self, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -11,6 +12,9 @@ use tracing::warn;
 
 /// Back-off after a transient error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// Connections that wait to be accepted. The kernel lowers it to its own limit.
+const BACKLOG: i32 = 65_535;
 
 /// The sockets of a node, bound before anything else is done.
 #[derive(Debug)]
@@ -60,13 +64,33 @@ fn addresses(all: &[Bound]) -> Vec<Listen> {
 
 fn bind_all(addresses: &[Listen]) -> Result<Vec<Bound>, ServerError> {
     let bind = |Listen { address, secure }: &Listen| {
-        let socket = net::TcpListener::bind(address).and_then(|socket| {
-            socket.set_nonblocking(true)?;
-            Ok(Bound { socket, secure: *secure })
-        });
+        let socket = bind(*address).map(|socket| Bound { socket, secure: *secure });
         socket.map_err(|why| ServerError::Listen { address: *address, why })
     };
     addresses.iter().map(bind).collect()
+}
+
+/// As in etcd, `0.0.0.0` and `[::]` both mean every address of both families that the machine has.
+fn bind(address: SocketAddr) -> io::Result<net::TcpListener> {
+    if !address.ip().is_unspecified() {
+        return listen(address);
+    }
+    match listen((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
+        Err(why) if why.kind() != ErrorKind::AddrInUse => listen(address),
+        outcome => outcome,
+    }
+}
+
+fn listen(address: SocketAddr) -> io::Result<net::TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
 }
 
 /// Passes every connection to `take`. Retries on all errors, because a node that stops accepting is effectively down.
@@ -74,8 +98,10 @@ pub(crate) async fn accept(listener: TcpListener, take: impl Fn(TcpStream, Socke
     let mut failing = false;
     loop {
         match listener.accept().await {
-            Ok((connection, from)) => {
+            Ok((connection, mut from)) => {
                 failing = false;
+                // An IPv6 socket reports an IPv4 client as `::ffff:a.b.c.d`.
+                from.set_ip(from.ip().to_canonical());
                 take(connection, from);
             }
             Err(why) if concerns_one_connection(&why) => {}

@@ -227,7 +227,8 @@ impl Drop for Server {
             // The thread's sentinel has already reported any panic.
             let _ = handle.join();
         }
-        for runtime in self.runtime.take().into_iter().chain(self.watch_runtime.take()) {
+        // Connections with watches still use the timers and sockets of the other runtime.
+        for runtime in self.watch_runtime.take().into_iter().chain(self.runtime.take()) {
             // Use a separate thread, because `drop` may run inside an async task.
             let close = move || runtime.shutdown_timeout(CLOSE_TIMEOUT);
             let _ = thread::spawn(close).join();

@@ -14,9 +14,8 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
 use tracing::warn;
 
-/// The ALPN protocols, by preference. gRPC clients offer only HTTP/2. Clients that offer both want pages such as
-/// health and metrics, which are served over HTTP/1.
-const PROTOCOLS: [&[u8]; 2] = [b"http/1.1", b"h2"];
+/// The ALPN protocols, by preference. A proxy offers both, and only HTTP/2 carries gRPC as well as pages.
+const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 /// Loading a certificate that expires sooner than this logs a warning.
 const DAYS_LEFT_MIN: i64 = 14;

@@ -93,6 +93,34 @@ async fn meet(dials: &Security, accepts: &Security, host: &str) -> (Outcome, Out
     (near.map_err(text), far.map_err(text))
 }
 
+/// HAProxy offers both, got HTTP/1.1, and could not make a gRPC call.
+#[tokio::test]
+async fn a_client_that_offers_both_versions_of_http_gets_http2() {
+    use rustls::pki_types::{CertificateDer, pem::PemObject};
+    let home = Home::new("alpn");
+    let role = Role::Server { client_certificates: false };
+    let security = Security::new(Options { role, ..home.node("n1", LOCAL, YEAR) }).unwrap();
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(home.dir.join("ca.crt")).unwrap()).unwrap();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = rustls::ClientConfig::builder_with_provider(provider);
+    let config = config.with_safe_default_protocol_versions().unwrap();
+    let config = config.with_root_certificates(roots).with_no_client_auth();
+    let listener = TcpListener::bind((LOCAL, 0)).await.unwrap();
+    for (offered, chosen) in
+        [("h2,http/1.1", "h2"), ("http/1.1,h2", "h2"), ("http/1.1", "http/1.1")]
+    {
+        let mut config = config.clone();
+        config.alpn_protocols = offered.split(',').map(Vec::from).collect();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+        let accepted = accept(Some(&security), listener.accept().await.unwrap().0);
+        let (dialled, _) =
+            tokio::join!(connector.connect(LOCAL.try_into().unwrap(), socket), accepted);
+        assert_eq!(dialled.unwrap().get_ref().1.alpn_protocol(), Some(chosen.as_bytes()));
+    }
+}
+
 #[tokio::test]
 async fn two_nodes_of_one_authority_know_each_other_by_name() {
     let home = Home::new("good");

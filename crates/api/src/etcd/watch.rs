@@ -22,6 +22,8 @@ use alloc::vec::Vec;
 use base::{Revision, WatchKey, mutant};
 use kv::command::{KeyRange, RequestError};
 
+pub use crate::etcd::watcher::{WATCH_BYTES, watch_bytes};
+
 /// The watch id of a rejected creation, and of a bookmark for the whole stream.
 const NO_WATCH_ID: i64 = -1;
 
@@ -108,6 +110,8 @@ pub struct WatchStream {
     /// Every id that is taken, those of compacted watches included: etcd keeps
     /// them until the client cancels.
     watches: BTreeMap<i64, StreamWatch>,
+    /// The sum of their bytes.
+    bytes: usize,
     /// Which id a live watch has. Each value is a key of `watches`.
     ids: BTreeMap<WatchKey, i64>,
     /// The watch that was created last.
@@ -130,6 +134,12 @@ impl WatchStream {
     /// The open watches, to be closed when the stream ends.
     pub fn keys(&self) -> impl Iterator<Item = WatchKey> + '_ {
         self.ids.keys().copied()
+    }
+
+    /// The memory of its watches, by [`watch_bytes`].
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Handles a client request. `header` carries the newest known revision; `new_key` returns a key that was never
@@ -213,6 +223,7 @@ impl WatchStream {
         let watch = StreamWatch::new(key, &create, from);
         let (no_put, no_delete, want_previous) =
             (watch.no_put, watch.no_delete, watch.want_previous);
+        self.bytes += watch.bytes;
         self.watches.insert(id, watch);
         self.ids.insert(key, id);
         self.latest = Some(key);
@@ -234,7 +245,8 @@ impl WatchStream {
 
     /// Answers a creation with "created, and cancelled at once", after the
     /// answers to the creations before it.
-    fn refuse(&mut self, reason: &str, header: Header) -> Vec<StreamOut> {
+    #[must_use]
+    pub fn refuse(&mut self, reason: &str, header: Header) -> Vec<StreamOut> {
         let refusal = WatchResponse { created: true, ..canceled(NO_WATCH_ID, reason, header) };
         let latest = self.latest.and_then(|key| self.ids.get(&key));
         match latest.and_then(|id| self.watches.get_mut(id)).map(|watch| &mut watch.state) {
@@ -271,6 +283,7 @@ impl WatchStream {
     /// An id that is unknown is not answered.
     fn cancel(&mut self, id: i64, header: Header) -> Vec<StreamOut> {
         let Some(watch) = self.watches.remove(&id) else { return Vec::new() };
+        self.bytes -= watch.bytes;
         let mut out = Vec::new();
         if self.ids.remove(&watch.key).is_some() {
             self.pending_progress = None;
@@ -308,6 +321,7 @@ impl WatchStream {
 
     fn ended(&mut self, id: i64, reason: &str, header: Header) -> Vec<WatchResponse> {
         let Some(watch) = self.watches.remove(&id) else { return Vec::new() };
+        self.bytes -= watch.bytes;
         self.ids.remove(&watch.key);
         self.pending_progress = None;
         match watch.state {

@@ -15,10 +15,21 @@ use core::mem;
 /// events.
 const LIVE_REVISIONS_MAX: usize = 8;
 
+/// The memory of a watch without its keys, in bytes.
+pub const WATCH_BYTES: usize = 512;
+
+/// The memory that this watch would take, in bytes.
+#[must_use]
+pub fn watch_bytes(create: &WatchCreateRequest) -> usize {
+    WATCH_BYTES + create.key.len() + create.range_end.len()
+}
+
 /// A watch that has an id.
 #[derive(Debug)]
 pub(super) struct StreamWatch {
     pub(super) key: WatchKey,
+    /// What it counts towards the limits of its client.
+    pub(super) bytes: usize,
     pub(super) state: WatchPhase,
     pub(super) no_put: bool,
     pub(super) no_delete: bool,
@@ -66,6 +77,7 @@ impl StreamWatch {
         let filtered = |filter: FilterType| create.filters.contains(&i32::from(filter));
         Self {
             key,
+            bytes: watch_bytes(create),
             state: WatchPhase::Opening { queued: Vec::new() },
             no_put: filtered(FilterType::Noput),
             no_delete: filtered(FilterType::Nodelete),

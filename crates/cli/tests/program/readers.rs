@@ -103,7 +103,7 @@ fn a_client_that_reads_no_answers_costs_little_and_one_that_does_gets_all() {
         let whole = range("key/");
         let op = RequestOp { request: Some(Op::RequestRange(whole.clone())) };
         let txn = TxnRequest { success: vec![op], ..Default::default() };
-        // The last one goes through the gRPC library.
+        // The last one declares compression.
         let gzip = [("grpc-encoding", "gzip")];
         for (path, headers) in [(RANGE, &[][..]), (TXN, &[]), (RANGE, &gzip)] {
             let before = memory(server.pid());

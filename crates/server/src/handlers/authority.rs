@@ -2,10 +2,14 @@
 //!
 //! The library resets a call whose `:authority` is not a valid host. etcd ignores the value, so its clients send
 //! anything: a URL, an endpoint with a trailing slash, a list of addresses. This server ignores it too. It is
-//! overwritten in place with filler bytes, so that no length changes and nothing is copied.
+//! overwritten in place with filler bytes, so that no length changes and nothing is copied. An empty value must
+//! grow by a byte, and with it its frame, so a frame with headers is held back until it is whole.
 //!
 //! Every header block is scanned, because a client resends the value once it has been evicted from the dynamic table
 //! (RFC 7541 section 2.3).
+
+use bytes::Bytes;
+use tokio::io::ReadBuf;
 
 /// Length of the connection preface (RFC 9113 section 3.4).
 const PREFACE_BYTES: usize = 24;
@@ -20,6 +24,10 @@ const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 const PRIORITY_BYTES: usize = 5;
 
+/// The largest frame that a client may send: the smallest limit that HTTP/2 allows, so that one large message does not
+/// hold up the others.
+pub(super) const FRAME_BYTES_MAX: u32 = 16 << 10;
+
 /// The header name as a static table index, as text and Huffman-coded (RFC 7541 appendices A and B).
 const NUMBER: u8 = 1;
 const NAME: &[u8] = b":authority";
@@ -31,76 +39,144 @@ const NAME_CODED: &[u8] = b"\xb8\x3b\x53\x39\xec\x32\x7d\x7f";
 const FILLER: u8 = b'X';
 const FILLER_CODED: u8 = 0xfc;
 
-/// Scans the bytes of one connection for `:authority` values, and counts pings.
+/// The first field of the static table is an empty `:authority`. It is replaced by a literal that is not indexed.
+const EMPTY_FIELD: u8 = 0x80 | NUMBER;
+const FILLED_FIELD: &[u8] = &[NUMBER, 1, FILLER];
+
+/// The replacement for an empty literal value. If the client indexes it, the library's table is a byte fuller than the
+/// client's and may evict an entry early; a reference to that entry closes the connection. Encoders use
+/// [`EMPTY_FIELD`], which is shorter.
+const FILLED_VALUE: &[u8] = &[1, FILLER];
+
+/// Scans the bytes of one connection for `:authority` values, and counts calls and pings.
 #[derive(Debug)]
 pub(super) struct AuthorityRewriter {
     /// Bytes of the preface or a frame still to skip.
     unread: usize,
-    /// Bytes of a header block that follow them.
-    block: usize,
-    /// The partially received header of the next frame.
-    head: [u8; HEAD_BYTES],
-    filled: usize,
+    /// The start of a frame that cannot be scanned yet.
+    held: Vec<u8>,
+    /// Scanned bytes that the library has not read.
+    ready: Bytes,
     next: HpackState,
-    /// Pings received, excluding acknowledgements.
-    pings: u32,
+    seen: Seen,
 }
+
+/// Counts of received frames.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Seen {
+    pub(super) calls: usize,
+    /// Without acknowledgements.
+    pub(super) pings: usize,
+}
+
+/// An empty value: the offsets of its frame and of the byte to replace, and the replacement.
+type Empty = (usize, usize, &'static [u8]);
 
 impl AuthorityRewriter {
     pub(super) fn new() -> Self {
-        Self {
-            unread: PREFACE_BYTES,
-            block: 0,
-            head: [0; HEAD_BYTES],
-            filled: 0,
-            next: HpackState::Field,
-            pings: 0,
-        }
+        let (held, ready, seen) = Default::default();
+        Self { unread: PREFACE_BYTES, held, ready, next: HpackState::Field, seen }
     }
 
-    /// The number of pings since the last call.
-    pub(super) const fn take_pings(&mut self) -> u32 {
-        std::mem::replace(&mut self.pings, 0)
+    /// The frames since the last call.
+    pub(super) fn take_seen(&mut self) -> Seen {
+        std::mem::take(&mut self.seen)
     }
 
-    /// Overwrites the values in the next bytes received.
-    pub(super) fn overwrite(&mut self, mut bytes: &mut [u8]) {
-        while !bytes.is_empty() {
-            let (unread, rest) = bytes.split_at_mut(self.unread.min(bytes.len()));
-            self.unread -= unread.len();
-            let (block, rest) = rest.split_at_mut(self.block.min(rest.len()));
-            self.block -= block.len();
-            block.iter_mut().for_each(|byte| self.next = self.next.step(byte));
-            let head = HEAD_BYTES.saturating_sub(self.filled).min(rest.len());
-            let (head, rest) = rest.split_at_mut(head);
-            head.iter().for_each(|byte| self.on_head(*byte));
-            bytes = rest;
+    /// Moves bytes that [`Self::rewrite`] kept into `buffer`. Returns false if none are ready; only then may more be
+    /// rewritten.
+    pub(super) fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
+        if self.ready.is_empty() {
+            return false;
         }
+        let count = self.ready.len().min(buffer.remaining());
+        buffer.put_slice(&self.ready.split_to(count));
+        true
     }
 
-    fn on_head(&mut self, byte: u8) {
-        self.head.rotate_left(1);
-        self.head[HEAD_BYTES - 1] = byte;
-        self.filled += 1;
-        if self.filled < HEAD_BYTES {
-            return;
-        }
-        self.filled = 0;
-        let [a, b, c, kind, flags, ..] = self.head;
-        self.pings += u32::from(kind == PING && flags & ACK == 0);
-        let length = u32::from_be_bytes([0, a, b, c]) as usize;
-        self.unread = match kind {
-            // Padding consists of zeros, which parse as fields with an empty name and value.
-            HEADERS => {
-                self.next = HpackState::Field;
-                let padded = usize::from(flags & PADDED != 0);
-                padded + if flags & PRIORITY == 0 { 0 } else { PRIORITY_BYTES }
+    /// Rewrites the next bytes received. Returns how many of them are ready in place, and keeps the others.
+    pub(super) fn rewrite(&mut self, bytes: &mut [u8]) -> usize {
+        let mut empty = Vec::new();
+        let (mut kept, scanned) = if self.held.is_empty() {
+            let scanned = self.scan(bytes, &mut empty);
+            if empty.is_empty() {
+                self.held.extend_from_slice(bytes.get(scanned..).unwrap_or_default());
+                return scanned;
             }
-            CONTINUATION => 0,
-            _ => length,
+            (bytes.to_vec(), scanned)
+        } else {
+            let mut kept = std::mem::take(&mut self.held);
+            kept.extend_from_slice(bytes);
+            match self.scan(&mut kept, &mut empty) {
+                0 => {
+                    self.held = kept;
+                    return 0;
+                }
+                scanned => (kept, scanned),
+            }
         };
-        self.unread = self.unread.min(length);
-        self.block = length - self.unread;
+        self.held = kept.split_off(scanned);
+        for (frame, at, filled) in empty.into_iter().rev() {
+            kept.splice(at..=at, filled.iter().copied());
+            if let Some([_, high, low, ..]) = kept.get_mut(frame..) {
+                let length = u16::from_be_bytes([*high, *low]) + filled.len() as u16 - 1;
+                [*high, *low] = length.to_be_bytes();
+            }
+        }
+        self.ready = kept.into();
+        0
+    }
+
+    /// Overwrites the values and lists the empty ones. Returns the offset of the first frame that must be held back.
+    fn scan(&mut self, bytes: &mut [u8], empty: &mut Vec<Empty>) -> usize {
+        let mut frame = 0;
+        loop {
+            let skipped = self.unread.min(bytes.len() - frame);
+            self.unread -= skipped;
+            frame += skipped;
+            let Some(&[a, b, c, kind, flags, ..]) = bytes.get(frame..frame + HEAD_BYTES) else {
+                return frame;
+            };
+            let length = u32::from_be_bytes([0, a, b, c]) as usize;
+            // The library closes the connection at a frame that is too long.
+            if matches!(kind, HEADERS | CONTINUATION) && length <= FRAME_BYTES_MAX as usize {
+                let start = frame + HEAD_BYTES;
+                let Some(payload) = bytes.get_mut(start..start + length) else { return frame };
+                let found = self.scan_block(kind, flags, payload);
+                empty.extend(found.map(|(at, filled)| (frame, start + at, filled)));
+            }
+            self.seen.calls += usize::from(kind == HEADERS);
+            self.seen.pings += usize::from(kind == PING && flags & ACK == 0);
+            self.unread = HEAD_BYTES + length;
+        }
+    }
+
+    /// Scans the payload of one frame. Returns its first empty value: a second one makes the request malformed anyway.
+    fn scan_block(
+        &mut self,
+        kind: u8,
+        flags: u8,
+        payload: &mut [u8],
+    ) -> Option<(usize, &'static [u8])> {
+        let mut skipped = 0;
+        // Padding consists of zeros, which parse as fields with an empty name and value.
+        if kind == HEADERS {
+            self.next = HpackState::Field;
+            let padded = usize::from(flags & PADDED != 0);
+            skipped = padded + if flags & PRIORITY == 0 { 0 } else { PRIORITY_BYTES };
+        }
+        let mut found = None;
+        for (at, byte) in payload.iter_mut().enumerate().skip(skipped) {
+            match (self.next, *byte) {
+                (HpackState::Field, EMPTY_FIELD) => found = found.or(Some((at, FILLED_FIELD))),
+                (HpackState::Length(Text::Value(true)), 0 | 0x80) => {
+                    found = found.or(Some((at, FILLED_VALUE)));
+                }
+                _ => {}
+            }
+            self.next = self.next.step(byte);
+        }
+        found
     }
 }
 
@@ -233,7 +309,10 @@ mod tests {
     fn every_authority_is_overwritten_and_nothing_else_whatever_the_pieces() {
         let long = [b"\x41\x7f\x03", &[b'/'; 130][..]].concat();
         let long_after = [b"\x41\x7f\x03", &[FILLER; 130][..]].concat();
-        let table: [(&[u8], &[u8]); 7] = [
+        let table: [(&[u8], &[u8]); 10] = [
+            (b"\x81", b"\x01\x01X"),
+            (b"\x41\x00", b"\x41\x01X"),
+            (b"\x00\x0a:authority\x80", b"\x00\x0a:authority\x01X"),
             (b"\x41\x03a:1", b"\x41\x03XXX"),
             (b"\x01\x03a:1", b"\x01\x03XXX"),
             (b"\x41\x82\x9d\x7f", b"\x41\x82\xfc\xfc"),
@@ -249,12 +328,19 @@ mod tests {
             // A known field, a new size of the table, a long number, and names of all lengths.
             let all = |it: &[u8]| {
                 let others = b"\x83\x3f\x01\xff\x07\x04\x01/\x0f\x10\x01a\x00\x01x\x00";
-                connection(&[&others[..], it, b"\x41\x00\x86"].concat())
+                connection(&[&others[..], it, b"\x42\x00\x86"].concat())
             };
             for piece in [1, 7, 1000] {
                 let (mut authority, mut bytes) = (AuthorityRewriter::new(), all(before));
-                bytes.chunks_mut(piece).for_each(|read| authority.overwrite(read));
-                assert_eq!(bytes, all(after), "{piece}");
+                let mut space = [0; 2000];
+                let mut rewritten = ReadBuf::new(&mut space);
+                for read in bytes.chunks_mut(piece) {
+                    let ready = authority.rewrite(read);
+                    rewritten.put_slice(&read[..ready]);
+                    authority.give(&mut rewritten);
+                }
+                assert_eq!(rewritten.filled(), all(after), "{piece}");
+                assert_eq!(authority.take_seen().calls, 4);
             }
         }
     }

@@ -1,22 +1,26 @@
 //! Serves one HTTP/2 connection in one task: accepts calls, submits the hot ones to the lane in batches and sends the
 //! responses.
 
-use super::budget::ResponseBudget;
 use super::client::ClientIdentity;
 use super::client_socket::ClientSocket;
 use super::content;
-use super::count::{CallCounter, WATCH};
+use super::count::{CallCounter, KV, WATCH};
 use super::deadline;
 use super::dispatcher::Dispatcher;
+use super::frame::MessageRules;
 use super::keepalives::Keepalives;
 use super::kv::leases;
 use super::leader;
 use super::lease::{LeaseScope, wrong_keyspace_error};
 use super::metadata::CallMetadata;
-use super::relay::relay;
-use super::reply::{UnaryReply, in_time};
+use super::relay::Relay;
+use super::reply::{UnaryReply, take_in_time};
+use super::share::{Budgets, Share, Shares};
+use super::traffic::Traffic;
 use super::trailers;
 use super::unary::{MessageReader, Method, Read, UnaryCall};
+use super::watchdog::Watchdog;
+use crate::bounds::CALL_BYTES;
 use crate::config::Keepalive;
 use crate::event_loop::Execution;
 use crate::item::InboxItem;
@@ -24,10 +28,11 @@ use crate::replies::{LaneResponse, Replies};
 use api::etcd::error::{Code, Status};
 use base::RequestId;
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, Stream};
-use h2::RecvStream;
 use h2::server::SendResponse;
-use http::{HeaderMap, Request};
+use h2::{Reason, RecvStream};
+use http::Request;
 use node::event::Caller;
 use std::collections::HashMap;
 use std::future::{poll_fn, ready};
@@ -38,8 +43,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::unconstrained;
-use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use tonic::service::Routes;
+use tracing::debug;
 
 /// How often to check for cancelled calls. Deadlines are timed separately.
 const SWEEP: Duration = Duration::from_millis(100);
@@ -48,7 +54,10 @@ const SWEEP: Duration = Duration::from_millis(100);
 const BUFFER_BYTES: usize = 16 << 10;
 
 /// Larger responses are sent with flow control.
-const SMALL_BYTES: usize = 4 << 10;
+const SMALL_BYTES: usize = CALL_BYTES;
+
+/// How long a connection stays open without a known caller, and how long its calls may take after that.
+const STRANGER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Calls that need no authentication.
 const UNAUTHENTICATED_PATHS: [&str; 2] =
@@ -60,7 +69,7 @@ pub(super) struct ServiceContext {
     pub(super) dispatcher: Dispatcher,
     pub(super) routes: Routes,
     pub(super) count: CallCounter,
-    pub(super) budget: ResponseBudget,
+    pub(super) budgets: Arc<Budgets>,
     /// The runtime for connections with watches.
     pub(super) watch_runtime: Handle,
     pub(super) keepalive: Keepalive,
@@ -70,7 +79,7 @@ pub(super) struct ServiceContext {
 enum Slow {
     /// A call was read, or its client has gone.
     Read(UnaryCall, Read),
-    /// A call with a possibly large response was admitted or rejected.
+    /// A call that waited for a leader or a slot was admitted or rejected.
     Admitted(UnaryCall, Result<(Box<node::event::Request>, usize), Status>),
     /// A response that took several turns was sent or cancelled.
     Answered(Method, Code),
@@ -88,6 +97,11 @@ pub(super) struct Connection {
     client: ClientIdentity,
     http2: h2::server::Connection<ClientSocket, Bytes>,
     keepalives: Keepalives,
+    traffic: Arc<Traffic>,
+    shares: Shares,
+    watchdog: Watchdog,
+    /// The first gRPC call closes the connection.
+    pages_only: bool,
     /// Whether any calls are under way.
     calls: Arc<AtomicBool>,
     slow: FuturesUnordered<SlowFuture>,
@@ -126,13 +140,20 @@ impl Connection {
         shared: ServiceContext,
         client: ClientIdentity,
         mut http2: h2::server::Connection<ClientSocket, Bytes>,
-        calls: Arc<AtomicBool>,
+        (calls, traffic): (Arc<AtomicBool>, Arc<Traffic>),
+        pages_only: bool,
     ) -> Self {
         let waiting = shared.dispatcher.metrics().counted.replies.clone();
-        let budget = shared.budget.of_connection();
+        if !pages_only && !shared.dispatcher.authenticator().is_enabled() {
+            traffic.identify();
+        }
         Self {
             keepalives: Keepalives::new(http2.ping_pong(), shared.keepalive),
-            shared: ServiceContext { budget, ..shared },
+            shares: Shares::new(Arc::clone(&shared.budgets), client.from, Arc::clone(&traffic)),
+            traffic,
+            watchdog: Watchdog::new(),
+            pages_only,
+            shared,
             client,
             calls,
             http2,
@@ -152,6 +173,11 @@ impl Connection {
     /// its first watch arrives, so that it can move to the watch runtime.
     pub(super) async fn serve(mut self, closing: impl Future<Output = ()>) -> Option<Self> {
         let revoked = self.client.revoked();
+        let traffic = Arc::clone(&self.traffic);
+        let unidentified = async {
+            sleep(STRANGER_TIMEOUT).await;
+            !traffic.is_identified()
+        };
         let ending = tokio::select! {
             biased;
             ending = poll_fn(|context| self.poll(context)) => ending,
@@ -159,6 +185,11 @@ impl Connection {
             () = closing => {
                 self.http2.graceful_shutdown();
                 poll_fn(|context| self.poll(context)).await
+            }
+            true = unidentified => {
+                self.http2.graceful_shutdown();
+                let drained = timeout(STRANGER_TIMEOUT, poll_fn(|context| self.poll(context)));
+                drained.await.unwrap_or(ServeOutcome::Over)
             }
         };
         match ending {
@@ -182,6 +213,9 @@ impl Connection {
             }
         }
         self.calls.store(self.http2.has_streams(), Ordering::Relaxed);
+        if self.traffic.maybe_resume() {
+            context.waker().wake_by_ref();
+        }
         self.queue();
         if self.watches == WatchPresence::Arrived {
             return Poll::Ready(ServeOutcome::Moves);
@@ -201,6 +235,10 @@ impl Connection {
         }
         self.submit();
         self.poll_sweep(context);
+        if self.watchdog.poll_stalled(context, &self.traffic, &self.shares).is_ready() {
+            debug!(from = %self.client.from, "closed the connection of a client that does not read");
+            return Poll::Ready(ServeOutcome::Over);
+        }
         self.keepalives.poll_gone(context).map(|()| ServeOutcome::Over)
     }
 
@@ -211,117 +249,159 @@ impl Connection {
         context: &mut Context<'_>,
     ) {
         let (parts, body) = request.into_parts();
+        if content::is_page(&parts) {
+            let share = self.shares.of_stranger();
+            let page = self.relay_for(share, respond).page(parts);
+            return self.slow.push(Box::pin(page.map(|()| Slow::Relayed)));
+        }
+        if self.pages_only {
+            return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
+        }
         if let Err((http, why)) = content::check(&parts) {
             let _ = respond.send_response(trailers::not_grpc(http, &why), true);
             return self.shared.count.other("", why.code as i32);
         }
         let common_name = self.client.common_name.as_deref();
         let caller = self.shared.dispatcher.authenticator().caller(&parts.headers, common_name);
-        let hot = Method::of(parts.uri.path()).filter(|_| self.is_direct(&parts.headers));
-        let Some(method) = hot else {
-            return self.relay(caller, Request::from_parts(parts, body), respond);
-        };
-        match caller
-            .and_then(|caller| CallMetadata::of((caller, Some(self.client.from)), &parts.headers))
-            .and_then(|metadata| Ok((metadata, deadline::deadline(&parts.headers)?)))
-        {
+        let (path, headers) = (parts.uri.path(), &parts.headers);
+        let caller = match caller {
+            Ok(caller) => caller,
+            // An invalid token must not prevent a client from getting a new one.
+            Err(_) if UNAUTHENTICATED_PATHS.iter().any(|open| path.starts_with(open)) => {
+                Caller::Anonymous
+            }
             Err(why) => {
-                let metadata = CallMetadata::of_node();
-                let (deadline, leases, large, record) = (None, Vec::new(), None, None);
-                self.audit_invalid_token(parts.uri.path(), &why);
-                let call = UnaryCall { method, metadata, deadline, respond, leases, large, record };
-                self.refuse(call, &why);
+                self.shared.dispatcher.audit_stranger(path, self.client.from, &why);
+                return self.refuse_unread(path, respond, &why);
             }
-            Ok((metadata, deadline)) => {
-                let (leases, large, record) = (Vec::new(), None, None);
-                let call = UnaryCall { method, metadata, deadline, respond, leases, large, record };
-                self.read(call, MessageReader::new(body), context);
-            }
-        }
+        };
+        let share = self.share_of(&caller);
+        let Some(method) = Method::of(path) else {
+            return self.relay(caller, share, Request::from_parts(parts, body), respond);
+        };
+        let parsed = CallMetadata::of((caller, Some(self.client.from)), headers).and_then(|it| {
+            let rules = MessageRules::of(headers, share.message_bytes_max)?;
+            Ok((it, deadline::deadline(headers)?, rules))
+        });
+        let (metadata, deadline, rules) = match parsed {
+            Ok(parsed) => parsed,
+            Err(why) => return self.refuse_unread(path, respond, &why),
+        };
+        let call = UnaryCall {
+            method,
+            metadata,
+            deadline,
+            respond,
+            leases: Vec::new(),
+            wants_leader: leader::is_wanted(headers),
+            charge: share.calls.nothing(),
+            share,
+            large: None,
+            record: None,
+        };
+        self.read(call, MessageReader::new(body, rules, CALL_BYTES), context);
     }
 
-    /// Whether a hot call can go straight to the lane. Calls that are compressed or must wait for a leader go through
-    /// tonic.
-    fn is_direct(&self, headers: &HeaderMap) -> bool {
-        let waits = || leader::is_wanted(headers) && !self.shared.dispatcher.has_leader();
-        !content::is_compressed(headers) && !waits()
+    fn share_of(&mut self, caller: &Caller) -> Arc<Share> {
+        let user = match caller {
+            Caller::User { name, .. } => Some(name.clone()),
+            _ if self.shared.dispatcher.authenticator().is_enabled() => {
+                return self.shares.of_stranger();
+            }
+            _ => None,
+        };
+        self.traffic.identify();
+        self.shares.of_user(user)
+    }
+
+    /// Refuses a call by its headers.
+    fn refuse_unread(&self, path: &str, mut respond: SendResponse<Bytes>, why: &Status) {
+        let _ = respond.send_response(trailers::refusal(why), true);
+        self.shared.count.other(path, why.code as i32);
+    }
+
+    fn relay_for(&self, share: Arc<Share>, respond: SendResponse<Bytes>) -> Relay {
+        let (routes, dispatcher) = (self.shared.routes.clone(), self.shared.dispatcher.clone());
+        Relay { routes, dispatcher, share, respond }
     }
 
     fn relay(
         &mut self,
-        caller: Result<Caller, Status>,
+        caller: Caller,
+        share: Arc<Share>,
         mut request: Request<RecvStream>,
-        mut respond: SendResponse<Bytes>,
+        respond: SendResponse<Bytes>,
     ) {
-        match caller {
-            Ok(caller) => drop(request.extensions_mut().insert(caller)),
-            // An invalid token must not prevent a client from getting a new one.
-            Err(_)
-                if UNAUTHENTICATED_PATHS
-                    .iter()
-                    .any(|path| request.uri().path().starts_with(path)) => {}
-            Err(why) => {
-                self.audit_invalid_token(request.uri().path(), &why);
-                let _ = respond.send_response(trailers::refusal(&why), true);
-                return self.shared.count.other(request.uri().path(), why.code as i32);
-            }
-        }
+        request.extensions_mut().insert(caller);
         request.extensions_mut().insert(self.client.from);
         if self.watches == WatchPresence::None && request.uri().path() == WATCH {
             self.watches = WatchPresence::Arrived;
         }
         self.queue();
-        let shared = self.shared.clone();
+        let (relay, count) = (self.relay_for(share, respond), self.shared.count.clone());
         self.slow.push(Box::pin(unconstrained(async move {
             let path = request.uri().path().to_owned();
-            let code =
-                relay(shared.routes, &shared.dispatcher, &shared.budget, request, respond).await;
-            shared.count.other(&path, code);
+            count.other(&path, relay.call(request).await);
             Slow::Relayed
         })));
     }
 
     /// Reads the request message, which nearly always arrives with the headers.
-    fn read(&mut self, call: UnaryCall, mut reading: MessageReader, context: &mut Context<'_>) {
-        match reading.poll(context) {
+    fn read(&mut self, mut call: UnaryCall, mut reader: MessageReader, context: &mut Context<'_>) {
+        match reader.poll(context, &mut call.charge) {
             Poll::Ready(read) => self.on_read(call, read),
             Poll::Pending => self.slow.push(Box::pin(async move {
-                let read = read_on(reading, call.deadline).await;
+                let read = reader.read(&mut call.charge, &call.share, call.deadline).await;
                 Slow::Read(call, read)
             })),
         }
     }
 
-    fn on_read(&mut self, call: UnaryCall, read: Read) {
+    fn on_read(&mut self, mut call: UnaryCall, read: Read) {
         let Some(message) = read else {
             return self.shared.count.hot(call.method, Code::Canceled);
         };
         let request = message.and_then(|message| {
             let bytes = message.len();
-            Ok((call.method.decode_request(&call.metadata, message)?, bytes))
+            Ok((call.method.decode_request(&call.metadata, message, &mut call.charge)?, bytes))
         });
         match request {
-            Err(why) => self.refuse(call, &why),
-            Ok((request, bytes)) if request.has_large_response() => {
-                self.admit(call, request, bytes)
+            Err(why) => {
+                let path = format!("{KV}{}", call.method.name());
+                self.shared.dispatcher.audit_stranger(&path, self.client.from, &why);
+                self.refuse(call, &why);
             }
-            Ok((request, bytes)) => self.enqueue(call, request, bytes),
+            Ok((request, bytes)) => self.admit(call, request, bytes),
         }
     }
 
-    /// Admission control for requests whose response may be as large as a keyspace.
+    /// Lets a call wait if it requires a leader, or a slot for a response that may be as large as a keyspace.
     fn admit(&mut self, mut call: UnaryCall, request: node::event::Request, bytes: usize) {
-        let budget = self.shared.budget.clone();
-        call.large = budget.try_take_large();
-        if call.large.is_some() {
+        let lacks_leader = call.wants_leader && !self.shared.dispatcher.has_leader();
+        let is_large = request.has_large_response();
+        if is_large && !lacks_leader {
+            call.large = call.share.large.try_take(1);
+        }
+        if !lacks_leader && is_large == call.large.is_some() {
             return self.enqueue(call, request, bytes);
         }
+        let dispatcher = self.shared.dispatcher.clone();
         self.slow.push(Box::pin(async move {
-            let permit = in_time(budget.take_large(), call.deadline, true).await;
-            let admitted = permit.map(|permit| {
-                call.large = Some(permit);
-                (Box::new(request), bytes)
-            });
+            let wait = async {
+                if lacks_leader {
+                    leader::wait(&dispatcher, call.deadline).await?;
+                }
+                if is_large {
+                    call.large = Some(take_in_time(&call.share.large, 1, call.deadline).await?);
+                }
+                Ok((Box::new(request), bytes))
+            };
+            let admitted = tokio::select! {
+                admitted = wait => admitted,
+                _ = poll_fn(|context| call.respond.poll_reset(context)) => {
+                    return Slow::Answered(call.method, Code::Canceled);
+                }
+            };
             Slow::Admitted(call, admitted)
         }));
     }
@@ -390,8 +470,8 @@ impl Connection {
         }
         let reply = match reply {
             Ok(reply) if reply.bytes() > SMALL_BYTES => {
-                let (method, budget) = (call.method, self.shared.budget.clone());
-                let sent = async move { Slow::Answered(method, reply.deliver(call, budget).await) };
+                let method = call.method;
+                let sent = async move { Slow::Answered(method, reply.deliver(call).await) };
                 return self.slow.push(Box::pin(sent));
             }
             reply => reply,
@@ -399,7 +479,7 @@ impl Connection {
         match reply.and_then(|reply| reply.frame(&mut self.buffer)) {
             Ok(frame) => {
                 self.shared.count.hot(call.method, Code::Ok);
-                call.reply(frame);
+                call.reply(frame, self.watchdog.token());
             }
             Err(why) if why == Status::LEASE_NOT_FOUND => self.look_for_leases(call),
             Err(why) => self.refuse(call, &why),
@@ -419,14 +499,6 @@ impl Connection {
             call.refuse(&why);
             answered
         }));
-    }
-
-    fn audit_invalid_token(&self, path: &str, why: &Status) {
-        if let Some(audit) =
-            self.shared.dispatcher.audit().filter(|_| *why == Status::INVALID_TOKEN)
-        {
-            audit.unauthenticated(path, self.client.from, &why.text);
-        }
     }
 
     fn refuse(&self, call: UnaryCall, why: &Status) {
@@ -475,17 +547,6 @@ impl Connection {
             self.sweep.as_mut().reset(next);
             self.swept = false;
         }
-    }
-}
-
-async fn read_on(mut reading: MessageReader, deadline: Option<Instant>) -> Read {
-    let read = poll_fn(|context| reading.poll(context));
-    match deadline {
-        None => read.await,
-        Some(deadline) => match timeout_at(deadline, read).await {
-            Ok(read) => read,
-            Err(_) => Some(Err(deadline::exceeded())),
-        },
     }
 }
 

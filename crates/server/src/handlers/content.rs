@@ -1,9 +1,18 @@
-//! Checks from the headers whether a request is gRPC and whether it is compressed.
+//! Checks from the headers whether a request is gRPC or asks for a page.
 
 use api::etcd::error::{Code, Status};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderName, Method, StatusCode};
+
+/// The header that names the compression of a call's messages.
+pub(super) const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+
+/// Whether the request is for a page, such as health or metrics.
+pub(super) fn is_page(parts: &Parts) -> bool {
+    parts.method != Method::POST
+        && !parts.headers.get(CONTENT_TYPE).is_some_and(|kind| is_grpc(kind.as_bytes()))
+}
 
 /// Returns the HTTP and gRPC status for a request that is not gRPC.
 pub(super) fn check(parts: &Parts) -> Result<(), (StatusCode, Status)> {
@@ -29,11 +38,6 @@ pub(super) fn check(parts: &Parts) -> Result<(), (StatusCode, Status)> {
 fn is_grpc(kind: &[u8]) -> bool {
     let rest = kind.strip_prefix(b"application/grpc");
     rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
-}
-
-/// Whether messages of the call may be compressed.
-pub(super) fn is_compressed(headers: &HeaderMap) -> bool {
-    headers.get("grpc-encoding").is_some_and(|encoding| encoding.as_bytes() != b"identity")
 }
 
 #[cfg(test)]

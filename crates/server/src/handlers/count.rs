@@ -14,6 +14,9 @@ const CALLS: &[(&str, &str, &str)] = include!("../../../api/generated/server/cal
 /// The labels of all unknown calls.
 const UNKNOWN: (&str, &str, &str) = ("unknown", "unknown", "unary");
 
+/// The path prefix of the KV service.
+pub(super) const KV: &str = "/etcdserverpb.KV/";
+
 /// The call that moves a connection to the watch runtime.
 pub(super) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
@@ -43,6 +46,11 @@ impl CallCounter {
     pub(super) fn other(&self, path: &str, code: i32) {
         self.metrics.handled(&handled(named(path), code)).inc();
     }
+}
+
+/// Whether the call with this path is `unary`, a `server_stream` or a `bidi_stream`; `None` if there is no such call.
+pub(super) fn kind(path: &str) -> Option<&'static str> {
+    Some(named(path)).filter(|labels| *labels != UNKNOWN).map(|(_, _, kind)| kind)
 }
 
 /// The labels of the call with this path.

@@ -3,7 +3,7 @@
 use api::etcd::error::{Code, Status};
 use http::HeaderMap;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 const GRPC_TIMEOUT: &str = "grpc-timeout";
 
@@ -21,6 +21,14 @@ pub(super) fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
         Status { code: Code::Internal, text: why.into() }
     })?;
     Ok(Instant::now().checked_add(wait.min(LONGEST)))
+}
+
+/// Completes at the deadline, if there is one.
+pub(super) async fn until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
 }
 
 /// The error for an expired deadline.

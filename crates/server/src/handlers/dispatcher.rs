@@ -25,6 +25,7 @@ use node::event::{
     StateQuery, WatchOpen,
 };
 use node::users::{Need, UsersAnswer, UsersQuery};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -122,6 +123,15 @@ impl Dispatcher {
     /// The audit log, if enabled.
     pub(crate) fn audit(&self) -> Option<&Arc<Audit>> {
         self.audit.as_ref()
+    }
+
+    /// Audits a call that was refused for its token, or for the lack of one, before it became a request.
+    pub(super) fn audit_stranger(&self, path: &str, from: IpAddr, why: &Status) {
+        if let Some(audit) = self.audit()
+            && [Status::INVALID_TOKEN, Status::USER_EMPTY].contains(why)
+        {
+            audit.unauthenticated(path, from, &why.text);
+        }
     }
 
     /// Whether a leader is known.

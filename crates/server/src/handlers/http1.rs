@@ -1,4 +1,4 @@
-//! Serves health, version and metrics over HTTP/1.
+//! Serves health, version and metrics over HTTP/1, and builds these pages for HTTP/2 too.
 
 use super::client_socket::ClientSocket;
 use super::dispatcher::Dispatcher;
@@ -6,6 +6,7 @@ use super::health;
 use super::http_response::{HttpResponse, json, response_of, text};
 use super::metadata::CallMetadata;
 use http::header::ALLOW;
+use http::request::Parts;
 use http::{HeaderValue, Method, Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
@@ -18,7 +19,7 @@ use std::time::Duration;
 /// How long the headers of a request may take.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
-const BUFFER_BYTES_MAX: usize = 64 << 10;
+const BUFFER_BYTES_MAX: usize = 16 << 10;
 
 const METRICS: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
@@ -26,9 +27,9 @@ const METRICS: HeaderValue =
 /// Serves until the client goes or the dispatcher closes.
 pub(super) async fn serve(stream: ClientSocket, dispatcher: Dispatcher) {
     let closing = dispatcher.closing();
-    let service = service_fn(|request| {
+    let service = service_fn(|request: Request<Incoming>| {
         let dispatcher = dispatcher.clone();
-        async move { Ok::<_, Infallible>(page(&request, &dispatcher).await) }
+        async move { Ok::<_, Infallible>(page(&request.into_parts().0, &dispatcher).await) }
     });
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT);
@@ -42,14 +43,15 @@ pub(super) async fn serve(stream: ClientSocket, dispatcher: Dispatcher) {
     let _ = connection.await;
 }
 
-async fn page(request: &Request<Incoming>, dispatcher: &Dispatcher) -> HttpResponse {
-    if request.method() != Method::GET {
+/// The page that a request asks for.
+pub(super) async fn page(request: &Parts, dispatcher: &Dispatcher) -> HttpResponse {
+    if request.method != Method::GET {
         let mut page = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
         page.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
         return page;
     }
-    let query = request.uri().query().unwrap_or_default();
-    match request.uri().path() {
+    let query = request.uri.query().unwrap_or_default();
+    match request.uri.path() {
         "/health" => health::health(dispatcher, query).await,
         "/version" => json(StatusCode::OK, version()),
         "/metrics" => metrics(dispatcher).await,

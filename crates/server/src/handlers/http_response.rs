@@ -1,4 +1,4 @@
-//! Builds HTTP/1 responses.
+//! Builds the responses for pages.
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;

@@ -5,6 +5,8 @@ use super::grpc::stub::lease_server::Lease;
 use super::grpc::{mismatch, refusal, refused};
 use super::keyspace;
 use super::metadata::CallMetadata;
+use super::share::Share;
+use crate::bounds::CALL_BYTES;
 use api::etcd::error;
 use api::etcd::header::{Header, signed};
 use api::etcd::kv as service;
@@ -16,6 +18,7 @@ use kv::command::LeaseStatus;
 use kv::command::{KvError, Reply};
 use node::event::{self, Answer, Body, LeaseQuery, Query, RequestError, StateQuery};
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -82,7 +85,8 @@ impl Lease for LeaseService {
             dispatcher: self.dispatcher.clone(),
             metadata: CallMetadata::of_call(&request),
         };
-        tokio::spawn(keep_alive(scope, request.into_inner(), responses));
+        let share = request.extensions().get::<Arc<Share>>().cloned().ok_or_else(mismatch)?;
+        tokio::spawn(keep_alive(scope, share, request.into_inner(), responses));
         Ok(Response::new(ReceiverStream::new(sent)))
     }
 
@@ -141,13 +145,14 @@ pub(super) struct LeaseScope {
 /// Serves a keep-alive stream until the client has ended it and received all responses, or a renewal fails.
 async fn keep_alive(
     scope: LeaseScope,
+    share: Arc<Share>,
     requests: Streaming<wire::LeaseKeepAliveRequest>,
     responses: mpsc::Sender<Renewed>,
 ) {
     let (renewals, begun) = mpsc::channel(RENEWALS_MAX);
     let closing = scope.dispatcher.closing();
     let reading = async {
-        begin(&scope, requests, renewals).await;
+        begin(&scope, &share, requests, renewals).await;
         pending::<()>().await;
     };
     tokio::select! {
@@ -164,12 +169,16 @@ async fn keep_alive(
 /// Starts renewals concurrently, because each needs a round to confirm leadership.
 async fn begin(
     scope: &LeaseScope,
+    share: &Share,
     mut requests: Streaming<wire::LeaseKeepAliveRequest>,
     renewals: mpsc::Sender<JoinHandle<Renewed>>,
 ) {
     while let Ok(Some(request)) = requests.message().await {
-        let scope = scope.clone();
-        let renewal = tokio::spawn(async move { renew(&scope, request.id).await });
+        let (scope, charge) = (scope.clone(), share.calls.try_charge(CALL_BYTES));
+        let renewal = tokio::spawn(async move {
+            let _charge = charge.map_err(refusal)?;
+            renew(&scope, request.id).await
+        });
         if renewals.send(renewal).await.is_err() {
             return;
         }

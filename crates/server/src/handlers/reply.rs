@@ -1,32 +1,33 @@
 //! Builds and sends the responses to hot calls. Large ones are encoded only once budget is available, and sent with
 //! flow control. Until then they share keys and values with the store.
 
-use super::budget::ResponseBudget;
+use super::budget::{Account, Reservation};
 use super::deadline;
 use super::frame::{HEAD_BYTES, head, outgoing};
+use super::send::{Patience, guarded, send};
 use super::trailers;
 use super::unary::{Method, UnaryCall};
+use crate::bounds::TRANSFER_TIMEOUT;
 use api::etcd::answer;
 use api::etcd::error::{Code, Status};
 use api::etcd::header::{Header, pair, signed};
 use api::etcd::wire::etcdserverpb as wire;
+use api::etcd::wire::mvccpb::KeyValue;
+use base::limits::RANGE_PAIRS_AT_ONCE;
 use bytes::{Bytes, BytesMut};
-use h2::{Reason, SendStream};
 use kv::scan::Scan;
 use node::event::{Answer, Response};
 use prost::Message;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep};
 
 /// The size of the parts in which a streamed range is read.
 const PART_BYTES: u64 = 256 << 10;
 
-/// How long a client may go without reading any of a response.
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How long a range waits for budget.
+/// How long a call that has changed nothing waits for budget.
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The response to a hot call.
@@ -67,6 +68,17 @@ impl UnaryReply {
         }
     }
 
+    /// Its memory until it is encoded, without the keys and values, which it shares with the store.
+    fn unencoded_bytes(&self) -> usize {
+        let pairs = match self {
+            Self::Range(message) => message.kvs.len(),
+            // Larger ones hold a slot instead.
+            Self::Txn(_) => 2 * RANGE_PAIRS_AT_ONCE,
+            Self::Put(_) | Self::DeleteRange(_) | Self::Scan(..) => 0,
+        };
+        pairs.min(2 * RANGE_PAIRS_AT_ONCE) * size_of::<KeyValue>()
+    }
+
     /// Encodes the response into `buffer`. Fails for a streamed range.
     pub(super) fn frame(&self, buffer: &mut BytesMut) -> Result<Bytes, Status> {
         match self {
@@ -79,27 +91,44 @@ impl UnaryReply {
     }
 
     /// Sends the response until it is complete or cancelled. Returns the gRPC code.
-    pub(super) async fn deliver(self, mut call: UnaryCall, budget: ResponseBudget) -> Code {
-        let permit = budget.take(self.bytes());
-        let permit = tokio::select! {
-            // A write has already taken effect and must not appear rejected.
-            permit = in_time(permit, call.deadline, call.method == Method::Range) => permit,
+    pub(super) async fn deliver(self, mut call: UnaryCall) -> Code {
+        let share = Arc::clone(&call.share);
+        let (bytes, deadline, method) = (self.bytes(), call.deadline, call.method);
+        let unencoded = self.unencoded_bytes();
+        let reserve = async {
+            if let Some(reserved) = share.responses.try_take(bytes) {
+                return Ok(reserved);
+            }
+            let (timeout, why) = match method {
+                Method::Range => (BUDGET_TIMEOUT, budget_exhausted()),
+                // A write has already taken effect and must not appear rejected.
+                _ => (TRANSFER_TIMEOUT, Status::TIMED_OUT),
+            };
+            if call.charge.try_resize(call.charge.bytes() + unencoded).is_err() {
+                return Err(why);
+            }
+            take(&share.responses, bytes, deadline, (timeout, why)).await
+        };
+        let reserved = tokio::select! {
+            biased;
+            reserved = reserve => reserved,
             _ = poll_fn(|context| call.respond.poll_reset(context)) => return Code::Canceled,
         };
-        let _permit = match permit {
-            Ok(permit) => permit,
+        let reserved = match reserved {
+            Ok(reserved) => reserved,
             Err(why) => {
                 call.refuse(&why);
                 return why.code;
             }
         };
+        call.large = None;
         let outcome = match self {
-            Self::Scan(scan, header) => send_scan(call, *scan, header).await,
+            Self::Scan(scan, header) => send_scan(call, *scan, header, reserved.into()).await,
             whole => {
                 let frame = whole.frame(&mut BytesMut::new());
                 drop(whole);
                 match frame {
-                    Ok(frame) => send_whole(call, frame).await,
+                    Ok(frame) => send_whole(call, guarded(frame, reserved)).await,
                     Err(why) => {
                         call.refuse(&why);
                         return why.code;
@@ -111,20 +140,29 @@ impl UnaryReply {
     }
 }
 
-/// Waits for a permit until the deadline and, if `may_refuse`, for at most [`BUDGET_TIMEOUT`].
-pub(super) async fn in_time<T>(
-    permit: impl Future<Output = Option<T>>,
+/// Reserves `amount` for a call that has changed nothing, within its deadline and [`BUDGET_TIMEOUT`].
+pub(super) async fn take_in_time(
+    account: &Arc<Account>,
+    amount: usize,
     deadline: Option<Instant>,
-    may_refuse: bool,
-) -> Result<T, Status> {
-    let refuse_at = may_refuse.then(|| Instant::now() + BUDGET_TIMEOUT);
-    let until = refuse_at.into_iter().chain(deadline).min();
-    let permit = match until {
-        None => permit.await,
-        Some(until) => timeout_at(until, permit).await.ok().flatten(),
+) -> Result<Reservation, Status> {
+    take(account, amount, deadline, (BUDGET_TIMEOUT, budget_exhausted())).await
+}
+
+async fn take(
+    account: &Arc<Account>,
+    amount: usize,
+    deadline: Option<Instant>,
+    (timeout, timed_out): (Duration, Status),
+) -> Result<Reservation, Status> {
+    let why = tokio::select! {
+        biased;
+        Some(reserved) = account.take(amount) => return Ok(reserved),
+        () = deadline::until(deadline) => deadline::exceeded(),
+        () = sleep(timeout) => timed_out,
     };
-    let late = || deadline.is_some_and(|deadline| Some(deadline) == until);
-    permit.ok_or_else(|| if late() { deadline::exceeded() } else { budget_exhausted() })
+    account.count_refusal();
+    Err(why)
 }
 
 fn budget_exhausted() -> Status {
@@ -135,12 +173,17 @@ fn budget_exhausted() -> Status {
 
 async fn send_whole(mut call: UnaryCall, frame: Bytes) -> Result<(), h2::Error> {
     let mut stream = call.begin()?;
-    send(&mut stream, frame).await?;
+    send(&mut stream, frame, &call.share, Patience::Limited).await?;
     stream.send_trailers(trailers::ok())
 }
 
 /// A message starts with its length, so the range is read twice: once to measure it.
-async fn send_scan(mut call: UnaryCall, mut scan: Scan, header: Header) -> Result<(), h2::Error> {
+async fn send_scan(
+    mut call: UnaryCall,
+    mut scan: Scan,
+    header: Header,
+    reserved: Arc<Reservation>,
+) -> Result<(), h2::Error> {
     // Protobuf allows a message to be encoded in parts; these are in field order.
     let header = Some(header.at(scan.revision()).wire());
     let first = wire::RangeResponse { header, ..Default::default() };
@@ -168,30 +211,15 @@ async fn send_scan(mut call: UnaryCall, mut scan: Scan, header: Header) -> Resul
         buffer.reserve(part.encoded_len());
         part.encode_raw(&mut buffer);
         drop(part);
-        send(&mut stream, buffer.split().freeze()).await?;
+        let part = guarded(buffer.split().freeze(), Arc::clone(&reserved));
+        send(&mut stream, part, &call.share, Patience::Limited).await?;
     }
     last.encode_raw(&mut buffer);
-    send(&mut stream, buffer.freeze()).await?;
+    send(&mut stream, buffer.freeze(), &call.share, Patience::Limited).await?;
     stream.send_trailers(trailers::ok())
 }
 
 fn next_part(scan: &mut Scan) -> Option<wire::RangeResponse> {
     let kvs: Vec<_> = scan.next_part(PART_BYTES).into_iter().map(pair).collect();
     (!kvs.is_empty()).then(|| wire::RangeResponse { kvs, ..Default::default() })
-}
-
-/// Sends `data` as the flow-control window allows. Resets the stream if the client stalls.
-pub(super) async fn send(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), h2::Error> {
-    while !data.is_empty() {
-        stream.reserve_capacity(data.len());
-        let capacity =
-            timeout(STALL_TIMEOUT, poll_fn(|context| stream.poll_capacity(context))).await;
-        let Ok(Some(capacity)) = capacity else {
-            stream.send_reset(Reason::CANCEL);
-            return Err(Reason::CANCEL.into());
-        };
-        let capacity = capacity?.min(data.len());
-        stream.send_data(data.split_to(capacity), false)?;
-    }
-    Ok(())
 }

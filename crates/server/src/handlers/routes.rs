@@ -1,11 +1,10 @@
-//! Builds tonic's routes and limits for all services except Watch, whose responses share their bytes.
+//! Builds tonic's routes for all services except Watch, whose responses share their bytes.
 
 use super::auth::AuthService;
 use super::cluster::ClusterService;
 use super::dispatcher::Dispatcher;
 use super::election::ElectionService;
 use super::events::EventsService;
-use super::frame::MESSAGE_BYTES_MAX;
 use super::grpc::election_stub::election_server::ElectionServer;
 use super::grpc::health_stub::health_server::HealthServer;
 use super::grpc::lock_stub::lock_server::LockServer;
@@ -22,44 +21,20 @@ use super::kv::KvService;
 use super::lease::LeaseService;
 use super::lock::LockService;
 use super::maintenance::MaintenanceService;
-use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 
-/// The compression that etcd clients may use.
-const GZIP: CompressionEncoding = CompressionEncoding::Gzip;
-
-/// All services except Watch. Only requests are limited in size, because the client chooses how much to read.
+/// All services except Watch. `relay` has limited and decompressed their requests.
 pub(super) fn routes(dispatcher: &Dispatcher) -> Routes {
     let dispatcher = || dispatcher.clone();
-    Routes::new(
-        KvServer::new(KvService { dispatcher: dispatcher() })
-            .accept_compressed(GZIP)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(usize::MAX),
-    )
-    .add_service(
-        LeaseServer::new(LeaseService { dispatcher: dispatcher() }).accept_compressed(GZIP),
-    )
-    .add_service(AuthServer::new(AuthService { dispatcher: dispatcher() }).accept_compressed(GZIP))
-    .add_service(LockServer::new(LockService { dispatcher: dispatcher() }).accept_compressed(GZIP))
-    .add_service(
-        ElectionServer::new(ElectionService { dispatcher: dispatcher() }).accept_compressed(GZIP),
-    )
-    .add_service(
-        HealthServer::new(HealthService { dispatcher: dispatcher() }).accept_compressed(GZIP),
-    )
-    .add_service(
-        ClusterServer::new(ClusterService { dispatcher: dispatcher() }).accept_compressed(GZIP),
-    )
-    .add_service(
-        EventsServer::new(EventsService { dispatcher: dispatcher() }).accept_compressed(GZIP),
-    )
-    .add_service(
-        KeyspacesServer::new(KeyspacesService { dispatcher: dispatcher() }).accept_compressed(GZIP),
-    )
-    .add_service(
-        MaintenanceServer::new(MaintenanceService { dispatcher: dispatcher() })
-            .accept_compressed(GZIP),
-    )
-    .prepare()
+    Routes::new(KvServer::new(KvService { dispatcher: dispatcher() }))
+        .add_service(LeaseServer::new(LeaseService { dispatcher: dispatcher() }))
+        .add_service(AuthServer::new(AuthService { dispatcher: dispatcher() }))
+        .add_service(LockServer::new(LockService { dispatcher: dispatcher() }))
+        .add_service(ElectionServer::new(ElectionService { dispatcher: dispatcher() }))
+        .add_service(HealthServer::new(HealthService { dispatcher: dispatcher() }))
+        .add_service(ClusterServer::new(ClusterService { dispatcher: dispatcher() }))
+        .add_service(EventsServer::new(EventsService { dispatcher: dispatcher() }))
+        .add_service(KeyspacesServer::new(KeyspacesService { dispatcher: dispatcher() }))
+        .add_service(MaintenanceServer::new(MaintenanceService { dispatcher: dispatcher() }))
+        .prepare()
 }

@@ -2,8 +2,7 @@
 //! connection.
 
 use super::auth;
-use super::authority::AuthorityRewriter;
-use super::budget::ResponseBudget;
+use super::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
 use super::client::ClientIdentity;
 use super::client_socket::ClientSocket;
 use super::connection::{Connection, ServiceContext};
@@ -12,6 +11,7 @@ use super::dispatcher::Dispatcher;
 use super::http1;
 use super::pings::Pings;
 use super::routes::routes;
+use super::share::Budgets;
 use super::slots::ConnectionSlots;
 use super::sniff::{SniffedPrefix, WireProtocol};
 use crate::config::Keepalive;
@@ -36,13 +36,11 @@ use tracing::{debug, warn};
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
-/// The smallest that is allowed: one large message does not hold up the others.
-const FRAME_BYTES_MAX: u32 = 16 << 10;
-
 /// Requests and watch streams at once on one connection.
 const STREAMS_MAX: u32 = 16_384;
 
-const HEADER_LIST_BYTES_MAX: u32 = 64 << 10;
+/// Twice the longest token.
+const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
 
 /// A client may give up many requests at once; only a flood closes the connection.
 const RESETS_PENDING_MAX: usize = 4096;
@@ -91,12 +89,12 @@ pub(crate) async fn serve(
             () = dispatcher.closing() => return,
         }
     }
-    let budget = ResponseBudget::new(dispatcher.metrics().counted.answer_bytes.clone());
+    let budgets = Arc::new(Budgets::new(&dispatcher.metrics().counted));
     let shared = ServiceContext {
         routes: routes(&dispatcher),
         dispatcher,
         count,
-        budget,
+        budgets,
         watch_runtime,
         keepalive,
     };
@@ -129,7 +127,8 @@ async fn serve_connection(
         return;
     }
     let closing = shared.dispatcher.closing();
-    let sniffed = slots.silent.run(timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(&endpoint, socket)));
+    let sniffed = timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(&endpoint, socket));
+    let sniffed = slots.silent.run(from.ip(), sniffed);
     let (socket, start, protocol) = tokio::select! {
         sniffed = sniffed => match sniffed {
             Some(Ok(Ok(sniffed))) => sniffed,
@@ -150,24 +149,33 @@ async fn serve_connection(
     let metrics = Arc::clone(shared.dispatcher.metrics());
     let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::new);
     let pings = Pings::new(shared.keepalive.min_time);
-    let mut stream =
-        ClientSocket { socket, start, authority, pings, goaway: None, metrics, slot: None };
-    match protocol {
-        WireProtocol::Http2 if endpoint.metrics_only => {
-            debug!(%from, "rejected a gRPC client on the metrics listener");
-        }
-        WireProtocol::Http2 => {
-            stream.slot = slots.client(from.ip());
-            if stream.slot.is_some() {
-                http2(stream, from, client, shared).await;
-            } else {
-                warn!(%from, "too many connections: refused a client; raise the limit of open files");
-            }
-        }
-        _ => tokio::select! {
-            _ = slots.http1.run(http1::serve(stream, shared.dispatcher)) => {}
+    let (traffic, is_secure) = (Arc::default(), socket.is_secure());
+    let mut stream = ClientSocket {
+        socket,
+        start,
+        authority,
+        pings,
+        goaway: None,
+        metrics,
+        traffic,
+        slot: None,
+    };
+    if protocol == WireProtocol::Http1 {
+        return tokio::select! {
+            _ = slots.pages.run(from.ip(), http1::serve(stream, shared.dispatcher)) => {}
             () = client.revoked() => {}
-        },
+        };
+    }
+    if !endpoint.metrics_only {
+        stream.slot = slots.client(from.ip());
+        if stream.slot.is_some() {
+            return http2(stream, from, client, shared).await;
+        }
+        warn!(%from, "too many connections: refused a client; raise the limit of open files");
+    }
+    // With TLS, health checks negotiate HTTP/2 too. They must pass when gRPC clients have used up their slots.
+    if endpoint.metrics_only || is_secure {
+        slots.pages.run(from.ip(), http2(stream, from, client, shared)).await;
     }
 }
 
@@ -201,16 +209,19 @@ async fn serve_or_migrate(connection: Connection, shared: &ServiceContext) {
     }
 }
 
+/// Serves HTTP/2. A connection without a slot gets only pages.
 async fn http2(
     stream: ClientSocket,
     from: SocketAddr,
     client: ClientIdentity,
     shared: ServiceContext,
 ) {
-    let calls = stream.pings.calls();
+    let state = (stream.pings.calls(), Arc::clone(&stream.traffic));
+    let pages_only = stream.slot.is_none();
     match timeout(HANDSHAKE_TIMEOUT, builder().handshake::<_, Bytes>(stream)).await {
         Ok(Ok(stream)) => {
-            serve_or_migrate(Connection::new(shared.clone(), client, stream, calls), &shared).await
+            let connection = Connection::new(shared.clone(), client, stream, state, pages_only);
+            serve_or_migrate(connection, &shared).await
         }
         Ok(Err(why)) => debug!(%from, %why, "the HTTP/2 handshake failed"),
         Err(_) => debug!(%from, "the client sent no HTTP/2 settings"),

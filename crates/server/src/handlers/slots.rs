@@ -1,5 +1,5 @@
-//! Divides the process's file descriptors so that no kind of connection can starve the others: gRPC clients, HTTP/1
-//! clients, connections whose protocol is not known yet, and the rest, mainly peers.
+//! Divides the process's file descriptors so that no kind of connection can starve the others: gRPC clients, clients of
+//! pages, connections whose protocol is not known yet, and the rest, mainly peers.
 
 use crate::evict::EvictOldest;
 use crate::metrics::LiveMetrics;
@@ -27,8 +27,8 @@ const RESERVE_PER_ADDRESS: usize = 8;
 pub(super) struct ConnectionSlots {
     /// Connections whose protocol is not known yet.
     pub(super) silent: Arc<EvictOldest>,
-    /// Connections of HTTP/1: health, metrics, versions.
-    pub(super) http1: Arc<EvictOldest>,
+    /// Connections that get only pages: health, metrics, versions.
+    pub(super) pages: Arc<EvictOldest>,
     clients: Arc<ClientSlots>,
     counted: LiveMetrics,
     /// Every connection holds one until it ends.
@@ -58,11 +58,11 @@ struct TakenSlots {
 }
 
 impl ClientSlots {
-    /// Takes a slot if this address may have another one. Loopback may stand for a proxy, so it can take all.
+    /// Takes a slot if this address may have another one.
     fn take(&self, from: IpAddr) -> bool {
         let mut taken = self.lock();
         let own = taken.by_address.get(&from).copied().unwrap_or_default();
-        let may_use_reserve = own < RESERVE_PER_ADDRESS || from.is_loopback();
+        let may_use_reserve = own < RESERVE_PER_ADDRESS;
         if taken.all >= if may_use_reserve { self.max } else { self.max - self.max / 8 } {
             return false;
         }
@@ -96,7 +96,7 @@ impl ConnectionSlots {
         let (open, closed) = mpsc::channel(1);
         let slots = Self {
             silent: Arc::new(EvictOldest::new(few).with_grace(SILENT_GRACE, files / 8)),
-            http1: Arc::new(EvictOldest::new(few)),
+            pages: Arc::new(EvictOldest::new(few)),
             clients: Arc::new(ClientSlots { max: clients, taken: Mutex::default() }),
             counted: counted.clone(),
             open,
@@ -111,7 +111,6 @@ impl ConnectionSlots {
 
     /// Acquires a client slot, if one is free for this address.
     pub(super) fn client(&self, from: IpAddr) -> Option<ConnectionSlot> {
-        let from = from.to_canonical();
         if !self.clients.take(from) {
             self.refuse();
             return None;

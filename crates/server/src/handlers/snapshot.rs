@@ -36,8 +36,6 @@ pub(super) async fn begin(
     metadata: &CallMetadata,
     partial: bool,
 ) -> Result<ReceiverStream<BlobResult>, Status> {
-    let permit =
-        dispatcher.try_backup_permit().ok_or_else(|| refused(RequestError::TooManyRequests))?;
     let state = metadata.request(Body::Read(StateQuery::Snapshot { partial }));
     let asked = dispatcher.try_request(state, 0).await;
     let (answer, header) = asked.map_err(|why| match why {
@@ -47,6 +45,9 @@ pub(super) async fn begin(
         why => refused(why),
     })?;
     let Response::Snapshot(snapshot) = answer else { return Err(mismatch()) };
+    // Only now is it known that the caller may have a backup.
+    let permit =
+        dispatcher.try_backup_permit().ok_or_else(|| refused(RequestError::TooManyRequests))?;
     let (index, revision) = (snapshot.place().index.0, snapshot.revision().0);
     let partial = snapshot.is_partial();
     info!(index, revision, partial, "streaming a backup");

@@ -7,7 +7,10 @@ use std::fmt::Write;
 
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
-pub(super) const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+
+/// An error may quote the request, so its text is cut off here.
+const TEXT_BYTES_MAX: usize = 1 << 10;
 
 /// The response headers.
 pub(super) fn head() -> Response<()> {
@@ -50,8 +53,11 @@ pub(super) fn not_grpc(http: StatusCode, status: &Status) -> Response<()> {
 
 /// Percent-encodes a status message.
 fn encoded(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
+    let mut encoded = String::with_capacity(text.len().min(TEXT_BYTES_MAX));
     for byte in text.bytes() {
+        if encoded.len() >= TEXT_BYTES_MAX {
+            break;
+        }
         match byte {
             b' '..=b'~' if byte != b'%' => encoded.push(char::from(byte)),
             // Writing to a string never fails.

@@ -1,20 +1,33 @@
 //! The fast path for the four frequent ("hot") unary calls, which bypass tonic.
 
-use super::frame::{MessageBuffer, internal};
+use super::budget::Reservation;
+use super::deadline;
+use super::frame::{MessageBuffer, MessageRules, decoded};
 use super::metadata::CallMetadata;
+use super::pool::Charge;
+use super::send::guarded;
+use super::share::Share;
+use super::traffic::Traffic;
 use super::trailers;
 use crate::audit::PendingAudit;
+use crate::bounds::TRANSFER_TIMEOUT;
 use api::etcd::error::Status;
 use api::etcd::kv as etcd_api;
+use api::etcd::wire::etcdserverpb::{RequestOp, TxnRequest, request_op};
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use kv::command::Query;
-use node::event::Request;
-use prost::Message;
-use std::task::{Context, Poll, ready};
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
+use node::event::{Body, Request};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::time::{Instant, sleep};
+
+/// The memory of a comparison or operation of a transaction, which may be a few bytes on the wire. The charge for the
+/// call covers the first ones.
+const OPERATION_BYTES: usize = 192;
+const FREE_OPERATIONS: usize = 8;
 
 /// The hot calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,20 +56,40 @@ impl Method {
         }
     }
 
-    /// Decodes the message into a request for the lane.
+    /// Decodes the message into a request for the lane. `charge` grows if that costs much more than the message.
     pub(super) fn decode_request(
         self,
         metadata: &CallMetadata,
         message: Bytes,
+        charge: &mut Charge,
     ) -> Result<Request, Status> {
         let ask = match self {
             Self::Range => etcd_api::range(decoded(message)?).map(in_parts),
             Self::Put => etcd_api::put(decoded(message)?),
             Self::DeleteRange => etcd_api::delete_range(decoded(message)?),
-            Self::Txn => etcd_api::txn(decoded(message)?),
+            Self::Txn => {
+                let txn = decoded(message)?;
+                let operations = operations(&txn).saturating_sub(FREE_OPERATIONS);
+                charge.try_resize(charge.bytes() + operations * OPERATION_BYTES)?;
+                etcd_api::txn(txn)
+            }
         };
-        ask.map(|ask| metadata.kv(ask))
+        let request = metadata.kv(ask?);
+        // The lane counts these bytes towards its own limit.
+        if let Body::Write(command) = &request.body {
+            charge.try_resize(charge.bytes() + command.copied_bytes())?;
+        }
+        Ok(request)
     }
+}
+
+/// The comparisons and operations at all levels. The decoder has limited the depth.
+fn operations(txn: &TxnRequest) -> usize {
+    let count = |operation: &RequestOp| match &operation.request {
+        Some(request_op::Request::RequestTxn(nested)) => 1 + operations(nested),
+        _ => 1,
+    };
+    txn.compare.len() + txn.success.iter().chain(&txn.failure).map(count).sum::<usize>()
 }
 
 /// Allows a large range to be read and sent in parts.
@@ -65,10 +98,6 @@ fn in_parts(mut ask: etcd_api::KvRequest) -> etcd_api::KvRequest {
         query.in_parts = true;
     }
     ask
-}
-
-fn decoded<M: Message + Default>(message: Bytes) -> Result<M, Status> {
-    M::decode(message).map_err(|why| internal(format!("grpc: error unmarshalling request: {why}")))
 }
 
 /// A hot call that awaits its response.
@@ -80,8 +109,12 @@ pub(super) struct UnaryCall {
     pub(super) respond: SendResponse<Bytes>,
     /// The leases that its puts refer to.
     pub(super) leases: Vec<i64>,
-    /// Held until the response is sent, if that may be as large as a keyspace.
-    pub(super) large: Option<OwnedSemaphorePermit>,
+    pub(super) wants_leader: bool,
+    pub(super) share: Arc<Share>,
+    /// For the call, its message and a small response.
+    pub(super) charge: Charge,
+    /// Held until the response has its memory, if it may be as large as a keyspace.
+    pub(super) large: Option<Reservation>,
     /// Its pending audit record.
     pub(super) record: Option<PendingAudit>,
 }
@@ -95,10 +128,10 @@ impl UnaryCall {
     }
 
     /// Sends a small response, unless the client has disconnected. The library buffers what exceeds the flow-control
-    /// window.
-    pub(super) fn reply(mut self, frame: Bytes) {
+    /// window, and with it the call's charge and the watchdog's `token`.
+    pub(super) fn reply(mut self, frame: Bytes, token: Arc<()>) {
         if let Ok(mut stream) = self.begin()
-            && stream.send_data(frame, false).is_ok()
+            && stream.send_data(guarded(frame, (self.charge, token)), false).is_ok()
         {
             let _ = stream.send_trailers(trailers::ok());
         }
@@ -123,27 +156,61 @@ impl UnaryCall {
 #[derive(Debug)]
 pub(super) struct MessageReader {
     body: RecvStream,
+    rules: MessageRules,
     incoming: MessageBuffer,
+    /// Bytes that are charged in addition to the message.
+    overhead: usize,
 }
 
 /// The message or an error; `None` if the client has disconnected.
 pub(super) type Read = Option<Result<Bytes, Status>>;
 
 impl MessageReader {
-    pub(super) fn new(body: RecvStream) -> Self {
-        Self { body, incoming: MessageBuffer::default() }
+    pub(super) fn new(body: RecvStream, rules: MessageRules, overhead: usize) -> Self {
+        Self { body, rules, incoming: MessageBuffer::default(), overhead }
     }
 
-    /// Reads up to the end of the stream, releasing flow-control capacity as it goes.
-    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Read> {
+    /// Reads up to the end of the stream, releasing flow-control capacity as it goes. `charge` grows with the bytes
+    /// that arrive, never with the length that the client announces.
+    pub(super) fn poll(&mut self, context: &mut Context<'_>, charge: &mut Charge) -> Poll<Read> {
         while !self.body.is_end_stream() {
-            let Some(piece) = ready!(self.body.poll_data(context)) else { break };
+            let Poll::Ready(piece) = self.body.poll_data(context) else {
+                return match charge.try_resize(self.overhead + self.incoming.so_far().len()) {
+                    Ok(()) => Poll::Pending,
+                    Err(why) => Poll::Ready(Some(Err(why))),
+                };
+            };
+            let Some(piece) = piece else { break };
             let Ok(piece) = piece else { return Poll::Ready(None) };
             let _ = self.body.flow_control().release_capacity(piece.len());
-            if let Err(why) = self.incoming.push(piece) {
+            if let Err(why) = self.incoming.push(piece, self.rules) {
                 return Poll::Ready(Some(Err(why)));
             }
         }
-        Poll::Ready(Some(std::mem::take(&mut self.incoming).finish()))
+        let message = std::mem::take(&mut self.incoming).finish(self.rules);
+        let charged =
+            |message: Bytes| charge.try_resize(self.overhead + message.len()).map(|()| message);
+        Poll::Ready(Some(message.and_then(charged)))
+    }
+
+    /// Reads the rest of the message, unless the client takes too long.
+    pub(super) async fn read(
+        mut self,
+        charge: &mut Charge,
+        share: &Share,
+        deadline: Option<Instant>,
+    ) -> Read {
+        let is_scarce = |it: &Share| it.calls.account.is_scarce() || it.streams.account.is_scarce();
+        let why = tokio::select! {
+            biased;
+            read = poll_fn(|context| self.poll(context, charge)) => return read,
+            () = deadline::until(deadline) => deadline::exceeded(),
+            () = sleep(TRANSFER_TIMEOUT) => deadline::exceeded(),
+            () = share.too_slow(Traffic::read, is_scarce) => {
+                share.calls.account.count_refusal();
+                Status::TOO_MANY_REQUESTS
+            }
+        };
+        Some(Err(why))
     }
 }

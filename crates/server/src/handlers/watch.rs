@@ -1,22 +1,23 @@
 //! The Watch service. Each stream is implemented as a response body that connects its client to the lane.
 
-use super::body::RequestBody;
+use super::body::MessageStream;
 use super::dispatcher::Dispatcher;
-use super::frame::MESSAGE_BYTES_MAX;
+use super::frame::decoded;
 use super::keyspace;
 use super::outgoing::WatchOutput;
+use super::pool::Charge;
 use super::trailers;
 use crate::audit::PendingAudit;
 use crate::clock;
 use crate::item::{WatchPayload, WatchUpdate};
 use api::etcd::encoded_events::{EncodedEvents, Response};
 use api::etcd::error::{Code, Status};
-use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream};
+use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
 use api::etcd::wire::etcdserverpb::WatchRequest;
+use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use base::{KeyspaceId, WatchKey};
 use bytes::Bytes;
-use futures_util::Stream;
-use http::{HeaderValue, Request};
+use http::Request;
 use http_body::{Body as HttpBody, Frame};
 use kv::watch::WatchFilter;
 use node::event::{self, Caller, Filter, WatchChanges, WatchOpen};
@@ -30,10 +31,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
-use tonic::Streaming;
 use tonic::body::Body;
-use tonic::codec::CompressionEncoding;
-use tonic_prost::ProstDecoder;
 
 /// Event batches that may be in flight per watch.
 const CREDIT: u32 = 2;
@@ -47,19 +45,14 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
 /// Builds the response to a Watch call. Its body lives as long as the stream.
 pub(super) fn serve(
     dispatcher: &Dispatcher,
-    request: Request<RequestBody>,
+    charge: Charge,
+    request: Request<MessageStream>,
 ) -> http::Response<Body> {
-    let encoding = match encoding(&request) {
-        Ok(encoding) => encoding,
-        Err(why) => return trailers::refusal(&why).map(|()| Body::empty()),
-    };
     let (events, updates) = mpsc::unbounded_channel();
     let caller = request.extensions().get().cloned().unwrap_or(Caller::Anonymous);
     let from = request.extensions().get().copied();
     let keyspace = keyspace::of(request.headers());
-    let decoder = ProstDecoder::<WatchRequest>::default();
-    let body = request.into_body();
-    let requests = Streaming::new_request(decoder, body, encoding, Some(MESSAGE_BYTES_MAX));
+    let requests = request.into_body();
     dispatcher.metrics().counted.streams.inc();
     let watch_body = WatchBody {
         dispatcher: dispatcher.clone(),
@@ -69,6 +62,7 @@ pub(super) fn serve(
         keyspace,
         stream: WatchStream::new(),
         requests: Some(requests),
+        charge,
         events,
         updates,
         ticks: ticks(dispatcher.notice_interval()),
@@ -78,19 +72,6 @@ pub(super) fn serve(
         progress_requested_at: None,
     };
     trailers::head().map(|()| Body::new(watch_body))
-}
-
-/// How the requests may be compressed.
-fn encoding(request: &Request<RequestBody>) -> Result<Option<CompressionEncoding>, Status> {
-    match request.headers().get("grpc-encoding").map(HeaderValue::as_bytes) {
-        None | Some(b"identity") => Ok(None),
-        Some(b"gzip") => Ok(Some(CompressionEncoding::Gzip)),
-        Some(other) => {
-            let other = String::from_utf8_lossy(other);
-            let why = format!("Content is compressed with `{other}` which isn't supported");
-            Err(Status { code: Code::Unimplemented, text: why.into() })
-        }
-    }
 }
 
 /// One watch stream. It has no task of its own: the connection's task handles its requests before anything that the
@@ -104,7 +85,9 @@ struct WatchBody {
     keyspace: KeyspaceId,
     stream: WatchStream,
     /// `None` once the client has closed its side. It may still receive events.
-    requests: Option<Streaming<WatchRequest>>,
+    requests: Option<MessageStream>,
+    /// For the watches of the stream.
+    charge: Charge,
     events: mpsc::UnboundedSender<WatchUpdate>,
     updates: mpsc::UnboundedReceiver<WatchUpdate>,
     ticks: Interval,
@@ -131,6 +114,7 @@ impl HttpBody for WatchBody {
             due.into_iter().for_each(|key| this.dispatcher.progress(vec![key]));
         }
         this.poll_updates(context);
+        this.charge.resize(this.stream.bytes());
         this.outgoing.next_frame()
     }
 }
@@ -138,15 +122,15 @@ impl HttpBody for WatchBody {
 impl WatchBody {
     fn poll_requests(&mut self, context: &mut Context<'_>) {
         while self.responses.len() < RESPONSES_WAITING
-            && let Some(requests) = &mut self.requests
-            && let Poll::Ready(request) = Pin::new(requests).poll_next(context)
+            && let Some(requests) = &self.requests
+            && let Poll::Ready(request) = requests.poll_message(context)
         {
-            match request {
+            match request.map(|message| message.and_then(decoded)) {
                 Some(Ok(request)) => self.on_request(request),
                 None => self.requests = None,
-                Some(Err(_)) => {
+                Some(Err(why)) => {
                     self.requests = None;
-                    self.outgoing.end(trailers::ok());
+                    self.outgoing.end(trailers::failed(&why));
                 }
             }
         }
@@ -155,7 +139,20 @@ impl WatchBody {
     fn on_request(&mut self, request: WatchRequest) {
         let dispatcher = &self.dispatcher;
         let header = keyspace::header(self.keyspace, dispatcher.header());
-        let outs = self.stream.on_request(request, header, || dispatcher.watch_key());
+        let outs = match &request.request_union {
+            Some(RequestUnion::CreateRequest(create))
+                if self.charge.try_resize(self.stream.bytes() + watch_bytes(create)).is_err() =>
+            {
+                self.stream.refuse(&Status::TOO_MANY_REQUESTS.text, header)
+            }
+            // Each costs time for every watch of the stream. Clients retry if they get no response.
+            Some(RequestUnion::ProgressRequest(_))
+                if self.progress_requested_at.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) =>
+            {
+                return;
+            }
+            _ => self.stream.on_request(request, header, || dispatcher.watch_key()),
+        };
         for out in outs {
             match out {
                 StreamOut::Open { key, range, no_put, no_delete, want_previous, from } => {
@@ -184,13 +181,9 @@ impl WatchBody {
         }
     }
 
-    /// Drops requests that come too fast; clients retry if they get no response.
     fn request_progress(&mut self, keys: Vec<WatchKey>) {
-        let now = Instant::now();
-        if self.progress_requested_at.is_none_or(|at| now.duration_since(at) >= PROGRESS_PAUSE) {
-            self.progress_requested_at = Some(now);
-            self.dispatcher.progress(keys);
-        }
+        self.progress_requested_at = Some(Instant::now());
+        self.dispatcher.progress(keys);
     }
 
     /// Takes updates from the lane until the output is full. Credit is returned for all watches together, once every

@@ -1,6 +1,6 @@
 //! Metrics for the depth, limit and drops of every queue, under etcd's names where they exist.
 
-use crate::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX, RESPONSE_BYTES_MAX};
+use crate::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
 use crate::inbox::InboxDepth;
 use base::NodeId;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
@@ -120,7 +120,6 @@ fn register_bounds(to: &mut Registry) {
             "Bound of trimaran_ask_bytes_in_hand",
             REQUEST_BYTES_IN_FLIGHT_MAX,
         ),
-        ("trimaran_answer_bytes_max", "Bound of trimaran_answer_bytes", RESPONSE_BYTES_MAX),
         (
             "trimaran_inbox_frame_bytes_max",
             "Bound of trimaran_inbox_frame_bytes",
@@ -145,8 +144,6 @@ fn register_bounds(to: &mut Registry) {
 pub(crate) struct LiveMetrics {
     /// Answers that wait for their connections.
     pub(crate) replies: Gauge,
-    /// Bytes of answers that wait for their clients.
-    pub(crate) answer_bytes: Gauge,
     /// Watch streams that are open.
     pub(crate) streams: Gauge,
     /// Client connections: open, allowed and rejected.
@@ -155,6 +152,9 @@ pub(crate) struct LiveMetrics {
     pub(crate) connections_refused: Counter,
     /// Lines of the audit log that could not be written.
     pub(crate) audit_lost: Counter,
+    budget_used: Family<Labels<2>, Number>,
+    budget_max: Family<Labels<2>, Number>,
+    budget_refused: Family<Labels<2>, Counter>,
     dropped: Family<Labels<1>, Counter>,
     refused: Family<Labels<1>, Counter>,
     peer_queue: Family<Labels<2>, Gauge>,
@@ -183,8 +183,12 @@ impl LiveMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
         let replies = "Answers that wait for their connections";
         to.register("trimaran_replies_queued", replies, self.replies.clone());
-        let answers = "Bytes of answers that wait for their clients";
-        to.register("trimaran_answer_bytes", answers, self.answer_bytes.clone());
+        let used = "What clients have reserved of a budget";
+        to.register("trimaran_client_budget_used", used, self.budget_used.clone());
+        let max = "Bound of trimaran_client_budget_used";
+        to.register("trimaran_client_budget_max", max, self.budget_max.clone());
+        let refused = "Calls that were refused or aborted because of a budget";
+        to.register("trimaran_client_budget_refused", refused, self.budget_refused.clone());
         let audit = "Lines of the audit log that could not be written";
         to.register("trimaran_audit_lines_lost", audit, self.audit_lost.clone());
         let streams = "Watch streams that are open";
@@ -214,6 +218,16 @@ impl LiveMetrics {
         let name = "etcd_network_peer_round_trip_time_seconds";
         let help = "Time of a message to a peer and back, with the wait for both event loops";
         to.register(name, help, self.round_trips.0.clone());
+    }
+
+    /// The metrics of a budget of size `total`, for one kind of callers.
+    pub(crate) fn budget(&self, name: &str, callers: &str, total: usize) -> BudgetMeter {
+        let labels = [("budget", name.to_owned()), ("callers", callers.to_owned())];
+        self.budget_max.get_or_create(&labels).set(total as u64);
+        BudgetMeter {
+            used: self.budget_used.get_or_create(&labels).clone(),
+            refused: self.budget_refused.get_or_create(&labels).clone(),
+        }
     }
 
     /// A frame or message was dropped.
@@ -269,6 +283,13 @@ impl LiveMetrics {
     pub(crate) fn received_from(&self, from: NodeId) -> Counter {
         self.peer_received.get_or_create(&[("From", from.to_string())]).clone()
     }
+}
+
+/// The metrics of one budget.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BudgetMeter {
+    pub(crate) used: Number,
+    pub(crate) refused: Counter,
 }
 
 /// The metrics of one peer connection.

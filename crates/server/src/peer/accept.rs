@@ -59,7 +59,7 @@ impl PeerAcceptor {
 
     /// Serves one connection to its end.
     pub(crate) async fn serve(&self, socket: TcpStream, secure: bool, from: SocketAddr) {
-        match self.handshake(socket, secure).await {
+        match self.handshake(socket, secure, from).await {
             Ok((connection, hello, remote)) => self.listen(connection, hello, &remote).await,
             // A peer that dials in parallel keeps only the first connection that succeeds.
             Err(HandshakeError::ClosedEarly) => {
@@ -73,6 +73,7 @@ impl PeerAcceptor {
         &self,
         socket: TcpStream,
         secure: bool,
+        from: SocketAddr,
     ) -> Result<(Stream, Hello, Arc<RemoteNode>), HandshakeError> {
         let PeerConnections { options, identity, .. } = &*self.peers;
         socket::tune_peer(&socket, options.silence)?;
@@ -86,7 +87,7 @@ impl PeerAcceptor {
             Ok::<_, HandshakeError>((connection, hello))
         };
         let (connection, hello) =
-            self.handshakes.run(exchange).await.ok_or(HandshakeError::Busy)??;
+            self.handshakes.run(from.ip(), exchange).await.ok_or(HandshakeError::Busy)??;
         let remote = self.peers.get_or_add_unknown(hello.node);
         Ok((connection, hello, remote.ok_or(HandshakeError::UnknownNode(hello.node))?))
     }

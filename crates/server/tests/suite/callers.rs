@@ -53,6 +53,7 @@ fn a_client_may_call_the_server_what_it_likes() {
     let world = World::new("authority", 1);
     world.ready();
     let names = [
+        "",
         "127.0.0.1:2379",
         "http://127.0.0.1:2379",
         "127.0.0.1:2379/",
@@ -66,6 +67,7 @@ fn a_client_may_call_the_server_what_it_likes() {
     let all = ways.iter().flat_map(|way| names.iter().map(move |name| (way, name)));
     let mut all: Vec<Vec<u8>> = all.map(named).collect();
     all.push(b"\xbe".to_vec()); // the newest of the table
+    all.push(b"\x81".to_vec()); // the first of the static table, which is empty
     world.run(async {
         let address = world.nodes[0].config.listen_client[0].address;
         let mut socket = TcpStream::connect(address).await.unwrap();
@@ -83,13 +85,13 @@ fn a_client_may_call_the_server_what_it_likes() {
     }
 }
 
-fn create(key: &str) -> wire::WatchRequest {
+pub(crate) fn create(key: &str) -> wire::WatchRequest {
     let create = wire::WatchCreateRequest { key: key.to_owned().into(), ..Default::default() };
     wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
 
 /// The next message of a stream.
-async fn next<M: Message + Default>(stream: &mut RecvStream, read: &mut BytesMut) -> M {
+pub(crate) async fn next<M: Message + Default>(stream: &mut RecvStream, read: &mut BytesMut) -> M {
     loop {
         if let [_, a, b, c, d, ref rest @ ..] = read[..]
             && let length = u32::from_be_bytes([a, b, c, d]) as usize

@@ -10,12 +10,14 @@
 mod world;
 
 mod backup;
+mod budgets;
 mod callers;
 mod disk;
 mod faults;
 mod full_disk;
 mod keyspaces;
 mod links;
+mod listeners;
 mod locks;
 mod one;
 mod rights;

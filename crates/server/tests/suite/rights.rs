@@ -59,7 +59,7 @@ async fn refusal(
     ["permission denied", "user name is empty"].into_iter().find(|text| said.contains(text))
 }
 
-async fn token(client: &mut SendRequest<Bytes>, name: &str) -> String {
+pub(crate) async fn token(client: &mut SendRequest<Bytes>, name: &str) -> String {
     let login = wire::AuthenticateRequest { name: name.into(), password: "pw".into() };
     let done =
         crate::world::http2::call(client, "/etcdserverpb.Auth/Authenticate", frame(&login)).await;
@@ -73,7 +73,7 @@ async fn done(client: &mut SendRequest<Bytes>, call: &str, message: &impl Messag
     assert_eq!(done.code, 0, "{call}: {done:?}");
 }
 
-async fn prepare(client: &mut SendRequest<Bytes>) {
+pub(crate) async fn prepare(client: &mut SendRequest<Bytes>) {
     for name in ["none", "few", "root"] {
         let (name, password) = (name.into(), "pw".into());
         let user = wire::AuthUserAddRequest { name, password, ..Default::default() };

@@ -1,0 +1,273 @@
+//! Clients that try to take all of a budget, and the others, who must still be served.
+
+use crate::callers::{create, next};
+use crate::rights::{prepare, token};
+use crate::world::http2::{Outcome, call, connect, frame, outcome, raw_frame, request, send};
+use crate::world::{World, put, range};
+use api::etcd::wire::etcdserverpb::request_op::Request as Operation;
+use api::etcd::wire::etcdserverpb::{self as wire, watch_request::RequestUnion};
+use bytes::{Bytes, BytesMut};
+use futures_util::future::select_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use h2::client::{ResponseFuture, SendRequest};
+use h2::{Reason, SendStream};
+use http::Request;
+use std::io::Read;
+use tokio::net::TcpStream;
+
+const PUT: &str = "/etcdserverpb.KV/Put";
+const RANGE: &str = "/etcdserverpb.KV/Range";
+const TXN: &str = "/etcdserverpb.KV/Txn";
+const WATCH: &str = "/etcdserverpb.Watch/Watch";
+const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
+
+const GZIP: (&str, &str) = ("grpc-encoding", "gzip");
+const MIB: usize = 1 << 20;
+
+fn head(path: &str, headers: &[(&str, &str)]) -> Request<()> {
+    let with =
+        |head: http::request::Builder, (name, value): &(&str, &str)| head.header(*name, *value);
+    headers.iter().fold(request(path), with).body(()).unwrap()
+}
+
+/// A node with the keys `a0` to `a3`, of a mebibyte each.
+fn filled(name: &str) -> World {
+    let world = World::new(name, 1);
+    world.ready();
+    for n in 0..4 {
+        world.put(0, &format!("a{n}"), &"v".repeat(MIB));
+    }
+    world
+}
+
+/// A transaction that reads these keys.
+fn read_all() -> Bytes {
+    let all = wire::RangeRequest { range_end: "b".into(), ..range("a") };
+    let success = vec![wire::RequestOp { request: Some(Operation::RequestRange(all)) }];
+    frame(&wire::TxnRequest { success, ..Default::default() })
+}
+
+/// A client whose streams take so many bytes until they are read. With none it gets only headers.
+async fn connect_with_window(world: &World, bytes: u32) -> SendRequest<Bytes> {
+    let socket = TcpStream::connect(world.nodes[0].config.listen_client[0].address).await.unwrap();
+    let handshake = h2::client::Builder::new()
+        .initial_window_size(bytes)
+        .initial_connection_window_size(8 << 20)
+        .handshake(socket);
+    let (client, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    client.ready().await.unwrap()
+}
+
+/// Begins a call and leaves its request open.
+fn begin(
+    client: &mut SendRequest<Bytes>,
+    head: Request<()>,
+    body: Bytes,
+) -> (ResponseFuture, SendStream<Bytes>) {
+    let (response, mut stream) = client.send_request(head, false).unwrap();
+    if !body.is_empty() {
+        stream.send_data(body, false).unwrap();
+    }
+    (response, stream)
+}
+
+/// Returns when the server has seen the earlier calls of this connection.
+async fn barrier(client: &mut SendRequest<Bytes>) {
+    assert_eq!(call(client, "/no.Service/Method", Bytes::new()).await.code, 12);
+}
+
+fn assert_served(done: &Outcome, bytes: usize) {
+    assert_eq!((done.code, done.text.as_str()), (0, ""));
+    assert!(done.body.len() >= bytes);
+}
+
+/// What users hold of a budget.
+fn used(world: &World, budget: &str) -> usize {
+    let name = format!("trimaran_client_budget_used{{budget=\"{budget}\",callers=\"users\"}} ");
+    let metrics = world.get_page("/metrics").1;
+    metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
+}
+
+/// 128 compressed ranges without a body reserved all memory for responses.
+#[test]
+fn calls_without_a_body_block_no_response() {
+    let world = filled("no-body");
+    world.run(async {
+        let mut open = Vec::new();
+        for _ in 0..32 {
+            let mut client = connect(&world).await;
+            open.extend((0..4).map(|_| begin(&mut client, head(RANGE, &[GZIP]), Bytes::new())));
+            barrier(&mut client).await;
+        }
+        assert_served(&call(&mut connect(&world).await, RANGE, frame(&range("a0"))).await, MIB);
+    });
+}
+
+/// Responses that wait for memory must not use up the budget for calls.
+#[test]
+fn a_connection_with_thousands_of_unread_responses_leaves_others_their_calls() {
+    let world = filled("many-unread");
+    world.run(async {
+        let (mut lazy, mut unread) = (connect_with_window(&world, 0).await, Vec::new());
+        let success = vec![wire::RequestOp { request: Some(Operation::RequestRange(range("a0"))) }];
+        let read = frame(&wire::TxnRequest { success, ..Default::default() });
+        for _ in 0..10_000 {
+            unread.push(send(&mut lazy, head(TXN, &[]), read.clone()).await);
+        }
+        let mut unread: FuturesUnordered<_> = unread.into_iter().map(outcome).collect();
+        let refused = unread.next().await.unwrap().text;
+        assert!(refused.contains("timed out") || refused.contains("too many"), "{refused}");
+        let large = frame(&put("k", &"v".repeat(MIB)));
+        assert_served(&call(&mut connect(&world).await, PUT, large).await, 1);
+    });
+}
+
+/// Sends 640 MiB worth of transactions and reads none of the responses.
+async fn leave_unread(world: &World, headers: &[(&str, &str)]) -> Vec<ResponseFuture> {
+    let mut unread = Vec::new();
+    for _ in 0..20 {
+        let mut client = connect_with_window(world, 0).await;
+        for _ in 0..8 {
+            unread.push(send(&mut client, head(TXN, headers), read_all()).await);
+        }
+        barrier(&mut client).await;
+    }
+    unread
+}
+
+/// 32 unread responses held all slots for large responses.
+#[test]
+fn a_user_who_reads_nothing_blocks_no_other_user_of_the_same_address() {
+    let world = filled("unread-user");
+    let _unread = world.run(async {
+        let mut client = connect(&world).await;
+        prepare(&mut client).await;
+        let (few, root) = (token(&mut client, "few").await, token(&mut client, "root").await);
+        let unread = leave_unread(&world, &[("token", &few)]).await;
+        let read = send(&mut client, head(TXN, &[("token", &root)]), read_all()).await;
+        assert_served(&outcome(read).await, 4 * MIB);
+        unread
+    });
+    assert!(used(&world, "responses") <= 512 * MIB / 3 * 2);
+}
+
+#[test]
+fn without_users_connections_that_read_nothing_make_room_for_one_that_does() {
+    let world = filled("unread-anonymous");
+    world.run(async {
+        let _unread = leave_unread(&world, &[]).await;
+        assert_served(&call(&mut connect(&world).await, TXN, read_all()).await, 4 * MIB);
+    });
+}
+
+/// A few kB of gzip were inflated to 2 MiB for anybody, and kept until the request ended.
+#[test]
+fn a_caller_without_a_user_is_refused_before_a_large_message_takes_memory() {
+    let world = World::new("stranger", 1);
+    world.ready();
+    let (zeros, mut bomb) = (vec![0; MIB], Vec::new());
+    let mut gzip = flate2::bufread::GzEncoder::new(&*zeros, flate2::Compression::best());
+    assert!(gzip.read_to_end(&mut bomb).unwrap() < 2000);
+    world.run(async {
+        let mut client = connect(&world).await;
+        prepare(&mut client).await;
+        for path in [PUT, LOGIN, WATCH] {
+            let announced = Bytes::from_static(b"\0\0\x10\0\0");
+            let (response, _open) = begin(&mut client, head(path, &[]), announced);
+            assert_eq!(outcome(response).await.text, "etcdserver: user name is empty", "{path}");
+            let response = send(&mut client, head(path, &[GZIP]), raw_frame(1, &bomb)).await;
+            assert_eq!(outcome(response).await.text, "etcdserver: user name is empty", "{path}");
+        }
+        let mut stranger = connect(&world).await;
+        let calls = (0..1000).map(|_| begin(&mut stranger, head(LOGIN, &[]), Bytes::new()));
+        let (responses, _open): (Vec<_>, Vec<_>) = calls.unzip();
+        let refused = select_all(responses.into_iter().map(|it| Box::pin(outcome(it)))).await;
+        assert_eq!(refused.0.text, "etcdserver: too many requests");
+        token(&mut client, "root").await;
+    });
+}
+
+/// Every stream of a connection could buffer 2 MiB of a message that never ended.
+#[test]
+fn unfinished_messages_are_refused_beyond_the_share_of_their_connection() {
+    let world = World::new("unfinished", 1);
+    world.ready();
+    let message = frame(&put("k", &"v".repeat(MIB)));
+    world.run(async {
+        let mut client = connect(&world).await;
+        let calls = (0..100).map(|_| begin(&mut client, head(PUT, &[]), message.slice(..MIB)));
+        let (responses, _open): (Vec<_>, Vec<_>) = calls.unzip();
+        let refused = select_all(responses.into_iter().map(|it| Box::pin(outcome(it)))).await;
+        assert_eq!(refused.0.text, "etcdserver: too many requests");
+        assert_served(&call(&mut connect(&world).await, PUT, message.clone()).await, 1);
+    });
+}
+
+/// Small responses waited in the HTTP/2 library without being counted.
+#[test]
+fn small_responses_count_until_they_are_written() {
+    let world = World::new("small-unread", 1);
+    world.ready();
+    let unread = world.run(async {
+        let (mut client, mut unread) = (connect_with_window(&world, 0).await, Vec::new());
+        for _ in 0..100 {
+            unread
+                .push(send(&mut client, head(RANGE, &[]), frame(&range("k"))).await.await.unwrap());
+        }
+        unread
+    });
+    assert!(used(&world, "calls") >= 90 * 4096);
+    drop(unread);
+    let give_up = std::time::Instant::now() + crate::world::LONG;
+    while used(&world, "calls") > 0 {
+        assert!(std::time::Instant::now() < give_up, "they are never released");
+    }
+}
+
+/// One stream could open all watches of a node, each with a key of 2 MiB.
+#[test]
+fn watches_are_refused_beyond_the_share_of_their_connection() {
+    let world = World::new("watch-share", 1);
+    world.ready();
+    let large = frame(&create(&"k".repeat(MIB)));
+    world.run(async {
+        let (response, mut requests) =
+            begin(&mut connect(&world).await, head(WATCH, &[]), Bytes::new());
+        let (mut responses, mut read) = (response.await.unwrap().into_body(), BytesMut::new());
+        let mut ask = async |request: Bytes| {
+            requests.send_data(request, false).unwrap();
+            next::<wire::WatchResponse>(&mut responses, &mut read).await
+        };
+        let mut open = 0;
+        while ask(large.clone()).await.cancel_reason != "etcdserver: too many requests" {
+            open += 1;
+            assert!(open <= 512 / 3);
+        }
+        let other = send(&mut connect(&world).await, head(WATCH, &[]), large.clone()).await;
+        let mut other = other.await.unwrap().into_body();
+        assert!(!next::<wire::WatchResponse>(&mut other, &mut BytesMut::new()).await.canceled);
+        let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id: 0 });
+        assert!(ask(frame(&wire::WatchRequest { request_union: Some(cancel) })).await.canceled);
+        assert!(!ask(large.clone()).await.canceled, "a cancelled watch makes room");
+    });
+}
+
+/// Every watch stream of a connection could hold a batch of events for ever.
+#[test]
+fn watch_streams_that_are_not_read_are_reset_when_their_memory_is_needed() {
+    let world = filled("watch-unread");
+    let create =
+        wire::WatchCreateRequest { key: "a0".into(), start_revision: 1, ..Default::default() };
+    let create =
+        frame(&wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+    world.run(async {
+        // Enough for the first response, and for little of the events.
+        let mut client = connect_with_window(&world, 1000).await;
+        let streams = (0..200).map(|_| begin(&mut client, head(WATCH, &[]), create.clone()));
+        let (_responses, mut requests): (Vec<_>, Vec<_>) = streams.unzip();
+        let resets =
+            requests.iter_mut().map(|it| std::future::poll_fn(|context| it.poll_reset(context)));
+        assert_eq!(select_all(resets).await.0.unwrap(), Reason::INTERNAL_ERROR);
+    });
+}

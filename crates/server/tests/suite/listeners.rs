@@ -1,0 +1,85 @@
+//! On which addresses a node listens, and what it serves there.
+
+use crate::world::http2::{call, frame};
+use crate::world::{World, put};
+use bytes::Bytes;
+use h2::client::SendRequest;
+use http::{Request, StatusCode};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use tokio::net::TcpStream;
+
+const PUT: &str = "/etcdserverpb.KV/Put";
+
+async fn connect(address: SocketAddr) -> SendRequest<Bytes> {
+    let socket = TcpStream::connect(address).await.unwrap();
+    let (client, connection) = h2::client::handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    client.ready().await.unwrap()
+}
+
+async fn page(client: &mut SendRequest<Bytes>, path: &str) -> (StatusCode, String) {
+    let request = Request::get(format!("http://t{path}")).body(()).unwrap();
+    let (head, mut body) =
+        client.send_request(request, true).unwrap().0.await.unwrap().into_parts();
+    let mut text = Vec::new();
+    while let Some(piece) = body.data().await {
+        let piece = piece.unwrap();
+        body.flow_control().release_capacity(piece.len()).unwrap();
+        text.extend(piece);
+    }
+    (head.status, String::from_utf8(text).unwrap())
+}
+
+/// `0.0.0.0` was only IPv4, so a name that resolved to `::1` found nobody.
+#[test]
+fn the_unspecified_address_is_every_address_of_both_families() {
+    let mut world = World::new("dual-stack", 1);
+    world.nodes[0].stop();
+    let config = &mut world.nodes[0].config;
+    let listeners = config.listen_client.iter_mut().chain(&mut config.listen_peer);
+    listeners.for_each(|listen| listen.address.set_ip(Ipv4Addr::UNSPECIFIED.into()));
+    let (client, peer) = (config.listen_client[0].address, config.listen_peer[0].address);
+    world.nodes[0].start();
+    world.ready();
+    let hosts: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    // A machine may have no IPv6.
+    for host in hosts.into_iter().filter(|host| TcpListener::bind((*host, 0)).is_ok()) {
+        world.run(async {
+            let mut client = connect((host, client.port()).into()).await;
+            assert_eq!(call(&mut client, PUT, frame(&put("k", "v"))).await.code, 0);
+            TcpStream::connect((host, peer.port())).await.unwrap();
+        });
+    }
+}
+
+/// A proxy that negotiates HTTP/2 for gRPC checks health on the same kind of connection.
+#[test]
+fn pages_are_served_over_http2_and_the_metrics_port_serves_nothing_else() {
+    let mut world = World::new("pages-http2", 1);
+    world.nodes[0].stop();
+    let metrics = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    world.nodes[0].config.listen_metrics = vec![metrics.into()];
+    world.nodes[0].start();
+    world.ready();
+    world.put(0, "k", "v");
+    world.run(async {
+        for address in [world.nodes[0].config.listen_client[0].address, metrics] {
+            let mut client = connect(address).await;
+            for (path, status, text) in [
+                ("/health", StatusCode::OK, r#"{"health":"true""#),
+                ("/livez?verbose", StatusCode::OK, "[+]serializable_read ok"),
+                ("/version", StatusCode::OK, "etcdserver"),
+                ("/metrics", StatusCode::OK, "# EOF"),
+                ("/nothing", StatusCode::NOT_FOUND, "not found"),
+            ] {
+                let page = page(&mut client, path).await;
+                assert!(page.0 == status && page.1.contains(text), "{path}: {page:?}");
+            }
+        }
+        let (mut client, head) = (connect(metrics).await, crate::world::http2::request(PUT));
+        let (response, mut stream) = client.send_request(head.body(()).unwrap(), false).unwrap();
+        let _ = stream.send_data(frame(&put("k", "changed")), true);
+        assert!(response.await.is_err());
+    });
+    assert_eq!(world.get(0, "k").as_deref(), Some("v"));
+}

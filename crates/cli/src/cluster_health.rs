@@ -9,10 +9,14 @@ use client::own::OpenPorts;
 use client::wire::Member;
 pub(crate) use keyspace::{HealthState, KeyspaceHealth};
 use keyspace::{default, served};
-pub(crate) use node::NodeHealth;
 use node::leader;
+pub(crate) use node::{NO_VOTE, NodeHealth};
 use std::collections::BTreeMap;
 use std::fmt;
+
+/// What to do if the members of two clusters are mixed up.
+pub(crate) const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that is not to go on \
+     (after unsafe-recover: the old one), and take their addresses away from clients";
 
 /// The health of a cluster.
 pub(crate) struct ClusterHealth {
@@ -25,6 +29,8 @@ pub(crate) struct ClusterHealth {
     pub(crate) hint: Option<String>,
     /// Whether authentication is enabled, if known.
     pub(crate) has_users: Option<bool>,
+    /// The addresses that answer for each cluster id, if there is more than one.
+    pub(crate) clusters: BTreeMap<u64, Vec<String>>,
     pub(crate) nodes: Vec<NodeHealth>,
     pub(crate) keyspaces: Vec<KeyspaceHealth>,
     /// The status of the shards; `None` if no member could report it.
@@ -89,7 +95,25 @@ impl ClusterHealth {
         let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
         let spare = keyspaces.iter().map(|it| it.spare).min().unwrap_or_default();
         let hint = hint(state, &nodes);
-        Self { state, spare, problems, hint, has_users: None, nodes, keyspaces, cluster_status }
+        let (has_users, clusters) = Default::default();
+        Self { state, spare, problems, hint, has_users, clusters, nodes, keyspaces, cluster_status }
+    }
+
+    /// Adds which cluster answers at which addresses. More than one outweighs every other problem.
+    pub(crate) fn with_clusters(mut self, clusters: BTreeMap<u64, Vec<String>>) -> Self {
+        if clusters.len() > 1 {
+            (self.state, self.hint) = (HealthState::Split, Some(SPLIT_REMEDY.into()));
+            self.clusters = clusters;
+            self.problems.insert(0, self.split().unwrap_or_default());
+        }
+        self
+    }
+
+    /// Names the clusters and their addresses, if there is more than one.
+    pub(crate) fn split(&self) -> Option<String> {
+        let each = self.clusters.iter().map(|(id, at)| format!("{id:x} at {}", at.join(", ")));
+        let (count, each) = (self.clusters.len(), each.collect::<Vec<_>>().join("; "));
+        (count > 1).then(|| format!("{count} clusters answer: {each}"))
     }
 
     /// What other machines can do that they should not, as far as it is known.
@@ -263,6 +287,26 @@ mod tests {
         assert_eq!(problems[0], "default: no majority answers");
         // The shard is lost, though most members are there.
         assert_eq!(judged(nodes(5, 3), Some(cluster_status(&[3, 4, 5]))).0, HealthState::NoQuorum);
+    }
+
+    /// One of five reached only the leader, and "any 2 nodes can be lost" was said.
+    #[test]
+    fn every_set_of_losses_is_tried() {
+        let all = [1, 2, 3, 4, 5];
+        let with = |cut: &[(u64, u64)]| {
+            let mut status = planned(&all);
+            for id in all {
+                let reaches = |to: &u64| !cut.contains(&(id, *to)) && !cut.contains(&(*to, id));
+                let reached: Vec<u64> = all.into_iter().filter(reaches).collect();
+                status.add(vec![Held { leader: 1, ..led(2, &all, &reached) }], Some(id));
+            }
+            assert_eq!(Vec::from_iter(status.broken_links()), cut);
+            let (state, spare, _) = judged(nodes(5, 5), Some(status));
+            (state, spare)
+        };
+        assert_eq!(with(&[(2, 5), (3, 5), (4, 5)]), (HealthState::Degraded, 1));
+        // Of any three, one reaches the two others.
+        assert_eq!(with(&[(2, 3), (4, 5)]), (HealthState::Healthy, 2));
     }
 
     /// Two nodes that joined were to hold a shard of which they had nothing yet: "no quorum".

@@ -69,6 +69,19 @@ impl ClusterStatus {
         reached.is_none_or(|reached| reached.contains(&to))
     }
 
+    /// The pairs of members that both answer, hold a group together and do not reach each other.
+    pub(crate) fn broken_links(&self) -> BTreeSet<(u64, u64)> {
+        let mut links = BTreeSet::new();
+        for (from, group) in self.reached.keys().copied() {
+            let voters = self.of(group).map_or(&[][..], |held| &held.voters);
+            let cut = voters
+                .iter()
+                .filter(|to| self.holds(**to, group) && !self.reaches(group, from, **to));
+            links.extend(cut.map(|to| (from.min(*to), from.max(*to))));
+        }
+        links
+    }
+
     /// The status of a group, if any member reported it.
     pub(crate) fn of(&self, group: u64) -> Option<&Held> {
         self.held.get(&group)
@@ -118,6 +131,13 @@ impl ClusterStatus {
         let shards = self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
         let at = |group| self.holders.contains(&(id, group));
         shards.filter(|shard| at(shard.group) || shard.nodes.contains(&id)).count()
+    }
+
+    /// The size of the shards that a member holds, without `default`.
+    pub(crate) fn bytes_at(&self, id: u64) -> u64 {
+        let shards = self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
+        let held = shards.filter(|shard| self.holds(id, shard.group));
+        held.filter_map(|shard| self.of(shard.group)).map(|held| held.bytes).sum()
     }
 
     /// How many shards a member leads.

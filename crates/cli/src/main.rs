@@ -1,6 +1,7 @@
 //! The binary `trimaran`: a server, a dev cluster, the commands of etcdctl, the simulator and a
 //! load generator.
 
+mod allocator;
 mod args;
 mod caller;
 mod certs;
@@ -26,14 +27,10 @@ mod stop;
 mod transport;
 
 use clap::Parser;
+use command::lock::guard;
 use failure::Failure;
 use std::ffi::OsString;
 use std::process::ExitCode;
-
-/// Requests are made and dropped by several threads at once, which the
-/// system's allocator is slow at.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
@@ -61,8 +58,14 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
 }
 
 fn verb(words: &[OsString]) -> Result<(), Failure> {
-    let words = std::iter::once(OsString::from("trimaran")).chain(words.iter().cloned());
-    let args = args::Root::try_parse_from(words)?;
+    let all = std::iter::once(OsString::from("trimaran")).chain(words.iter().cloned());
+    let args = args::Root::try_parse_from(all)?;
+    // Before a password is asked for: only the holder needs it.
+    if matches!(&args.verb, args::Verb::Lock(lock) if !lock.command.is_empty())
+        && !guard::is_guarded()
+    {
+        return async_run(guard::run(words));
+    }
     let caller = caller::ClientContext::resolve(&args.caller, &env::ProcessEnv)?;
     let mut stdout = std::io::stdout();
     async_run(command::run(&args.verb, &caller, &mut stdout, command::Stdin::Readable))

@@ -1,28 +1,44 @@
 //! Listens for termination signals.
 
 use crate::failure::Failure;
+use std::future::poll_fn;
+use std::task::Poll;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Listens to SIGTERM and SIGINT, which end nothing by themselves from now on.
+/// Listens to signals, which end nothing by themselves from now on.
 #[derive(Debug)]
 pub(crate) struct Stop {
-    terminate: Signal,
-    interrupt: Signal,
+    signals: Vec<Signal>,
 }
 
 impl Stop {
+    /// Listens to SIGTERM and SIGINT.
     pub(crate) fn listen() -> Result<Self, Failure> {
-        let listen = |kind| signal(kind).map_err(|error| Failure::io("listen to signals", &error));
-        let (terminate, interrupt) =
-            (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
-        Ok(Self { terminate, interrupt })
+        Self::listen_to([])
+    }
+
+    /// Also listens to SIGHUP and SIGQUIT, unless they are ignored, as under `nohup`.
+    pub(crate) fn listen_with_terminal() -> Result<Self, Failure> {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        let ignored =
+            ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
+        let is_heeded = |kind: &SignalKind| ignored & 1 << (kind.as_raw_value() - 1) == 0;
+        Self::listen_to([SignalKind::hangup(), SignalKind::quit()].into_iter().filter(is_heeded))
+    }
+
+    fn listen_to(more: impl IntoIterator<Item = SignalKind>) -> Result<Self, Failure> {
+        let kinds = [SignalKind::terminate(), SignalKind::interrupt()].into_iter().chain(more);
+        let signals = kinds.map(signal).collect::<Result<_, _>>();
+        Ok(Self { signals: signals.map_err(|error| Failure::io("listen to signals", &error))? })
     }
 
     /// Returns at the next of them.
     pub(crate) async fn asked(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-        }
+        poll_fn(|context| {
+            let any = self.signals.iter_mut().any(|signal| signal.poll_recv(context).is_ready());
+            if any { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
     }
 }

@@ -10,7 +10,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::session::Session;
+use crate::session::{RETRY_PAUSE, Session};
 use api::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use api::etcd::wire::etcdserverpb::range_request::{SortOrder, SortTarget};
 use api::etcd::wire::etcdserverpb::request_op::Request as Op;
@@ -38,6 +38,33 @@ impl Session {
         tokio::select! {
             claim = self.queue(name, value) => claim,
             () = self.lost() => Err(Error::SessionOver),
+        }
+    }
+
+    /// Returns when another session may hold the claim: its key was deleted, or this session is lost.
+    pub async fn claim_lost(&self, claim: &Claim) {
+        let deleted = async {
+            // While the cluster does not answer, the lease decides.
+            while self.wait_for_deletion(claim).await.is_err() {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        };
+        tokio::select! {
+            () = deleted => {}
+            () = self.lost() => {}
+        }
+    }
+
+    async fn wait_for_deletion(&self, claim: &Claim) -> Result<(), Error> {
+        loop {
+            let own = RangeRequest { key: claim.key.clone(), ..RangeRequest::default() };
+            let found = self.client.range(own).await?;
+            if found.kvs.first().is_none_or(|kv| kv.create_revision != claim.fence) {
+                return Ok(());
+            }
+            let seen = found.header.map_or(0, |header| header.revision);
+            let is_deletion = |change| change == EventType::Delete;
+            self.client.wait_for_change(claim.key.clone(), seen, is_deletion).await?;
         }
     }
 

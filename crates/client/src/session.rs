@@ -6,21 +6,21 @@ use api::etcd::wire::etcdserverpb::{LeaseGrantRequest, LeaseRevokeResponse};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 /// Renewals per TTL. All but one may be lost.
 const RENEWALS: u32 = 3;
 
 /// The pause after a failed renewal.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A lease that is renewed until this is dropped or ended.
 #[derive(Debug)]
 pub struct Session {
     pub(crate) client: Client,
     lease: i64,
-    /// Closes when the lease has expired, or may have.
-    expired: watch::Receiver<()>,
+    /// Changes with each renewal. Closes when the lease has expired, or may have.
+    validity: watch::Receiver<LeaseValidity>,
     keeper: JoinHandle<()>,
 }
 
@@ -29,13 +29,9 @@ impl Client {
     pub async fn session(&self, ttl: i64) -> Result<Session, Error> {
         let requested_at = Instant::now();
         let granted = self.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await?;
-        let (alive, expired) = watch::channel(());
-        let (client, lease) = (self.clone(), granted.id);
-        let keeper = tokio::spawn(async move {
-            keep_alive(client, lease, LeaseValidity::since(requested_at, granted.ttl)).await;
-            drop(alive);
-        });
-        Ok(Session { client: self.clone(), lease, expired, keeper })
+        let (renewed, validity) = watch::channel(LeaseValidity::since(requested_at, granted.ttl));
+        let keeper = tokio::spawn(keep_alive(self.clone(), granted.id, renewed));
+        Ok(Session { client: self.clone(), lease: granted.id, validity, keeper })
     }
 }
 
@@ -49,8 +45,26 @@ impl Session {
     /// Returns when the lease has expired, or may have because no renewal succeeded for a whole TTL. From then on
     /// another client may hold its locks. A shorter outage has no effect.
     pub async fn lost(&self) {
-        let mut expired = self.expired.clone();
-        while expired.changed().await.is_ok() {}
+        let mut validity = self.validity.clone();
+        while validity.changed().await.is_ok() {}
+    }
+
+    /// The TTL that the cluster has granted.
+    #[must_use]
+    pub fn ttl(&self) -> Duration {
+        self.validity.borrow().length
+    }
+
+    /// Returns when the lease may expire within `margin`, because renewals have failed. Work that must not outlast
+    /// the lease has that long to end. The margin should be well below two thirds of the TTL.
+    pub async fn expiring(&self, margin: Duration) {
+        loop {
+            let left = self.validity.borrow().until.saturating_duration_since(Instant::now());
+            if left <= margin {
+                return;
+            }
+            sleep(left.saturating_sub(margin)).await;
+        }
     }
 
     /// Revokes the lease, which deletes its keys at once.
@@ -81,7 +95,8 @@ impl LeaseValidity {
 }
 
 /// Renews a lease until it may have expired.
-async fn keep_alive(client: Client, lease: i64, mut validity: LeaseValidity) {
+async fn keep_alive(client: Client, lease: i64, renewed: watch::Sender<LeaseValidity>) {
+    let mut validity = *renewed.borrow();
     let mut pause = validity.length / RENEWALS;
     loop {
         sleep_until(validity.until.min(Instant::now() + pause)).await;
@@ -89,6 +104,7 @@ async fn keep_alive(client: Client, lease: i64, mut validity: LeaseValidity) {
         match timeout_at(validity.until, client.lease_keep_alive(lease)).await {
             Ok(Ok(response)) if response.ttl > 0 => {
                 validity = LeaseValidity::since(requested_at, response.ttl);
+                renewed.send_replace(validity);
                 pause = validity.length / RENEWALS;
             }
             Ok(Err(_)) if Instant::now() < validity.until => pause = RETRY_PAUSE,
@@ -101,12 +117,26 @@ async fn keep_alive(client: Client, lease: i64, mut validity: LeaseValidity) {
 mod tests {
     use super::*;
 
+    #[tokio::test(start_paused = true)]
+    async fn a_holder_is_warned_before_its_lease_may_expire_and_renewals_postpone_that() {
+        let client = Client::connect(&["127.0.0.1:1"], crate::Timeouts::default()).unwrap();
+        let (begun, seconds) = (Instant::now(), Duration::from_secs);
+        let (renewed, validity) = watch::channel(LeaseValidity::since(begun, 10));
+        let keeper = tokio::spawn(async move {
+            sleep(seconds(3)).await;
+            renewed.send_replace(LeaseValidity::since(Instant::now(), 10));
+        });
+        Session { client, lease: 1, validity, keeper }.expiring(seconds(2)).await;
+        assert_eq!(begun.elapsed().as_secs(), 11);
+    }
+
     /// A slow grant leaves less of the TTL than the pause before the first renewal. The clock is simulated.
     #[tokio::test(start_paused = true)]
     async fn the_loss_of_a_lease_is_reported_when_it_may_have_expired() {
         let client = Client::connect(&["127.0.0.1:1"], crate::Timeouts::default()).unwrap();
         let until = Instant::now() + Duration::from_secs(1);
-        keep_alive(client, 1, LeaseValidity { length: Duration::from_secs(30), until }).await;
+        let validity = LeaseValidity { length: Duration::from_secs(30), until };
+        keep_alive(client, 1, watch::Sender::new(validity)).await;
         assert!(Instant::now() < until + RETRY_PAUSE);
     }
 }

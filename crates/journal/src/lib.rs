@@ -20,6 +20,7 @@ pub mod lost;
 mod lost_tail;
 mod maintenance;
 pub mod memory;
+pub mod names;
 mod options;
 pub mod record;
 pub mod recover;

@@ -74,11 +74,15 @@ pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskE
     Ok(())
 }
 
+/// Whether [`quarantine`] gives files this name.
+pub(crate) fn is_quarantined(name: &str) -> bool {
+    name.strip_prefix(QUARANTINE_PREFIX).is_some_and(crate::names::is_log)
+}
+
 /// Returns the operations, in order, that remove the quarantined files and the marker after repair.
 #[must_use]
 pub fn forget(files: &[(String, u64)]) -> Vec<DiskOp> {
-    let quarantined =
-        files.iter().map(|(name, _)| name).filter(|name| name.starts_with(QUARANTINE_PREFIX));
+    let quarantined = files.iter().map(|(name, _)| name).filter(|name| is_quarantined(name));
     let mark = String::from(MARK_FILE);
     quarantined.chain([&mark]).map(DiskOp::remove).collect()
 }

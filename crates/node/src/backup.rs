@@ -12,7 +12,7 @@ mod layout;
 mod read;
 mod write;
 
-pub use archive::{ShardOf, end, read_end, shards};
+pub use archive::{ShardOf, end, missing, read_end, read_missing, shards};
 pub use error::BackupError;
 pub use head::Head;
 pub use read::{Found, Reading, Totals};

@@ -44,6 +44,8 @@ pub(crate) use log::{LogOpener, OpenedLog};
 /// The name of the file that identifies a data directory's node. It exists from the first start on.
 pub const IDENTITY_FILE: &str = journal::identity::FILE;
 
+pub use journal::names::is_own as is_own_file;
+
 /// Returns the node's original name from the content of [`IDENTITY_FILE`], or `None` if that cannot be decoded
 /// ([`boot`] reports why).
 #[must_use]

@@ -30,10 +30,10 @@ pub(crate) fn write(
     let (group, numbered) = (GroupId(envelope.keyspace.0), envelope.sequence.is_some());
     command.complete(&mut host.prng, host.factory.lease_ttl_min_s);
     let started = host.with_replica(now, out, group, |replica, turn| {
-        let Replica { log, state, writes, .. } = replica;
-        if !state.service().is_some_and(|it| it.takes(&command, numbered)) {
+        if !replica.machine().service_interface().is_some_and(|it| it.takes(&command, numbered)) {
             return Err(RequestError::NoSuchKeyspace);
         }
+        let Replica { log, state, writes, .. } = replica;
         let fits_quota = state.check_quota(&command);
         log.dirty |= !fits_quota;
         // A numbered write goes to the log in any case: a rejected command uses up its number too.
@@ -93,7 +93,8 @@ pub(crate) fn read(
         // Metadata never waits: operators need the list of members most when there is no leader.
         Level::Serializable
             if group == GroupId::METADATA
-                || replica.reads.can_serve_locally(replica.machine().applied()) =>
+                || replica.machine().is_loaded()
+                    && replica.reads.can_serve_locally(replica.machine().applied()) =>
         {
             return read_locally(host, replica, &query).map(Some);
         }
@@ -145,7 +146,7 @@ pub(crate) fn query_leader(
     query: Query,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
-    let service = host.groups.get(group).and_then(|it| it.state.service());
+    let service = host.groups.get(group).and_then(|it| it.machine().service_interface());
     if !service.is_some_and(|state| state.answers(&query)) {
         return Err(RequestError::NoSuchKeyspace);
     }

@@ -21,8 +21,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::content_id;
 use base::limits::CHUNK_BYTES_MAX;
-use base::{ClusterId, GroupId, Incarnation, NodeId, Revision, Time};
+use base::{ClusterId, GroupId, Incarnation, KeyspaceId, NodeId, Revision, Time};
 use bytes::Bytes;
+use consensus::entry::Place;
 use consensus::members::Members;
 use consensus::protocol::{Protocol, ProtocolKind};
 use consensus::quorum::Voters;
@@ -33,6 +34,7 @@ use journal::identity;
 use journal::record::{Owner, Record, RecordKind};
 use journal::recover::recover;
 use journal::wal::Options;
+use service::state::State;
 
 /// The slot of a group's only checkpoint in a new data directory.
 pub(crate) const SLOT: Slot = Slot::A;
@@ -209,6 +211,7 @@ impl Importer {
                 return Ok(());
             }
             GroupMachine::Service(state) => state,
+            GroupMachine::Unloaded(_) => return Err(ImportError::Missing(contents.group)),
         };
         if state.revision() != revision {
             return Err(ImportError::State("its revision is not that of the head".into()));
@@ -221,6 +224,23 @@ impl Importer {
         disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;
         self.groups.push((contents, incarnation, promise));
         Ok(())
+    }
+
+    /// Adds an empty state for a shard that the backup lacks.
+    pub fn add_empty(&mut self, disk: &mut dyn Disk, group: GroupId) -> Result<(), ImportError> {
+        let keyspace = KeyspaceId(group.0);
+        let known = self.metadata.keyspaces().of_shard(group);
+        let mut state = State::new(known.ok_or(ImportError::Keyspace(keyspace))?.service, keyspace);
+        // A checkpoint at index zero does not count as one.
+        let place = Place { index: state.applied().next(), ..Place::default() };
+        state.skip(place.index);
+        let (cluster, revision) = (ClusterId::default(), state.revision());
+        self.open(Head { cluster, keyspace, place, clock: 0, revision, keys: 0, partial: true })?;
+        let mut frozen = state.freeze();
+        while let Some(chunk) = frozen.next_chunk() {
+            self.add(disk, &chunk)?;
+        }
+        self.close(disk)
     }
 
     /// Completes the data directory after the last state. The identity file is written last.

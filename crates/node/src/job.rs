@@ -14,7 +14,7 @@ mod state_restore;
 mod transfer;
 
 pub(crate) use checkpoint::Checkpoint;
-pub(crate) use install::Install;
+pub(crate) use install::{Install, InstallSteps};
 pub(crate) use outcome::{FailedWrite, InstallError, Outcome, StoredCheckpoint};
 pub(crate) use plan::{PlanScope, Planning};
 pub(crate) use state_restore::{StateRestore, StateRestoreError};
@@ -119,6 +119,13 @@ impl Job {
 
     pub(crate) fn drop_state(machine: GroupMachine) -> Self {
         Self::new(JobKind::Drop(Some(Box::new(machine))))
+    }
+
+    /// Whether the job frees a whole state. The driver should then return the memory to the operating system: the
+    /// next job may build another one.
+    #[must_use]
+    pub const fn frees_state(&self) -> bool {
+        matches!(self.kind, JobKind::Drop(_))
     }
 
     /// Returns the next operation, or `None` once the job has finished or failed. The caller must report the result

@@ -29,7 +29,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::time::earliest;
 use base::{GroupId, NodeId, RequestId, Time};
-use consensus::contract::Input;
 use core::time::Duration;
 use journal::disk::DiskOp;
 
@@ -81,9 +80,7 @@ impl Lane {
             Lifecycle::Halted => return reject_after_halt(&event, out),
             Lifecycle::New => {
                 // Entries that the log knows to be committed are applied before any request is answered.
-                self.host.for_replicas(Selection::Awake, now, out, |it, turn| {
-                    it.step(turn, Input::Flush)
-                });
+                self.host.for_replicas(Selection::Awake, now, out, |it, turn| it.replay(turn));
                 self.lifecycle = Lifecycle::Starting;
             }
             Lifecycle::Starting | Lifecycle::Ready => {}

@@ -5,11 +5,13 @@ use crate::request::StateQuery;
 use crate::response::{RequestError, Response};
 use crate::rights::check_change;
 use crate::snapshot::Source;
-use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, mutant};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision, mutant};
 use bytes::Bytes;
 use consensus::entry::{Entry, EntryKind};
 use service::request::{ClientId, ServiceKind};
-use service::state::{State, UnknownCommand};
+use service::state::{State, Summary, UnknownCommand};
 
 /// The state machine of one group.
 #[derive(Clone, Debug)]
@@ -18,6 +20,31 @@ pub(crate) enum GroupMachine {
     Metadata(Metadata),
     /// Every other group.
     Service(State),
+    /// A service whose data has been freed to make room for a fetched checkpoint.
+    Unloaded(Box<Unloaded>),
+}
+
+/// What remains of a service's state until a fetched checkpoint is loaded. It answers no query and applies no entry.
+#[derive(Clone, Debug)]
+pub(crate) struct Unloaded {
+    /// An empty state of the same service, which knows the commands, queries and watches that the service takes.
+    empty: State,
+    applied: Index,
+    fence: u64,
+    hash: u64,
+    summary: Summary,
+    /// The index of the checkpoint.
+    checkpoint: Index,
+    /// The entries after the checkpoint that were committed meanwhile: the log may evict them. It is empty unless
+    /// the replica catches up without the checkpoint while that is loaded.
+    pub(crate) committed: Vec<Entry>,
+}
+
+impl Unloaded {
+    /// The index of the next entry that belongs in `committed`.
+    pub(crate) fn next_index(&self) -> Index {
+        self.committed.last().map_or(self.checkpoint, |entry| entry.index).next()
+    }
 }
 
 impl GroupMachine {
@@ -34,6 +61,63 @@ impl GroupMachine {
         match self {
             Self::Metadata(metadata) => metadata.applied(),
             Self::Service(state) => state.applied(),
+            Self::Unloaded(unloaded) => unloaded.applied,
+        }
+    }
+
+    /// Gives up the state of a service until the checkpoint at `checkpoint` is loaded. Returns it, to be freed.
+    pub(crate) fn unload(&mut self, group: GroupId, checkpoint: Index) -> Option<Self> {
+        let state = self.service()?;
+        let kind = match state {
+            State::Etcd(_) => ServiceKind::Etcd,
+            State::Counter(_) => ServiceKind::Counter,
+        };
+        let unloaded = Unloaded {
+            empty: State::new(kind, KeyspaceId(group.0)),
+            applied: state.applied(),
+            fence: state.fence(),
+            hash: state.hash(),
+            summary: state.summary(),
+            checkpoint,
+            committed: Vec::new(),
+        };
+        Some(core::mem::replace(self, Self::Unloaded(Box::new(unloaded))))
+    }
+
+    /// Whether the data is in memory.
+    pub(crate) const fn is_loaded(&self) -> bool {
+        !matches!(self, Self::Unloaded(_))
+    }
+
+    /// A state that tells which commands, queries and watches the service takes. It may lack the data.
+    pub(crate) fn service_interface(&self) -> Option<&State> {
+        match self {
+            Self::Unloaded(unloaded) => Some(&unloaded.empty),
+            _ => self.service(),
+        }
+    }
+
+    /// The statistics of a service; zeros for the metadata.
+    pub(crate) fn summary(&self) -> Summary {
+        match self {
+            Self::Unloaded(unloaded) => unloaded.summary.clone(),
+            _ => self.service().map_or_else(Summary::default, State::summary),
+        }
+    }
+
+    /// The revision of a service; zero for the metadata.
+    pub(crate) fn revision(&self) -> Revision {
+        match self {
+            Self::Unloaded(unloaded) => unloaded.summary.revision,
+            _ => self.service().map_or(Revision::ZERO, State::revision),
+        }
+    }
+
+    /// The fence of a service; zero for the metadata.
+    pub(crate) fn fence(&self) -> u64 {
+        match self {
+            Self::Unloaded(unloaded) => unloaded.fence,
+            _ => self.service().map_or(0, State::fence),
         }
     }
 
@@ -70,6 +154,10 @@ impl GroupMachine {
                 state.skip(entry.index);
                 Ok(None)
             }
+            Self::Unloaded(_) => {
+                base::invariant!(I80, false, "{} is applied to an unloaded state", entry.index);
+                Err(UnknownCommand)
+            }
         }
     }
 
@@ -77,16 +165,13 @@ impl GroupMachine {
     pub(crate) fn frees(&self, body: &Bytes) -> Option<bool> {
         match self {
             Self::Metadata(_) => Change::decode(body).ok().map(|_| true),
-            Self::Service(state) => state.is_free(body),
+            _ => self.service_interface()?.is_free(body),
         }
     }
 
     /// The client and sequence number of a command, if it is numbered.
     pub(crate) fn number(&self, body: &Bytes) -> Option<(ClientId, u64)> {
-        match self {
-            Self::Metadata(_) => None,
-            Self::Service(state) => state.number(body),
-        }
+        self.service_interface()?.number(body)
     }
 
     /// Reads the current state. A query for another kind of machine gets [`RequestError::NoSuchKeyspace`].
@@ -122,10 +207,10 @@ impl GroupMachine {
         self.metadata().is_none_or(|it| it.has(own.me) && it.lacks(own, true).is_none())
     }
 
-    /// The state of a service, if it is one.
+    /// The state of a service, if it is one and is loaded.
     pub(crate) const fn service(&self) -> Option<&State> {
         match self {
-            Self::Metadata(_) => None,
+            Self::Metadata(_) | Self::Unloaded(_) => None,
             Self::Service(state) => Some(state),
         }
     }
@@ -133,7 +218,7 @@ impl GroupMachine {
     /// Mutable access to the service state, for sweeping.
     pub(crate) const fn service_mut(&mut self) -> Option<&mut State> {
         match self {
-            Self::Metadata(_) => None,
+            Self::Metadata(_) | Self::Unloaded(_) => None,
             Self::Service(state) => Some(state),
         }
     }
@@ -141,7 +226,7 @@ impl GroupMachine {
     pub(crate) const fn metadata(&self) -> Option<&Metadata> {
         match self {
             Self::Metadata(metadata) => Some(metadata),
-            Self::Service(_) => None,
+            Self::Service(_) | Self::Unloaded(_) => None,
         }
     }
 
@@ -150,6 +235,10 @@ impl GroupMachine {
         match self {
             Self::Metadata(metadata) => Source::Metadata(Some(metadata.encode())),
             Self::Service(state) => Source::Service(state.freeze()),
+            Self::Unloaded(unloaded) => {
+                base::invariant!(I80, false, "a snapshot of an unloaded state");
+                Source::Service(unloaded.empty.freeze())
+            }
         }
     }
 
@@ -163,6 +252,7 @@ impl GroupMachine {
         match self {
             Self::Metadata(metadata) => metadata.state_hash(),
             Self::Service(state) => state.hash(),
+            Self::Unloaded(unloaded) => unloaded.hash,
         }
     }
 }

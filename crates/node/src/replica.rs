@@ -19,7 +19,7 @@ mod write_path;
 
 use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response, Status};
 use crate::fetch::Fetch;
-use crate::job::{InstallError, Job, StoredCheckpoint};
+use crate::job::{Install, InstallError, InstallSteps, Job, StoredCheckpoint};
 use crate::machine::GroupMachine;
 use crate::quiescence::Quiescence;
 use crate::reads::ReadOrigin;
@@ -32,11 +32,12 @@ use crate::writes::{WriteOrigin, WriteOutcome};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use base::limits::SWEEP_SLICE_MAX;
 use base::{Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use checkpoints::Checkpointer;
 use consensus::contract::{Answer, Input, Lead, Setup};
-use consensus::entry::{EntryKind, Place};
+use consensus::entry::{Entry, EntryKind, Place};
 use consensus::heal::Healing;
 use consensus::members::{self, Members};
 use core::time::Duration;
@@ -44,7 +45,6 @@ use journal::checkpoint::Contents;
 use leadership::LeadershipPolicy;
 use log::ReplicatedLog;
 use read_path::ReadPath;
-use service::state::State;
 use service::volatile;
 use state::AppliedState;
 use write_path::WritePath;
@@ -82,6 +82,8 @@ pub(crate) struct Replica {
     pub(crate) healing: Option<Healing>,
     /// The peers that have committed other entries, and from which index on. Their messages are dropped.
     contradicted: BTreeMap<NodeId, Index>,
+    /// Set while the log is applied at the start of the process.
+    replaying: bool,
 }
 
 impl Replica {
@@ -108,6 +110,7 @@ impl Replica {
             non_voting: setup.non_voting,
             healing,
             contradicted: BTreeMap::new(),
+            replaying: false,
             log,
         }
     }
@@ -122,6 +125,14 @@ impl Replica {
     pub(crate) fn step(&mut self, turn: &mut TurnContext<'_>, input: Input) {
         self.log.step(turn, input);
         self.advance(turn);
+    }
+
+    /// Applies the entries that the log on disk knows to be committed. Nobody waits or watches yet, so compacted history
+    /// is freed as it arises: otherwise everything that was written since the checkpoint would be in memory at once.
+    pub(crate) fn replay(&mut self, turn: &mut TurnContext<'_>) {
+        self.replaying = true;
+        self.step(turn, Input::Flush);
+        self.replaying = false;
     }
 
     /// Handles the output of the protocol, if it was stepped, and the writes that have an outcome.
@@ -166,6 +177,12 @@ impl Replica {
         let Self { log, state, writes, watches, .. } = self;
         let (group, ballot) = (log.sender.group, state.place.ballot);
         turn.wal.committed(turn.clock, group, log.retained.incarnation, commit);
+        if let GroupMachine::Unloaded(unloaded) = &mut state.machine {
+            let indexes = (unloaded.next_index().0..=commit.0).map(Index);
+            return unloaded
+                .committed
+                .extend(indexes.map_while(|it| log.protocol().entry(it).cloned()));
+        }
         while state.machine.applied() < commit {
             let index = state.machine.applied().next();
             let Some(entry) = log.protocol().entry(index) else {
@@ -180,6 +197,11 @@ impl Replica {
             writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
             // Before the next entry, which may compact these changes.
             state.service().into_iter().for_each(|service| watches.on_changed(service));
+            if self.replaying
+                && let Some(service) = state.machine.service_mut().filter(|it| !it.is_swept())
+            {
+                while service.sweep(SWEEP_SLICE_MAX) {}
+            }
         }
         writes.resolve_old_writes(turn.now, log, state);
         if state.place.ballot != ballot {
@@ -346,6 +368,21 @@ impl Replica {
         }
     }
 
+    /// A fetched checkpoint is verified and current on disk, and its state is not built yet. Frees the old state
+    /// first, so that the two are never in memory together. Reads and watches wait until [`Replica::install`].
+    pub(crate) fn on_fetched(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
+        let Contents { group, index, ballot, .. } = kept.contents;
+        if !self.log.protocol().takes(Place { ballot, index }) {
+            // The log has caught up meanwhile. The checkpoint is as good as a local one.
+            self.checkpoints.fetch = None;
+            return self.checkpoints.on_written(turn, kept);
+        }
+        let old = self.state.machine.unload(group, index);
+        turn.out.extend(old.map(|old| Action::Job(Job::drop_state(old))));
+        let job = Install::new(turn.own.owner, kept.slot, kept.contents, InstallSteps::Build);
+        turn.out.push(Action::Job(Job::install(job)));
+    }
+
     /// Installs a fetched checkpoint, whose manifest is on disk. The state, the checkpoints and the start of the
     /// log change together.
     pub(crate) fn install(
@@ -356,29 +393,61 @@ impl Replica {
         let Self { log, state, checkpoints, writes, .. } = self;
         let (kept, machine) = match built {
             Ok((kept, machine)) => (kept, *machine),
-            Err(why) => {
+            Err(why) if state.machine.is_loaded() => {
                 return checkpoints.on_install_failed(turn, log, state.machine.applied(), why);
             }
+            // Only a restart can rebuild the old state, from the other checkpoint and the log.
+            Err(why) => return *turn.halt = Some(Halt::Disk(why.of_disk(log.sender.group))),
         };
         checkpoints.fetch = None;
         let Contents { group, index, ballot, clock, .. } = kept.contents;
         let (place, bytes) = (Place { ballot, index }, kept.contents.bytes());
-        if !log.protocol().takes(place) {
-            // The log has caught up meanwhile. The checkpoint is as good as a local one.
+        // Otherwise the log has caught up meanwhile, and the checkpoint is as good as a local one.
+        let restores_log = log.protocol().takes(place);
+        if !restores_log && state.machine.is_loaded() {
             checkpoints.on_written(turn, kept);
             return turn.out.push(Action::Job(Job::drop_state(machine)));
         }
         base::sometimes!(CheckpointInstalled);
-        let members = Members::decode(&kept.contents.members);
-        let members = members.unwrap_or_else(|_| self.initial_members.clone());
-        turn.out.push(Action::Job(Job::drop_state(state.replace(machine, place, clock))));
+        let old = state.replace(machine, place, clock);
         state.service().into_iter().for_each(|service| self.watches.on_installed(service));
-        checkpoints.stored.on_installed(kept);
         writes.pending.on_skipped(index, &mut writes.outcomes);
-        self.advance(turn);
-        self.step(turn, Input::Restore { place, clock, members });
-        turn.wal.release_behind(group, index);
+        if let GroupMachine::Unloaded(unloaded) = old {
+            self.apply_deferred(turn, &unloaded.committed);
+        } else {
+            turn.out.push(Action::Job(Job::drop_state(old)));
+        }
+        if restores_log {
+            let members = Members::decode(&kept.contents.members);
+            let members = members.unwrap_or_else(|_| self.initial_members.clone());
+            self.checkpoints.stored.on_installed(kept);
+            self.advance(turn);
+            self.step(turn, Input::Restore { place, clock, members });
+            turn.wal.release_behind(group, index);
+        } else {
+            self.checkpoints.on_written(turn, kept);
+            self.advance(turn);
+        }
         turn.out.push(Action::Note(Note::Installed { group, index, bytes }));
+    }
+
+    /// Applies the entries that were committed while the state was unloaded.
+    fn apply_deferred(&mut self, turn: &mut TurnContext<'_>, entries: &[Entry]) {
+        let Self { log, state, writes, watches, .. } = self;
+        for entry in entries {
+            let (group, index) = (log.sender.group, entry.index);
+            let Ok(response) = state.apply(entry, turn.now, &|| writes.pending.awaits(entry))
+            else {
+                return *turn.halt = Some(Halt::UnknownCommand { group, index });
+            };
+            writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
+            state.service().into_iter().for_each(|service| watches.on_changed(service));
+        }
+        writes.resolve_old_writes(turn.now, log, state);
+        log.dirty = true;
+        if !entries.is_empty() {
+            self.broadcast_timeline(turn);
+        }
     }
 
     pub(crate) const fn machine(&self) -> &GroupMachine {
@@ -398,10 +467,13 @@ impl Replica {
         lagging
     }
 
-    /// Whether the local state is no fallback without a leader: its log is being repaired, or it is empty and on a
-    /// new disk. Only the peers of such a node know whether the cluster is new too.
+    /// Whether the local state is no fallback without a leader: it is unloaded, its log is being repaired, or it is
+    /// empty and on a new disk. Only the peers of such a node know whether the cluster is new too.
     fn lacks_state(&self) -> bool {
-        self.healing.is_some() || (self.non_voting && self.state.machine.applied() == Index::ZERO)
+        let machine = &self.state.machine;
+        !machine.is_loaded()
+            || self.healing.is_some()
+            || (self.non_voting && machine.applied() == Index::ZERO)
     }
 
     /// A partial snapshot of the local state, if there has been no leader for `timeout`.
@@ -424,7 +496,7 @@ impl Replica {
             term: log.term(),
             commit: log.protocol().status().commit,
             applied: state.machine.applied(),
-            state: state.machine.service().map_or_else(Default::default, State::summary),
+            state: state.machine.summary(),
             quota: state.limits.quota,
             learner: log.members().learns(log.me),
             disk_full: false,
@@ -435,6 +507,7 @@ impl Replica {
             stalled_disks: Vec::new(),
             healing: None,
             diverged: None,
+            non_voting: self.non_voting,
             queues: Queues {
                 writes_parked,
                 writes_forwarded,

@@ -138,6 +138,8 @@ pub struct Status {
     pub healing: Option<Box<str>>,
     /// Why the node has stopped serving, if a quorum has committed other entries than it has.
     pub diverged: Option<Box<str>>,
+    /// The node counts for no quorum: its data directory is new, and it may have voted with an earlier one.
+    pub non_voting: bool,
     /// The lane's queue lengths.
     pub queues: Queues,
 }

@@ -117,6 +117,11 @@ impl JobScheduler {
                     replica.update_fetch(turn, |fetch| fetch.on_saved(chunk, good));
                 });
             }
+            Outcome::Fetched(kept) => {
+                let group = kept.contents.group;
+                host.space.on_checkpoint(group);
+                host.with_replica(now, out, group, |replica, turn| replica.on_fetched(turn, kept));
+            }
             Outcome::Installed { group, result } => {
                 if result.is_ok() {
                     host.space.on_checkpoint(group);

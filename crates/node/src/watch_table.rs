@@ -80,11 +80,20 @@ impl WatchTable {
             return Err(RequestError::TooManyRequests);
         }
         let replica = host.wake(now, group).ok_or(RequestError::NoSuchKeyspace)?;
-        let state = replica.state.service().filter(|it| it.can_watch(&open.filter));
-        let (state, term) = (state.ok_or(RequestError::NoSuchKeyspace)?, replica.log.term());
-        let event = WatchEvent::Opened { revision: state.revision() };
-        out.push(Action::Watch { key, term, event });
-        match replica.watches.open(key, open, state) {
+        let machine = replica.machine();
+        if !machine.service_interface().is_some_and(|it| it.can_watch(&open.filter)) {
+            return Err(RequestError::NoSuchKeyspace);
+        }
+        let (revision, term) = (machine.revision(), replica.log.term());
+        out.push(Action::Watch { key, term, event: WatchEvent::Opened { revision } });
+        let opened = match replica.state.service() {
+            Some(state) => replica.watches.open(key, open, state),
+            None => {
+                replica.watches.open_unchecked(key, open, revision);
+                Ok(())
+            }
+        };
+        match opened {
             Ok(()) => drop(self.all.insert(key, WatchEntry { group, request })),
             Err(Compacted { oldest }) => {
                 out.push(Action::Watch { key, term, event: WatchEvent::Compacted { oldest } });

@@ -64,19 +64,26 @@ impl Watches {
         state: &State,
     ) -> Result<(), Compacted> {
         self.on_changed(state);
-        let WatchOpen { filter, from, credit, .. } = open;
-        let next = from.unwrap_or(state.revision().next());
-        if next <= state.revision() {
+        if let Some(from) = open.from.filter(|from| *from <= state.revision()) {
             sometimes!(WatchCaughtUp);
-            state.check_retained(next).inspect_err(|_| sometimes!(WatchCompacted))?;
+            state.check_retained(from).inspect_err(|_| sometimes!(WatchCompacted))?;
         }
+        self.open_unchecked(key, open, state.revision());
+        Ok(())
+    }
+
+    /// Opens a watch of a state at `revision`, whose data may be unloaded. If the watch starts at a compacted revision,
+    /// it ends when its history is read.
+    pub(crate) fn open_unchecked(&mut self, key: WatchKey, open: WatchOpen, revision: Revision) {
+        self.feeds.seen = self.feeds.seen.max(revision);
+        let WatchOpen { filter, from, credit, .. } = open;
+        let next = from.unwrap_or(revision.next());
         let cursor = (self.feeds.of(filter), next);
         self.cohorts.stall(cursor);
         self.stalled += 1;
         self.open.insert(key, Watch { credit: 0, position: WatchPosition::Stalled(cursor) });
         self.feeds.update(cursor.0, &self.cohorts);
         self.credit(key, credit);
-        Ok(())
     }
 
     /// Grants a watch more credit.

@@ -116,6 +116,75 @@ fn a_node_that_is_behind_takes_over_a_checkpoint_while_the_others_go_on() {
     assert!(cluster.answer(lost, get("a", Level::Serializable)) != node::event::Response::Done);
 }
 
+/// A cluster in which a node with a large state has just found that it needs a checkpoint.
+fn returning_with_old_data() -> (Cluster, usize) {
+    let mut cluster = Cluster::new();
+    cluster.put(0, "large", "x".repeat(20_000).leak());
+    cluster.put(0, "a", "old");
+    cluster.run(in_step);
+    let lost = (cluster.leader() + 1) % 3;
+    cluster.kill(lost);
+    fill(&mut cluster, (lost + 1) % 3, 3000);
+    cluster.start(lost);
+    (cluster, lost)
+}
+
+/// Runs until the node has freed its old state, and holds back the result of the job that loads the new one.
+fn hold_loaded_state(cluster: &mut Cluster, at: usize) -> (usize, node::event::Event) {
+    let is_loaded = |(to, event): &(usize, node::event::Event)| {
+        let node::event::Event::JobDone(done) = event else { return false };
+        *to == at && format!("{done:?}").contains("Installed { group: g1")
+    };
+    cluster.run(|cluster| cluster.outgoing.front().is_some_and(is_loaded));
+    cluster.outgoing.pop_front().unwrap()
+}
+
+#[test]
+fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
+    let (mut cluster, lost) = returning_with_old_data();
+    let loaded = hold_loaded_state(&mut cluster, lost);
+    let asked = [
+        get("large", Level::Serializable),
+        get("large", Level::Linearizable),
+        harness::put("new", "1"),
+    ];
+    let asked = asked.map(|request| cluster.ask(lost, request));
+    assert!(cluster.status(lost).state.keys >= 2);
+    let later = cluster.now + std::time::Duration::from_millis(100);
+    cluster.run(|cluster| cluster.now >= later);
+    cluster.outgoing.push_back(loaded);
+    cluster.run(|cluster| asked.iter().all(|id| cluster.replies.contains_key(id)));
+    for read in &asked[..2] {
+        assert!(
+            format!("{:?}", cluster.replies[read]).contains("xxxx"),
+            "{:?}",
+            cluster.replies[read]
+        );
+    }
+    assert_eq!(cluster.get(lost, "new").as_deref(), Some(&b"1"[..]));
+    cluster.run(in_step);
+}
+
+#[test]
+fn a_node_stops_if_a_verified_checkpoint_cannot_be_read_again_and_recovers_at_its_next_start() {
+    use journal::disk::DiskOp;
+    let (mut cluster, lost) = returning_with_old_data();
+    let mut stored = false;
+    cluster.sick = Some(Box::new(move |at, op, _| match op {
+        DiskOp::Replace { file, .. } if at == lost => {
+            stored |= file.starts_with("state-1-") && file.ends_with(".manifest");
+            false
+        }
+        DiskOp::Read { file, .. } => at == lost && stored && file.starts_with("state-1-"),
+        _ => false,
+    }));
+    cluster.run(|cluster| !cluster.halts.is_empty());
+    cluster.sick = None;
+    cluster.kill(lost);
+    cluster.start(lost);
+    cluster.run(in_step);
+}
+
 /// The log in memory holds next to nothing, and no checkpoint is due: one is
 /// made for the node that needs it.
 #[test]

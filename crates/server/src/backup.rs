@@ -2,16 +2,15 @@
 
 use crate::clock;
 use crate::config::ServerConfig;
-use crate::directory::{remove_unfinished, staging_path};
-use crate::disk::RealDisk;
+use crate::directory::NewDirectory;
 use crate::error::ServerError;
-use base::{ClusterId, KeyspaceId};
+use base::{ClusterId, GroupId, KeyspaceId};
 use bytes::Bytes;
-use node::backup::{BackupError, Found, Reading, read_end};
-pub use node::backup::{Head, ShardOf, Totals, end};
+use node::backup::{BackupError, Found, Reading, read_end, read_missing};
+pub use node::backup::{Head, ShardOf, Totals, end, missing};
 use node::bootstrap::MemberSpec;
 use node::import::{ImportError, ImportOptions, Importer};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -26,6 +25,8 @@ pub const DEFAULT: &str = "default";
 pub struct Backup {
     /// The state of `default`, and of each shard of the other keyspaces, in the order of the file.
     pub parts: Vec<BackupPart>,
+    /// The shards that no member could provide.
+    pub missing: Vec<ShardOf>,
     /// For some of the data, no majority confirmed that it was the latest.
     pub partial: bool,
     /// Bytes of the file.
@@ -43,6 +44,17 @@ pub struct BackupPart {
     pub head: Head,
     /// Totals over its chunks.
     pub totals: Totals,
+}
+
+/// What to restore of a backup.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Selection<'a> {
+    /// The only keyspace; `None` selects all.
+    pub keyspace: Option<&'a str>,
+    /// Whether to restore users and roles.
+    pub users: bool,
+    /// Whether the shards that the backup lacks start empty. Otherwise the restore is refused.
+    pub allow_missing: bool,
 }
 
 /// A data directory that was made from a backup.
@@ -76,20 +88,9 @@ pub enum BackupFault {
         /// The cause.
         why: BackupError,
     },
-    /// There is a data directory already.
-    #[error(
-        "{} is there already: a restore makes a new data directory and never touches an old one",
-        .0.display()
-    )]
-    Exists(PathBuf),
-    /// The directory cannot be created.
-    #[error("the data directory {}: {why}", path.display())]
-    Directory {
-        /// The path.
-        path: PathBuf,
-        /// The OS error.
-        why: io::Error,
-    },
+    /// The backup lacks these shards of the selected keyspaces.
+    #[error("the backup lacks {} shards", .0.len())]
+    Incomplete(Vec<ShardOf>),
     /// The new directory cannot be used.
     #[error("{0}")]
     Server(ServerError),
@@ -113,6 +114,12 @@ pub fn head(begin: &Bytes) -> Option<Head> {
     }
 }
 
+/// Whether this file begins like a Trimaran backup.
+#[must_use]
+pub fn is_backup(path: &Path) -> bool {
+    BackupFile::open(path).is_ok_and(|mut file| file.head().is_ok())
+}
+
 /// Reads the shards of all keyspaces other than `default`, and whether there are users, from a file that starts with
 /// the backup of the metadata group.
 pub fn shards(path: &Path) -> Result<(Vec<ShardOf>, bool), BackupFault> {
@@ -124,69 +131,39 @@ pub fn shards(path: &Path) -> Result<(Vec<ShardOf>, bool), BackupFault> {
     }
 }
 
-/// Creates the data directory of a member of a new cluster from a backup, optionally restricted to one `keyspace`,
-/// with or without its `users`. The directory is renamed into place once everything is durable.
+/// Creates the data directory of a member of a new cluster from a backup. The directory must be empty or missing, and
+/// no node starts in it before everything is durable. The result lists only the selected keyspaces.
 pub fn restore(
     path: &Path,
-    (keyspace, users): (Option<&str>, bool),
+    selection: Selection<'_>,
     config: &ServerConfig,
 ) -> Result<Restored, BackupFault> {
-    let target = &config.data_dir;
-    let staging_path = staging_path(target);
-    if let Some(there) = conflicting_path(target, &staging_path) {
-        return Err(BackupFault::Exists(there));
-    }
-    let keyspace = keyspace.map(str::to_owned);
-    let options = ImportOptions { keyspace, users, ..found_options(config) };
-    let restored = fill(path, &staging_path, &options).and_then(|restored| {
-        rename_into_place(&staging_path, target)
-            .map(|()| restored)
-            .map_err(|why| BackupFault::Directory { path: target.clone(), why })
-    });
-    if restored.is_err() {
-        // Best-effort cleanup; the original error is returned.
-        let _ = fs::remove_dir_all(&staging_path);
-    }
-    restored
-}
-
-/// Returns the target or staging path if it is occupied. Leftovers of an interrupted process are removed instead.
-pub(crate) fn conflicting_path(target: &Path, staging_path: &Path) -> Option<PathBuf> {
-    let there = |path: &Path| fs::symlink_metadata(path).is_ok();
-    if there(target) {
-        return Some(target.into());
-    }
-    (there(staging_path) && !remove_unfinished(staging_path)).then(|| staging_path.into())
-}
-
-pub(crate) fn rename_into_place(staging_path: &Path, target: &Path) -> io::Result<()> {
-    fs::rename(staging_path, target)?;
-    let parent = target.canonicalize()?.parent().map(File::open).transpose()?;
-    parent.map_or(Ok(()), |parent| parent.sync_all())
-}
-
-fn fill(path: &Path, directory: &Path, options: &ImportOptions) -> Result<Restored, BackupFault> {
-    let found = BackupFault::Found;
-    let mut making: Option<(RealDisk, Importer)> = None;
-    let backup = read(path, |next| {
-        if making.is_none() {
-            // Create the directory only after a valid header has been read.
-            let mut disk = RealDisk::open(directory).map_err(BackupFault::Server)?;
-            let founding = Importer::begin(&mut disk, options).map_err(found)?;
-            making = Some((disk, founding));
-        }
-        let Some((disk, founding)) = &mut making else { return Ok(()) };
+    let Selection { keyspace, users, allow_missing } = selection;
+    let options =
+        ImportOptions { keyspace: keyspace.map(str::to_owned), users, ..found_options(config) };
+    let directory = NewDirectory::begin(&config.data_dir).map_err(BackupFault::Server)?;
+    let disk = &mut directory.disk();
+    let mut importer = Importer::begin(disk, &options).map_err(BackupFault::Found)?;
+    let mut backup = read(path, |next| {
         match next {
-            Found::Head(head) => founding.open(*head),
-            Found::Chunk(chunk) => founding.add(disk, chunk),
-            Found::End(_) => founding.close(disk),
+            Found::Head(head) => importer.open(*head),
+            Found::Chunk(chunk) => importer.add(disk, chunk),
+            Found::End(_) => importer.close(disk),
         }
-        .map_err(found)
+        .map_err(BackupFault::Found)
     })?;
-    let (mut disk, founding) =
-        making.ok_or_else(|| BackupFault::Unfit { path: path.into(), why: BackupError::Short })?;
-    let founded = founding.finish(&mut disk).map_err(found)?;
-    Ok(Restored { backup, cluster: founded.cluster, lost_users: founded.lost_users })
+    let is_selected = |name: &str| keyspace.is_none_or(|only| only == name);
+    backup.parts.retain(|part| is_selected(&part.keyspace));
+    backup.missing.retain(|shard| is_selected(&shard.keyspace));
+    if !allow_missing && !backup.missing.is_empty() {
+        return Err(BackupFault::Incomplete(backup.missing));
+    }
+    for shard in &backup.missing {
+        importer.add_empty(disk, shard.group).map_err(BackupFault::Found)?;
+    }
+    let imported = importer.finish(disk).map_err(BackupFault::Found)?;
+    directory.finish().map_err(BackupFault::Server)?;
+    Ok(Restored { backup, cluster: imported.cluster, lost_users: imported.lost_users })
 }
 
 fn found_options(config: &ServerConfig) -> ImportOptions {
@@ -237,7 +214,11 @@ fn read(
             parts.push(BackupPart { keyspace, number, head, totals });
         }
     }
-    Ok(Backup { parts, partial, size: file.size })
+    let unknown = || file.unfit(BackupError::Damaged { what: "record of a missing shard" });
+    let shard =
+        |group: &GroupId| shards.iter().find(|it| it.group == *group).cloned().ok_or_else(unknown);
+    let missing = file.missing.iter().map(shard).collect::<Result<_, _>>()?;
+    Ok(Backup { parts, missing, partial, size: file.size })
 }
 
 /// Reads a single backup, or a sequence of backups that starts with that of the metadata group.
@@ -250,14 +231,16 @@ struct BackupFile {
     multi_part: bool,
     /// How many backups were begun.
     count: u64,
+    /// The shards that are recorded as missing.
+    missing: Vec<GroupId>,
 }
 
 impl BackupFile {
     fn open(path: &Path) -> Result<Self, BackupFault> {
         let fault = |why| BackupFault::File { path: path.into(), why };
         let file = BufReader::with_capacity(1 << 20, File::open(path).map_err(fault)?);
-        let reading = Reading::new();
-        Ok(Self { path: path.into(), file, reading, size: 0, multi_part: false, count: 0 })
+        let (reading, missing) = (Reading::new(), Vec::new());
+        Ok(Self { path: path.into(), file, reading, size: 0, multi_part: false, count: 0, missing })
     }
 
     /// Reads the next backup's header. `None` at the end; trailing bytes are an error.
@@ -266,7 +249,14 @@ impl BackupFile {
             return self.end();
         }
         self.reading = Reading::new();
-        let bytes = self.take(self.reading.wants())?;
+        let mut bytes = self.take(self.reading.wants())?;
+        while self.multi_part
+            && let Some(group) = read_missing(&bytes).map_err(|why| self.unfit(why))?
+        {
+            self.missing.push(group);
+            self.count += 1;
+            bytes = self.take(self.reading.wants())?;
+        }
         if self.multi_part
             && let Some(count) = read_end(&bytes).map_err(|why| self.unfit(why))?
         {

@@ -184,6 +184,16 @@ pub fn holder(data_dir: &Path) -> Option<String> {
     crate::directory::holder(data_dir)
 }
 
+/// Refuses a directory in which no node may start: that of another store, or an unfinished restore. Changes nothing.
+pub fn check_data_dir(data_dir: &Path) -> Result<(), ServerError> {
+    crate::directory::check(data_dir)
+}
+
+/// Removes the files of a stopped node, and its data directory if nothing else is in it.
+pub fn delete_data_dir(data_dir: &Path) -> io::Result<()> {
+    crate::directory::delete(data_dir)
+}
+
 /// A node that has been down this long is unlikely to return soon.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 

@@ -1,17 +1,35 @@
-//! Creates, locks and syncs the data directory, and changes its files atomically.
+//! Creates, locks and syncs the data directory, and changes its files atomically. Only files with names that a node
+//! makes are ever removed.
 
+use crate::disk::RealDisk;
 use crate::error::ServerError;
-use node::boot::IDENTITY_FILE;
+use node::boot::{IDENTITY_FILE, is_own_file};
 use rustix::fs::{FlockOperation, flock};
-use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Prefix of this module's internal files: the lock and temporary files.
 const HIDDEN: &str = ".";
 const LOCK: &str = ".lock";
+/// Suffix of temporary files.
+const TEMPORARY: &str = ".new";
+/// Exists while a restore fills the directory.
+const UNFINISHED: &str = ".unfinished-restore";
+/// What a file system puts at the root of a new volume.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// Paths by which the data directories of other stores are known.
+const FOREIGN: &[(&str, &str)] = &[
+    ("member/wal", "etcd"),
+    ("member/snap", "etcd"),
+    ("snap/db", "etcd"),
+    ("version-2", "ZooKeeper"),
+    ("raft/raft.db", "Consul"),
+    ("raft/wal", "Consul"),
+];
 
 /// Describes the process that has locked this data directory, as in `process 4711`. Does not keep the lock.
 pub(crate) fn holder(path: &Path) -> Option<String> {
@@ -31,21 +49,123 @@ pub(crate) fn holder(path: &Path) -> Option<String> {
     Some(process.unwrap_or_else(|| "another process".into()))
 }
 
-/// The path at which a data directory is built before it is renamed into place.
-pub(crate) fn staging_path(target: &Path) -> PathBuf {
-    let mut name = target.file_name().map_or_else(OsString::new, OsString::from);
-    name.push(".part");
-    target.with_file_name(name)
+/// Refuses the data directory of another store, in which a node would start as an empty cluster. Changes nothing.
+pub(crate) fn refuse_foreign(path: &Path) -> Result<(), ServerError> {
+    let found = FOREIGN.iter().find(|(sign, _)| path.join(sign).exists());
+    match found.filter(|_| !path.join(IDENTITY_FILE).exists()) {
+        Some((_, store)) => Err(ServerError::Foreign { path: path.into(), store }),
+        None => Ok(()),
+    }
 }
 
-/// Removes a data directory left unfinished by an interrupted process, and returns whether it did. Keeps it if it is
-/// locked, or if it has an identity file: that is written last, so the directory may hold real data.
-pub(crate) fn remove_unfinished(path: &Path) -> bool {
-    let begun = path.join(LOCK).is_file() || fs::read_dir(path).is_ok_and(|it| it.count() == 0);
-    if !begun || path.join(IDENTITY_FILE).exists() {
-        return false;
+/// Refuses a directory in which a node must not start. Changes nothing.
+pub(crate) fn check(path: &Path) -> Result<(), ServerError> {
+    refuse_foreign(path)?;
+    if path.join(UNFINISHED).exists() { Err(ServerError::Unfinished(path.into())) } else { Ok(()) }
+}
+
+/// Removes the files of a stopped node, and the directory if nothing else is in it.
+pub(crate) fn delete(path: &Path) -> io::Result<()> {
+    remove_files(path, |name| is_own_file(name) || is_temporary(name))?;
+    remove_files(path, |name| name == UNFINISHED)?;
+    remove_lock(path)?;
+    // It may hold other files, or be a mount point.
+    let _ = fs::remove_dir(path);
+    Ok(())
+}
+
+fn remove_lock(path: &Path) -> io::Result<()> {
+    let lock = path.join(LOCK);
+    // A node writes nothing into it.
+    if fs::metadata(&lock).is_ok_and(|it| it.len() == 0) { fs::remove_file(lock) } else { Ok(()) }
+}
+
+fn remove_files(path: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<()> {
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        if entry.file_name().to_str().is_some_and(&is_wanted) && entry.file_type()?.is_file() {
+            fs::remove_file(entry.path())?;
+        }
     }
-    Directory::open(path).is_ok_and(|_locked| fs::remove_dir_all(path).is_ok())
+    Ok(())
+}
+
+/// Whether [`Directory::create_atomically`] gives this name to one of a node's files while it writes it.
+fn is_temporary(name: &str) -> bool {
+    name.strip_prefix(HIDDEN).and_then(|name| name.strip_suffix(TEMPORARY)).is_some_and(is_own_file)
+}
+
+/// A data directory that a restore fills. It is filled in place, because a mount point cannot be replaced, and no node
+/// starts in it before [`NewDirectory::finish`]. If it is dropped earlier, the files that were made are removed.
+#[derive(Debug)]
+pub(crate) struct NewDirectory {
+    directory: Arc<Directory>,
+    existed: bool,
+    finished: bool,
+}
+
+impl NewDirectory {
+    /// Takes a directory that is missing, empty, or left by an interrupted restore. Hidden files and `lost+found` may
+    /// be in it.
+    pub(crate) fn begin(path: &Path) -> Result<Self, ServerError> {
+        let fault = |why| ServerError::Directory { path: path.into(), why };
+        let existed = path.exists();
+        Self::refuse_used(path)?;
+        let directory = Arc::new(Directory::lock(path)?);
+        // Another process may have used it before the lock was taken.
+        Self::refuse_used(path)?;
+        let new = Self { directory, existed, finished: false };
+        new_file(&path.join(UNFINISHED)).and_then(|marker| marker.sync_all()).map_err(fault)?;
+        remove_files(path, is_own_file).and_then(|()| new.directory.sync()).map_err(fault)?;
+        Ok(new)
+    }
+
+    fn refuse_used(path: &Path) -> Result<(), ServerError> {
+        let fault = |why| ServerError::Directory { path: path.into(), why };
+        let entries = match fs::read_dir(path) {
+            Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(()),
+            entries => entries.map_err(fault)?,
+        };
+        let unfinished = path.join(UNFINISHED).exists();
+        for entry in entries {
+            let name = entry.map_err(fault)?.file_name().to_string_lossy().into_owned();
+            let is_leftover = unfinished && is_own_file(&name);
+            if !(name.starts_with(HIDDEN) || name == LOST_AND_FOUND || is_leftover) {
+                return Err(ServerError::NotEmpty { path: path.into(), name });
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn disk(&self) -> RealDisk {
+        RealDisk::of(Arc::clone(&self.directory))
+    }
+
+    /// Makes the directory usable. All its files must be durable.
+    pub(crate) fn finish(mut self) -> Result<(), ServerError> {
+        let Directory { path, .. } = &*self.directory;
+        let fault = |why| ServerError::Directory { path: path.clone(), why };
+        fs::remove_file(path.join(UNFINISHED)).map_err(fault)?;
+        self.finished = true;
+        self.directory.sync().map_err(fault)
+    }
+}
+
+impl Drop for NewDirectory {
+    fn drop(&mut self) {
+        let Directory { path, .. } = &*self.directory;
+        if self.finished {
+            return;
+        }
+        // After an error the marker stays, and the next restore removes the rest.
+        let removed = remove_files(path, is_own_file)
+            .and_then(|()| self.directory.sync())
+            .and_then(|()| fs::remove_file(path.join(UNFINISHED)))
+            .and_then(|()| remove_lock(path));
+        if removed.is_ok() && !self.existed {
+            let _ = fs::remove_dir(path);
+        }
+    }
 }
 
 /// A data directory that belongs to this process until it is dropped.
@@ -60,16 +180,14 @@ impl Directory {
     /// Creates the directory if missing, locks it and syncs its files. The page cache may hold unsynced writes of the
     /// previous process, which recovery would take for durable.
     pub(crate) fn open(path: &Path) -> Result<Self, ServerError> {
+        check(path)?;
+        let directory = Self::lock(path)?;
+        // A restore may have begun and died before the lock was taken.
+        check(path).map(|()| directory)
+    }
+
+    fn lock(path: &Path) -> Result<Self, ServerError> {
         let fault = |why| ServerError::Directory { path: path.into(), why };
-        // Starting with an empty directory would hide that the restore did not finish.
-        if !path.exists() && staging_path(path).join(LOCK).exists() {
-            let part = staging_path(path);
-            return Err(fault(io::Error::other(format!(
-                "it was never finished: a restore into it was interrupted. Restore again, or delete {} to begin \
-                 with nothing",
-                part.display()
-            ))));
-        }
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(fault)?;
         let lock = new_file(&path.join(LOCK)).map_err(fault)?;
         match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
@@ -82,18 +200,11 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Removes temporary files and syncs all others.
+    /// Removes the node's temporary files and syncs its others.
     fn clean_and_sync(&self) -> io::Result<()> {
-        for entry in fs::read_dir(&self.path)? {
-            let entry = entry?;
-            let name = entry.file_name();
-            if name.as_encoded_bytes().starts_with(HIDDEN.as_bytes()) {
-                if name != LOCK {
-                    fs::remove_file(entry.path())?;
-                }
-            } else if entry.file_type()?.is_file() {
-                File::open(entry.path())?.sync_all()?;
-            }
+        remove_files(&self.path, is_temporary)?;
+        for (name, _) in self.list("")?.iter().filter(|(name, _)| is_own_file(name)) {
+            File::open(self.path.join(name))?.sync_all()?;
         }
         self.sync()?;
         let parent = self.path.canonicalize()?.parent().map(File::open).transpose()?;
@@ -106,8 +217,8 @@ impl Directory {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
-            let name = entry.file_name().into_string();
-            let name = name.map_err(|name| io::Error::other(format!("a file named {name:?}")))?;
+            // Every file of a node has a name in ASCII.
+            let Ok(name) = entry.file_name().into_string() else { continue };
             if name.starts_with(HIDDEN) || !name.starts_with(begins) {
                 continue;
             }
@@ -133,7 +244,7 @@ impl Directory {
         fill: impl FnOnce(&File) -> io::Result<()>,
     ) -> io::Result<()> {
         let target = self.path.join(validate_name(name)?);
-        let staging_path = self.path.join(format!("{HIDDEN}{name}.new"));
+        let staging_path = self.path.join(format!("{HIDDEN}{name}{TEMPORARY}"));
         match make(&staging_path, fill).and_then(|()| fs::rename(&staging_path, &target)) {
             Ok(()) => self.sync_names(),
             Err(why) => {

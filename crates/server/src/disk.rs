@@ -31,13 +31,16 @@ pub struct RealDisk {
 impl RealDisk {
     /// The data directory at `path`; it is made if it is not there.
     pub fn open(path: &Path) -> Result<Self, ServerError> {
-        let directory = Arc::new(Directory::open(path)?);
-        Ok(Self { directory, written: None, failed: None })
+        Directory::open(path).map(Arc::new).map(Self::of)
+    }
+
+    pub(crate) const fn of(directory: Arc<Directory>) -> Self {
+        Self { directory, written: None, failed: None }
     }
 
     /// Another handle to the same data directory, for another thread.
     pub(crate) fn new_handle(&self) -> Self {
-        Self { directory: Arc::clone(&self.directory), written: None, failed: None }
+        Self::of(Arc::clone(&self.directory))
     }
 
     fn attempt(&mut self, op: &DiskOp) -> io::Result<DiskDone> {

@@ -22,6 +22,37 @@ pub enum ServerError {
     /// Another process serves from the data directory. Nothing was changed.
     #[error("the data directory {} is in use by another process", .0.display())]
     InUse(PathBuf),
+    /// The directory holds the data of another store. Nothing was changed.
+    #[error(
+        "{} is a data directory of {store}, which trimaran cannot read; nothing was changed\n  \
+         try: --data-dir with another directory, and copy the keys from the running {store}",
+        path.display()
+    )]
+    Foreign {
+        /// The path.
+        path: PathBuf,
+        /// The name of the store.
+        store: &'static str,
+    },
+    /// A restore into the data directory has not finished. Nothing was changed.
+    #[error(
+        "a restore into {} is running or was interrupted. Restore again, or empty the directory to \
+         begin with nothing",
+        .0.display()
+    )]
+    Unfinished(PathBuf),
+    /// The directory for a new member is in use. Nothing was changed.
+    #[error(
+        "{} holds {name}: the data directory of a new cluster must be empty or missing; nothing was \
+         changed",
+        path.display()
+    )]
+    NotEmpty {
+        /// The path.
+        path: PathBuf,
+        /// One of the files in it.
+        name: String,
+    },
     /// An address cannot be listened on. Nothing was changed.
     #[error("cannot listen on {address}: {why}")]
     Listen {

@@ -91,6 +91,7 @@ struct ScrapeGauges {
     revision: Gauge<u64, AtomicU64>,
     quota: Gauge<u64, AtomicU64>,
     memory: Gauge<u64, AtomicU64>,
+    memory_limit: Gauge<u64, AtomicU64>,
     descriptors: Gauge<u64, AtomicU64>,
     descriptors_max: Gauge<u64, AtomicU64>,
     started: Gauge<f64, AtomicU64>,
@@ -169,6 +170,7 @@ impl Metrics {
             ("etcd_debugging_mvcc_current_revision", "Revision of the state", &gauges.revision),
             ("etcd_server_quota_backend_bytes", "Bytes the state may take; 0: any", &gauges.quota),
             ("process_resident_memory_bytes", "Memory of the process", &gauges.memory),
+            ("trimaran_memory_limit_bytes", "Memory allowed; 0: unknown", &gauges.memory_limit),
             ("process_open_fds", "Open descriptors", &gauges.descriptors),
             ("process_max_fds", "Descriptors allowed", &gauges.descriptors_max),
             ("trimaran_disk_bytes", "Bytes of the disk that has the data", &gauges.disk),
@@ -278,6 +280,7 @@ impl Metrics {
         gauges.revision.set(status.state.revision.0);
         gauges.quota.set(status.quota.unwrap_or(0));
         gauges.memory.set(process.memory);
+        gauges.memory_limit.set(process.memory_limit);
         gauges.descriptors.set(process.descriptors);
         gauges.descriptors_max.set(process.descriptors_max);
         gauges.disk.set(disk.size);

@@ -24,6 +24,7 @@ const RESIDENT: usize = 1;
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct ProcessStats {
     pub(crate) memory: u64,
+    pub(crate) memory_limit: u64,
     pub(crate) descriptors: u64,
     pub(crate) descriptors_max: u64,
     pub(crate) started: f64,
@@ -93,6 +94,7 @@ fn disk_usage(path: &Path) -> DiskUsage {
 pub(crate) fn process() -> ProcessStats {
     ProcessStats {
         memory: memory().unwrap_or(0),
+        memory_limit: crate::memory::limit().unwrap_or(0),
         descriptors: fs::read_dir("/proc/self/fd").map_or(0, |all| all.count() as u64),
         descriptors_max: files_max(),
         started: started().unwrap_or(0.0),

@@ -14,6 +14,7 @@ use crate::item::InboxItem;
 use crate::listen::{self, Bound, Listeners};
 use crate::log_thread;
 use crate::logins::Logins;
+use crate::memory;
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
@@ -24,6 +25,7 @@ use crate::transport::TlsContexts;
 use crate::watch_runtime::watch_runtime;
 use crate::work_thread;
 use base::Time;
+use base::limits::STATE_BYTES_MAX;
 use node::boot::{BootOptions, Booted, Timing, boot};
 use node::bootstrap::MemberSpec;
 use node::event::Event;
@@ -239,6 +241,8 @@ impl Drop for Server {
 /// Opens the data directory and boots the node from it.
 fn open(config: &ServerConfig) -> Result<(RealDisk, Booted), ServerError> {
     let mut disk = RealDisk::open(&config.data_dir)?;
+    // Before the data is loaded, which may be what ends the process.
+    warn_of_little_memory(config);
     let booted = boot(&mut disk, &boot_options(config), clock::now());
     let booted = booted.map_err(ServerError::Boot)?;
     info!(
@@ -256,6 +260,20 @@ fn open(config: &ServerConfig) -> Result<(RealDisk, Booted), ServerError> {
         error!("{DIVERGED}");
     }
     Ok((disk, booted))
+}
+
+fn warn_of_little_memory(config: &ServerConfig) {
+    let quota = config.quota.map_or(STATE_BYTES_MAX, |quota| quota.min(STATE_BYTES_MAX));
+    let needed_bytes = memory::needed_for(quota);
+    if let Some(memory_bytes) = memory::limit().filter(|limit| *limit < needed_bytes) {
+        warn!(
+            memory_bytes,
+            needed_bytes,
+            quota_that_fits = memory::quota_for(memory_bytes),
+            "the machine or the control group has too little memory for the quota: the node may \
+             be killed before writes are refused; add memory or lower --quota-backend-bytes"
+        );
+    }
 }
 
 fn boot_options(config: &ServerConfig) -> BootOptions {

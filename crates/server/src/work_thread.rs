@@ -3,6 +3,7 @@
 use crate::disk::RealDisk;
 use crate::inbox::Inbox;
 use crate::item::InboxItem;
+use crate::memory::EagerRelease;
 use crate::threads::{self, Breakdown, Handle};
 use journal::disk::Disk;
 use node::event::Event;
@@ -33,7 +34,12 @@ fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox) {
                     job.on_done(disk.perform(op));
                     jobs.push_back(job);
                 }
-                None => inbox.push(InboxItem::Event(Event::JobDone(job.finish()))),
+                None => {
+                    if job.frees_state() {
+                        drop(EagerRelease::begin());
+                    }
+                    inbox.push(InboxItem::Event(Event::JobDone(job.finish())));
+                }
             }
             loop {
                 match waiting.try_recv() {

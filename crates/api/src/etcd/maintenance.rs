@@ -24,6 +24,8 @@ const HEALING: &str =
 const DIVERGED: &str =
     "this member has stopped serving, because it holds writes that the others lack";
 
+const NON_VOTING: &str = "this member has no vote: its data directory is new";
+
 /// What `HashKV` shows as the last compaction before there was one.
 const NEVER_COMPACTED: i64 = -1;
 
@@ -46,6 +48,8 @@ pub struct NodeStatus {
     pub bytes_quota: u64,
     /// Whether it gets the log and has no vote.
     pub learner: bool,
+    /// Whether it counts for no quorum, because it may have voted with an earlier data directory.
+    pub non_voting: bool,
     /// The active alarms of all members.
     pub alarms: Vec<Alarm>,
     /// The disk is full. This is not an alarm while other members have space: it affects only this member, and clears
@@ -148,6 +152,9 @@ fn errors(status: &NodeStatus) -> Vec<String> {
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
     let alarms = status.alarms.iter().map(alarm::text);
     let healing = status.healing.as_ref().map(|what| format!("{HEALING}: {what}"));
+    // A repair and a learner's role already explain the missing vote.
+    let non_voting = (status.non_voting && !status.learner).then(|| NON_VOTING.to_string());
+    let healing = healing.or(non_voting);
     leaderless.into_iter().chain(disk_full).chain(stalled).chain(healing).chain(alarms).collect()
 }
 
@@ -177,6 +184,7 @@ mod tests {
             disk_full: false,
             disk_stalled: None,
             learner: true,
+            non_voting: false,
             healing: None,
             diverged: None,
         }

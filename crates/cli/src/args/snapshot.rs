@@ -38,7 +38,7 @@ pub(crate) struct FileArgs {
 pub(crate) struct RestoreArgs {
     #[arg(value_name = "FILE")]
     pub(crate) words: Vec<OsString>,
-    /// The new data directory [default: NAME.trimaran]
+    /// The new data directory, empty or missing [default: NAME.trimaran]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<String>,
     /// The member's name in the new cluster [default: default]
@@ -66,6 +66,9 @@ pub(crate) struct RestoreArgs {
     /// some
     #[arg(long)]
     pub(crate) without_users: bool,
+    /// Restore a backup that lacks shards: they start empty
+    #[arg(long)]
+    pub(crate) allow_missing_shards: bool,
     /// etcdutl's, not there: the file is always checked.
     #[arg(long, hide = true)]
     pub(crate) skip_hash_check: bool,

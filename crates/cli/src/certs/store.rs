@@ -35,7 +35,8 @@ impl CertStore {
         let issued = Authority::create(name, lasting(days)).map_err(Failure::error)?;
         self.write(AUTHORITY, &issued, force)?;
         let list = Authority::load(&issued).and_then(|it| it.revoke_nothing());
-        key_file::replace(&self.dir.join(REVOKED), &list.map_err(Failure::error)?)
+        let write = if force { key_file::replace } else { key_file::create };
+        write(&self.dir.join(REVOKED), &list.map_err(Failure::error)?)
     }
 
     /// A certificate for a node that is reached at these hosts.

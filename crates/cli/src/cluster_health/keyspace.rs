@@ -7,6 +7,9 @@ use client::own::{Keyspace, Shard};
 /// The group of the keyspace `default`, which every member holds.
 pub(super) const DEFAULT: u64 = 1;
 
+/// The most replicas among which losses are tried: the voters of two memberships during a change.
+const SEARCHED_MAX: usize = 14;
+
 /// The overall health, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum HealthState {
@@ -22,6 +25,8 @@ pub(crate) enum HealthState {
     NoLeader,
     /// Some shard has no responding majority and is not writable.
     NoQuorum,
+    /// The addresses lead to more than one cluster, which may each take writes.
+    Split,
 }
 
 /// The health of a keyspace, as counts of shards.
@@ -45,7 +50,7 @@ pub(crate) struct KeyspaceHealth {
     pub(crate) behind: usize,
     /// Shards with a reachable replica whose disk is full.
     pub(crate) full: usize,
-    /// Those that the loss of one replica can stop, because others do not reach each other.
+    /// Those that tolerate fewer losses than their size allows, because replicas do not reach each other.
     pub(crate) divided: usize,
     /// Those that refuse writes that need space.
     pub(crate) read_only: usize,
@@ -73,11 +78,11 @@ struct Replicas {
     stalled: usize,
     /// Reachable voters that lag, and need time before they can replace another.
     behind: usize,
-    /// Voters that can acknowledge a write now: they hear a leader, keep up, and have a working disk with space.
-    in_sync: usize,
+    /// How many arbitrary replicas can be lost.
+    spare: usize,
     /// Reachable voters whose disks are full.
     full: usize,
-    /// Whether the loss of one replica can leave no replica that reaches a majority.
+    /// Whether broken links between replicas lower `spare`.
     divided: bool,
     led: bool,
     read_only: bool,
@@ -101,12 +106,11 @@ impl Replicas {
             |id: u64| reported.map_or_else(|| answers(id), |it| it.reached.contains(&id));
         let counts = |id: u64| {
             !cluster_status.is_some_and(|cluster_status| cluster_status.is_non_voting(id, group))
+                && !nodes
+                    .iter()
+                    .any(|it| it.member.id == id && it.has_no_vote() && group == DEFAULT)
         };
         let there = voters.iter().filter(|id| is_there(**id) && counts(**id));
-        let divided = cluster_status.is_some_and(|status| {
-            let there: Vec<u64> = there.clone().copied().collect();
-            is_divided(status, group, &there, majority(voters.len()))
-        });
         let is_stalled = |id: &&u64| reported.is_some_and(|held| held.stalled.contains(id));
         let stalled = there.clone().filter(is_stalled).count();
         let is_full = |id: &&u64| reported.is_some_and(|held| held.full.contains(id));
@@ -115,7 +119,14 @@ impl Replicas {
         let usable = there.clone().filter(|id| !is_full(id) && !is_stalled(id));
         let behind = usable.clone().filter(is_behind).count();
         let is_deaf = |id: &&u64| nodes.iter().any(|it| it.member.id == **id && it.has_no_leader());
-        let in_sync = usable.filter(|id| !is_behind(id) && !is_deaf(id)).count();
+        // These can acknowledge a write now: they hear a leader, keep up, and have a working disk with space.
+        let in_sync: Vec<u64> =
+            usable.filter(|id| !is_behind(id) && !is_deaf(id)).copied().collect();
+        let needed = majority(voters.len());
+        let reaches =
+            |from, to| cluster_status.is_none_or(|status| status.reaches(group, from, to));
+        let spare = tolerated_losses(&in_sync, needed, reaches);
+        let divided = spare < in_sync.len().saturating_sub(needed);
         let there = there.count() - stalled;
         let unknown = match reported {
             Some(_) => 0,
@@ -132,7 +143,7 @@ impl Replicas {
             unknown,
             stalled,
             behind,
-            in_sync,
+            spare,
             full,
             divided,
             led: leader != 0 && is_there(leader),
@@ -161,8 +172,7 @@ impl KeyspaceHealth {
         self.behind += usize::from(it.behind > 0);
         self.full += usize::from(it.full > 0);
         self.divided += usize::from(it.divided);
-        let spare = if it.divided { 0 } else { it.in_sync.saturating_sub(needed) };
-        self.spare = self.spare.min(spare);
+        self.spare = self.spare.min(it.spare);
     }
 
     /// The number of shards with a quorum but no leader.
@@ -191,10 +201,7 @@ impl KeyspaceHealth {
             ),
             of(self.behind, "a replica lacks recent writes"),
             of(self.full, "a replica has no disk space"),
-            of(
-                self.divided,
-                "some replicas do not reach each other, so the loss of one can stop writes",
-            ),
+            of(self.divided, "some replicas do not reach each other, so fewer nodes can be lost"),
         ]
         .into_iter()
         .flatten()
@@ -211,15 +218,22 @@ impl KeyspaceHealth {
     }
 }
 
-/// Whether `there` is more than a majority, yet the loss of one replica leaves none that reaches a majority. The
-/// leader alone cannot detect this: it reaches all of them, but does not know whether they reach each other.
-fn is_divided(status: &ClusterStatus, group: u64, there: &[u64], needed: usize) -> bool {
-    let heard = |lost: u64, by: u64| {
-        let others = there.iter().filter(|id| **id != lost);
-        others.filter(|id| **id == by || status.reaches(group, by, **id)).count()
+/// How many arbitrary `replicas` can be lost while one remains that reaches `needed` of the remaining ones. The leader
+/// alone cannot tell: it reaches all of them, but does not know whether they reach each other.
+fn tolerated_losses(replicas: &[u64], needed: usize, reaches: impl Fn(u64, u64) -> bool) -> usize {
+    // Sets are bit masks over `replicas`. A group has few voters, so every set of losses is tried.
+    let replicas = replicas.get(..SEARCHED_MAX).unwrap_or(replicas);
+    let reached = |from: &u64| {
+        let all = replicas.iter().enumerate().filter(|(_, to)| from == *to || reaches(*from, **to));
+        all.fold(0_u32, |set, (at, _)| set | 1 << at)
     };
-    let survives = |lost: &u64| there.iter().any(|by| by != lost && heard(*lost, *by) >= needed);
-    there.len() > needed && !there.iter().all(survives)
+    let reached: Vec<u32> = replicas.iter().map(reached).collect();
+    let stops = |lost: &u32| {
+        let mut remaining = reached.iter().enumerate().filter(|(at, _)| lost & 1 << at == 0);
+        !remaining.any(|(_, set)| (set & !lost).count_ones() as usize >= needed)
+    };
+    let fewest = (0..1_u32 << replicas.len()).filter(stops).map(u32::count_ones).min();
+    fewest.unwrap_or_default().saturating_sub(1) as usize
 }
 
 /// `default`, which every member that votes holds.

@@ -2,6 +2,9 @@
 
 use client::wire::{Member, StatusResponse};
 
+/// How a member begins its report that it counts for no quorum, because its data directory is new.
+pub(crate) const NO_VOTE: &str = "this member has no vote";
+
 /// A member and the status that it reported.
 #[derive(Clone)]
 pub(crate) struct NodeHealth {
@@ -57,6 +60,11 @@ impl NodeHealth {
     /// Whether it responds and knows no leader.
     pub(crate) fn has_no_leader(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.leader == 0)
+    }
+
+    /// Whether it reports that it has no vote, because its data directory is new.
+    pub(crate) fn has_no_vote(&self) -> bool {
+        self.status.iter().flat_map(|status| &status.errors).any(|it| it.starts_with(NO_VOTE))
     }
 
     /// Whether it has no client URL yet, or its URL leads to another member. It may still be healthy.

@@ -10,18 +10,19 @@ use std::ffi::OsStr;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 
-/// Waits until it is this caller's turn. A signal ends that.
+/// Waits until it is this caller's turn, or until `stopped`.
 pub(super) async fn claim(
     ttl: i64,
     (name, value): (&OsStr, &OsStr),
     caller: &ClientContext,
-    stop: &mut Stop,
+    stopped: impl Future<Output = ()>,
 ) -> Result<(Session, Claim), Failure> {
     let session = caller.client.session(ttl).await?;
     let value = value.as_bytes().to_vec().into();
     let claim = tokio::select! {
+        biased;
+        () = stopped => Err(Failure::interrupted("stopped while others were first")),
         claim = session.claim(name.as_bytes(), value) => claim.map_err(Failure::from),
-        () = stop.asked() => Err(Failure::interrupted("stopped while others were first")),
     };
     match claim {
         Ok(claim) => Ok((session, claim)),
@@ -45,7 +46,7 @@ pub(super) async fn stay(
     let own = RangeRequest { key: claim.key.clone(), ..RangeRequest::default() };
     write(out, &printer.range(&caller.client.range(own).await?, false))?;
     tokio::select! {
-        () = session.lost() => Err(Failure::error("session expired")),
+        () = session.claim_lost(claim) => Err(Failure::error("session expired, or its key was deleted")),
         () = stop.asked() => Ok(()),
     }
 }

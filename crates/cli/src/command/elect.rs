@@ -35,8 +35,8 @@ async fn campaign(
     caller: &ClientContext,
     out: &mut (dyn Write + Send),
 ) -> Result<(), Failure> {
-    let mut stop = Stop::listen()?;
-    let (session, claim) = claim(TTL, words, caller, &mut stop).await?;
+    let mut stop = Stop::listen_with_terminal()?;
+    let (session, claim) = claim(TTL, words, caller, stop.asked()).await?;
     let outcome = stay(&session, &claim, caller, out, &mut stop).await;
     let freed = session.end().await;
     outcome?;

@@ -1,5 +1,8 @@
 //! `lock`: holds a lock while a command runs, or until a signal arrives.
 
+pub(crate) mod guard;
+mod job;
+
 use super::claim::{claim, stay};
 use crate::args::LockArgs;
 use crate::caller::ClientContext;
@@ -7,12 +10,20 @@ use crate::failure::Failure;
 use crate::note::note;
 use crate::stop::Stop;
 use client::{Claim, Session};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use job::Job;
 use std::ffi::{OsStr, OsString};
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, Command, ExitStatus};
+use std::process::Command;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// If renewals fail, the job is asked to end when this fraction of the TTL is left: a quarter.
+const TERMINATE_AT: u32 = 4;
+/// It is killed when a tenth is left.
+const KILL_AT: u32 = 10;
+/// The longest time between SIGTERM and SIGKILL, once the lock is lost or the guard has died.
+const GRACE: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(
     args: &LockArgs,
@@ -23,13 +34,19 @@ pub(super) async fn run(
         let text = "lock takes a lock name argument and an optional command to execute";
         return Err(Failure::arguments(text));
     };
-    let mut stop = Stop::listen()?;
-    let (session, claim) = claim(args.ttl, (name, OsStr::new("")), caller, &mut stop).await?;
+    let mut stop = Stop::listen_with_terminal()?;
+    let stopped = async {
+        tokio::select! {
+            () = stop.asked() => {}
+            () = guard::died() => {}
+        }
+    };
+    let (session, claim) = claim(args.ttl, (name, OsStr::new("")), caller, stopped).await?;
     let outcome = match args.command.split_first() {
         Some((program, rest)) => {
             let mut command = Command::new(program);
-            command.args(rest).envs(variables(&claim));
-            under(&session, command, &mut stop).await
+            command.args(rest).envs(variables(&claim)).env_remove(guard::VARIABLE);
+            under((&session, &claim), command, &mut stop).await
         }
         None => stay(&session, &claim, caller, out, &mut stop).await,
     };
@@ -48,45 +65,53 @@ fn variables(claim: &Claim) -> [(&'static str, OsString); 3] {
     ]
 }
 
-/// Runs a command for as long as the lock is there.
-async fn under(session: &Session, mut command: Command, stop: &mut Stop) -> Result<(), Failure> {
+/// Runs a command for as long as the lock is there. Returns when all its processes have ended.
+async fn under(
+    (session, claim): (&Session, &Claim),
+    mut command: Command,
+    stop: &mut Stop,
+) -> Result<(), Failure> {
     let program = command.get_program().to_string_lossy().into_owned();
-    let child = command.spawn().map_err(|error| Failure::io(&format!("run {program}"), &error))?;
-    let pid = Pid::from_child(&child);
-    let mut ended = tokio::task::spawn_blocking(move || has_ended(pid));
-    let mut lost = false;
-    // The pid cannot be reused until the child is reaped.
-    loop {
+    let job = Job::start(&mut command)?;
+    let first = job.first();
+    let mut ended = tokio::task::spawn_blocking(move || job::reap_all(first));
+    let mut aborted = None;
+    let abort = async {
+        let why = tokio::select! {
+            () = session.claim_lost(claim) => "the lock was lost",
+            () = session.expiring(session.ttl() / TERMINATE_AT) => "the lock could not be renewed",
+            () = guard::died() => "trimaran lock was killed",
+        };
+        aborted = Some(why);
+        job.terminate();
+        // A full pipe must not hold up the signals.
+        let message = format!("{why}: {program} is asked to end");
+        drop(std::thread::Builder::new().spawn(move || note!("{message}")));
         tokio::select! {
-            _ = &mut ended => break,
-            () = session.lost(), if !lost => {
-                note!("the lock is lost: {program} is asked to end");
-                lost = true;
-            }
-            () = stop.asked() => {}
+            () = sleep(GRACE) => {}
+            () = session.expiring(session.ttl() / KILL_AT) => {}
         }
-        // What cannot be signalled has ended.
-        let _ = kill_process(pid, Signal::TERM);
+        job.kill().await;
+        std::future::pending().await
+    };
+    // The lease is renewed for as long as the job takes to end after a signal.
+    let forward = async {
+        loop {
+            stop.asked().await;
+            job.terminate();
+        }
+    };
+    let status = tokio::select! {
+        status = &mut ended => status.ok().flatten(),
+        never = abort => never,
+        never = forward => never,
+    };
+    match (aborted, status) {
+        (Some(why), _) => Err(Failure::error(format!("{why} while {program} ran"))),
+        (None, None) => Err(Failure::error(format!("it is unknown how {program} ended"))),
+        (None, Some(status)) if status.success() => Ok(()),
+        (None, Some(status)) => {
+            Err(Failure::ended(job::code(status), status.to_string().replace(": ", " ")))
+        }
     }
-    match reap(child, &program)? {
-        _ if lost => Err(Failure::error(format!("the lock was lost while {program} ran"))),
-        status if status.success() => Ok(()),
-        status => Err(Failure::ended(code(status), status.to_string().replace(": ", " "))),
-    }
-}
-
-/// Returns when the process has ended, and leaves it to be reaped.
-fn has_ended(pid: Pid) {
-    let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-    while waitid(WaitId::Pid(pid), options).is_err_and(|error| error == rustix::io::Errno::INTR) {}
-}
-
-fn reap(mut child: Child, program: &str) -> Result<ExitStatus, Failure> {
-    child.wait().map_err(|error| Failure::io(&format!("wait for {program}"), &error))
-}
-
-/// The exit code that a shell would report.
-fn code(status: ExitStatus) -> u8 {
-    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
-    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)
 }

@@ -15,7 +15,7 @@ mod get;
 mod keyspace;
 mod lease;
 mod load;
-mod lock;
+pub(crate) mod lock;
 mod maintenance;
 mod member;
 mod number;

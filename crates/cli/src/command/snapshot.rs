@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::note::note;
 use crate::print::{self, SnapshotStatus};
 use crate::server as node;
-use server::backup::{self, BackupFault, BackupPart};
+use server::backup::{self, Backup, BackupFault, BackupPart, Selection, ShardOf};
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::Path;
@@ -41,13 +41,14 @@ async fn save(
             "snapshot must be requested to one selected node, not multiple [{given}]"
         )));
     }
-    let path = Path::new(path);
-    let partial = save::save(caller, path).await?;
-    if partial.is_empty() {
-        return write(out, format!("Snapshot saved at {}\n", path.display()).as_bytes());
-    }
-    write(out, format!("Partial snapshot saved at {}\n", path.display()).as_bytes())?;
-    Err(Failure::interrupted(save::warning(&partial)))
+    let saved = save::save(caller, Path::new(path)).await?;
+    let (kind, warning) = match saved.warning() {
+        None => ("Snapshot", None),
+        warning if saved.missing.is_empty() => ("Partial snapshot", warning),
+        warning => ("Incomplete snapshot", warning),
+    };
+    write(out, format!("{kind} saved at {}\n", saved.path.display()).as_bytes())?;
+    warning.map_or(Ok(()), |warning| Err(Failure::interrupted(warning)))
 }
 
 fn status(
@@ -60,7 +61,22 @@ fn status(
     };
     let backup = backup::look(Path::new(path)).map_err(failure)?;
     let parts: Vec<SnapshotStatus> = backup.parts.iter().map(part_status).collect();
-    write(out, &print::snapshot_status(caller.format, &parts, backup.size))
+    write(out, &print::snapshot_status(caller.format, &parts, backup.size))?;
+    if backup.missing.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::interrupted(format!("the backup lacks {}", shard_names(&backup.missing))))
+}
+
+/// Every shard by name: `shards 3, 17 of orders; shard 0 of users`.
+fn shard_names(shards: &[ShardOf]) -> String {
+    let of_keyspace = |shards: &[ShardOf]| {
+        let numbers: Vec<String> = shards.iter().map(|it| it.number.to_string()).collect();
+        let plural = if shards.len() > 1 { "s" } else { "" };
+        Some(format!("shard{plural} {} of {}", numbers.join(", "), shards.first()?.keyspace))
+    };
+    let keyspaces = shards.chunk_by(|a, b| a.keyspace == b.keyspace);
+    keyspaces.filter_map(of_keyspace).collect::<Vec<_>>().join("; ")
 }
 
 /// The hash is the beginning of the sum that the file, or the part of it, ends with.
@@ -88,11 +104,13 @@ fn restore(
     };
     refuse_unknown(args)?;
     let config = node::restored(args, &env::ProcessEnv)?;
-    let only = caller.keyspace.as_deref();
-    let wanted = (only, !args.without_users);
-    let restored = backup::restore(Path::new(path), wanted, &config).map_err(failure)?;
-    let (mut parts, cluster) = (restored.backup.parts, restored.cluster);
-    parts.retain(|part| only.is_none_or(|only| part.keyspace == only));
+    let selection = Selection {
+        keyspace: caller.keyspace.as_deref(),
+        users: !args.without_users,
+        allow_missing: args.allow_missing_shards,
+    };
+    let restored = backup::restore(Path::new(path), selection, &config).map_err(failure)?;
+    let (Backup { parts, missing, .. }, cluster) = (restored.backup, restored.cluster);
     let text = format!(
         "Restored {} to {}, of member {} in the new cluster {cluster}\n",
         print::restored(&parts.iter().map(part_status).collect::<Vec<_>>()),
@@ -102,6 +120,9 @@ fn restore(
     write(out, text.as_bytes())?;
     if parts.iter().any(|part| part.head.partial) {
         note!("The snapshot is partial: writes that were acknowledged after it may be missing.");
+    }
+    if !missing.is_empty() {
+        note!("Not in the snapshot, and now empty: {}.", shard_names(&missing));
     }
     if restored.lost_users {
         note!(
@@ -128,5 +149,12 @@ fn refuse_unknown(args: &RestoreArgs) -> Result<(), Failure> {
 }
 
 fn failure(fault: BackupFault) -> Failure {
-    Failure::error(fault.to_string())
+    Failure::error(match fault {
+        BackupFault::Incomplete(missing) => format!(
+            "the backup lacks {}; nothing was restored\n  try: a complete backup, --keyspace NAME, or \
+             --allow-missing-shards to start these shards empty",
+            shard_names(&missing)
+        ),
+        fault => fault.to_string(),
+    })
 }

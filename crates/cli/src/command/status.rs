@@ -9,8 +9,10 @@ use crate::cluster_health::{ClusterHealth, HealthState, NodeHealth, may_have_maj
 use crate::failure::Failure;
 use crate::note::note;
 use crate::print;
+use crate::server::urls::{address_of, is_loopback};
 use client::Client;
 use client::wire::{AuthStatusRequest, Member};
+use std::collections::BTreeMap;
 use std::io::Write;
 use tokio::time::{sleep, timeout};
 
@@ -49,7 +51,8 @@ pub(super) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealt
     let mut members = members(caller).await?;
     members.sort_by(|a, b| a.name.cmp(&b.name));
     let time_limit = caller.timeouts.dial;
-    let answers = join_all(members.iter().map(|member| reach(caller, member))).await;
+    let answers = join_all(members.iter().map(|member| reach(caller, member)));
+    let (answers, clusters) = tokio::join!(answers, clusters(caller, &members));
     let (mut nodes, mut protocol) = (Vec::with_capacity(members.len()), None);
     for (member, answer) in members.into_iter().zip(answers) {
         let (status, misrouted_url) = match answer {
@@ -72,7 +75,30 @@ pub(super) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealt
     };
     let has_users = if cluster_status.is_some() { has_users(&caller.client).await } else { None };
     let protocol = protocol.as_deref().unwrap_or("unknown");
-    Ok(ClusterHealth { has_users, ..ClusterHealth::new(nodes, protocol, cluster_status) })
+    let cluster_health =
+        ClusterHealth::new(nodes, protocol, cluster_status).with_clusters(clusters);
+    Ok(ClusterHealth { has_users, ..cluster_health })
+}
+
+/// The addresses that answer for each cluster id, of the endpoints and the members' client URLs. A member's loopback
+/// URL counts only if the endpoints are local too: it leads to whatever runs on this machine.
+async fn clusters(caller: &ClientContext, members: &[Member]) -> BTreeMap<u64, Vec<String>> {
+    let is_local = caller.endpoints.iter().all(|url| is_loopback(url));
+    let advertised = members.iter().flat_map(|member| &member.client_urls);
+    let urls =
+        caller.endpoints.iter().chain(advertised.filter(|url| is_local || !is_loopback(url)));
+    let urls: BTreeMap<&str, &String> = urls.map(|url| (address_of(url), url)).collect();
+    let ids = urls.values().map(|url| {
+        let (client, time_limit) = (caller.of(url).ok(), caller.timeouts.dial);
+        async move { timeout(time_limit, client?.status_and_protocol()).await.ok()?.ok()?.0.header }
+    });
+    let mut clusters: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+    for (address, header) in urls.keys().zip(join_all(ids).await) {
+        if let Some(header) = header.flatten() {
+            clusters.entry(header.cluster_id).or_default().push((*address).to_owned());
+        }
+    }
+    clusters
 }
 
 /// The members, as far as they are known without a leader.

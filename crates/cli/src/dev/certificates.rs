@@ -5,6 +5,7 @@ use crate::certs::{CertStore, DAYS};
 use crate::failure::Failure;
 use crate::key_file;
 use std::path::Path;
+use std::{fs, io};
 
 /// The file with the password of the user root.
 pub(super) const PASSWORD: &str = "root.password";
@@ -29,6 +30,21 @@ pub(super) fn prepare(store: &CertStore, node: &str) -> Result<(), Failure> {
     }
     let password = store.dir.join(PASSWORD);
     if password.exists() { Ok(()) } else { key_file::replace(&password, &random_password()?) }
+}
+
+/// Removes the certificates, keys and password, and the directory if nothing else is in it.
+pub(super) fn delete(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        let is_issued = path
+            .extension()
+            .is_some_and(|it| ["crt", "key", "replaced"].iter().any(|known| it == *known));
+        if is_issued || path.ends_with("crl.pem") || path.ends_with(PASSWORD) {
+            fs::remove_file(path)?;
+        }
+    }
+    let _ = fs::remove_dir(dir);
+    Ok(())
 }
 
 fn random_password() -> Result<String, Failure> {

@@ -43,6 +43,7 @@ fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
         )));
     }
     let node = plan::another(&state.plan())?;
+    home.check_unused(&node)?;
     ports::check_free(std::slice::from_ref(&node))?;
     state.changed = true;
     let process = Some(spawn::node(home, &state, &node)?);

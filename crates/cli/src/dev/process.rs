@@ -1,6 +1,7 @@
 //! Identifies and signals a process, guarding against pid reuse.
 
 use rustix::process::{Pid, Signal, kill_process};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -38,6 +39,28 @@ impl Process {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (pid, started_at) = text.split_once(':')?;
         Some(Self { pid: pid.parse().ok()?, started_at: started_at.parse().ok()? })
+    }
+
+    /// Its children, their children and so on, except those in `skipped` and theirs. Parents come first.
+    pub(crate) fn descendants(self, skipped: &[Self]) -> Vec<Self> {
+        let mut children: BTreeMap<u32, Vec<Self>> = BTreeMap::new();
+        for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
+            let pid = entry.file_name().to_str().and_then(|name| name.parse().ok());
+            if let Some((pid, stat)) = pid.and_then(|pid| Some((pid, read_stat(pid)?))) {
+                children
+                    .entry(stat.parent)
+                    .or_default()
+                    .push(Self { pid, started_at: stat.started_at });
+            }
+        }
+        let (mut found, mut parents) = (Vec::new(), vec![self]);
+        while let Some(parent) = parents.pop() {
+            let mut next = children.remove(&parent.pid).unwrap_or_default();
+            next.retain(|child| !skipped.contains(child));
+            found.extend(&next);
+            parents.extend(next);
+        }
+        found
     }
 
     pub(crate) fn pid(self) -> u32 {
@@ -87,9 +110,10 @@ impl fmt::Display for Process {
     }
 }
 
-/// What the kernel says of a process: fields 3, 20 and 22 of proc(5) stat.
+/// What the kernel says of a process: fields 3, 4, 20 and 22 of proc(5) stat.
 struct ProcStat {
     state: char,
+    parent: u32,
     threads: u64,
     started_at: u64,
 }
@@ -101,9 +125,10 @@ fn read_stat(pid: u32) -> Option<ProcStat> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_ascii_whitespace();
     let state = fields.next()?.chars().next()?;
-    let threads = fields.nth(16)?.parse().ok()?;
+    let parent = fields.next()?.parse().ok()?;
+    let threads = fields.nth(15)?.parse().ok()?;
     let started_at = fields.nth(1)?.parse().ok()?;
-    Some(ProcStat { state, threads, started_at })
+    Some(ProcStat { state, parent, threads, started_at })
 }
 
 #[cfg(test)]

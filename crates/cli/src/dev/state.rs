@@ -165,6 +165,26 @@ impl ClusterDir {
         self.dir.join(format!("{}.log", node.name))
     }
 
+    /// Refuses to give a new node the data or the log of something else: `dev rm` would delete them.
+    pub(super) fn check_unused(&self, node: &DevNode) -> Result<(), Failure> {
+        let (data, log) = (self.data(node), self.log(node));
+        if server::config::has_node(&data) {
+            return Err(Self::occupied(&data));
+        }
+        if log.symlink_metadata().is_ok_and(|it| it.is_file()) {
+            Err(Self::occupied(&log))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn occupied(path: &Path) -> Failure {
+        Failure::error(format!(
+            "{} is there already, and this dev cluster has not made it\n  try: move it away, or --dir with another directory",
+            path.display()
+        ))
+    }
+
     /// What is known, if there ever was a cluster here.
     pub(crate) fn load(&self) -> Result<Option<DevState>, Failure> {
         let path = self.dir.join(FILE);

@@ -1,6 +1,7 @@
 //! Stops all processes of a dev cluster and deletes its files.
 
 use super::actions::print;
+use super::certificates;
 use super::node::DevNode;
 use super::state::{ClusterDir, DevMember, DevState};
 use crate::failure::Failure;
@@ -82,7 +83,9 @@ pub(super) fn remove(home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<
     for file in home.own_files() {
         gone(&file, |path| fs::remove_file(path))?;
     }
-    gone(&home.certificates().dir, |path| fs::remove_dir_all(path))?;
+    if state.secure {
+        gone(&home.certificates().dir, certificates::delete)?;
+    }
     // The directory stays if it holds other files.
     let _ = fs::remove_dir(&home.dir);
     print(out, &format!("deleted the dev cluster in {}\n", home.dir.display()))
@@ -90,7 +93,7 @@ pub(super) fn remove(home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<
 
 /// Deletes what one node wrote.
 pub(super) fn delete(home: &ClusterDir, node: &DevNode) -> Result<(), Failure> {
-    gone(&home.data(node), |path| fs::remove_dir_all(path))?;
+    gone(&home.data(node), server::config::delete_data_dir)?;
     gone(&home.log(node), |path| fs::remove_file(path))
 }
 

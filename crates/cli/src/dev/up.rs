@@ -68,7 +68,13 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
         None => {
             let member = |node| DevMember { node, process: None };
             let count = args.nodes.unwrap_or(3);
-            plan::make(count, args.ports.as_deref())?.into_iter().map(member).collect()
+            let nodes = plan::make(count, args.ports.as_deref())?;
+            nodes.iter().try_for_each(|node| home.check_unused(node))?;
+            let certificates = home.certificates().dir;
+            if secure && certificates.read_dir().is_ok_and(|mut files| files.next().is_some()) {
+                return Err(ClusterDir::occupied(&certificates));
+            }
+            nodes.into_iter().map(member).collect()
         }
     };
     if secure {

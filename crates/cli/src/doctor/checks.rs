@@ -6,15 +6,18 @@ use super::machine::{self, MachineFacts};
 use super::{access, connections, disks, divergence, members, quota, shards, skew, votes};
 
 const CLUSTER: &[Check<Cluster>] = &[
+    ("clusters", members::clusters),
     ("leaders", shards::leaders),
     ("dns", connections::dns),
     ("tls", connections::tls),
     ("members", members::silent),
     ("links", members::without_leader),
+    ("mesh", members::unconnected),
     ("troubles", members::troubles),
     ("alarms", quota::alarms),
     ("data", divergence::differ),
     ("quota", quota::quota),
+    ("memory", quota::memory),
     ("history", quota::history),
     ("lag", members::lag),
     ("disks", disks::syncs),

@@ -3,6 +3,7 @@
 use super::disks::{HALTING_SECONDS, SLOW_SECONDS};
 use super::finding::{Finding, Found, When};
 use crate::print::size;
+use server::memory::{needed_for, quota_for};
 use std::time::Duration;
 
 /// A node is busy with its log, its sockets and its clients at the same time.
@@ -148,12 +149,13 @@ pub(super) fn files(machine: &MachineFacts) -> Found {
 
 pub(super) fn memory(machine: &MachineFacts) -> Found {
     let (memory, quota) = (machine.memory?, machine.quota);
-    // Besides the data there are the log's end and what is under way.
-    let wanted = quota / 2 * 3;
-    one((memory < wanted).then(|| {
+    one((memory < needed_for(quota)).then(|| {
         let what = format!("there are {} of memory", size(memory));
         let why = format!("data may grow to {}, and is held in memory", size(quota));
-        let remedy = format!("start every member with --quota-backend-bytes {}", round(memory / 2));
+        let remedy = match quota_for(memory) {
+            0 => "give it more memory".to_owned(),
+            quota => format!("start every member with --quota-backend-bytes {quota}"),
+        };
         Finding::new(When::OneDay, what, why, remedy)
     }))
 }

@@ -2,7 +2,7 @@
 
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
-use crate::cluster_health::{HealthState, NodeHealth};
+use crate::cluster_health::{HealthState, NO_VOTE, NodeHealth, SPLIT_REMEDY};
 
 /// A member that lags by more entries is not about to catch up.
 const LAG: u64 = 10_000;
@@ -10,6 +10,7 @@ const LAG: u64 = 10_000;
 /// Those that do not answer.
 pub(super) fn silent(cluster: &Cluster) -> Found {
     let why = match (cluster.cluster_health.state, cluster.cluster_health.spare) {
+        (HealthState::Split, _) => "it may belong to the other cluster by now".to_owned(),
         (state, _) if state > HealthState::Unknown => "not everything can be written".to_owned(),
         (_, 0) => "no other node can be lost".to_owned(),
         (_, spare) => format!("only {spare} more can be lost"),
@@ -29,11 +30,38 @@ pub(super) fn silent(cluster: &Cluster) -> Found {
                 "start it; if it is running, add it to --endpoints".to_owned()
             }
             HealthState::NoQuorum => "start it".to_owned(),
+            HealthState::Split => "first decide which cluster goes on".to_owned(),
             _ => format!("start it; if it is gone for good: trimaran member remove {name}"),
         };
         Finding::new(When::Now, node.trouble().unwrap_or_default(), why.clone(), remedy)
     };
     Some(cluster.silent().map(finding).collect())
+}
+
+/// How a member begins its report that it refuses the nodes of another cluster.
+const OTHER_CLUSTER: &str = "a node of another cluster";
+
+/// Addresses that lead to different clusters, and members that the nodes of another cluster dial.
+pub(super) fn clusters(cluster: &Cluster) -> Found {
+    let dialled = cluster.responding().flat_map(|(node, status)| {
+        let reports = status.errors.iter().filter(|error| error.starts_with(OTHER_CLUSTER));
+        reports.map(|error| format!("{}: {error}", node.name()))
+    });
+    let why = "each cluster with a majority takes writes that the other never gets";
+    let all = cluster.cluster_health.split().into_iter().chain(dialled);
+    Some(all.map(|what| Finding::new(When::Now, what, why, SPLIT_REMEDY)).collect())
+}
+
+/// Members that answer and do not reach each other.
+pub(super) fn unconnected(cluster: &Cluster) -> Found {
+    let links = cluster.cluster_health.cluster_status.as_ref()?.broken_links();
+    let findings = links.into_iter().map(|(a, b)| {
+        let what = format!("{} and {} do not reach each other", cluster.name(a), cluster.name(b));
+        let why = "after the loss of other nodes they may be needed for one majority";
+        let remedy = "try the network between the two, in both directions, at their peer URLs";
+        Finding::new(When::OneDay, what, why, remedy)
+    });
+    Some(findings.collect())
 }
 
 /// What a member says whose disk has stalled.
@@ -68,7 +96,11 @@ pub(super) fn without_leader(cluster: &Cluster) -> Found {
 
 /// What members say is wrong with themselves. Alarms and leaders have checks of their own.
 pub(super) fn troubles(cluster: &Cluster) -> Found {
-    let own = |error: &&String| !error.contains(" alarm:") && !error.ends_with(NO_LEADER);
+    let own = |error: &&String| {
+        !error.contains(" alarm:")
+            && !error.ends_with(NO_LEADER)
+            && !error.starts_with(OTHER_CLUSTER)
+    };
     let enough = cluster.cluster_health.state < HealthState::NoLeader;
     let findings = cluster.responding().flat_map(|(node, status)| {
         status.errors.iter().filter(own).map(|error| {
@@ -82,6 +114,13 @@ pub(super) fn troubles(cluster: &Cluster) -> Found {
                 let remedy = "keep its data directory. Stop it, and read its writes with: trimaran \
                               unsafe-recover DIR --into NEW (see docs/guides/damage.md)";
                 (why, remedy.to_owned())
+            } else if error.starts_with(NO_VOTE) {
+                let remedy = format!(
+                    "start all other members; if it stays so, its disk was replaced: trimaran member \
+                     remove {}, then join it again with an empty directory",
+                    node.name()
+                );
+                ("it is no help when another node is lost", remedy)
             } else {
                 let remedy = "look at its disk and at: trimaran events";
                 ("until that is over it may not count", remedy.to_owned())

@@ -15,6 +15,8 @@ pub(crate) struct MemberMetrics {
     pub(crate) history_kept: Option<f64>,
     /// Open files and sockets, and how many there may be.
     pub(crate) files: Option<(f64, f64)>,
+    /// The memory of its machine, or the limit of its control group.
+    pub(crate) memory_limit: Option<f64>,
     /// Free bytes of its disk, and all.
     pub(crate) disk: Option<(f64, f64)>,
     /// For how many days its certificates hold, the one for clients and the one for peers, if it shows any.
@@ -50,6 +52,7 @@ impl MemberMetrics {
             history: number("trimaran_history_bytes"),
             history_kept: number("trimaran_history_kept_seconds"),
             files: number("process_open_fds").zip(number("process_max_fds")),
+            memory_limit: number("trimaran_memory_limit_bytes").filter(|bytes| *bytes > 0.0),
             disk: number("trimaran_disk_free_bytes").zip(number("trimaran_disk_bytes")),
             certificate: days_left(page),
             unloaded: raised(page, "trimaran_tls_reload_failed{port=")

@@ -3,6 +3,7 @@
 use super::facts::Cluster;
 use super::finding::{Finding, Found, When};
 use crate::print::size;
+use server::memory::{needed_for, quota_for};
 use std::collections::BTreeSet;
 
 /// The percentage of the quota that triggers a finding.
@@ -108,6 +109,40 @@ pub(super) fn quota(cluster: &Cluster) -> Found {
     Some(findings.collect())
 }
 
+/// Members whose machine or control group has too little memory for what they may hold: `default` at its quota, and
+/// their other shards as they are.
+pub(super) fn memory(cluster: &Cluster) -> Found {
+    let mut findings = Vec::new();
+    for (node, status) in cluster.responding() {
+        let (id, name) = (node.member.id, node.name());
+        let limit = cluster.metrics.get(&id)?.memory_limit? as u64;
+        let shards = cluster.cluster_health.cluster_status.as_ref().map_or(0, |it| it.bytes_at(id));
+        let needed = |bytes: i64| {
+            needed_for(u64::try_from(bytes).unwrap_or_default().saturating_add(shards))
+        };
+        if limit >= needed(status.db_size_quota) {
+            continue;
+        }
+        let when = if limit < needed(status.db_size_in_use) { When::Soon } else { When::OneDay };
+        let (limit_text, needed) = (size(limit), size(needed(status.db_size_quota)));
+        let what =
+            format!("{name} may use {limit_text} of memory, and needs {needed} at its quota");
+        let remedy = match quota_for(limit).saturating_sub(shards) {
+            0 => "give it more memory".to_owned(),
+            quota => format!(
+                "give it more memory, or start every member with --quota-backend-bytes {quota}"
+            ),
+        };
+        findings.push(Finding::new(
+            when,
+            what,
+            "it may be killed before writes are refused",
+            remedy,
+        ));
+    }
+    Some(findings)
+}
+
 /// History that is not compacted, or too slowly. Automatic compaction keeps it within half of the quota. If that is
 /// off, a client may compact instead, which leaves little history.
 pub(super) fn history(cluster: &Cluster) -> Found {
@@ -187,6 +222,24 @@ mod tests {
         assert!(found[0].remedy.ends_with("--quota-backend-bytes 2000"));
         let found = quota(&holding(900, 600.0, 0.0)).unwrap();
         assert_eq!(found[0].remedy, "trimaran compaction 500");
+    }
+
+    #[test]
+    fn a_member_whose_memory_is_too_small_for_its_quota_is_reported() {
+        let with = |limit: u32, held: i64| {
+            let mut some = nodes(1);
+            let status = some[0].status.as_mut().unwrap();
+            (status.db_size_quota, status.db_size_in_use) = (2 << 30, held);
+            let mut cluster = cluster(some);
+            cluster.metrics.get_mut(&1).unwrap().memory_limit = Some(limit.into());
+            memory(&cluster).unwrap().pop()
+        };
+        assert_eq!(with(3 << 30, 0), None);
+        let found = with(768 << 20, 0).unwrap();
+        assert_eq!(found.when, When::OneDay);
+        assert!(found.remedy.ends_with("--quota-backend-bytes 536870912"), "{found:?}");
+        assert_eq!(with(768 << 20, 600 << 20).unwrap().when, When::Soon);
+        assert_eq!(memory(&cluster(nodes(1))), None, "the limit is unknown");
     }
 
     #[test]

@@ -17,6 +17,7 @@ pub(crate) fn headline(cluster_health: &ClusterHealth) -> String {
         (HealthState::Unknown, _) => {
             "unknown: nobody says whether everything can be written\n".into()
         }
+        (HealthState::Split, _) => "split: clients may write to different clusters\n".into(),
         (state, _) if state > HealthState::Unknown => {
             format!("{}: not everything can be written\n", word(state))
         }
@@ -80,6 +81,7 @@ const fn word(state: HealthState) -> &'static str {
         HealthState::ReadOnly => "read-only",
         HealthState::NoLeader => "no leader",
         HealthState::NoQuorum => "no quorum",
+        HealthState::Split => "split",
     }
 }
 
@@ -94,6 +96,7 @@ fn node_row(node: &NodeHealth, cluster_health: &ClusterHealth) -> [String; 6] {
     };
     let state = match cluster_health.leader() {
         _ if node.member.is_learner => "learns",
+        _ if node.has_no_vote() => "has no vote",
         _ if node.has_no_leader() => "has no leader",
         Some(leader) if leader == id => "leads",
         _ => "follows",

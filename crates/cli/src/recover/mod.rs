@@ -91,6 +91,10 @@ fn warn(survivors: &[Survivor], chosen: &[Chosen]) {
         "Writes that only the lost members had are lost, acknowledged ones among them: those above the \
          revisions shown here."
     );
+    note!(
+        "If a majority of the old members starts again, it takes writes as a second cluster. Keep them \
+         stopped, or empty their data directories, and take their addresses away from clients."
+    );
     let lost = chosen.iter().filter(|it| it.held.is_none() && it.keyspace != "default").count();
     if lost > 0 {
         note!("{lost} shards are in none of these directories: they would begin empty.");

@@ -32,6 +32,9 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let args = ServerArgs::try_parse_from(std::iter::once("trimaran server".into()).chain(words))?;
     unsupported::refuse_variables(&env::ProcessEnv)?;
     let resolved = resolve::resolve(&args, &env::ProcessEnv)?;
+    // Before certificates are written there, and before a cluster is asked to add this node.
+    server::config::check_data_dir(&resolved.config.data_dir)
+        .map_err(|why| Failure::error(why.to_string()))?;
     if args.own_session {
         // It fails only if the process already leads a session, which is fine.
         let _ = rustix::process::setsid();
@@ -54,6 +57,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     if resolved.joins {
         join::prepare(resolved.join.as_deref(), &mut config)?;
     }
+    server::memory::set_allocator_control(crate::allocator::set_eager);
     stop::serve(config)
 }
 

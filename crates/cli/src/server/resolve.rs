@@ -43,6 +43,11 @@ pub(crate) fn resolve(
     let settings = Settings { environment };
     let log_level = settings.text(&args.log_level, "log-level", "info");
     let mut config = config(args, &settings).map_err(Failure::arguments)?;
+    // With the same flags etcd has its data here, so this is etcd's command line with the program replaced.
+    if settings.of(&args.data_dir, "data-dir").is_none() && !has_node(&config.data_dir) {
+        let of_etcd = config.data_dir.with_extension("etcd");
+        server::config::check_data_dir(&of_etcd).map_err(|why| Failure::error(why.to_string()))?;
+    }
     let join = settings.of(&args.join, "join");
     let auto_tls = security::auto(&args.tls, &settings).map_err(Failure::arguments)?;
     // A node with data ignores the bootstrap flags. As with etcd, the same command line keeps working while the

@@ -116,7 +116,7 @@ fn a_file_says_what_it_holds_and_what_is_wrong_with_it() {
     let refused = |part: &str| {
         let output = run(&restore);
         assert_eq!((output.code, output.err.contains(part)), (Some(1), true), "{part}: {output:?}");
-        assert!(!data.exists() && !home.join("data.part").exists(), "{part}");
+        assert!(!data.exists(), "{part}");
     };
     for (bytes, part) in [
         (&whole[..whole.len() - 1], "ends too early"),
@@ -131,9 +131,6 @@ fn a_file_says_what_it_holds_and_what_is_wrong_with_it() {
         assert_eq!((output.code, output.err.contains(part)), (Some(1), true), "{part}: {output:?}");
     }
     fs::write(&file, &whole).expect("it is written");
-    fs::create_dir(&data).expect("a directory");
-    let output = run(&restore);
-    assert!(output.code == Some(1) && output.err.contains("is there already"), "{output:?}");
     let unknown = run(&[&restore[..], &["--skip-hash-check"]].concat());
     assert!(unknown.code == Some(4) && unknown.err.contains("skip-hash-check"), "{unknown:?}");
 }
@@ -238,13 +235,13 @@ fn a_restore_that_was_interrupted_is_done_again() {
     let mut interrupted = Running::start(restore(&slow));
     let mut pipe = fs::File::options().write(true).open(&slow).expect("it reads");
     pipe.write_all(&whole[..whole.len() / 2]).expect("it reads");
-    let part = home.join("data.part");
-    wait_until("it has begun", || part.join(".lock").exists());
+    let marker = data.join(".unfinished-restore");
+    wait_until("it has begun", || marker.exists());
     let second = Output::from(restore(&file).output().expect("it runs"));
-    assert!(second.code == Some(1) && second.err.contains("data.part"), "{second:?}");
+    assert!(second.code == Some(1) && second.err.contains("in use"), "{second:?}");
     interrupted.child.kill().expect("it is killed");
     interrupted.wait();
-    assert!(part.exists() && !data.exists());
+    assert!(marker.exists());
     let mut server = command();
     server.args([
         "server",
@@ -257,7 +254,7 @@ fn a_restore_that_was_interrupted_is_done_again() {
     assert!(empty.code == Some(1) && empty.err.contains("Restore again"), "{empty:?}");
     let output = Output::from(restore(&file).output().expect("it runs")).ok();
     assert!(output.starts_with("Restored revision 4 with 2 keys to "), "{output}");
-    assert!(!part.exists());
+    assert!(!marker.exists());
 
     let output = ours(&at, &["snapshot", "save", text(&slow)]);
     assert!(
@@ -266,9 +263,8 @@ fn a_restore_that_was_interrupted_is_done_again() {
     );
 
     // What is whole may be somebody's.
-    fs::rename(&data, &part).expect("it is renamed");
     let output = Output::from(restore(&file).output().expect("it runs"));
-    assert!(output.code == Some(1) && part.exists(), "{output:?}");
+    assert!(output.code == Some(1) && data.join("node.id").exists(), "{output:?}");
 }
 
 /// What a member says of all keys of a keyspace, and of each key as it was first.
@@ -346,4 +342,62 @@ fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
         (all_of(&at, "users"), ours(&at, &["get", "greeting"]).ok()),
         (before[1].clone(), String::new())
     );
+}
+
+/// No file was written although other shards had a copy, and the advice was `trimaran dev`.
+#[test]
+fn the_shards_that_are_left_are_saved_and_the_others_are_named() {
+    let (cluster, at) = filled("backup-missing", 3);
+    ours(&at, &["keyspace", "create", "orders", "--shards", "3", "--replicas", "1"]).ok();
+    for number in 0..12 {
+        ours(&at, &["--keyspace", "orders", "put", &format!("key{number}"), "x"]).ok();
+    }
+    let home = home("backup-missing-home");
+    let (file, incomplete) = (home.join("all.snap"), home.join("all.snap.incomplete"));
+    ours(&at, &["snapshot", "save", text(&file)]).ok();
+    let whole = fs::read(&file).expect("the file");
+    let whole_rows = run(&["snapshot", "status", text(&file)]).ok();
+    send(cluster.node("n3").pid.expect("it runs"), Signal::KILL);
+    wait_until("the others serve", || {
+        cluster.pids().len() == 2 && ours(&at, &["put", "k", "v"]).code == Some(0)
+    });
+
+    let saved = ours(&at, &["snapshot", "save", text(&file)]);
+    assert_eq!(
+        saved.out,
+        format!("Incomplete snapshot saved at {}\n", incomplete.display()),
+        "{saved:?}"
+    );
+    assert!(saved.code == Some(5) && !saved.err.contains("trimaran dev"), "{saved:?}");
+    assert!(fs::read(&file).expect("the file") == whole, "it has the only copy of one shard");
+    let status = run(&["snapshot", "status", text(&incomplete)]);
+    assert_eq!((status.code, status.out.lines().count()), (Some(5), 3), "{status:?}");
+    let lost = (0..3).find(|it| !status.out.contains(&format!("orders, {it}, "))).expect("one");
+    let lacks = format!("lacks shard {lost} of orders");
+    assert!(saved.err.contains(&lacks) && status.err.contains(&lacks), "{saved:?} {status:?}");
+    drop(cluster);
+
+    let data = home.join("data");
+    let new = ["--data-dir", text(&data), "--initial-cluster-token", "restored"];
+    let restore = [&["snapshot", "restore", text(&incomplete)][..], &new].concat();
+    let refused = run(&restore);
+    assert!(
+        refused.code == Some(1) && refused.err.contains(&lacks) && !data.exists(),
+        "{refused:?}"
+    );
+    run(&[&restore[..], &["--allow-missing-shards"]].concat()).ok();
+    let [at] = ports().map(|port| format!("http://127.0.0.1:{port}"));
+    let mut server = command();
+    server.arg("server").args(new).args(["--listen-client-urls", &at]).stderr(Stdio::null());
+    let _server = Running::start(server);
+    let row = whole_rows.lines().find(|row| row.starts_with(&format!("orders, {lost}, ")));
+    let lost_keys: usize =
+        row.and_then(|row| row.split(", ").nth(5)?.parse().ok()).expect("a count");
+    let keys =
+        || ours(&at, &["--keyspace", "orders", "get", "--prefix", "key"]).out.lines().count() / 2;
+    wait_until("the other shards are read", || keys() == 12 - lost_keys);
+    for number in 0..12 {
+        ours(&at, &["--keyspace", "orders", "put", &format!("key{number}"), "y"]).ok();
+    }
+    assert_eq!(keys(), 12);
 }

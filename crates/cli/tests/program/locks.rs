@@ -1,6 +1,6 @@
 //! `lock` and `elect`: one has it, the others wait, and whoever dies gives it up.
 
-use crate::harness::{Cluster, Output, Running, command, send, wait_until};
+use crate::harness::{Cluster, Output, Running, command, lives, send, wait_until};
 use rustix::process::Signal;
 use std::fs::File;
 
@@ -82,6 +82,72 @@ fn a_command_is_asked_to_end_when_its_lock_is_lost() {
         assert_eq!(running.line(), "ending", "stderr is {stderr}");
         assert_eq!(running.wait(), Some(1));
     }
+}
+
+/// Starts a job whose shell has a worker in a session of its own. The worker ignores SIGTERM if it is `stubborn`, and
+/// otherwise takes a while to end. Returns the worker's pid too.
+fn start_job(at: &str, ttl: &str, stubborn: bool) -> (Running, i32) {
+    let on_term = if stubborn { "" } else { "sleep 0.5; exit" };
+    // It ends by itself with the test's process, if the test fails.
+    let (test, pause) = (std::process::id(), "sleep 0.1 & wait");
+    let worker =
+        format!("trap \"{on_term}\" TERM; echo $$; while kill -0 {test}; do {pause}; done");
+    let script = format!("setsid sh -c '{worker}' & wait");
+    let mut running = start(at, &["lock", "job", "--ttl", ttl, "--", "sh", "-c", &script]);
+    let worker = running.line().parse().expect("a pid");
+    (running, worker)
+}
+
+/// The only child of a process.
+fn child_of(parent: i32) -> i32 {
+    let is_child = |pid: &i32| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        status.contains(&format!("\nPPid:\t{parent}\n"))
+    };
+    let all = std::fs::read_dir("/proc").expect("processes").flatten();
+    all.filter_map(|it| it.file_name().to_str()?.parse().ok()).find(is_child).expect("a child")
+}
+
+/// Only the shell was signalled, or nothing was, and the next holder started beside the worker.
+#[test]
+fn every_process_of_a_job_has_ended_before_the_next_holder_starts() {
+    let cluster = Cluster::up("lock-job", 1);
+    let at = cluster.endpoints().join(",");
+    for (signal, to_holder, stubborn) in [
+        (Signal::TERM, false, false),
+        (Signal::HUP, false, false),
+        (Signal::KILL, false, true),
+        (Signal::KILL, true, true),
+    ] {
+        let (first, worker) = start_job(&at, "6", stubborn);
+        let check = format!(
+            "if grep -qs '^State:.[RSD]' /proc/{worker}/status; then echo beside; else echo alone; fi"
+        );
+        let mut next = start(&at, &["lock", "job", "--", "sh", "-c", &check]);
+        wait_until("the next one waits", || queued(&at, "job") == 2);
+        send(if to_holder { child_of(first.pid()) } else { first.pid() }, signal);
+        assert_eq!(next.line(), "alone", "{signal:?}, to the holder: {to_holder}");
+        assert_eq!(next.wait(), Some(0));
+    }
+}
+
+#[test]
+fn a_job_ends_when_its_key_is_deleted_or_its_lease_cannot_be_renewed() {
+    let cluster = Cluster::up("lock-ends", 1);
+    let at = cluster.endpoints().join(",");
+    let (mut running, worker) = start_job(&at, "600", true);
+    ask(&at, &["del", "--prefix", "job/"]).ok();
+    wait_until("the worker has ended", || !lives(worker));
+    assert_eq!(running.wait(), Some(1));
+
+    let mut holds = start(&at, &["lock", "job", "--ttl", "600"]);
+    assert!(holds.line().starts_with("job/"));
+    ask(&at, &["del", "--prefix", "job/"]).ok();
+    assert_eq!(holds.wait(), Some(1));
+
+    let (_running, worker) = start_job(&at, "4", true);
+    send(cluster.pids()[0], Signal::KILL);
+    wait_until("the worker has ended", || !lives(worker));
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod certificates;
 mod connections;
 mod damage;
 mod dev;
+mod directories;
 mod doctor;
 mod flags;
 #[path = "../harness/mod.rs"]

@@ -1,6 +1,6 @@
 //! What a server takes in memory.
 
-use crate::harness::{Cluster, command, send, wait_until};
+use crate::harness::{Cluster, Running, command, run, send, wait_until};
 use client::wire::request_op::Request as Op;
 use client::wire::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use client::{Client, Timeouts};
@@ -76,4 +76,59 @@ fn a_small_transaction_cannot_take_the_memory_of_the_cluster() {
         let delete = DeleteRangeRequest { key, range_end, prev_kv: true };
         assert_eq!(clients[1].delete(delete).await.expect("it deletes").prev_kvs.len(), 1000);
     });
+}
+
+/// It kept its old state while it built the fetched one, and was killed for that at every start.
+#[test]
+fn a_member_that_returns_does_not_hold_its_old_data_beside_the_new() {
+    const KEYS: u64 = 1000;
+    const VALUE_KIB: u64 = 56;
+    let small_log = [
+        "--with",
+        "checkpoint-bytes=4000000",
+        "--with",
+        "segment-bytes=8388608",
+        "--election-timeout",
+        "2000",
+    ];
+    let cluster = Cluster::up_with("memory-returns", 3, &small_log);
+    let (nodes, pids) = (cluster.endpoints(), cluster.pids());
+    let words = |pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("it runs");
+    let words: Vec<String> = pids.iter().map(words).collect();
+    let start = |at: usize| {
+        let mut server = command();
+        server.args(words[at].split_terminator('\0').skip(1)).stderr(std::process::Stdio::null());
+        Running::start(server)
+    };
+    let ask = |words: &[&str]| {
+        run(&[&["--endpoints", &nodes[0], "--command-timeout", "60s"], words].concat())
+    };
+    let revision = |at: usize| {
+        let json = run(&["--endpoints", &nodes[at], "endpoint", "status", "-w", "json"]).out;
+        json.split_once("\"revision\":")?.1.split([',', '}']).next()?.parse::<u64>().ok()
+    };
+    // `bench get` first writes every key once.
+    let (keys, bytes) = (KEYS.to_string(), (VALUE_KIB << 10).to_string());
+    let load = ["--keys", &keys, "--val-size", &bytes, "--clients", "4", "--seconds", "1"];
+    let fill = || ask(&[&["bench", "get", "--rate", "1"][..], &load].concat()).ok();
+    fill();
+    wait_until("it has the data", || revision(2) > Some(KEYS));
+    send(pids[2], Signal::KILL);
+    wait_until("the data is deleted", || ask(&["del", "--prefix", "bench/"]).code == Some(0));
+    ask(&["put", "k", "v"]).ok();
+    ask(&["compaction", &revision(0).expect("a revision").to_string()]).ok();
+    fill();
+    // After their own restart the others hold no log for it.
+    cluster.dev(&["stop"]).ok();
+
+    let returning = start(2);
+    wait_until("it has loaded its old data", || revision(2).is_some());
+    std::fs::write(format!("/proc/{}/clear_refs", returning.pid()), "5")
+        .expect("the peak is reset");
+    let before = kibibytes(returning.pid(), "VmRSS");
+    let _others = [start(0), start(1)];
+    wait_until("it has the new data", || revision(2) > Some(2 * KEYS));
+    let most = kibibytes(returning.pid(), "VmHWM");
+    println!("{most} KiB at most, and {before} with the old data");
+    assert!(most < before + KEYS * VALUE_KIB / 2, "{most} KiB, and {before} with the old data");
 }

@@ -109,3 +109,62 @@ fn a_member_has_one_id_everywhere() {
     }
     assert_eq!(ids.len(), 3, "{listed}");
 }
+
+/// No command said why the cluster had no spare, or no majority with two of three members running.
+#[test]
+fn a_member_whose_directory_was_emptied_is_said_to_have_no_vote() {
+    let cluster = Cluster::up("status-wiped", 3);
+    status(&cluster, &["--wait"]).ok();
+    let (at, wiped) = (cluster.node("n1").endpoint, cluster.node("n3").pid.expect("it runs"));
+    let words =
+        std::fs::read_to_string(format!("/proc/{wiped}/cmdline")).expect("its command line");
+    for name in ["n2", "n3"] {
+        send(cluster.node(name).pid.expect("it runs"), Signal::KILL);
+    }
+    wait_until("two are gone", || cluster.pids().len() == 1);
+    std::fs::remove_dir_all(cluster.dir.join("n3")).expect("it is removed");
+    // `dev start` would wait for a leader.
+    let mut server = command();
+    server.args(words.split_terminator('\0').skip(1)).stderr(Stdio::null());
+    let _server = Running::start(server);
+    wait_until("status says so", || {
+        let output = run(&["--endpoints", &at, "status"]).out;
+        output.starts_with("no quorum") && output.contains("n3: this member has no vote")
+    });
+    let output = run(&["--endpoints", &at, "--dial-timeout", "10s", "doctor"]).out;
+    assert!(output.contains("n3: this member has no vote"), "{output}");
+}
+
+/// Each cluster was reported alone, the new one as healthy.
+#[test]
+fn an_old_majority_that_returns_after_unsafe_recover_is_named_as_a_second_cluster() {
+    let cluster = Cluster::up("status-split", 3);
+    status(&cluster, &["--wait"]).ok();
+    let (old, new) = (cluster.node("n1").endpoint, cluster.node("n3").endpoint);
+    let members = run(&["--endpoints", &old, "member", "list"]).ok();
+    let peer =
+        members.lines().find(|line| line.contains(", n3, ")).and_then(|it| it.split(", ").nth(3));
+    let peer = peer.expect("its peer URL");
+    send(cluster.node("n3").pid.expect("it runs"), Signal::KILL);
+    wait_until("it is gone", || cluster.pids().len() == 2);
+    let (left, data) = (cluster.dir.join("n3"), directory("status-split-new"));
+    let into = ["--into", text(&data), "--name", "n3", "--initial-advertise-peer-urls", peer];
+    let recovered = run(&[&["unsafe-recover", text(&left)][..], &into].concat());
+    assert!(recovered.code == Some(0) && recovered.err.contains("second cluster"), "{recovered:?}");
+    let mut server = command();
+    server.args(["server", "--data-dir", text(&data), "--listen-peer-urls", peer]);
+    server.args(["--listen-client-urls", &format!("http://{new}")]).stderr(Stdio::null());
+    let _server = Running::start(server);
+    let both = format!("{new},{old}");
+    for (at, said) in
+        [(&old, "2 clusters answer"), (&both, "2 clusters answer"), (&new, "another cluster")]
+    {
+        for verb in ["status", "doctor"] {
+            wait_until(&format!("{verb} at {at} says so"), || {
+                run(&["--endpoints", at, verb]).out.contains(said)
+            });
+        }
+    }
+    let output = run(&["--endpoints", &both, "--dial-timeout", "60s", "status"]);
+    assert!(output.code == Some(5) && output.out.starts_with("split: "), "{output:?}");
+}

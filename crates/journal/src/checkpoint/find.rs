@@ -13,7 +13,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::CodecError;
 use base::limits::DISK_FILE_BYTES_MAX;
-use base::{GroupId, Index};
+use base::{ChunkId, GroupId, Index};
 use core::cmp::Reverse;
 use core::fmt;
 
@@ -131,10 +131,17 @@ fn name_prefix(group: GroupId) -> String {
     format!("{PREFIX}{}-", group.0)
 }
 
-/// The group whose checkpoints need this file.
+/// The group of the manifest or chunk that has exactly this name.
 pub(crate) fn group_of(name: &str) -> Option<GroupId> {
-    let (number, _) = name.strip_prefix(PREFIX)?.split_once('-')?;
-    number.parse().ok().map(GroupId)
+    manifest_of(name).or_else(|| chunk_of(name)).map(|(group, _)| group)
+}
+
+/// The group and the slot of the chunk that has exactly this name.
+fn chunk_of(name: &str) -> Option<(GroupId, Slot)> {
+    let (place, id) = name.strip_suffix(".chunk")?.rsplit_once('-')?;
+    let is_id = id.len() == 2 * size_of::<ChunkId>()
+        && id.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+    manifest_of(&format!("{place}.manifest")).filter(|_| is_id)
 }
 
 /// Returns the operation that lists a group's checkpoint files.
@@ -268,7 +275,7 @@ pub fn leftovers(
         chunks.iter().map(|chunk| chunk_name(group, slot, chunk.id)).collect();
     let begins = format!("state-{}-{}-", group.0, slot.letter());
     let begins = base::mutant!(LeftoversOfBoth, begins, name_prefix(group));
-    let ours = |name: &str| name.starts_with(&begins) && name.ends_with(".chunk");
+    let ours = |name: &str| name.starts_with(&begins) && chunk_of(name).is_some();
     let names = files.iter().map(|(name, _)| name);
     names.filter(|name| ours(name) && !needed.contains(*name)).cloned().collect()
 }

@@ -13,6 +13,7 @@ use base::codec::{Reader, Writer};
 use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMSEND";
+const MISSING_MAGIC: &[u8; 8] = b"TRIMLACK";
 
 /// A shard listed in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,20 +58,46 @@ pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
 /// Encodes the trailer that follows `count` backups. It has the same length as a backup header.
 #[must_use]
 pub fn end(count: u64) -> Bytes {
+    marker(MAGIC, count)
+}
+
+/// Returns the number of backups if `bytes` are a trailer and not another header.
+pub fn read_end(bytes: &Bytes) -> Result<Option<u64>, BackupError> {
+    read_marker(MAGIC, bytes, "end")
+}
+
+/// Encodes what stands in place of the backup of a shard that no member could provide. It counts as a backup.
+#[must_use]
+pub fn missing(group: GroupId) -> Bytes {
+    marker(MISSING_MAGIC, group.0)
+}
+
+/// Returns the group if `bytes` stand for a missing shard and are not another header.
+pub fn read_missing(bytes: &Bytes) -> Result<Option<GroupId>, BackupError> {
+    Ok(read_marker(MISSING_MAGIC, bytes, "record of a missing shard")?.map(GroupId))
+}
+
+fn marker(magic: &[u8; 8], number: u64) -> Bytes {
     let mut out = Vec::with_capacity(HEAD_BYTES);
-    out.extend_from_slice(MAGIC);
-    out.put_u64(count);
+    out.extend_from_slice(magic);
+    out.put_u64(number);
     out.resize(HEAD_BYTES - 4, 0);
     out.put_u32(crc32c(&out));
     out.into()
 }
 
-/// Returns the number of backups if `bytes` are a trailer and not another header.
-pub fn read_end(bytes: &Bytes) -> Result<Option<u64>, BackupError> {
-    if !bytes.starts_with(MAGIC) {
+fn read_marker(
+    magic: &[u8; 8],
+    bytes: &Bytes,
+    what: &'static str,
+) -> Result<Option<u64>, BackupError> {
+    if !bytes.starts_with(magic) {
         return Ok(None);
     }
-    let mut reader = Reader::new(bytes.slice(MAGIC.len()..));
-    let count = reader.u64()?;
-    if *bytes == end(count) { Ok(Some(count)) } else { Err(BackupError::Damaged { what: "end" }) }
+    let number = Reader::new(bytes.slice(magic.len()..)).u64()?;
+    if *bytes == marker(magic, number) {
+        Ok(Some(number))
+    } else {
+        Err(BackupError::Damaged { what })
+    }
 }

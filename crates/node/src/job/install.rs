@@ -12,6 +12,17 @@ use journal::checkpoint::{self, Chunk, Contents, Slot};
 use journal::disk::{DiskError, DiskOp};
 use journal::record::Owner;
 
+/// The steps that a job performs. A large state is installed by two jobs, and the old one is freed between them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum InstallSteps {
+    /// Builds the state, then writes the manifest.
+    All,
+    /// Verifies the chunks and writes the manifest, so that nothing that is likely to fail remains.
+    Store,
+    /// Builds the state of a stored checkpoint.
+    Build,
+}
+
 /// A checkpoint that is being installed.
 #[derive(Debug)]
 pub(crate) struct Install {
@@ -21,6 +32,7 @@ pub(crate) struct Install {
     /// How many chunks were read.
     read: usize,
     damaged: Vec<Chunk>,
+    steps: InstallSteps,
     state: InstallStage,
 }
 
@@ -30,14 +42,16 @@ enum InstallStage {
     Unreadable(StateRestoreError),
     /// Built; the manifest makes it current.
     Built(Box<GroupMachine>),
+    /// The same without a state.
+    Verified,
     Failed,
 }
 
 impl Install {
     /// Expects a file for each chunk of `contents` in `slot`; their content is not yet verified.
-    pub(crate) fn new(owner: Owner, slot: Slot, contents: Contents) -> Self {
+    pub(crate) fn new(owner: Owner, slot: Slot, contents: Contents, steps: InstallSteps) -> Self {
         let state = InstallStage::Building(StateRestore::new(contents.group));
-        Self { owner, slot, contents, read: 0, damaged: Vec::new(), state }
+        Self { owner, slot, contents, read: 0, damaged: Vec::new(), steps, state }
     }
 
     pub(super) fn next(&mut self) -> Option<DiskOp> {
@@ -47,19 +61,22 @@ impl Install {
         }
         let InstallStage::Building(_) = self.state else { return None };
         self.build();
-        let Self { owner, contents, slot, state, .. } = self;
-        matches!(state, InstallStage::Built(_))
+        let Self { owner, contents, slot, steps, state, .. } = self;
+        let is_complete = matches!(state, InstallStage::Built(_) | InstallStage::Verified);
+        (is_complete && *steps != InstallSteps::Build)
             .then(|| checkpoint::write_manifest(owner, *slot, contents))
     }
 
     pub(super) fn on_read(&mut self, file: &Bytes) {
-        let Self { owner, contents, read, damaged, state, .. } = self;
+        let Self { owner, contents, read, damaged, steps, state, .. } = self;
         let Some(chunk) = contents.chunks.get(*read) else { return };
         *read += 1;
         let Ok(plain) = checkpoint::open_chunk(owner, contents.group, chunk, file) else {
             return damaged.push(*chunk);
         };
+        // The first chunk shows whether this version knows the format.
         if let InstallStage::Building(restoring) = state
+            && (*steps != InstallSteps::Store || *read == 1)
             && damaged.is_empty()
             && let Err(why) = restoring.add(&plain)
         {
@@ -92,6 +109,10 @@ impl Install {
         if !self.damaged.is_empty() {
             return;
         }
+        if self.steps == InstallSteps::Store {
+            self.state = InstallStage::Verified;
+            return;
+        }
         self.state = match restoring.finish(self.contents.index) {
             Ok(machine) => InstallStage::Built(Box::new(machine)),
             Err(why) => InstallStage::Unreadable(why),
@@ -100,10 +121,10 @@ impl Install {
 
     pub(super) fn finish(self) -> Outcome {
         let group = self.contents.group;
+        let kept = StoredCheckpoint { contents: self.contents, slot: self.slot };
         let result = match self.state {
-            InstallStage::Built(machine) => {
-                Ok((StoredCheckpoint { contents: self.contents, slot: self.slot }, machine))
-            }
+            InstallStage::Built(machine) => Ok((kept, machine)),
+            InstallStage::Verified => return Outcome::Fetched(kept),
             InstallStage::Unreadable(why) => Err(InstallError::Unreadable(why)),
             InstallStage::Building(_) | InstallStage::Failed => {
                 Err(InstallError::Damaged(self.damaged))

@@ -5,6 +5,7 @@ use crate::keyspace::NewKeyspace;
 use crate::machine::GroupMachine;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::vec::Vec;
 use base::{ChunkId, GroupId, NodeId, RequestId};
 use bytes::Bytes;
@@ -28,6 +29,8 @@ pub(crate) enum Outcome {
     MissingChunks { group: GroupId, lacking: Vec<Chunk> },
     /// A fetched chunk was written, or (unless `good`) did not match its id.
     Saved { group: GroupId, chunk: Chunk, good: bool },
+    /// A fetched checkpoint is on disk and current; its state is still to be built.
+    Fetched(StoredCheckpoint),
     /// A fetched checkpoint was installed, or could not be.
     Installed {
         group: GroupId,
@@ -80,4 +83,15 @@ pub(crate) enum InstallError {
     Damaged(Vec<Chunk>),
     /// All chunks are intact, but this version cannot decode them.
     Unreadable(StateRestoreError),
+}
+
+impl InstallError {
+    /// The same as a failure of the disk, for a checkpoint that was verified a moment ago.
+    pub(crate) fn of_disk(&self, group: GroupId) -> DiskError {
+        let why = match self {
+            Self::Damaged(chunks) => format!("{} chunks cannot be read again", chunks.len()),
+            Self::Unreadable(why) => format!("{why}"),
+        };
+        DiskError { what: format!("load the fetched checkpoint of {group}"), why, full: false }
+    }
 }

@@ -8,7 +8,6 @@ use consensus::contract::Status;
 use consensus::entry::Entry;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
-use service::state::State;
 
 impl Lane {
     /// How far a group's log is applied here.
@@ -20,8 +19,7 @@ impl Lane {
     /// The local revision of the keyspace `default`.
     #[must_use]
     pub fn revision(&self) -> Revision {
-        let state = self.host.groups.get(GroupId::DEFAULT).and_then(|it| it.machine().service());
-        state.map_or(Revision::ZERO, State::revision)
+        self.host.groups.get(GroupId::DEFAULT).map_or(Revision::ZERO, |it| it.machine().revision())
     }
 
     /// A group's applied index and state hash. The hash is equal on all nodes at that index.

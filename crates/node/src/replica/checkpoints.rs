@@ -5,7 +5,8 @@ use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::event::{Action, Note};
 use crate::fetch::{Fetch, FetchStep, FetchedPart, Offer};
-use crate::job::{self, InstallError, Job, StoredCheckpoint};
+use crate::job::{self, InstallError, InstallSteps, Job, StoredCheckpoint};
+use crate::machine::GroupMachine;
 use crate::stored_checkpoints::StoredCheckpoints;
 use crate::turn::TurnContext;
 use crate::wire::PeerMessage;
@@ -27,11 +28,13 @@ pub(crate) struct Checkpointer {
     pub(super) fetch: Option<Fetch>,
     /// A checkpoint is due after this many bytes of log.
     interval_bytes: u64,
+    /// The size of the state when the fetch began.
+    state_bytes: u64,
 }
 
 impl Checkpointer {
     pub(super) const fn new(stored: StoredCheckpoints, interval_bytes: u64) -> Self {
-        Self { stored, needed_by_follower: false, fetch: None, interval_bytes }
+        Self { stored, needed_by_follower: false, fetch: None, interval_bytes, state_bytes: 0 }
     }
 
     /// Whether a checkpoint should be written. The log must have grown by at least half the size of the newest
@@ -173,10 +176,11 @@ impl Checkpointer {
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         coordinator: &ElectionCoordinator,
-        applied: Index,
+        machine: &GroupMachine,
         from: NodeId,
         offer: Offer,
     ) {
+        let applied = machine.applied();
         let useful = offer.index > applied && turn.space.may_fetch(turn.clock);
         // A running fetch is completed even if a newer checkpoint exists: the log continues from either.
         let free = self.fetch.as_ref().is_none_or(|fetch| {
@@ -196,6 +200,7 @@ impl Checkpointer {
         let (group, Offer { index, bytes, .. }) = (log.sender.group, offer);
         turn.out.push(Action::Note(Note::Behind { group, index, bytes, from }));
         self.fetch = Some(Fetch::new(from, offer, turn.now));
+        self.state_bytes = machine.summary().bytes;
         self.continue_fetch(turn, log, applied);
     }
 
@@ -290,7 +295,11 @@ impl Checkpointer {
             }
             Some(FetchStep::Install(contents)) => {
                 if log.protocol().takes(Place { ballot: contents.ballot, index: contents.index }) {
-                    let job = job::Install::new(turn.own.owner, self.stored.next_slot(), contents);
+                    // A small state goes on serving reads while the new one is built beside it.
+                    let is_small = self.state_bytes <= self.interval_bytes / 4;
+                    let steps = if is_small { InstallSteps::All } else { InstallSteps::Store };
+                    let (owner, slot) = (turn.own.owner, self.stored.next_slot());
+                    let job = job::Install::new(owner, slot, contents, steps);
                     turn.out.push(Action::Job(Job::install(job)));
                 } else {
                     // The chunks stay on disk for the next offer.

@@ -67,7 +67,8 @@ impl Replica {
                 reads.on_leader_answer(turn, log, call_id, answer.map(|it| *it));
             }
             PeerMessage::Offer(offer) => {
-                checkpoints.on_offer(turn, log, &self.leadership.coordinator, applied, from, offer);
+                let coordinator = &self.leadership.coordinator;
+                checkpoints.on_offer(turn, log, coordinator, &state.machine, from, offer);
             }
             PeerMessage::ChunkRequest { id } => checkpoints.on_want(turn, log, from, id),
             PeerMessage::Part { id, plain } => {

@@ -92,6 +92,9 @@ impl ReadPath {
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
     ) {
+        if !state.machine.is_loaded() {
+            return;
+        }
         for read in &self.pending.ready(state.machine.applied()) {
             self.guard = RestartGuard::CaughtUp;
             self.serve(turn, log, state, read);

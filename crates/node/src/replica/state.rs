@@ -80,8 +80,7 @@ impl AppliedState {
 
     /// The lowest revision of the users against which a request must have been authorized.
     pub(crate) fn fence(&self) -> u64 {
-        let fence = self.machine.service().map_or(0, State::fence);
-        base::mutant!(OldRightsApplied, fence, 0)
+        base::mutant!(OldRightsApplied, self.machine.fence(), 0)
     }
 
     /// Checks a pending read again before this state answers it: the metadata checks its caller, a shard its fence.

@@ -25,7 +25,7 @@ impl Replica {
             (!self.state.is_swept()).then_some(Time::ZERO),
             self.writes.pending.deadline(),
             self.reads.deadline(),
-            self.watches.deadline(),
+            service.and_then(|_| self.watches.deadline()),
             self.checkpoints.deadline(self.log.election_timeout),
         ];
         deadlines.into_iter().fold(None, earliest)

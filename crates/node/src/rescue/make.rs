@@ -108,7 +108,7 @@ fn write_chunks(
     let (mut machine, index, clock) = copy.into_state();
     match &mut machine {
         GroupMachine::Metadata(state) => *state = metadata.clone(),
-        GroupMachine::Service(state) => state.raise(raise),
+        other => other.service_mut().into_iter().for_each(|state| state.raise(raise)),
     }
     let mut chunks = Vec::new();
     let mut source = machine.freeze();

@@ -36,6 +36,7 @@ impl Maintenance for MaintenanceService {
         let event::Response::Status(status) = answer else { return Err(mismatch()) };
         let header = header.at(status.state.revision);
         let mut response = Response::new(etcd_api::status(&to_api(&status), header));
+        response.get_mut().errors.extend(self.dispatcher.metrics().counted.other_cluster.report());
         let protocol = MetadataValue::from_static(status.protocol.name());
         response.metadata_mut().insert(PROTOCOL, protocol);
         Ok(response)
@@ -190,6 +191,7 @@ const fn short(hash: u64) -> u32 {
 fn to_api(status: &event::Status) -> NodeStatus {
     NodeStatus {
         learner: status.learner,
+        non_voting: status.non_voting,
         leader: status.leader,
         term: status.term,
         commit: status.commit,

@@ -155,6 +155,8 @@ pub(crate) struct LiveMetrics {
     budget_used: Family<Labels<2>, Number>,
     budget_max: Family<Labels<2>, Number>,
     budget_refused: Family<Labels<2>, Counter>,
+    /// Which other cluster has dialled the peer port.
+    pub(crate) other_cluster: crate::other_cluster::OtherCluster,
     dropped: Family<Labels<1>, Counter>,
     refused: Family<Labels<1>, Counter>,
     peer_queue: Family<Labels<2>, Gauge>,

@@ -65,7 +65,12 @@ impl PeerAcceptor {
             Err(HandshakeError::ClosedEarly) => {
                 debug!(%from, "a connection on the peer port was closed before its handshake")
             }
-            Err(why) => warn!(%from, %why, "rejected a connection on the peer port"),
+            Err(why) => {
+                if let HandshakeError::Hello(node::hello::HelloError::Cluster(other)) = why {
+                    self.peers.counted.other_cluster.record(other, from.ip());
+                }
+                warn!(%from, %why, "rejected a connection on the peer port");
+            }
         }
     }
 

@@ -67,7 +67,7 @@ pub(crate) struct PeerConnections {
     pub(super) options: PeerOptions,
     pub(super) inbox: Arc<Inbox>,
     pub(crate) clocks: Arc<PeerClocks>,
-    counted: LiveMetrics,
+    pub(super) counted: LiveMetrics,
     remotes: RwLock<BTreeMap<NodeId, Arc<RemoteNode>>>,
     /// Peers still to be dialled; bounded by the number of peers.
     new_peers: mpsc::UnboundedSender<Arc<RemoteNode>>,

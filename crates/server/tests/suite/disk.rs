@@ -215,10 +215,10 @@ fn only_one_process_has_a_directory() {
 fn a_file_half_made_is_gone_after_a_restart() {
     let path = place("half");
     drop(RealDisk::open(&path).unwrap());
-    fs::write(path.join(".a.new"), b"half").unwrap();
+    fs::write(path.join(".node.id.new"), b"half").unwrap();
     let mut disk = RealDisk::open(&path).unwrap();
     assert_eq!(disk.perform(DiskOp::LIST), DiskDone::Listed(vec![]));
-    assert!(!path.join(".a.new").exists());
+    assert!(!path.join(".node.id.new").exists());
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
         home: home(&existing),
         syncs,
         space: space(&existing).map(|free| free.saturating_add(taken(dir))),
-        memory: memory(),
+        memory: server::memory::limit(),
         // A server raises its own limit as far as it may.
         files: Some(getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX)),
         cpus: std::thread::available_parallelism().ok().map(Into::into),
@@ -101,16 +101,6 @@ fn space(dir: &Path) -> Option<u64> {
 fn taken(dir: &Path) -> u64 {
     let files = fs::read_dir(dir).into_iter().flatten().flatten();
     files.filter_map(|file| file.metadata().ok()).map(|about| about.len()).sum()
-}
-
-/// The machine's memory, or the container's limit if that is lower.
-fn memory() -> Option<u64> {
-    let all = fs::read_to_string("/proc/meminfo").ok()?;
-    let line = all.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = line.trim().trim_end_matches(" kB").parse().ok()?;
-    let limit = fs::read_to_string("/sys/fs/cgroup/memory.max").ok();
-    let limit = limit.and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX);
-    Some(kib.saturating_mul(1024).min(limit))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use crate::note::note;
 use crate::print;
 use client::Client;
 use server::backup::{self, DEFAULT, DIRECTORY, Head, ShardOf};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
 use std::io::{Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -14,6 +14,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A member that could not be connected to so often is not asked for further shards.
+const CONNECTS_MAX: u32 = 2;
 
 /// The group of the keyspace `default`.
 const DEFAULT_GROUP: u64 = 1;
@@ -24,50 +27,88 @@ pub(super) struct Partial {
     revision: u64,
 }
 
-/// Saves to a temporary file and renames it once it is complete and synced. Returns the parts that may lack writes.
-pub(super) async fn save(caller: &ClientContext, path: &Path) -> Result<Vec<Partial>, Failure> {
+/// A backup that was written.
+pub(super) struct Saved {
+    pub(super) path: PathBuf,
+    /// The parts that may lack writes.
+    partial: Vec<Partial>,
+    /// The shards that no member provided.
+    pub(super) missing: Vec<ShardOf>,
+    /// What went wrong with the last member that was asked for one of them.
+    last_error: String,
+}
+
+/// Saves to a temporary file and renames it once it is complete and synced.
+pub(super) async fn save(caller: &ClientContext, path: &Path) -> Result<Saved, Failure> {
     // The final rename would replace a device or a pipe.
     if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
         let why = format!("{} is no file: a backup needs a name of its own", path.display());
         return Err(Failure::arguments(why));
     }
-    let part = beside(path);
-    let saved = match Saving::begin(caller, &part) {
-        Ok(saving) => saving.run().await,
-        Err(why) => Err(why),
-    };
-    let named = saved.and_then(|partial| {
-        let named = fs::rename(&part, path).and_then(|()| sync_parent(path));
-        named
-            .map(|()| partial)
-            .map_err(|why| Failure::io(&format!("name {}", path.display()), &why))
+    let part = beside(path, ".part");
+    let named = Saving::begin(caller, &part)?.run().await.and_then(|saved| {
+        // An older backup may be the only copy of the missing shards.
+        let is_kept = !saved.missing.is_empty() && path.exists();
+        let path = if is_kept { beside(path, ".incomplete") } else { path.to_owned() };
+        if is_kept {
+            refuse_other_file(&path)?;
+        }
+        match fs::rename(&part, &path).and_then(|()| sync_parent(&path)) {
+            Ok(()) => Ok(Saved { path, ..saved }),
+            Err(why) => Err(Failure::io(&format!("name {}", path.display()), &why)),
+        }
     });
     if named.is_err() {
-        // The file may not exist; the original error is returned.
+        // The original error is returned.
         let _ = fs::remove_file(&part);
     }
     named
 }
 
-/// The warning for a partial backup.
-pub(super) fn warning(partial: &[Partial]) -> String {
-    let first = partial.iter().take(3);
-    let first: Vec<String> =
-        first.map(|it| format!("{} up to revision {}", it.what, it.revision)).collect();
-    let more = partial.len().saturating_sub(first.len());
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    format!(
-        "no majority answers, so this is what single members have. Certain is {}{more}; writes that \
-         were acknowledged after that may be missing\n  try: save again when `trimaran status` says \
-         that a majority is there",
-        first.join(", ")
-    )
+impl Saved {
+    /// What the backup lacks or may lack, if anything.
+    pub(super) fn warning(&self) -> Option<String> {
+        let Self { partial, missing, last_error, .. } = self;
+        let mut lines = Vec::new();
+        if !missing.is_empty() {
+            let names = super::shard_names(missing);
+            lines.push(format!(
+                "the backup lacks {names}: no member provided a copy ({last_error})"
+            ));
+        }
+        if !partial.is_empty() {
+            let first = partial.iter().take(3);
+            let first: Vec<String> =
+                first.map(|it| format!("{} up to revision {}", it.what, it.revision)).collect();
+            let more = partial.len().saturating_sub(first.len());
+            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            lines.push(format!(
+                "no majority answers, so this is what single members have. Certain is {}{more}; writes \
+                 that were acknowledged after that may be missing",
+                first.join(", ")
+            ));
+        }
+        let remedy = "try: start the members that `trimaran status` names, and save again";
+        (!lines.is_empty()).then(|| format!("{}\n  {remedy}", lines.join("\n  ")))
+    }
 }
 
-fn beside(path: &Path) -> PathBuf {
+fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(".part");
+    name.push(suffix);
     name.into()
+}
+
+/// A file whose name the user has not given is replaced only if this command can have written it.
+fn refuse_other_file(path: &Path) -> Result<(), Failure> {
+    let Ok(known) = fs::symlink_metadata(path) else { return Ok(()) };
+    if known.is_file() && (known.len() == 0 || backup::is_backup(path)) {
+        return Ok(());
+    }
+    Err(Failure::error(format!(
+        "{} is in the way, and is no backup; it was not touched\n  try: move it away, or save under another name",
+        path.display()
+    )))
 }
 
 fn sync_parent(path: &Path) -> std::io::Result<()> {
@@ -80,18 +121,23 @@ struct Saving<'a> {
     path: &'a Path,
     file: File,
     partial: Vec<Partial>,
+    missing: Vec<ShardOf>,
+    last_error: String,
     /// The revision of the list of keyspaces, if a later one may name more.
     partial_list: Option<u64>,
     /// How many backups stand in it.
     count: u64,
     /// The members that were asked, by where they are reached.
     members: BTreeMap<String, Client>,
-    /// Those that did not answer are asked last.
-    silent: Vec<String>,
+    /// Those that failed are asked last.
+    silent: BTreeSet<String>,
+    /// How often each could not be connected to.
+    unreachable: BTreeMap<String, u32>,
 }
 
 impl<'a> Saving<'a> {
     fn begin(caller: &'a ClientContext, path: &'a Path) -> Result<Self, Failure> {
+        refuse_other_file(path)?;
         // The file holds all data and the password hashes. A leftover of a killed process may be readable by others.
         let _ = fs::remove_file(path);
         let file = OpenOptions::new()
@@ -101,10 +147,23 @@ impl<'a> Saving<'a> {
             .open(path)
             .map_err(|why| Failure::io(&format!("write {}", path.display()), &why))?;
         let (partial, partial_list, count, members, silent) = Default::default();
-        Ok(Self { caller, path, file, partial, partial_list, count, members, silent })
+        let (missing, last_error, unreachable) = Default::default();
+        Ok(Self {
+            caller,
+            path,
+            file,
+            partial,
+            missing,
+            last_error,
+            partial_list,
+            count,
+            members,
+            silent,
+            unreachable,
+        })
     }
 
-    async fn run(mut self) -> Result<Vec<Partial>, Failure> {
+    async fn run(mut self) -> Result<Saved, Failure> {
         let only = self.caller.keyspace.as_deref();
         if only == Some(DEFAULT) || !self.shards(only).await? {
             // The file of one keyspace is what etcdctl makes.
@@ -117,7 +176,8 @@ impl<'a> Saving<'a> {
         if let Some(revision) = self.partial_list.filter(|_| self.partial.is_empty()) {
             self.partial.push(Partial { what: "the list of keyspaces".to_owned(), revision });
         }
-        Ok(self.partial)
+        let Self { path, partial, missing, last_error, .. } = self;
+        Ok(Saved { path: path.into(), partial, missing, last_error })
     }
 
     /// Saves the metadata group, then all keyspaces or only the requested one. Returns false if there is only
@@ -146,18 +206,26 @@ impl<'a> Saving<'a> {
         for shard in &shards {
             self.shard(shard, alone).await?;
         }
+        if only.is_some() && self.missing.len() == shards.len() {
+            let (names, why) = (super::shard_names(&shards), &self.last_error);
+            return Err(Failure::error(format!(
+                "nothing was saved: no member provided {names} ({why})\n  try: trimaran status"
+            )));
+        }
         let end = backup::end(self.count);
         self.file.write_all(&end).map_err(|why| self.fault(&why))?;
         Ok(true)
     }
 
-    /// Saves a shard from any of its replicas. The backup is complete if some replica reaches a majority.
+    /// Saves a shard from any of its replicas, or records that it is missing. The shard is complete if some replica
+    /// reaches a majority.
     async fn shard(&mut self, shard: &ShardOf, alone: bool) -> Result<(), Failure> {
         let what = format!("shard {} of {}", shard.number, shard.keyspace);
-        let mut why = "no member that holds it is known".to_owned();
+        let mut why = None;
         let begin = self.file.stream_position().map_err(|why| self.fault(&why))?;
         for partial in [false, true].into_iter().skip(usize::from(alone)) {
             let mut holders = shard.holders.clone();
+            holders.retain(|holder| self.unreachable.get(holder) < Some(&CONNECTS_MAX));
             holders.sort_by_key(|holder| self.silent.contains(holder));
             for holder in holders {
                 let client = match self.members.get(&holder) {
@@ -165,15 +233,25 @@ impl<'a> Saving<'a> {
                     None => self.caller.of(&holder)?,
                 };
                 self.members.insert(holder.clone(), client.clone());
-                match self.receive(&client, shard.group.0, partial, &what).await {
-                    Ok(_) => return Ok(()),
-                    Err(failure) => why = failure.words().replace("Error: ", ""),
+                let Err(error) = self.try_receive(&client, shard.group.0, partial, &what).await?
+                else {
+                    return Ok(());
+                };
+                if matches!(error, client::Error::Unreachable { .. }) {
+                    *self.unreachable.entry(holder.clone()).or_default() += 1;
                 }
-                self.silent.push(holder);
+                why = Some(error.to_string());
+                self.silent.insert(holder);
                 self.back_to(begin)?;
             }
         }
-        Err(Failure::error(format!("cannot save {what}: {why}")))
+        if why.is_some() || self.missing.is_empty() {
+            self.last_error =
+                why.unwrap_or_else(|| "none of its holders can be reached".to_owned());
+        }
+        self.missing.push(shard.clone());
+        self.count += 1;
+        self.file.write_all(&backup::missing(shard.group)).map_err(|why| self.fault(&why))
     }
 
     fn back_to(&mut self, end: u64) -> Result<(), Failure> {
@@ -194,9 +272,27 @@ impl<'a> Saving<'a> {
         partial: bool,
         what: &str,
     ) -> Result<Option<Head>, Failure> {
-        let mut snapshot = client.snapshot(group, partial).await?;
+        Ok(self.try_receive(client, group, partial, what).await??)
+    }
+
+    /// The same. The inner error is the member's, so another one may succeed; the outer one is that of the file.
+    async fn try_receive(
+        &mut self,
+        client: &Client,
+        group: u64,
+        partial: bool,
+        what: &str,
+    ) -> Result<Result<Option<Head>, client::Error>, Failure> {
+        let mut snapshot = match client.snapshot(group, partial).await {
+            Ok(snapshot) => snapshot,
+            Err(why) => return Ok(Err(why)),
+        };
         let (mut received, mut reported_at, mut head) = (0, Instant::now(), None);
-        while let Some(next) = snapshot.next().await? {
+        while let Some(next) = snapshot.next().await.transpose() {
+            let next = match next {
+                Ok(next) => next,
+                Err(why) => return Ok(Err(why)),
+            };
             if received == 0 {
                 head = backup::head(&next.bytes);
             }
@@ -212,7 +308,7 @@ impl<'a> Saving<'a> {
         if let Some(head) = head.filter(|head| head.partial && head.keyspace != DIRECTORY) {
             self.partial.push(Partial { what: what.to_owned(), revision: head.revision.0 });
         }
-        Ok(head)
+        Ok(Ok(head))
     }
 
     fn fault(&self, why: &std::io::Error) -> Failure {

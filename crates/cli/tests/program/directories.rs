@@ -1,0 +1,105 @@
+//! Directories that hold other people's files: nothing is removed or replaced that the program has not made.
+
+use crate::harness::{Cluster, Output, command, directory, run, text, wait_until};
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+fn plant(dir: &Path, names: &[impl AsRef<Path>]) -> Vec<PathBuf> {
+    let plant = |name| {
+        let path = dir.join(name);
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+        fs::write(&path, "mine").expect("a file");
+        path
+    };
+    names.iter().map(plant).collect()
+}
+
+fn assert_kept(files: &[PathBuf]) {
+    for file in files {
+        assert_eq!(fs::read_to_string(file).ok().as_deref(), Some("mine"), "{}", file.display());
+    }
+}
+
+/// Every dot file was deleted at the start, and `dev rm` deleted whole directories.
+#[test]
+fn a_node_and_dev_remove_only_their_own_files() {
+    let cluster = Cluster { dir: directory("own-files") };
+    let data = cluster.dir.join("n1");
+    let names = [".env", ".git/HEAD", ".notes.new", "state-2024-01.json", "lost-keys.txt"];
+    let mut files = plant(&data, &names);
+    files.extend(plant(&data, &[OsStr::from_bytes(b"caf\xe9")]));
+    files.extend(plant(&cluster.dir, &["certs/web.key", "n2.log"]));
+    let leftover = plant(&data, &[".node.id.new", ".wal-0.floor.new"]);
+    let refused = cluster.dev(&["-d", "--ports", "auto", "-n", "2"]);
+    assert!(refused.code == Some(1) && refused.err.contains("n2.log"), "{refused:?}");
+    cluster.dev(&["-d", "--ports", "auto", "-n", "1"]).ok();
+    assert_kept(&files);
+    assert!(leftover.iter().all(|file| !file.exists()));
+    cluster.dev(&["stop"]).ok();
+    cluster.dev(&["rm"]).ok();
+    assert_kept(&files);
+    assert_eq!(fs::read_dir(&data).expect("it stays").count(), names.len() + 1);
+}
+
+/// It started an empty cluster there and reported ready.
+#[test]
+fn the_data_directory_of_etcd_is_refused_and_not_touched() {
+    let home = directory("of-etcd");
+    let data = home.join("n1.etcd");
+    let names = ["member/snap/db", "member/wal/0-0.wal", "fixtures/client/cert.pem"];
+    let files = plant(&data, &names);
+    let https = ["--auto-tls", "--listen-client-urls", "https://127.0.0.1:0"];
+    for words in [
+        &["server", "--data-dir", text(&data)][..],
+        &[&["server", "--data-dir", text(&data)][..], &https].concat(),
+        // etcd's own default, as when only the program was replaced.
+        &["server", "--name", "n1"],
+        &["unsafe-recover", text(&data)],
+    ] {
+        let mut program = command();
+        program.current_dir(&home).args(words).stderr(std::process::Stdio::piped());
+        let mut child = program.stdout(std::process::Stdio::null()).spawn().expect("it runs");
+        let has_started =
+            || [&data, &home.join("n1.trimaran")].iter().any(|it| it.join("node.id").exists());
+        wait_until("it ends", || has_started() || child.try_wait().expect("a child").is_some());
+        let _ = child.kill();
+        let output = Output::from(child.wait_with_output().expect("it ends"));
+        assert_eq!(output.code, Some(1), "{words:?}: {output:?}");
+        assert!(output.err.contains("is a data directory of etcd"), "{output:?}");
+        assert_kept(&files);
+        let count = |dir| fs::read_dir(dir).expect("it stays").count();
+        assert_eq!((count(&home), count(&data)), (1, 2), "{words:?}");
+    }
+}
+
+/// A mounted volume exists already, cannot be replaced, and holds `lost+found`.
+#[test]
+fn a_backup_is_restored_into_an_empty_volume() {
+    use std::os::unix::fs::MetadataExt;
+    let cluster = Cluster::up("volume", 1);
+    let home = directory("volume-home");
+    let (file, volume) = (home.join("backup.snap"), home.join("volume"));
+    let mut files = plant(&home, &["volume/lost+found/17", "volume.part/.lock", "other.snap.part"]);
+    let at = cluster.endpoints().remove(0);
+    let save = |file: &Path| run(&["--endpoints", &at, "snapshot", "save", text(file)]);
+    assert_eq!(save(&home.join("other.snap")).code, Some(1), "a file is in the way");
+    save(&file).ok();
+    let inode = fs::metadata(&volume).expect("it is there").ino();
+    let restore = |file: &Path| {
+        let new = ["--data-dir", text(&volume), "--initial-cluster-token", "restored"];
+        run(&[&["snapshot", "restore", text(file)][..], &new].concat())
+    };
+    let (whole, cut) = (fs::read(&file).expect("the file"), home.join("cut.snap"));
+    fs::write(&cut, &whole[..whole.len() - 1]).expect("it is written");
+    assert_eq!(restore(&cut).code, Some(1));
+    assert_eq!(fs::read_dir(&volume).expect("it stays").count(), 1, "a failure leaves nothing");
+    restore(&file).ok();
+    assert!(volume.join("node.id").exists());
+    assert_eq!(fs::metadata(&volume).expect("it is there").ino(), inode);
+    files.extend(plant(&volume, &["node.id"]));
+    let again = restore(&file);
+    assert!(again.code == Some(1) && again.err.contains("must be empty"), "{again:?}");
+    assert_kept(&files);
+}

@@ -1,0 +1,115 @@
+//! How much memory a node needs and may use, and the way to return freed memory to the operating system.
+
+use std::fs;
+use std::path::Path;
+use std::sync::OnceLock;
+
+/// What a node needs beside its data, however little that is: the end of the log, requests, buffers and the program.
+const MARGIN_BYTES_MIN: u64 = 256 << 20;
+
+static SET_EAGER: OnceLock<fn(bool)> = OnceLock::new();
+
+/// The memory that a node needs for so many bytes of data and history.
+#[must_use]
+pub fn needed_for(data_bytes: u64) -> u64 {
+    data_bytes.saturating_add(MARGIN_BYTES_MIN.max(data_bytes / 2))
+}
+
+/// The largest quota, in whole mebibytes, for which this memory is enough. Zero if there is none.
+#[must_use]
+pub fn quota_for(memory_bytes: u64) -> u64 {
+    (memory_bytes / 3 * 2).min(memory_bytes.saturating_sub(MARGIN_BYTES_MIN)) >> 20 << 20
+}
+
+/// The memory that this process may use: that of the machine, or the lowest limit of its control groups.
+#[must_use]
+pub fn limit() -> Option<u64> {
+    limit_under(Path::new("/"))
+}
+
+fn limit_under(root: &Path) -> Option<u64> {
+    let read = |path: &Path| fs::read_to_string(root.join(path)).ok();
+    let machine = read("proc/meminfo".as_ref())?;
+    let kibibytes = machine.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let mut lowest =
+        kibibytes.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)?;
+    // `0::/system.slice/trimaran.service` in version 2, `4:memory:/docker/4f1c` in version 1.
+    for line in read("proc/self/cgroup".as_ref()).unwrap_or_default().lines() {
+        let mut fields = line.splitn(3, ':').skip(1);
+        let (mount, file) = match fields.next() {
+            Some("") => ("sys/fs/cgroup", "memory.max"),
+            Some(controllers) if controllers.split(',').any(|it| it == "memory") => {
+                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            }
+            _ => continue,
+        };
+        // The limits of all ancestors apply. A container sees its own group at the root of the mount.
+        for group in
+            Path::new(fields.next().unwrap_or_default().trim_start_matches('/')).ancestors()
+        {
+            let text = read(&Path::new(mount).join(group).join(file));
+            lowest = text
+                .and_then(|text| text.trim().parse().ok())
+                .map_or(lowest, |it: u64| it.min(lowest));
+        }
+    }
+    Some(lowest)
+}
+
+/// Names the function that tells the program's allocator whether to return free pages to the operating system at
+/// once, those that it holds already included.
+pub fn set_allocator_control(set_eager: fn(bool)) {
+    // A program has one allocator.
+    let _ = SET_EAGER.set(set_eager);
+}
+
+/// While this exists, free pages go back to the operating system at once. Otherwise an allocator keeps them for a while
+/// for the threads that had used them, and a state that another thread builds would come on top.
+#[derive(Debug)]
+pub(crate) struct EagerRelease(());
+
+impl EagerRelease {
+    pub(crate) fn begin() -> Self {
+        SET_EAGER.get().into_iter().for_each(|set_eager| set_eager(true));
+        Self(())
+    }
+}
+
+impl Drop for EagerRelease {
+    fn drop(&mut self) {
+        SET_EAGER.get().into_iter().for_each(|set_eager| set_eager(false));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_of_the_machine_and_all_enclosing_control_groups_counts() {
+        let root = std::env::temp_dir().join(format!("trimaran-cgroup-{}", std::process::id()));
+        let write = |path: &str, text: &str| {
+            fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
+            fs::write(root.join(path), text).unwrap();
+        };
+        assert_eq!(limit_under(&root), None);
+        write("proc/meminfo", "MemTotal:       8 kB\n");
+        assert_eq!(limit_under(&root), Some(8192));
+        write("proc/self/cgroup", "0::/slice/unit\n");
+        write("sys/fs/cgroup/slice/unit/memory.max", "max\n");
+        write("sys/fs/cgroup/slice/memory.max", "5000\n");
+        assert_eq!(limit_under(&root), Some(5000));
+        write("proc/self/cgroup", "5:cpu:/\n4:memory:/docker/4f1c\n");
+        write("sys/fs/cgroup/memory/memory.limit_in_bytes", "3000\n");
+        assert_eq!(limit_under(&root), Some(3000));
+        fs::remove_dir_all(&root).unwrap();
+    }
+
+    #[test]
+    fn the_quota_that_is_advised_fits() {
+        assert_eq!((needed_for(2 << 30), quota_for(3 << 30)), (3 << 30, 2 << 30));
+        for memory in [300 << 20, 768 << 20, 1_000_000_000] {
+            assert!(needed_for(quota_for(memory)) <= memory, "{memory}");
+        }
+    }
+}

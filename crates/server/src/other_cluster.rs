@@ -1,0 +1,29 @@
+//! Remembers that a node of another cluster has dialled this one, so that `status` and `doctor` can name both clusters.
+
+use base::ClusterId;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// For how long an attempt is reported. A node that keeps running dials more often.
+const REPORTED_FOR: Duration = Duration::from_secs(10);
+
+/// The last handshake that named another cluster.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct OtherCluster(Arc<Mutex<Option<(ClusterId, IpAddr, Instant)>>>);
+
+impl OtherCluster {
+    pub(crate) fn record(&self, cluster: ClusterId, from: IpAddr) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some((cluster, from, Instant::now()));
+    }
+
+    /// The entry for the errors of the member's status, if there was an attempt lately.
+    pub(crate) fn report(&self) -> Option<String> {
+        let (ClusterId(cluster), from, at) =
+            (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        (at.elapsed() < REPORTED_FOR).then(|| {
+            format!("a node of another cluster, {cluster:x}, dials this member from {from}")
+        })
+    }
+}

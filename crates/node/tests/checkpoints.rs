@@ -149,7 +149,7 @@ fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
         harness::put("new", "1"),
     ];
     let asked = asked.map(|request| cluster.ask(lost, request));
-    assert!(cluster.status(lost).state.keys >= 2);
+    assert!(cluster.status(lost).state.bytes > 20_000, "the status is that of the old state");
     let later = cluster.now + std::time::Duration::from_millis(100);
     cluster.run(|cluster| cluster.now >= later);
     cluster.outgoing.push_back(loaded);

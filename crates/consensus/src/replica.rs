@@ -89,7 +89,9 @@ pub(crate) trait Replica {
 
     /// See `Protocol::acknowledged`.
     fn acknowledged(&self, peer: NodeId) -> Option<Place> {
-        let index = self.leading()?.peers.get(&peer)?.as_ref().acks().matched;
+        // What it acknowledged during a repair counts for no quorum, but the leader relies on it all the same.
+        let progress = self.leading()?.peers.get(&peer)?.as_ref();
+        let index = progress.matched().max(progress.acks().matched);
         Some(self.core().log().place(index).unwrap_or(Place { index, ..Place::default() }))
     }
 

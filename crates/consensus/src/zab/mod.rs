@@ -29,7 +29,7 @@ use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
 use base::{Ballot, Index, Lsn, NodeId, Time};
 use message::{Content, Message};
-use state::{Core, Follower, Role};
+use state::{Core, Follower, Role, SyncStage};
 
 /// A Zab replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -170,8 +170,9 @@ impl Zab {
 
     /// What a follower has acknowledged, once it has accepted this leader's history, in the order of [`Self::last`].
     pub(crate) fn accepted_by(&self, peer: NodeId) -> Option<Place> {
-        let counts = self.leading()?.peers.get(&peer)?.counts;
-        let place = self.acknowledged(peer).filter(|_| counts)?;
+        let known = self.leading()?.peers.get(&peer)?;
+        let has_accepted = known.counts || known.stage == SyncStage::Synced;
+        let place = self.acknowledged(peer).filter(|_| has_accepted)?;
         Some(Place { ballot: self.core.promised, ..place })
     }
 

@@ -156,6 +156,24 @@ fn a_follower_that_went_back_is_repaired() {
     }
 }
 
+/// Its leader has only acknowledgements from the repair, which count for no quorum.
+#[test]
+fn a_follower_that_goes_back_right_after_a_repair_is_repaired_again() {
+    for (mut cluster, [leader, victim, _]) in clusters() {
+        let copy = cluster.disks[victim].clone();
+        cluster.kill(victim);
+        fill(&mut cluster, leader, 20);
+        let (file, _) = record_of(&cluster.disks[victim], b"nobody");
+        cluster.disks[victim].sync(DiskOp::remove(file)).unwrap();
+        cluster.start(victim);
+        cluster.run(|cluster| cluster.notes.contains(&(victim, Note::Healed)));
+        cluster.kill(victim);
+        cluster.disks[victim] = copy;
+        cluster.start(victim);
+        cluster.run(is_whole);
+    }
+}
+
 /// It may have forgotten a vote for the node that is down.
 #[test]
 fn a_follower_that_went_back_has_no_vote_until_all_have_answered() {

@@ -7,11 +7,12 @@ use crate::error::ServerError;
 use crate::event_batch::LastBatch;
 use crate::event_loop::{EventLoop, Execution, LoopControl};
 use crate::events::{describe_reason, list};
-use crate::item::{InboxItem, WatchPayload, WatchUpdate};
+use crate::item::InboxItem;
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
 use crate::peer::PeerConnections;
 use crate::replies::{LaneResponse, Replies, Responder};
+use crate::watch_queue::{WatchPayload, WatchQueue};
 use base::{GroupId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
 use node::event::{Action, Event, Note, Response, WatchChanges, WatchEvent};
@@ -21,7 +22,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, SyncSender};
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
 
 /// What a node logs when a quorum contradicts its committed entries, and at every later start.
@@ -62,7 +63,7 @@ pub(crate) struct Waiters {
     requests: HashMap<RequestId, Responder>,
     /// Queues that received a response in this turn and have not been woken yet.
     to_wake: Vec<Arc<Replies>>,
-    watches: HashMap<WatchKey, mpsc::UnboundedSender<WatchUpdate>>,
+    watches: HashMap<WatchKey, Arc<WatchQueue>>,
     /// The last batch sent to a watch in this turn.
     event_batch: LastBatch,
 }
@@ -267,17 +268,14 @@ impl Waiters {
     }
 
     fn notify_watch(&mut self, key: WatchKey, term: u64, event: WatchEvent) {
-        let last = matches!(event, WatchEvent::Compacted { .. } | WatchEvent::Error(_));
-        if let Some(stream) = self.watches.get(&key) {
-            let payload = match event {
-                WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
-                    WatchPayload::Changes(revision, self.event_batch.of(batches))
-                }
-                event => WatchPayload::Event(event),
-            };
-            let _ = stream.send(WatchUpdate { key, term, payload });
-        }
-        if last {
+        let Some(queue) = self.watches.get(&key) else { return };
+        let payload = match event {
+            WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
+                WatchPayload::Changes(revision, self.event_batch.of(batches))
+            }
+            event => WatchPayload::Event(event),
+        };
+        if !queue.send(key, term, payload) {
             self.watches.remove(&key);
         }
     }

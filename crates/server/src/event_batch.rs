@@ -9,11 +9,15 @@ use std::sync::{Arc, OnceLock};
 pub(crate) struct EventBatch {
     batches: Arc<[Changes]>,
     encoded: OnceLock<Arc<EncodedEvents>>,
+    /// The memory of `batches` that the history does not share.
+    pub(crate) own_bytes: usize,
 }
 
 impl EventBatch {
     fn new(batches: Arc<[Changes]>) -> Self {
-        Self { batches, encoded: OnceLock::new() }
+        let own = batches.iter().filter(|it| Arc::strong_count(&it.changes) == 1);
+        let own_bytes = own.fold(size_of_val(&*batches), |sum, it| sum + size_of_val(&*it.changes));
+        Self { batches, encoded: OnceLock::new(), own_bytes }
     }
 
     pub(crate) fn changes(&self) -> Arc<[Changes]> {

@@ -36,6 +36,7 @@ mod server;
 mod socket;
 mod threads;
 mod transport;
+mod watch_queue;
 mod watch_runtime;
 mod work_thread;
 

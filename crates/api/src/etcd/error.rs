@@ -109,6 +109,8 @@ statuses! {
     NO_LEADER = Unavailable, "no leader";
     /// Not in etcd. etcd's Go client abandons a watch on "no leader", but resumes it after this error.
     RIGHTS_UNCONFIRMED = Unavailable, "member cannot confirm permissions";
+    /// Not in etcd. Too many events wait for the client of a stream. Clients resume their watches after this error.
+    WATCH_OVERFLOW = Unavailable, "watch stream is too slow for its events";
     /// Leadership moved while the request was under way.
     LEADER_CHANGED = Unavailable, "leader changed";
     /// No decision came in time.

@@ -10,11 +10,12 @@ use crate::clock;
 use crate::event_loop::Execution;
 use crate::events::RecordedEvent;
 use crate::inbox::{Inbox, InboxDepth};
-use crate::item::{InboxItem, WatchUpdate};
+use crate::item::InboxItem;
 use crate::logins::Logins;
 use crate::metrics::Metrics;
 use crate::node_view::NodeView;
 use crate::replies::{Replies, ReplySlot, Responder};
+use crate::watch_queue::WatchQueue;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::own::wire::OpenPorts;
@@ -29,7 +30,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 /// etcd's time between progress notices.
@@ -325,12 +326,7 @@ impl Dispatcher {
         WatchKey(self.number())
     }
 
-    pub(crate) fn open(
-        &self,
-        key: WatchKey,
-        open: WatchOpen,
-        events: mpsc::UnboundedSender<WatchUpdate>,
-    ) {
+    pub(crate) fn open(&self, key: WatchKey, open: WatchOpen, events: Arc<WatchQueue>) {
         self.inbox.push(InboxItem::Watch { key, open, events });
     }
 

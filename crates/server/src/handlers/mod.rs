@@ -32,7 +32,7 @@ mod maintenance;
 mod metadata;
 mod outgoing;
 mod pings;
-mod pool;
+pub(crate) mod pool;
 mod recipe;
 mod relay;
 mod reply;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The charges of one account. They share one reservation, which grows and shrinks in geometric steps.
 #[derive(Debug)]
-pub(super) struct Pool {
+pub(crate) struct Pool {
     pub(super) account: Arc<Account>,
     /// Bytes that need no reservation, so that every connection can make a small call at any time.
     allowance: usize,
@@ -21,7 +21,7 @@ struct Balance {
 
 /// Bytes of a pool, released on drop.
 #[derive(Debug)]
-pub(super) struct Charge {
+pub(crate) struct Charge {
     pool: Arc<Pool>,
     bytes: usize,
 }
@@ -38,7 +38,7 @@ impl Pool {
     }
 
     /// Charges `bytes`, unless they exceed the limits.
-    pub(super) fn try_charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, Status> {
+    pub(crate) fn try_charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, Status> {
         let mut charge = self.nothing();
         charge.try_resize(bytes).map(|()| charge)
     }

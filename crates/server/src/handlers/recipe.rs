@@ -4,7 +4,7 @@
 use super::dispatcher::Dispatcher;
 use super::grpc::{mismatch, refusal};
 use super::metadata::CallMetadata;
-use crate::item::{WatchPayload, WatchUpdate};
+use crate::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
 use api::etcd::claim::{Claim, Won};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -16,6 +16,7 @@ use kv::command::Reply;
 use kv::watch::WatchFilter;
 use node::event::{Answer, Filter, RequestError, Response, WatchChanges, WatchEvent, WatchOpen};
 use prost::Message;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
@@ -39,7 +40,7 @@ pub(super) struct RecipeRunner {
     open: Vec<WatchKey>,
     /// The watch whose last batch was consumed, and which is due new credit.
     taken: Option<WatchKey>,
-    events: mpsc::UnboundedSender<WatchUpdate>,
+    events: Arc<WatchQueue>,
     updates: mpsc::UnboundedReceiver<WatchUpdate>,
 }
 
@@ -50,7 +51,7 @@ impl RecipeRunner {
     }
 
     fn new(dispatcher: &Dispatcher, metadata: CallMetadata, bytes: usize) -> Self {
-        let (events, updates) = mpsc::unbounded_channel();
+        let (events, updates) = WatchQueue::new(None);
         let (dispatcher, header) = (dispatcher.clone(), dispatcher.header());
         let (open, taken) = (Vec::new(), None);
         Self { dispatcher, metadata, bytes, header, open, taken, events, updates }
@@ -112,7 +113,7 @@ impl RecipeRunner {
         self.dispatcher.credit(self.taken.take().into_iter().collect());
         loop {
             // Cannot fail: `self` holds a sender.
-            let Some(WatchUpdate { key, term, payload }) = self.updates.recv().await else {
+            let Some(WatchUpdate { key, term, payload, .. }) = self.updates.recv().await else {
                 return Outcome::Lost;
             };
             // Skip updates that were in flight for a closed watch.
@@ -131,7 +132,8 @@ impl RecipeRunner {
                 }) => {
                     return Outcome::Changes(batches);
                 }
-                WatchPayload::Event(WatchEvent::Compacted { .. } | WatchEvent::Changes { .. }) => {
+                WatchPayload::Overflow
+                | WatchPayload::Event(WatchEvent::Compacted { .. } | WatchEvent::Changes { .. }) => {
                     return Outcome::Lost;
                 }
                 WatchPayload::Event(WatchEvent::Error(why)) => return Outcome::Error(why),

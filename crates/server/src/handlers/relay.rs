@@ -129,10 +129,10 @@ impl Relay {
         if kind == "bidi_stream" {
             let messages = MessageStream::new(body, rules, input);
             let request = Request::from_parts(parts, messages.clone());
-            let watches = self.share.watches.nothing();
+            let watches = Arc::clone(&self.share.watches);
             let answer = async {
                 match demands.watches {
-                    true => watch::serve(&dispatcher, watches, request),
+                    true => watch::serve(&dispatcher, &watches, request),
                     false => route(request.map(Body::new)).await,
                 }
             };

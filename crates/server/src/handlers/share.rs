@@ -52,7 +52,7 @@ pub(super) struct Share {
     pub(super) calls: Arc<Pool>,
     /// Calls that last as long as the client wants, with their unread input.
     pub(super) streams: Arc<Pool>,
-    /// Open watches.
+    /// Open watches, and the events that wait for their client.
     pub(super) watches: Arc<Pool>,
     /// Unsent messages of all calls except the hot ones.
     pub(super) output: Arc<Pool>,

@@ -5,11 +5,11 @@ use super::dispatcher::Dispatcher;
 use super::frame::decoded;
 use super::keyspace;
 use super::outgoing::WatchOutput;
-use super::pool::Charge;
+use super::pool::{Charge, Pool};
 use super::trailers;
 use crate::audit::PendingAudit;
 use crate::clock;
-use crate::item::{WatchPayload, WatchUpdate};
+use crate::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
 use api::etcd::encoded_events::{EncodedEvents, Response};
 use api::etcd::error::{Code, Status};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
@@ -45,10 +45,10 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
 /// Builds the response to a Watch call. Its body lives as long as the stream.
 pub(super) fn serve(
     dispatcher: &Dispatcher,
-    charge: Charge,
+    pool: &Arc<Pool>,
     request: Request<MessageStream>,
 ) -> http::Response<Body> {
-    let (events, updates) = mpsc::unbounded_channel();
+    let (events, updates) = WatchQueue::new(Some(Arc::clone(pool)));
     let caller = request.extensions().get().cloned().unwrap_or(Caller::Anonymous);
     let from = request.extensions().get().copied();
     let keyspace = keyspace::of(request.headers());
@@ -62,7 +62,7 @@ pub(super) fn serve(
         keyspace,
         stream: WatchStream::new(),
         requests: Some(requests),
-        charge,
+        charge: pool.nothing(),
         events,
         updates,
         ticks: ticks(dispatcher.notice_interval()),
@@ -88,7 +88,7 @@ struct WatchBody {
     requests: Option<MessageStream>,
     /// For the watches of the stream.
     charge: Charge,
-    events: mpsc::UnboundedSender<WatchUpdate>,
+    events: Arc<WatchQueue>,
     updates: mpsc::UnboundedReceiver<WatchUpdate>,
     ticks: Interval,
     /// Responses that do not fit in `outgoing` yet.
@@ -208,7 +208,7 @@ impl WatchBody {
         self.dispatcher.credit(mem::take(&mut self.taken));
     }
 
-    fn on_update(&mut self, WatchUpdate { key, term, payload }: WatchUpdate) {
+    fn on_update(&mut self, WatchUpdate { key, term, payload, .. }: WatchUpdate) {
         if let Some(mut record) = self.opening.remove(&key) {
             let refused = match &payload {
                 WatchPayload::Event(event::WatchEvent::Error(why)) => Some(Status::from(*why).text),
@@ -220,6 +220,9 @@ impl WatchBody {
             WatchPayload::Changes(revision, event_batch) => {
                 self.taken.push(key);
                 WatchEvent::Changes { revision, encoded: event_batch.encoded() }
+            }
+            WatchPayload::Overflow => {
+                return self.outgoing.end(trailers::failed(&Status::WATCH_OVERFLOW));
             }
             WatchPayload::Event(event) => match to_api(event) {
                 Ok(event) => event,

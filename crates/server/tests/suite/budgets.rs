@@ -253,6 +253,45 @@ fn watches_are_refused_beyond_the_share_of_their_connection() {
     });
 }
 
+/// Each watch could hold two batches that no budget counted: gigabytes for one stream that is not read.
+#[test]
+fn a_stream_whose_waiting_events_exceed_its_share_ends_and_can_be_resumed() {
+    let world = World::new("watch-overflow", 1);
+    world.ready();
+    let operation =
+        |n| wire::RequestOp { request: Some(Operation::RequestPut(put(&format!("a{n}"), "v"))) };
+    let txn = wire::TxnRequest { success: (0..100).map(operation).collect(), ..Default::default() };
+    let from_the_start = |n| {
+        let (key, range_end) = ("a1".into(), format!("b{n}").into());
+        let create =
+            wire::WatchCreateRequest { key, range_end, start_revision: 1, ..Default::default() };
+        frame(&wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
+    };
+    world.run(async {
+        let mut client = connect_with_window(&world, 1000).await;
+        for _ in 0..100 {
+            assert_served(&call(&mut client, TXN, frame(&txn)).await, 0);
+        }
+        // Watches of large keys take most of the connection's share.
+        let (response, mut large) = begin(&mut client, head(WATCH, &[]), Bytes::new());
+        let (mut responses, mut read) = (response.await.unwrap().into_body(), BytesMut::new());
+        loop {
+            large.send_data(frame(&create(&"k".repeat(MIB))), false).unwrap();
+            if next::<wire::WatchResponse>(&mut responses, &mut read).await.canceled {
+                break;
+            }
+        }
+        let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id: 0 });
+        large.send_data(frame(&wire::WatchRequest { request_union: Some(cancel) }), false).unwrap();
+        next::<wire::WatchResponse>(&mut responses, &mut read).await;
+
+        let watches = (0..64).flat_map(from_the_start).collect();
+        let (slow, _requests) = begin(&mut client, head(WATCH, &[]), watches);
+        let ended = outcome(slow).await;
+        assert_eq!(ended.code, 14, "{}", ended.text);
+    });
+}
+
 /// Every watch stream of a connection could hold a batch of events for ever.
 #[test]
 fn watch_streams_that_are_not_read_are_reset_when_their_memory_is_needed() {

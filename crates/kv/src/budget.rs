@@ -92,8 +92,10 @@ impl<'a> TxnBudget<'a> {
                 }
             }
         }
-        let mut written = self.puts.range::<[u8], _>(range.bounds());
-        written.try_for_each(|(_, bytes)| spend(&mut self.read, VERSION_COST + bytes))
+        self.puts.range::<[u8], _>(range.bounds()).try_for_each(|(key, bytes)| {
+            let bytes = if reads_values { *bytes } else { key.len() as u64 };
+            spend(&mut self.read, VERSION_COST + bytes)
+        })
     }
 }
 

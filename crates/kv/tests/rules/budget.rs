@@ -71,6 +71,8 @@ fn values_count_also_if_the_transaction_has_just_put_them() {
     let gets = many(TxnOp::Range(query(one("large"))), 100);
     assert!(is_refused(&mut keyspace, [op_put("large", &large), gets.clone()]));
     assert!(!is_refused(&mut keyspace, [gets.clone(), op_put("large", &large)]));
+    let keys = many(TxnOp::Range(RangeQuery { keys_only: true, ..query(all()) }), 100);
+    assert!(!is_refused(&mut keyspace, [op_put("large", &large), keys]));
     assert!(is_refused(&mut keyspace, [gets]));
 }
 

@@ -74,9 +74,19 @@ pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskE
     Ok(())
 }
 
+/// Whether this is a file of some lane's log.
+pub(crate) fn is_log(name: &str) -> bool {
+    let lane = name.strip_prefix("wal-").and_then(|rest| rest.split(['-', '.']).next());
+    lane.and_then(|lane| lane.parse().ok()).is_some_and(|lane| {
+        segment::number_of(lane, name).is_some()
+            || name == floor::file_name(lane)
+            || name == durable_position::file_name(lane)
+    })
+}
+
 /// Whether [`quarantine`] gives files this name.
 pub(crate) fn is_quarantined(name: &str) -> bool {
-    name.strip_prefix(QUARANTINE_PREFIX).is_some_and(crate::names::is_log)
+    name.strip_prefix(QUARANTINE_PREFIX).is_some_and(is_log)
 }
 
 /// Returns the operations, in order, that remove the quarantined files and the marker after repair.

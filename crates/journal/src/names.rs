@@ -1,31 +1,22 @@
 //! Tells the files that a node makes from everything else in its data directory. Only the former may be removed.
 
-use crate::{checkpoint, durable_position, floor, identity, lost, segment};
+use crate::{checkpoint, identity, lost};
 
 /// Whether a node makes files of exactly this name.
 #[must_use]
 pub fn is_own(name: &str) -> bool {
     [identity::FILE, identity::NON_VOTING_FILE, lost::MARK_FILE, lost::DIVERGED_FILE]
         .contains(&name)
-        || is_log(name)
+        || lost::is_log(name)
         || lost::is_quarantined(name)
         || checkpoint::group_of(name).is_some()
-}
-
-/// Whether this is a file of some lane's log.
-pub(crate) fn is_log(name: &str) -> bool {
-    let lane = name.strip_prefix("wal-").and_then(|rest| rest.split(['-', '.']).next());
-    lane.and_then(|lane| lane.parse().ok()).is_some_and(|lane| {
-        segment::number_of(lane, name).is_some()
-            || name == floor::file_name(lane)
-            || name == durable_position::file_name(lane)
-    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checkpoint::Slot;
+    use crate::{durable_position, floor, segment};
     use base::{ChunkId, GroupId};
 
     #[test]

@@ -1,6 +1,5 @@
 //! Evaluates range queries: collects, filters, sorts and truncates, in that order.
 
-use crate::budget::ResponseBudget;
 use crate::command::{KeyRange, KeyValue, KvError, RangeQuery, RangeReply, SortTarget};
 use crate::pair::{Fields, Pair};
 use crate::store::{RangePage, Store};
@@ -41,26 +40,13 @@ pub(crate) fn evaluate(store: &Store, query: &RangeQuery, newest: Revision) -> R
     reply(store.range(&query.range, at, fetched(query)), query)
 }
 
-/// Like [`evaluate`], for a range in a transaction: the reply has only the pairs that `budget` admits.
-pub(crate) fn evaluate_within(
-    store: &Store,
-    query: &RangeQuery,
-    newest: Revision,
-    budget: &mut ResponseBudget<'_>,
-) -> RangeReply {
-    if budget.is_cut() {
-        return RangeReply::default();
-    }
-    let page = store.range(&query.range, query.revision.unwrap_or(newest), fetched(query));
-    reply_with(page, query, |pairs| budget.admit(pairs))
-}
-
 /// Builds the reply from the fetched pairs and their count.
 pub(crate) fn reply(page: RangePage, query: &RangeQuery) -> RangeReply {
     reply_with(page, query, |_| {})
 }
 
-fn reply_with(
+/// Like [`reply`]; `admit` may remove pairs before the reply is built.
+pub(crate) fn reply_with(
     page: RangePage,
     query: &RangeQuery,
     admit: impl FnOnce(&mut Vec<Pair>),

@@ -6,7 +6,7 @@
 use crate::budget::{ResponseBudget, TxnBudget};
 use crate::command::{
     Compare, CompareHow, CompareWith, DeleteRange, KeyRange, KeyValue, KvError, OpReply, Put,
-    RangeQuery, Txn, TxnOp, TxnReply,
+    RangeQuery, RangeReply, Txn, TxnOp, TxnReply,
 };
 use crate::pair::{Fields, Pair};
 use crate::range;
@@ -107,10 +107,13 @@ fn run_step(
     response: &mut ResponseBudget<'_>,
 ) -> OpReply {
     match step {
+        TxnStep::Range(_) if response.is_cut() => OpReply::Range(RangeReply::default()),
         TxnStep::Range(query) => {
             let before = draft.store().revision();
             let newest = base::mutant!(TxnReadsBefore, draft.revision(), before);
-            OpReply::Range(range::evaluate_within(draft.store(), query, newest, response))
+            let at = query.revision.unwrap_or(newest);
+            let page = draft.store().range(&query.range, at, range::fetched(query));
+            OpReply::Range(range::reply_with(page, query, |pairs| response.admit(pairs)))
         }
         TxnStep::Put(put) => run_put(draft, put),
         TxnStep::Delete(delete) => run_delete(draft, delete, response),

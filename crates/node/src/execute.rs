@@ -1,6 +1,5 @@
 //! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
 
-use crate::control::Repair;
 use crate::event::{Action, Level, Queues, RequestError, Response, ShardStatus, Status};
 use crate::host::ReplicaHost;
 use crate::metadata::Change;
@@ -186,7 +185,12 @@ pub(crate) fn move_leader(
 }
 
 /// The status of this node and its replica of `default`.
-pub(crate) fn status(host: &ReplicaHost, now: Time, repair: &Repair) -> ExecuteResult {
+pub(crate) fn status(
+    host: &ReplicaHost,
+    now: Time,
+    damage: Option<&str>,
+    divergence: Option<&str>,
+) -> ExecuteResult {
     let replica = host.groups.get(GroupId::DEFAULT).ok_or(RequestError::NoSuchKeyspace)?;
     let (asks, request_bytes) = host.requests.pending();
     let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
@@ -198,8 +202,8 @@ pub(crate) fn status(host: &ReplicaHost, now: Time, repair: &Repair) -> ExecuteR
         lagging: host.connectivity.lagging.len(),
         disk_stalled: host.stall.stalled(now),
         stalled_disks: host.stall.blocking(host.own.me, replica.log.members()),
-        healing: repair.damage().map(Box::from),
-        diverged: repair.divergence().map(Box::from),
+        healing: damage.map(Box::from),
+        diverged: divergence.map(Box::from),
         queues: Queues { asks, request_bytes, log_bytes, messages, ..status.queues },
         ..status
     }))))

@@ -3,6 +3,7 @@
 use crate::control::ControlPlane;
 use crate::event::{Action, Class, Note};
 use crate::failure_detector::send_heartbeats;
+use crate::fetch::Fetch;
 use crate::host::ReplicaHost;
 use crate::job::{FailedWrite, Job, Outcome};
 use crate::replica::Replica;
@@ -98,24 +99,19 @@ impl JobScheduler {
             }
             Outcome::Loaded { group, to, id, slot, plain } => {
                 host.loads.on_read();
-                if plain.is_none() {
-                    host.with_replica(now, out, group, |it, turn| {
+                host.with_replica(now, out, group, |it, turn| {
+                    if plain.is_none() {
                         it.checkpoints.on_unreadable(turn, &it.log, slot, id);
-                    });
-                }
-                let part = plain.map(|plain| PeerMessage::Part { id, plain });
-                let message = part.unwrap_or(PeerMessage::Gone { id });
-                host.with_replica(now, out, group, |it, turn| it.log.send(turn, to, message));
+                    }
+                    let part = plain.map(|plain| PeerMessage::Part { id, plain });
+                    it.log.send(turn, to, part.unwrap_or(PeerMessage::Gone { id }));
+                });
             }
             Outcome::MissingChunks { group, lacking } => {
-                host.with_replica(now, out, group, |replica, turn| {
-                    replica.update_fetch(turn, |fetch| fetch.on_lacking(lacking));
-                });
+                update_fetch(host, now, out, group, |fetch| fetch.on_lacking(lacking));
             }
             Outcome::Saved { group, chunk, good } => {
-                host.with_replica(now, out, group, |replica, turn| {
-                    replica.update_fetch(turn, |fetch| fetch.on_saved(chunk, good));
-                });
+                update_fetch(host, now, out, group, |fetch| fetch.on_saved(chunk, good));
             }
             Outcome::Fetched(kept) => {
                 let group = kept.contents.group;
@@ -192,4 +188,14 @@ fn report_free_space(host: &ReplicaHost, out: &mut Vec<Action>) {
         base::sometimes!(DiskSpaceFreed);
         out.push(Action::Note(Note::DiskHasSpace));
     }
+}
+
+fn update_fetch(
+    host: &mut ReplicaHost,
+    now: Time,
+    out: &mut Vec<Action>,
+    group: GroupId,
+    update: impl FnOnce(&mut Fetch),
+) {
+    host.with_replica(now, out, group, |replica, turn| replica.update_fetch(turn, update));
 }

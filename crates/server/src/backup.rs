@@ -3,6 +3,7 @@
 use crate::clock;
 use crate::config::ServerConfig;
 use crate::directory::NewDirectory;
+use crate::disk::RealDisk;
 use crate::error::ServerError;
 use base::{ClusterId, GroupId, KeyspaceId};
 use bytes::Bytes;
@@ -142,7 +143,7 @@ pub fn restore(
     let options =
         ImportOptions { keyspace: keyspace.map(str::to_owned), users, ..found_options(config) };
     let directory = NewDirectory::begin(&config.data_dir).map_err(BackupFault::Server)?;
-    let disk = &mut directory.disk();
+    let disk = &mut RealDisk::of(directory.directory());
     let mut importer = Importer::begin(disk, &options).map_err(BackupFault::Found)?;
     let mut backup = read(path, |next| {
         match next {

@@ -1,7 +1,6 @@
 //! Creates, locks and syncs the data directory, and changes its files atomically. Only files with names that a node
 //! makes are ever removed.
 
-use crate::disk::RealDisk;
 use crate::error::ServerError;
 use node::boot::{IDENTITY_FILE, is_own_file};
 use rustix::fs::{FlockOperation, flock};
@@ -137,8 +136,8 @@ impl NewDirectory {
         Ok(())
     }
 
-    pub(crate) fn disk(&self) -> RealDisk {
-        RealDisk::of(Arc::clone(&self.directory))
+    pub(crate) fn directory(&self) -> Arc<Directory> {
+        Arc::clone(&self.directory)
     }
 
     /// Makes the directory usable. All its files must be durable.

@@ -67,7 +67,7 @@ pub fn make(
         segment_bytes: base::limits::SEGMENT_BYTES,
         seed: clock::random(),
     };
-    let rescued = rescue::make(&mut directory.disk(), survivors, &options);
+    let rescued = rescue::make(&mut RealDisk::of(directory.directory()), survivors, &options);
     let rescued = rescued.map_err(RescueFault::Rescue)?;
     directory.finish().map(|()| rescued).map_err(RescueFault::Server)
 }

@@ -66,7 +66,9 @@ impl Lane {
                 execute::query_leader(host, now, id, group, query, out)
             }
             Body::Read(query) => execute::read(host, now, id, group, query, request.consistency),
-            Body::Status => execute::status(host, now, &control.repair),
+            Body::Status => {
+                execute::status(host, now, control.repair.damage(), control.repair.divergence())
+            }
             Body::Shards => Ok(Some(execute::shards(host, now))),
             Body::MoveLeader(to) => execute::move_leader(host, now, id, to, out),
             Body::ChangeKeyspaces(change) => control.change_keyspaces(host, now, id, change, out),

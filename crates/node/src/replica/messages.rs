@@ -76,11 +76,8 @@ impl Replica {
             }
             PeerMessage::Gone { id } => checkpoints.on_gone(applied, from, Some(id)),
             PeerMessage::PositionQuery { ctx } => {
-                log.send(
-                    turn,
-                    from,
-                    PeerMessage::PositionAnswer(SoFar::new(ctx, &log.protocol().status())),
-                );
+                let position = SoFar::new(ctx, &log.protocol().status());
+                log.send(turn, from, PeerMessage::PositionAnswer(position));
             }
             PeerMessage::PositionAnswer(progress) => {
                 if let Some(healing) = self.healing.as_mut().filter(|_| !another) {

@@ -13,7 +13,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use queues::QueueGauges;
-pub(crate) use queues::{BudgetMeter, LiveMetrics, PeerMeter, class_name};
+pub(crate) use queues::{LiveMetrics, PeerMeter, class_name};
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};

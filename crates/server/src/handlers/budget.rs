@@ -3,11 +3,12 @@
 //! The limits are dynamic thresholds (Choudhury and Hahne, 1998): a party may hold a multiple of what is still free.
 //! One busy client therefore gets most of an idle node, and each further one finds something left.
 
-use crate::metrics::BudgetMeter;
 use bytes::Bytes;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
@@ -22,6 +23,13 @@ pub(super) struct Limit {
     pub(super) total: usize,
     /// What one connection may hold, unless it is a single reservation.
     pub(super) connection: usize,
+}
+
+/// The metrics of one budget.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BudgetMeter {
+    pub(crate) used: Gauge<u64, AtomicU64>,
+    pub(crate) refused: Counter,
 }
 
 /// One resource of a node.

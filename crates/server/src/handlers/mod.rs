@@ -3,7 +3,7 @@
 mod auth;
 mod authority;
 mod body;
-mod budget;
+pub(crate) mod budget;
 mod client;
 mod client_socket;
 mod cluster;

@@ -101,9 +101,8 @@ impl Drop for Charge {
 
 #[cfg(test)]
 mod tests {
-    use super::super::budget::{Budget, Limit};
+    use super::super::budget::{Budget, BudgetMeter, Limit};
     use super::*;
-    use crate::metrics::BudgetMeter;
 
     #[test]
     fn the_reservation_covers_the_charges_beyond_the_allowance_and_ends_with_them() {

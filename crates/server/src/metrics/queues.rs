@@ -1,6 +1,7 @@
 //! Metrics for the depth, limit and drops of every queue, under etcd's names where they exist.
 
 use crate::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
+use crate::handlers::budget::BudgetMeter;
 use crate::inbox::InboxDepth;
 use base::NodeId;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
@@ -285,13 +286,6 @@ impl LiveMetrics {
     pub(crate) fn received_from(&self, from: NodeId) -> Counter {
         self.peer_received.get_or_create(&[("From", from.to_string())]).clone()
     }
-}
-
-/// The metrics of one budget.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct BudgetMeter {
-    pub(crate) used: Number,
-    pub(crate) refused: Counter,
 }
 
 /// The metrics of one peer connection.

@@ -19,9 +19,9 @@ use crate::rights::{Granted, Rights};
 use crate::subrequests::{Continuation, Subrequests};
 use crate::users::{Identity, Need, Users, UsersChange, UsersQuery};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
-use base::{GroupId, RequestId, Time, mutant};
+use base::{GroupId, KeyspaceId, RequestId, Time, mutant};
 use core::time::Duration;
 use service::request::{ALL_LEASES, Access, LeaseQuery, LeaseStatus, Query, fingerprint_keys};
 
@@ -40,6 +40,26 @@ pub(crate) struct Authorizer {
     identity_revision: u64,
     /// Requests that wait for a confirmation of the users, oldest first. Each is an admitted request.
     waiting: VecDeque<WaitingRequest>,
+    /// The leases whose keys are being read. Requests share these reads: a list of keys for each renewal would let a
+    /// few kilobytes of requests take any amount of memory.
+    lookups: BTreeMap<(KeyspaceId, i64), LeaseLookup>,
+}
+
+/// The admitted requests that depend on the keys of one lease.
+#[derive(Debug)]
+struct LeaseLookup {
+    /// They came before the read that is running.
+    current: Vec<LeaseCheck>,
+    /// They came later and need the next read: the running one may miss a key that was attached before they came.
+    next: Vec<LeaseCheck>,
+}
+
+/// A request that waits for the keys of the last lease in `granted`.
+#[derive(Debug)]
+struct LeaseCheck {
+    id: RequestId,
+    request: Box<Request>,
+    granted: Granted,
 }
 
 #[derive(Debug)]
@@ -93,8 +113,8 @@ impl Authorizer {
                     return Err(RequestError::RightsUnconfirmed);
                 }
                 if !granted.leases.is_empty() {
-                    return check_next_lease(host, subrequests, now, id, request, granted)
-                        .map(|()| None);
+                    let check = LeaseCheck { id, request, granted };
+                    return self.check_next_lease(host, subrequests, now, check).map(|()| None);
                 }
                 granted.revision
             }
@@ -144,35 +164,88 @@ impl Authorizer {
         });
     }
 
-    /// Continues an authorization with the keys of the last lease in `granted`.
+    /// Continues the authorizations that waited for this read of a lease's keys.
     pub(crate) fn on_lease_keys(
         &mut self,
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
         now: Time,
-        (id, mut request): (RequestId, Box<Request>),
-        mut granted: Granted,
+        (keyspace, lease): (KeyspaceId, i64),
         (term, response): (u64, Response),
     ) {
-        let Response::Service(Answer::Lease { keys, .. }) = response else {
-            return host.requests.answer(id, term, response);
+        let Some(LeaseLookup { current, next }) = self.lookups.remove(&(keyspace, lease)) else {
+            return;
         };
-        let access = granted.leases.pop().map_or(Access::WRITE, |(_, access)| access);
-        let Request { caller, keyspace, body, .. } = &*request;
-        let allow = |users| self.rights.allow_keys(users, caller, *keyspace, (&keys, access));
-        if !host.users().is_some_and(allow) {
-            return host.requests.answer(id, term, Response::Error(RequestError::Denied));
+        if !next.is_empty() {
+            self.start_lookup(subrequests, (keyspace, lease), next);
         }
-        let ends_lease = matches!(body, Body::Write(command) if command.ends_lease().is_some());
-        // With several shards, no single one has all keys of the lease.
-        if ends_lease && host.keyspace(*keyspace).is_none_or(|it| it.spread().count == 1) {
-            request.lease_keys = Some(fingerprint_keys(&keys));
+        let Response::Service(Answer::Lease { keys, .. }) = &response else {
+            return current
+                .iter()
+                .for_each(|it| host.requests.answer(it.id, term, response.clone()));
+        };
+        // The keys are visited once for each caller, not for each request.
+        let (mut verdicts, mut fingerprint) = (BTreeMap::new(), None);
+        for mut check in current {
+            let access = check.granted.leases.pop().map_or(Access::WRITE, |(_, access)| access);
+            let Request { caller, body, lease_keys, .. } = &mut *check.request;
+            let allow = |users| self.rights.allow_keys(users, caller, keyspace, (keys, access));
+            let verdict = verdicts.entry((caller.clone(), access.read, access.write));
+            if !*verdict.or_insert_with(|| host.users().is_some_and(allow)) {
+                host.requests.answer(check.id, term, Response::Error(RequestError::Denied));
+                continue;
+            }
+            let ends_lease = matches!(body, Body::Write(command) if command.ends_lease().is_some());
+            // With several shards, no single one has all keys of the lease.
+            if ends_lease && host.keyspace(keyspace).is_none_or(|it| it.spread().count == 1) {
+                *lease_keys = Some(*fingerprint.get_or_insert_with(|| fingerprint_keys(keys)));
+            }
+            let id = check.id;
+            if host.requests.finish(id)
+                && let Err(why) = self.check_next_lease(host, subrequests, now, check)
+            {
+                host.requests.refuse(id, why);
+            }
         }
-        if host.requests.finish(id)
-            && let Err(why) = check_next_lease(host, subrequests, now, id, request, granted)
-        {
-            host.requests.refuse(id, why);
+    }
+
+    /// Waits for the keys of the next lease that must be checked, or resumes the request as authorized if none is left.
+    fn check_next_lease(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        mut check: LeaseCheck,
+    ) -> Result<(), RequestError> {
+        let Some((lease, _)) = check.granted.leases.last().copied() else {
+            check.request.auth_revision = Some(check.granted.revision);
+            subrequests.resume(check.id, check.request, None);
+            return Ok(());
+        };
+        host.requests.admit(now, check.id, GroupId::METADATA, size_of::<Request>())?;
+        let lease = (check.request.keyspace, lease);
+        match self.lookups.get_mut(&lease) {
+            Some(running) => running.next.push(check),
+            None => self.start_lookup(subrequests, lease, Vec::from([check])),
         }
+        Ok(())
+    }
+
+    /// Reads the keys of a lease for these requests.
+    fn start_lookup(
+        &mut self,
+        subrequests: &mut Subrequests,
+        (keyspace, lease): (KeyspaceId, i64),
+        current: Vec<LeaseCheck>,
+    ) {
+        self.lookups.insert((keyspace, lease), LeaseLookup { current, next: Vec::new() });
+        let lookup = LeaseQuery { id: lease, renew: false };
+        let query = match lease {
+            ALL_LEASES => Query::LeaseKeys(lookup, LeaseStatus::default()),
+            _ => Query::Lease(lookup),
+        };
+        let read = Request::new(Caller::Node, keyspace, Body::Read(query.into()));
+        subrequests.submit(read, Continuation::LeaseKeys(keyspace, lease));
     }
 
     /// Checks that the caller of a watch may read its keys.
@@ -196,31 +269,6 @@ impl Authorizer {
             out.push(Action::Identity(identity));
         }
     }
-}
-
-/// Reads the keys of the next lease that must be checked, or resumes the request as authorized if none is left.
-fn check_next_lease(
-    host: &mut ReplicaHost,
-    subrequests: &mut Subrequests,
-    now: Time,
-    id: RequestId,
-    mut request: Box<Request>,
-    granted: Granted,
-) -> Result<(), RequestError> {
-    let Some((lease, _)) = granted.leases.last().copied() else {
-        request.auth_revision = Some(granted.revision);
-        subrequests.resume(id, request, None);
-        return Ok(());
-    };
-    host.requests.admit(now, id, GroupId::METADATA, size_of::<Request>())?;
-    let lookup = LeaseQuery { id: lease, renew: false };
-    let query = match lease {
-        ALL_LEASES => Query::LeaseKeys(lookup, LeaseStatus::default()),
-        _ => Query::Lease(lookup),
-    };
-    let read = Request::new(Caller::Node, request.keyspace, Body::Read(query.into()));
-    subrequests.submit(read, Continuation::LeaseKeys { id, request, granted });
-    Ok(())
 }
 
 /// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove

@@ -12,7 +12,7 @@ use service::request::{Command, Envelope, Filter, Level, Query};
 
 /// The origin of a request. An external caller is always [`Caller::Anonymous`] or, once authenticated,
 /// [`Caller::User`].
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Caller {
     /// A client that is not authenticated.
     Anonymous,

@@ -4,11 +4,10 @@
 //! through the same pipeline as a client's request before the current event ends.
 
 use crate::request::{Request, WatchOpen};
-use crate::rights::Granted;
 use crate::wire::CallId;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use base::{GroupId, NodeId, RequestId, WatchKey};
+use base::{GroupId, KeyspaceId, NodeId, RequestId, WatchKey};
 use service::references::MissingReferences;
 
 /// Set in the id of every subrequest, and in no id of a client's request.
@@ -29,8 +28,8 @@ pub(crate) enum Continuation {
     UsersChanged(RequestId),
     /// A shard has applied the fence of a revocation, or has failed to.
     Fence(u64, GroupId),
-    /// The authorization of a request continues with the keys of a lease.
-    LeaseKeys { id: RequestId, request: Box<Request>, granted: Granted },
+    /// Authorizations continue with the keys of this lease.
+    LeaseKeys(KeyspaceId, i64),
     /// The metadata is now current, so a request for an unknown keyspace is routed again.
     Route { id: RequestId, request: Box<Request> },
     /// The same for a watch.

@@ -165,9 +165,9 @@ impl Lane {
             Continuation::Fence(number, group) => {
                 revocations.on_fence(host, number, group, &response)
             }
-            Continuation::LeaseKeys { id, request, granted } => {
+            Continuation::LeaseKeys(keyspace, lease) => {
                 let response = (term, response);
-                authorizer.on_lease_keys(host, subrequests, now, (id, request), granted, response);
+                authorizer.on_lease_keys(host, subrequests, now, (keyspace, lease), response);
             }
             Continuation::Route { id, request } => match response {
                 Response::Keyspaces(all) if all.iter().any(|it| it.id == request.keyspace) => {

@@ -1,7 +1,7 @@
 //! Users over whole clusters: what somebody has lost the right to is done nowhere any more.
 
 use crate::harness::links::Links;
-use crate::harness::{Cluster, KEYSPACE, about, get, put};
+use crate::harness::{Cluster, KEYSPACE, about, get, pair, put};
 use base::{GroupId, KeyspaceId, WatchKey};
 use bytes::Bytes;
 use journal::memory::MemoryDisk;
@@ -287,6 +287,33 @@ fn a_lease_is_its_keys() {
         assert_eq!(is_done(&more), may, "{more:?}");
         let revoked = cluster.answer(1, of(&ann, write(Command::LeaseRevoke { id })));
         assert_eq!(is_done(&revoked), may, "{revoked:?}");
+    }
+}
+
+/// Each request had its own list of the keys, so that a user without rights could take any amount of memory.
+#[test]
+fn requests_share_the_reading_of_a_lease_and_each_caller_gets_its_own_verdict() {
+    let mut cluster = secured();
+    let (ann, root) = (user("ann"), user("root"));
+    let write = |command: Command| about(KEYSPACE, Body::Write(command.into()));
+    let hang = |key: &str| write(Command::Put(Put { lease: Some(7), ..pair(key, "v") }));
+    let add = UsersChange::AddUser { name: "bob".into(), password: None };
+    change(&mut cluster, 0, add);
+    let grant = write(Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 600 }));
+    assert!(is_done(&cluster.answer(0, of(&ann, grant))));
+    assert!(is_done(&cluster.answer(0, of(&ann, hang("a1")))));
+    let revoke = of(&user("bob"), write(Command::LeaseRevoke { id: 7 }));
+    let mut both = || (cluster.ask(0, of(&ann, hang("a2"))), cluster.ask(0, revoke.clone()));
+    let asked: Vec<_> = (0..50).map(|_| both()).collect();
+    let Response::Status(status) = cluster.answer(0, of(&root, about(KEYSPACE, Body::Status)))
+    else {
+        panic!("no status")
+    };
+    assert_eq!(status.queues.asks, 100 + 1);
+    for (allowed, denied) in asked {
+        cluster.run(|it| it.replies.contains_key(&allowed) && it.replies.contains_key(&denied));
+        assert!(is_done(&cluster.replies[&allowed]));
+        assert_eq!(cluster.replies[&denied], Response::Error(RequestError::Denied));
     }
 }
 

@@ -42,6 +42,10 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Backups that are streamed at one time.
 const BACKUPS_MAX: usize = 4;
 
+/// Revocations that read or hold the keys of a lease for the audit log at one time, and how many keys do not count.
+const KEY_LISTS_MAX: usize = 32;
+const KEY_LIST_FREE: usize = 64;
+
 /// The services' shared handle to the node.
 #[derive(Clone, Debug)]
 pub(crate) struct Dispatcher {
@@ -59,6 +63,8 @@ pub(crate) struct Dispatcher {
     backups: Arc<Semaphore>,
     /// Held during a search for a lease in all keyspaces.
     searches: Arc<Semaphore>,
+    /// Limits the lists of keys that are held for the audit log.
+    key_lists: Arc<Semaphore>,
     authenticator: Arc<Authenticator>,
     logins: Arc<Logins>,
     audit: Option<Arc<Audit>>,
@@ -90,6 +96,7 @@ impl Dispatcher {
             leaderless_timeout,
             backups,
             searches,
+            key_lists: Arc::new(Semaphore::new(KEY_LISTS_MAX)),
             authenticator,
             logins,
             audit: None,
@@ -198,12 +205,15 @@ impl Dispatcher {
         bytes: usize,
     ) -> Result<(Response, Header), RequestError> {
         let mut record = self.audit().and_then(|audit| audit.record(&request));
+        let mut _turn = None;
         if let Some(record) = &mut record
             && let Some(lease) = self.audit().and_then(|audit| audit.revoked_lease(&request))
         {
+            let turn = self.key_lists.acquire().await;
             // A revocation whose keys cannot be logged is not submitted.
             let keys = self.keys_of(request.keyspace, lease).await;
             let keys = keys.inspect_err(|why| record.end(Err(&Status::from(*why).text)))?;
+            _turn = (keys.len() > KEY_LIST_FREE).then_some(turn);
             record.add_deleted(keys);
         }
         self.exchange(request, bytes, record).await
@@ -426,6 +436,27 @@ mod tests {
             panic!("{items:?}")
         };
         assert_eq!(request, forgotten);
+    }
+
+    /// A user without rights could make the node hold a list of all keys of a lease for each of its requests.
+    #[tokio::test]
+    async fn few_revocations_read_keys_for_the_audit_log_at_a_time() {
+        let (dispatcher, inbox, _open) = dispatcher();
+        let policy = crate::config::AuditConfig {
+            writes: true,
+            prefix: "none".into(),
+            ..Default::default()
+        };
+        let audit = Audit::open(policy, auth_disabled().0, Default::default()).unwrap();
+        let dispatcher = dispatcher.with_audit(Some(audit));
+        let revoke = Body::Write(kv::command::Command::LeaseRevoke { id: 7 }.into());
+        let revoke = Request::new(Caller::Anonymous, KeyspaceId::DEFAULT, revoke);
+        let all = (0..2 * KEY_LISTS_MAX).map(|_| Box::pin(dispatcher.request(revoke.clone(), 0)));
+        let mut all: Vec<_> = all.collect();
+        for asking in &mut all {
+            assert!(futures_util::FutureExt::now_or_never(asking).is_none());
+        }
+        assert_eq!(taken(&inbox).len(), KEY_LISTS_MAX);
     }
 
     #[tokio::test]

@@ -31,6 +31,7 @@ mod lock;
 mod maintenance;
 mod metadata;
 mod outgoing;
+mod pieces;
 mod pings;
 pub(crate) mod pool;
 mod recipe;

@@ -4,6 +4,7 @@
 use super::budget::{Account, Reservation};
 use super::deadline;
 use super::frame::{HEAD_BYTES, head, outgoing};
+use super::pieces::{self, Pieces};
 use super::send::{Patience, guarded, send};
 use super::trailers;
 use super::unary::{Method, UnaryCall};
@@ -90,6 +91,17 @@ impl UnaryReply {
         }
     }
 
+    /// Its encoding in pieces; none for a streamed range.
+    fn into_pieces(self) -> Pieces {
+        match self {
+            Self::Range(message) => pieces::of_range(message),
+            Self::Put(message) => pieces::whole(&message),
+            Self::DeleteRange(message) => pieces::of_deletion(message),
+            Self::Txn(message) => pieces::of_txn(message),
+            Self::Scan(..) => Box::new(std::iter::empty()),
+        }
+    }
+
     /// Sends the response until it is complete or cancelled. Returns the gRPC code.
     pub(super) async fn deliver(self, mut call: UnaryCall) -> Code {
         let share = Arc::clone(&call.share);
@@ -124,6 +136,10 @@ impl UnaryReply {
         call.large = None;
         let outcome = match self {
             Self::Scan(scan, header) => send_scan(call, *scan, header, reserved.into()).await,
+            // The budget counts only a part of it, so it must not be copied as a whole.
+            huge if bytes > reserved.amount() => {
+                send_pieces(call, bytes, huge.into_pieces(), reserved.into()).await
+            }
             whole => {
                 let frame = whole.frame(&mut BytesMut::new());
                 drop(whole);
@@ -174,6 +190,33 @@ fn budget_exhausted() -> Status {
 async fn send_whole(mut call: UnaryCall, frame: Bytes) -> Result<(), h2::Error> {
     let mut stream = call.begin()?;
     send(&mut stream, frame, &call.share, Patience::Limited).await?;
+    stream.send_trailers(trailers::ok())
+}
+
+/// Sends a message of `bytes` bytes, and encodes each part only when the client has taken the one before.
+async fn send_pieces(
+    mut call: UnaryCall,
+    bytes: usize,
+    pieces: Pieces,
+    reserved: Arc<Reservation>,
+) -> Result<(), h2::Error> {
+    let mut buffer = match head(bytes) {
+        Ok(head) => head.to_vec(),
+        Err(why) => {
+            call.refuse(&why);
+            return Ok(());
+        }
+    };
+    let mut stream = call.begin()?;
+    for piece in pieces {
+        buffer.extend_from_slice(&piece);
+        if buffer.len() >= PART_BYTES as usize {
+            let part = guarded(std::mem::take(&mut buffer).into(), Arc::clone(&reserved));
+            send(&mut stream, part, &call.share, Patience::Limited).await?;
+            yield_now().await;
+        }
+    }
+    send(&mut stream, guarded(buffer.into(), reserved), &call.share, Patience::Limited).await?;
     stream.send_trailers(trailers::ok())
 }
 

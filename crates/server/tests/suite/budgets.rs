@@ -310,3 +310,16 @@ fn watch_streams_that_are_not_read_are_reset_when_their_memory_is_needed() {
         assert_eq!(select_all(resets).await.0.unwrap(), Reason::INTERNAL_ERROR);
     });
 }
+
+/// Such a response counts as an eighth of the budget, and is therefore encoded while it is sent.
+#[test]
+fn a_response_that_is_larger_than_it_counts_arrives_whole() {
+    let world = filled("huge-response");
+    let all = wire::RangeRequest { range_end: "b".into(), ..range("a") };
+    let success = vec![wire::RequestOp { request: Some(Operation::RequestRange(all)) }; 16];
+    let read = frame(&wire::TxnRequest { success, ..Default::default() });
+    let done = world.run(async { call(&mut connect(&world).await, TXN, read).await });
+    assert_served(&done, 64 * MIB);
+    let response: wire::TxnResponse = prost::Message::decode(&done.body[5..]).unwrap();
+    assert_eq!(response.responses.len(), 16);
+}

@@ -1,0 +1,90 @@
+//! Encodes a response pair by pair, so that one of the size of a keyspace never exists as a whole.
+//!
+//! Protobuf allows fields in any order: each message is written without its list first, and then the list.
+
+use api::etcd::wire::etcdserverpb::response_op::Response;
+use api::etcd::wire::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
+use api::etcd::wire::mvccpb::KeyValue;
+use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint};
+use std::iter::once;
+use std::mem::take;
+
+/// Consecutive pieces of an encoded message. Together they have its `encoded_len`.
+pub(super) type Pieces = Box<dyn Iterator<Item = Vec<u8>> + Send>;
+
+pub(super) fn of_range(mut message: RangeResponse) -> Pieces {
+    let kvs = take(&mut message.kvs);
+    with_pairs(&message, 2, kvs)
+}
+
+pub(super) fn of_deletion(mut message: DeleteRangeResponse) -> Pieces {
+    let kvs = take(&mut message.prev_kvs);
+    with_pairs(&message, 3, kvs)
+}
+
+pub(super) fn of_txn(mut message: TxnResponse) -> Pieces {
+    let operations = take(&mut message.responses).into_iter();
+    let operations = operations.flat_map(|it| field(3, it, of_operation));
+    Box::new(once(message.encode_to_vec()).chain(operations))
+}
+
+pub(super) fn whole(message: &impl Message) -> Pieces {
+    Box::new(once(message.encode_to_vec()))
+}
+
+fn of_operation(operation: ResponseOp) -> Pieces {
+    match operation.response {
+        Some(Response::ResponseRange(range)) => field(1, range, of_range),
+        Some(Response::ResponseDeleteRange(deletion)) => field(3, deletion, of_deletion),
+        Some(Response::ResponseTxn(txn)) => field(4, txn, of_txn),
+        Some(Response::ResponsePut(_)) | None => whole(&operation),
+    }
+}
+
+fn with_pairs(rest: &impl Message, number: u32, kvs: Vec<KeyValue>) -> Pieces {
+    let pair = move |kv: KeyValue| [prefix(number, &kv), kv.encode_to_vec()];
+    Box::new(whole(rest).chain(kvs.into_iter().flat_map(pair)))
+}
+
+/// A nested message as the field with this number.
+fn field<M: Message>(number: u32, message: M, pieces: fn(M) -> Pieces) -> Pieces {
+    Box::new(once(prefix(number, &message)).chain(pieces(message)))
+}
+
+fn prefix(number: u32, message: &impl Message) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_key(number, WireType::LengthDelimited, &mut bytes);
+    encode_varint(message.encoded_len() as u64, &mut bytes);
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::etcd::wire::etcdserverpb::PutResponse;
+
+    #[test]
+    fn the_pieces_are_small_and_make_up_the_message() {
+        let kv = KeyValue { key: "k".into(), value: vec![7; 300].into(), ..Default::default() };
+        let kvs = vec![kv.clone(), KeyValue::default(), kv.clone()];
+        let range = RangeResponse { kvs: kvs.clone(), more: true, count: 9, ..Default::default() };
+        let deletion = DeleteRangeResponse { prev_kvs: kvs, deleted: 3, ..Default::default() };
+        let txn = |all: Vec<Response>| TxnResponse {
+            responses: all.into_iter().map(|it| ResponseOp { response: Some(it) }).collect(),
+            succeeded: true,
+            ..Default::default()
+        };
+        let inner = txn(vec![
+            Response::ResponseRange(range),
+            Response::ResponseRange(RangeResponse::default()),
+            Response::ResponseDeleteRange(deletion),
+            Response::ResponsePut(PutResponse { prev_kv: Some(kv), ..Default::default() }),
+        ]);
+        let message = txn(vec![Response::ResponseTxn(inner.clone()), Response::ResponseTxn(inner)]);
+        let pieces: Vec<_> = of_txn(message.clone()).collect();
+        assert!(pieces.iter().all(|piece| piece.len() < 400));
+        assert_eq!(pieces.concat().len(), message.encoded_len());
+        assert_eq!(TxnResponse::decode(&pieces.concat()[..]).unwrap(), message);
+    }
+}

@@ -73,6 +73,6 @@ impl WatchQueue {
         let pool = self.pool.as_ref().filter(|_| batch.own_bytes > UNCHARGED_BYTES)?;
         let address = Arc::as_ptr(batch).addr();
         let is_new = self.last_batch.swap(address, Relaxed) != address;
-        is_new.then(|| pool.try_charge(batch.own_bytes).map_err(drop))
+        is_new.then(|| pool.try_charge_item(batch.own_bytes).map_err(drop))
     }
 }

@@ -38,9 +38,14 @@ impl Pool {
     }
 
     /// Charges `bytes`, unless they exceed the limits.
-    pub(crate) fn try_charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, Status> {
+    pub(super) fn try_charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, Status> {
         let mut charge = self.nothing();
         charge.try_resize(bytes).map(|()| charge)
+    }
+
+    /// Like [`Self::try_charge`], for something that cannot be divided and must fit into an idle budget.
+    pub(crate) fn try_charge_item(self: &Arc<Self>, bytes: usize) -> Result<Charge, Status> {
+        self.try_charge(bytes.min(self.account.item_max()))
     }
 
     fn lock(&self) -> MutexGuard<'_, Balance> {
@@ -103,6 +108,15 @@ impl Drop for Charge {
 mod tests {
     use super::super::budget::{Budget, BudgetMeter, Limit};
     use super::*;
+
+    /// The events of one large revision would otherwise end a stream each time that it is resumed.
+    #[test]
+    fn an_item_of_any_size_fits_into_an_idle_budget() {
+        let budget = Budget::new(Limit { total: 8000, connection: 8000 }, BudgetMeter::default());
+        let pool = Pool::new(budget.account(None, [127, 0, 0, 1].into()), 0);
+        assert!(pool.try_charge(9000).is_err());
+        assert_eq!(pool.try_charge_item(9000).unwrap().bytes(), 1000);
+    }
 
     #[test]
     fn the_reservation_covers_the_charges_beyond_the_allowance_and_ends_with_them() {

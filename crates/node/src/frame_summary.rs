@@ -93,6 +93,7 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::Heartbeat { .. }
         | PeerMessage::Stamp(_)
         | PeerMessage::Acknowledged(_)
+        | PeerMessage::RolledBack { .. }
         | PeerMessage::Timeline(_)
         | PeerMessage::Lost { .. } => What::Heartbeat,
         PeerMessage::PositionQuery { .. } | PeerMessage::PositionAnswer(_) => What::Healing,

@@ -69,6 +69,7 @@ impl Outgoing {
             PeerMessage::PositionQuery { .. }
             | PeerMessage::PositionAnswer(_)
             | PeerMessage::Acknowledged(_)
+            | PeerMessage::RolledBack { .. }
             | PeerMessage::Timeline(_)
             | PeerMessage::Lost { .. } => Class::Urgent,
             PeerMessage::MemberAddress { .. }

@@ -48,6 +48,7 @@ const KIND_LOST: u8 = 23;
 const KIND_STAMP: u8 = 24;
 const KIND_ACKNOWLEDGED: u8 = 25;
 const KIND_TIMELINE: u8 = 26;
+const KIND_ROLLED_BACK: u8 = 27;
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -124,6 +125,7 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::PositionQuery { ctx } => put_number(frame, *ctx, KIND_POSITION_QUERY),
         PeerMessage::PositionAnswer(position) => put_position(frame, position),
         PeerMessage::Acknowledged(acknowledged) => put_acknowledged(frame, acknowledged),
+        PeerMessage::RolledBack { ballot } => put_rolled_back(frame, *ballot),
         PeerMessage::Timeline(timeline) => put_timeline(frame, timeline),
         PeerMessage::MemberAddress { node, urls } => {
             frame.put_u64(node.0);
@@ -223,17 +225,24 @@ fn put_timeline(frame: &mut Vec<u8>, timeline: &Timeline) -> u8 {
 }
 
 fn put_acknowledged(frame: &mut Vec<u8>, acknowledged: &Acknowledged) -> u8 {
-    let Acknowledged { ballot, place, incarnation } = *acknowledged;
+    let Acknowledged { ballot, place, incarnation, is_repairable } = *acknowledged;
     put_ballot(frame, ballot);
     put_ballot(frame, place.ballot);
     frame.put_u64(place.index.0);
+    frame.put_u8(u8::from(is_repairable));
     put_number(frame, incarnation, KIND_ACKNOWLEDGED)
+}
+
+fn put_rolled_back(frame: &mut Vec<u8>, ballot: Ballot) -> u8 {
+    put_ballot(frame, ballot);
+    KIND_ROLLED_BACK
 }
 
 fn take_acknowledged(body: &mut Reader) -> Result<Acknowledged, CodecError> {
     let ballot = take_ballot(body)?;
     let place = Place { ballot: take_ballot(body)?, index: Index(body.u64()?) };
-    Ok(Acknowledged { ballot, place, incarnation: body.u64()? })
+    let is_repairable = body.u8()? != 0;
+    Ok(Acknowledged { ballot, place, incarnation: body.u64()?, is_repairable })
 }
 
 fn put_stamp(frame: &mut Vec<u8>, Stamp { process, sent, echo }: Stamp) {
@@ -353,6 +362,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_POSITION_QUERY => PeerMessage::PositionQuery { ctx: body.u64()? },
         KIND_POSITION_ANSWER => PeerMessage::PositionAnswer(take_position(body)?),
         KIND_ACKNOWLEDGED => PeerMessage::Acknowledged(take_acknowledged(body)?),
+        KIND_ROLLED_BACK => PeerMessage::RolledBack { ballot: take_ballot(body)? },
         KIND_TIMELINE => PeerMessage::Timeline(Timeline::decode(body)?),
         KIND_MEMBER_ADDRESS => {
             PeerMessage::MemberAddress { node: NodeId(body.u64()?), urls: take_strings(body)? }
@@ -475,7 +485,9 @@ mod tests {
                 ballot,
                 place: last,
                 incarnation: 6,
+                is_repairable: true,
             })),
+            envelope(PeerMessage::RolledBack { ballot }),
             envelope(PeerMessage::Timeline(Timeline::starting_at(last))),
             envelope(PeerMessage::PositionQuery { ctx: 7 }),
             envelope(PeerMessage::PositionAnswer(SoFar {

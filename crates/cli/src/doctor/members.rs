@@ -64,6 +64,9 @@ pub(super) fn unconnected(cluster: &Cluster) -> Found {
     Some(findings.collect())
 }
 
+/// What a member says while it awaits a repair.
+const DAMAGED: &str = "this member lost part of its log";
+
 /// What a member says whose disk has stalled.
 const STALLED: &str = "the disk has not answered";
 
@@ -109,11 +112,15 @@ pub(super) fn troubles(cluster: &Cluster) -> Found {
                 let why = "no write can count on it, so the disks of the others have to answer";
                 (why, format!("{LOOK}{}", if enough { STOP } else { "" }))
             } else if node.has_diverged() {
-                let why = "another member went back to older data and voted, so the cluster has lost \
+                let why = "a member went back to older data and voted, so the cluster has lost \
                            acknowledged writes; this member may have the only copy";
                 let remedy = "keep its data directory. Stop it, and read its writes with: trimaran \
                               unsafe-recover DIR --into NEW (see docs/guides/damage.md)";
                 (why, remedy.to_owned())
+            } else if error.starts_with(DAMAGED) && !enough {
+                let remedy = "start all other members. If most have lost data, waiting does not help: keep \
+                              all data directories, and see docs/guides/damage.md";
+                ("its repair needs a leader that the others elect", remedy.to_owned())
             } else if error.starts_with(NO_VOTE) {
                 let remedy = format!(
                     "start all other members; if it stays so, its disk was replaced: trimaran member \
@@ -195,6 +202,16 @@ mod tests {
         let found = &troubles(&cluster(some)).unwrap()[0];
         assert_eq!(found.what, "n2: the disk has not answered for 12 s");
         assert!(found.remedy.contains("stop the node"), "{found:?}");
+    }
+
+    /// With two of three logs damaged it said "until that is over", of a repair that could never begin.
+    #[test]
+    fn a_repair_without_a_leader_is_not_promised() {
+        let mut some = nodes(3);
+        some[0].status.as_mut().unwrap().errors = vec![format!("{DAMAGED} and is left out")];
+        assert!(!troubles(&cluster(some.clone())).unwrap()[0].remedy.contains("damage.md"));
+        some.iter_mut().for_each(|node| node.status.as_mut().unwrap().leader = 0);
+        assert!(troubles(&cluster(some)).unwrap()[0].remedy.contains("damage.md"));
     }
 
     /// With two of three disks hung it was told to stop the nodes: the third cannot go on alone.

@@ -57,11 +57,12 @@ impl Repair {
         self.divergence.as_deref()
     }
 
-    /// One replica lacks what it has acknowledged, so all may have forgotten promises: they share a disk.
+    /// The replica of `group` lacks what it has acknowledged, so all may have forgotten promises: they share a disk.
     pub(crate) fn on_rollback(
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
+        group: GroupId,
         why: String,
         out: &mut Vec<Action>,
     ) {
@@ -77,7 +78,7 @@ impl Repair {
             }
         }
         let ctx = host.prng.next();
-        host.for_all_replicas(now, out, |replica, turn| replica.lose_vote(turn, ctx));
+        host.for_all_replicas(now, out, |replica, turn| replica.lose_vote(turn, ctx, group));
     }
 
     /// Records that the node has stopped serving, also for its later starts.

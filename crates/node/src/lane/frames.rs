@@ -98,7 +98,9 @@ impl Lane {
                     replica.on_message(turn, from, incarnation, message)
                 });
                 match handled.ok_or("unknown group")? {
-                    Some(Rollback::Own(why)) => control.repair.on_rollback(host, now, why, out),
+                    Some(Rollback::Own(why)) => {
+                        control.repair.on_rollback(host, now, group, why, out)
+                    }
                     Some(Rollback::Diverged(why)) => self.on_diverged(now, why, out),
                     None => {}
                 }

@@ -26,8 +26,12 @@ impl Replica {
                 let why = "it has committed other entries";
                 turn.out.push(Action::Note(Note::Dropped { from, why }));
             }
-            PeerMessage::Acknowledged(it) => return self.on_acknowledged(from, it),
-            message => self.dispatch(turn, from, incarnation, message),
+            PeerMessage::Acknowledged(it) => return self.on_acknowledged(turn, from, it),
+            PeerMessage::RolledBack { ballot } => self.on_rolled_back(turn, ballot),
+            message => {
+                self.challenge_stranger(turn, from);
+                self.dispatch(turn, from, incarnation, message);
+            }
         }
         None
     }
@@ -86,6 +90,7 @@ impl Replica {
             }
             // The caller or the lane handles these.
             PeerMessage::Acknowledged(_)
+            | PeerMessage::RolledBack { .. }
             | PeerMessage::Timeline(_)
             | PeerMessage::IncarnationQuery
             | PeerMessage::IncarnationAnswer { .. }

@@ -9,7 +9,7 @@ use crate::wire::{Acknowledged, PeerMessage};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use base::{Index, NodeId, mutant};
+use base::{Ballot, GroupId, Index, NodeId, mutant};
 use consensus::contract::Input;
 use consensus::entry::Place;
 use consensus::heal::Healing;
@@ -20,7 +20,7 @@ use consensus::quorum::Quorum;
 pub(crate) enum Rollback {
     /// This node lacks entries that it has acknowledged.
     Own(String),
-    /// A quorum has committed other entries than this replica.
+    /// Other replicas have committed other entries, and this one must stop.
     Diverged(String),
 }
 
@@ -31,19 +31,29 @@ impl Replica {
         let log = &self.log;
         if let Some(place) = log.protocol().acknowledged(peer).filter(|it| lacks(last, *it)) {
             let (ballot, incarnation) = (log.lead.ballot, log.members().incarnation(peer));
-            let acknowledged = Acknowledged { ballot, place, incarnation };
+            let acknowledged =
+                Acknowledged { ballot, place, incarnation, is_repairable: self.can_repair(peer) };
             log.send(turn, peer, PeerMessage::Acknowledged(acknowledged));
         }
     }
 
     /// Judges such a reminder. Only a later leadership can take acknowledged entries out of a log.
-    pub(super) fn on_acknowledged(&self, from: NodeId, it: Acknowledged) -> Option<Rollback> {
-        let (log, Acknowledged { ballot, place, incarnation }) = (&self.log, it);
+    pub(super) fn on_acknowledged(
+        &self,
+        turn: &mut TurnContext<'_>,
+        from: NodeId,
+        it: Acknowledged,
+    ) -> Option<Rollback> {
+        let (log, Acknowledged { ballot, place, incarnation, is_repairable }) = (&self.log, it);
         let last = log.protocol().last();
         let is_about_me = incarnation == 0 || incarnation == log.sender.incarnation.0;
         let is_lost = log.protocol().status().ballot <= ballot && lacks(last, place);
-        let is_news = is_about_me && is_lost && !self.non_voting && self.can_be_repaired();
-        mutant!(RollbackIgnored, is_news, false).then(|| {
+        let is_news = is_about_me && is_lost && !self.non_voting;
+        let is_news = mutant!(RollbackIgnored, is_news, false);
+        if is_news && !is_repairable {
+            log.send(turn, from, PeerMessage::RolledBack { ballot });
+        }
+        (is_news && is_repairable).then(|| {
             Rollback::Own(format!(
                 "the data directory is older than what this node has acknowledged: node {from} has \
                  its acknowledgement of {} up to {}, and its log ends at {}",
@@ -52,15 +62,29 @@ impl Replica {
         })
     }
 
-    /// Whether the group can have a leader without this replica's vote, which a repair needs.
-    fn can_be_repaired(&self) -> bool {
-        let members = self.log.members();
-        members.voters().is_empty() || members.are_enough(Quorum::Lead, |id| id != self.log.me)
+    /// A follower that cannot be repaired has confirmed its loss. The leader steps down, because the next leadership
+    /// assumes nothing about that log. It does so only if no leader can be elected without its own vote.
+    pub(super) fn on_rolled_back(&mut self, turn: &mut TurnContext<'_>, ballot: Ballot) {
+        let log = &self.log;
+        let leads = log.leader() == Some(log.me) && log.lead.ballot == ballot;
+        if leads && !log.members().are_enough(Quorum::Lead, |id| id != log.me) {
+            self.step(turn, Input::LoseVote);
+            self.step(turn, Input::RegainVote);
+        }
     }
 
-    /// Begins a repair from peers. The log is kept: it is a state that this replica was once in.
-    pub(crate) fn lose_vote(&mut self, turn: &mut TurnContext<'_>, ctx: u64) {
-        if self.healing.is_none() && self.can_be_repaired() {
+    /// Whether the group can elect and commit without this node, which a repair of it needs.
+    fn can_repair(&self, node: NodeId) -> bool {
+        let members = self.log.members();
+        let is_enough = |quorum| members.are_enough(quorum, |id| id != node);
+        members.voters().is_empty() || is_enough(Quorum::Lead) && is_enough(Quorum::Commit)
+    }
+
+    /// Begins a repair from peers. The log is kept: it is a state that this replica was once in. In the group
+    /// `reminded` the leader has judged that a repair is possible; this replica's own membership may be outdated.
+    pub(crate) fn lose_vote(&mut self, turn: &mut TurnContext<'_>, ctx: u64, reminded: GroupId) {
+        let is_repairable = self.log.sender.group == reminded || self.can_repair(self.log.me);
+        if self.healing.is_none() && is_repairable {
             self.non_voting = true;
             self.healing = Some(Healing::new(ctx, self.log.me, self.log.members().clone()));
             self.step(turn, Input::LoseVote);
@@ -81,6 +105,19 @@ impl Replica {
         turn.outgoing.send_over(class, self.log.sender, peer, message);
     }
 
+    /// Shows the timeline to a node that takes itself for a member, if this one knows no other voter. That node's own
+    /// timeline was dropped, because it came from a stranger; it sends it again if the two contradict each other.
+    pub(super) fn challenge_stranger(&self, turn: &mut TurnContext<'_>, peer: NodeId) {
+        let is_alone = self.log.sender.group == GroupId::METADATA && self.is_sole_voter();
+        if is_alone && !self.log.participants().contains(&peer) {
+            self.send_timeline(turn, peer, Class::Urgent);
+        }
+    }
+
+    fn is_sole_voter(&self) -> bool {
+        self.log.members().voters() == [self.log.me]
+    }
+
     fn timeline(&self) -> Timeline {
         let (log, mut timeline) = (&self.log, self.state.timeline.clone());
         let is_current = log.leader().is_some() && log.lead.ballot == self.state.place.ballot;
@@ -89,7 +126,8 @@ impl Replica {
     }
 
     /// Compares a peer's timeline with this one. Two replicas that contradict each other ignore each other, and one
-    /// that a quorum contradicts stops.
+    /// that a quorum contradicts stops. So does a sole voter that anybody contradicts: it may have gone back to the time
+    /// before the others joined, and would never be outvoted.
     pub(super) fn on_timeline(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -110,7 +148,7 @@ impl Replica {
         let members = self.log.members();
         let is_outvoted = !members.voters().is_empty()
             && members.are_enough(Quorum::Lead, |id| self.contradicted.contains_key(&id));
-        is_outvoted.then(|| {
+        (is_outvoted || self.is_sole_voter()).then(|| {
             let from = self.contradicted.values().copied().min().unwrap_or(Index::ZERO);
             let peers: Vec<String> = self.contradicted.keys().map(ToString::to_string).collect();
             Rollback::Diverged(format!(

@@ -124,6 +124,11 @@ pub(crate) enum PeerMessage {
     PositionAnswer(SoFar),
     /// Reminds a follower whose log seems too short of what it has acknowledged.
     Acknowledged(Acknowledged),
+    /// Answers that reminder: the entries are lost, and no repair is possible.
+    RolledBack {
+        /// The ballot of the reminder.
+        ballot: Ballot,
+    },
     /// The leaderships whose entries the sender has applied.
     Timeline(Timeline),
     /// Announces a member that the receiver may not know: the sender or the leader.
@@ -176,6 +181,8 @@ pub(crate) struct Acknowledged {
     pub(crate) place: Place,
     /// Which of the node's successive replicas is meant; 0 if the members name none.
     pub(crate) incarnation: u64,
+    /// Whether the group can elect and commit without the follower, by the leader's membership.
+    pub(crate) is_repairable: bool,
 }
 
 /// Identifies a forwarded command, uniquely across restarts of the forwarding node.

@@ -210,7 +210,8 @@ impl Cluster {
         self.peers.push(BTreeSet::new());
         let options = (self.options)(NAMES[at], self.seed(at));
         let cluster = self.nodes.iter().flatten().next().unwrap().cluster;
-        let joining = Joining { cluster, me, protocol: protocol(), members };
+        let protocol = options.protocol.unwrap_or_else(protocol);
+        let joining = Joining { cluster, me, protocol, members };
         self.boot(at, &BootOptions { joining: Some(joining), ..options });
         at
     }

@@ -1,7 +1,7 @@
 //! Disks that forget without leaving damage behind: a log that lost its end, and a data directory that went back to an
 //! older copy. `leader`, `victim` and `other` are the three nodes; the victim's disk forgets.
 
-use crate::harness::{Cluster, KEYSPACE, get, options, put, revision};
+use crate::harness::{Cluster, KEYSPACE, get, options, plain, put, revision};
 use base::{GroupId, Lsn, WatchKey};
 use journal::disk::{Disk, DiskOp};
 use journal::lost::DIVERGED_FILE;
@@ -9,7 +9,8 @@ use journal::memory::MemoryDisk;
 use kv::watch::WatchFilter;
 use node::boot::{BootOptions, ProtocolKind, boot};
 use node::event::{
-    Caller, Event, Filter, KeyRange, Level, Note, RequestError, Response, WatchEvent, WatchOpen,
+    Body, Caller, Event, Filter, KeyRange, Level, MemberChange, Note, RequestError, Response,
+    WatchEvent, WatchOpen,
 };
 use std::time::Duration;
 
@@ -195,6 +196,94 @@ fn a_follower_that_went_back_has_no_vote_until_all_have_answered() {
         cluster.start(victim);
         cluster.start(other);
         cluster.run(is_whole);
+    }
+}
+
+/// Waits until every running node knows of so many voters, and no others.
+fn await_voters(cluster: &mut Cluster, count: usize) {
+    cluster.run(|cluster| {
+        let lanes = cluster.nodes.iter().flatten().map(|it| &it.lane);
+        let mut members = lanes.flat_map(|lane| GROUPS.map(|group| lane.members(group)));
+        members.all(|it| it.is_some_and(|it| !it.is_joint() && it.voters().len() == count))
+    });
+    wait(cluster, 1);
+}
+
+/// Has the leader remove a follower for good.
+fn remove(cluster: &mut Cluster, leader: usize, at: usize) {
+    let change = MemberChange::Remove(cluster.nodes[at].as_ref().unwrap().me);
+    let removed = cluster.answer(leader, plain(Body::ChangeMembers(change)));
+    assert!(!matches!(removed, Response::Error(_)), "{removed:?}");
+    wait(cluster, 5);
+    if cluster.nodes[at].is_some() {
+        cluster.kill(at);
+    }
+    await_voters(cluster, cluster.nodes.iter().flatten().count());
+}
+
+/// Adds a voter, and returns where it is.
+fn grow(cluster: &mut Cluster, at: usize) -> usize {
+    let peer_urls = vec![format!("http://{}:2380", ["d", "e"][cluster.nodes.len() - 3])];
+    let add = plain(Body::ChangeMembers(MemberChange::Add { peer_urls, learner: false }));
+    let Response::Joined { node, members } = cluster.answer(at, add) else { panic!("refused") };
+    let joined = cluster.join(node, members);
+    await_voters(cluster, cluster.nodes.iter().flatten().count());
+    joined
+}
+
+/// Writes `owner=alice`, and then starts a node from this disk.
+fn go_back(cluster: &mut Cluster, at: usize, copy: MemoryDisk) {
+    fill(cluster, at, 20);
+    revision(&cluster.put(at, "owner", "alice"));
+    wait(cluster, 1);
+    cluster.kill(at);
+    cluster.disks[at] = copy;
+    cluster.start(at);
+}
+
+/// No repair is possible there. The follower never caught up, so nothing could be written.
+#[test]
+fn one_of_two_voters_that_went_back_catches_up() {
+    for (mut cluster, [leader, victim, other]) in clusters() {
+        remove(&mut cluster, leader, other);
+        let copy = cluster.disks[victim].clone();
+        go_back(&mut cluster, victim, copy);
+        cluster.run(is_whole);
+        wait(&mut cluster, 2);
+        assert_eq!(owner(&mut cluster, victim), "alice");
+        revision(&cluster.put(leader, "owner", "bob"));
+    }
+}
+
+/// By the membership in its copy no repair was possible, so it never caught up, and still counted as a spare.
+#[test]
+fn a_follower_that_went_back_to_a_smaller_cluster_is_repaired() {
+    for (mut cluster, [leader, victim, other]) in clusters() {
+        remove(&mut cluster, leader, other);
+        let copy = cluster.disks[victim].clone();
+        let joined = grow(&mut cluster, leader);
+        go_back(&mut cluster, victim, copy);
+        cluster.run(|cluster| cluster.notes.contains(&(victim, Note::Healed)) && is_whole(cluster));
+        cluster.kill(joined);
+        revision(&cluster.put(victim, "owner", "bob"));
+    }
+}
+
+/// It was its own majority, and acknowledged writes beside the real cluster for ever.
+#[test]
+fn a_member_that_went_back_to_being_the_only_one_stops() {
+    for (mut cluster, [first, victim, other]) in clusters() {
+        remove(&mut cluster, first, victim);
+        remove(&mut cluster, first, other);
+        let copy = cluster.disks[first].clone();
+        let joined = [grow(&mut cluster, first), grow(&mut cluster, first)];
+        go_back(&mut cluster, first, copy);
+        cluster.run(|cluster| cluster.nodes[first].as_ref().unwrap().lane.has_diverged());
+        assert_eq!(cluster.put(first, "owner", "bob"), Response::Error(RequestError::NoLeader));
+        wait(&mut cluster, 5);
+        for at in joined {
+            assert_eq!(owner(&mut cluster, at), "alice");
+        }
     }
 }
 

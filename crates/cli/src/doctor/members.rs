@@ -55,7 +55,10 @@ pub(super) fn clusters(cluster: &Cluster) -> Found {
 /// Members that answer and do not reach each other.
 pub(super) fn unconnected(cluster: &Cluster) -> Found {
     let links = cluster.cluster_health.cluster_status.as_ref()?.broken_links();
-    let findings = links.into_iter().map(|(a, b)| {
+    // A member that has stopped serving has cut its links itself.
+    let nodes = &cluster.cluster_health.nodes;
+    let serves = |id: u64| !nodes.iter().any(|it| it.member.id == id && it.has_diverged());
+    let findings = links.into_iter().filter(|(a, b)| serves(*a) && serves(*b)).map(|(a, b)| {
         let what = format!("{} and {} do not reach each other", cluster.name(a), cluster.name(b));
         let why = "after the loss of other nodes they may be needed for one majority";
         let remedy = "try the network between the two, in both directions, at their peer URLs";

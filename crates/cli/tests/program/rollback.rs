@@ -232,6 +232,7 @@ fn a_member_whose_writes_are_contradicted_stops_and_keeps_them() {
             "{doctor}"
         );
         assert!(!doctor.contains("member remove"), "{doctor}");
+        assert!(!doctor.contains("do not reach each other"), "{doctor}");
         assert_eq!(servers.ask_all(&["get", "owner"]).ok(), "owner\nbob\n");
 
         servers.stop(leader, Signal::TERM);

@@ -189,6 +189,10 @@ fn put_number(frame: &mut Vec<u8>, number: u64, kind: u8) -> u8 {
     kind
 }
 
+fn take_offer(body: &mut Reader) -> Result<Offer, CodecError> {
+    Ok(Offer { id: take_id(body)?, index: Index(body.u64()?), bytes: body.u64()? })
+}
+
 fn put_offer(frame: &mut Vec<u8>, Offer { id, index, bytes }: &Offer) -> u8 {
     frame.extend_from_slice(&id.0);
     frame.put_u64(index.0);
@@ -341,11 +345,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_NO_LEADER_ANSWER => {
             PeerMessage::LeaderAnswer { call_id: take_call_id(body)?, answer: None }
         }
-        KIND_OFFER => PeerMessage::Offer(Offer {
-            id: take_id(body)?,
-            index: Index(body.u64()?),
-            bytes: body.u64()?,
-        }),
+        KIND_OFFER => PeerMessage::Offer(take_offer(body)?),
         KIND_CHUNK_REQUEST => PeerMessage::ChunkRequest { id: take_id(body)? },
         KIND_PART => PeerMessage::Part { id: take_id(body)?, plain: body.rest() },
         KIND_GONE => PeerMessage::Gone { id: take_id(body)? },

@@ -1,7 +1,6 @@
 //! The binary `trimaran`: a server, a dev cluster, the commands of etcdctl, the simulator and a
 //! load generator.
 
-mod allocator;
 mod args;
 mod caller;
 mod certs;
@@ -31,6 +30,11 @@ use command::lock::guard;
 use failure::Failure;
 use std::ffi::OsString;
 use std::process::ExitCode;
+
+/// Requests are made and dropped by several threads at once, which the system's allocator is slow at.
+/// `.cargo/config.toml` configures it.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();

@@ -121,13 +121,6 @@ impl Job {
         Self::new(JobKind::Drop(Some(Box::new(machine))))
     }
 
-    /// Whether the job frees a whole state. The driver should then return the memory to the operating system: the
-    /// next job may build another one.
-    #[must_use]
-    pub const fn frees_state(&self) -> bool {
-        matches!(self.kind, JobKind::Drop(_))
-    }
-
     /// Returns the next operation, or `None` once the job has finished or failed. The caller must report the result
     /// to [`Job::on_done`] before calling this again.
     pub fn next_op(&mut self) -> Option<DiskOp> {

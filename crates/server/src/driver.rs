@@ -71,8 +71,6 @@ pub(crate) struct Waiters {
 impl EventLoop for Driver {
     fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
         let now = clock::now();
-        // The first turn replays the log, and frees what that compacts of the state which another thread has loaded.
-        let _eager = (self.last_turn == Time::ZERO).then(crate::memory::EagerRelease::begin);
         for item in batch.drain(..) {
             let Some(event) = self.waiting.register(item) else {
                 // The log thread finishes what it was given before it exits.

@@ -1,13 +1,10 @@
-//! How much memory a node needs and may use, and the way to return freed memory to the operating system.
+//! How much memory a node needs and may use.
 
 use std::fs;
 use std::path::Path;
-use std::sync::OnceLock;
 
 /// What a node needs beside its data, however little that is: the end of the log, requests, buffers and the program.
 const MARGIN_BYTES_MIN: u64 = 256 << 20;
-
-static SET_EAGER: OnceLock<fn(bool)> = OnceLock::new();
 
 /// The memory that a node needs for so many bytes of data and history.
 #[must_use]
@@ -54,31 +51,6 @@ fn limit_under(root: &Path) -> Option<u64> {
         }
     }
     Some(lowest)
-}
-
-/// Names the function that tells the program's allocator whether to return free pages to the operating system at
-/// once, those that it holds already included.
-pub fn set_allocator_control(set_eager: fn(bool)) {
-    // A program has one allocator.
-    let _ = SET_EAGER.set(set_eager);
-}
-
-/// While this exists, free pages go back to the operating system at once. Otherwise an allocator keeps them for a while
-/// for the threads that had used them, and a state that another thread builds would come on top.
-#[derive(Debug)]
-pub(crate) struct EagerRelease(());
-
-impl EagerRelease {
-    pub(crate) fn begin() -> Self {
-        SET_EAGER.get().into_iter().for_each(|set_eager| set_eager(true));
-        Self(())
-    }
-}
-
-impl Drop for EagerRelease {
-    fn drop(&mut self) {
-        SET_EAGER.get().into_iter().for_each(|set_eager| set_eager(false));
-    }
 }
 
 #[cfg(test)]

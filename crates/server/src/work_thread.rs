@@ -3,7 +3,6 @@
 use crate::disk::RealDisk;
 use crate::inbox::Inbox;
 use crate::item::InboxItem;
-use crate::memory::EagerRelease;
 use crate::threads::{self, Breakdown, Handle};
 use journal::disk::Disk;
 use node::event::Event;
@@ -34,12 +33,7 @@ fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox) {
                     job.on_done(disk.perform(op));
                     jobs.push_back(job);
                 }
-                None => {
-                    if job.frees_state() {
-                        drop(EagerRelease::begin());
-                    }
-                    inbox.push(InboxItem::Event(Event::JobDone(job.finish())));
-                }
+                None => inbox.push(InboxItem::Event(Event::JobDone(job.finish()))),
             }
             loop {
                 match waiting.try_recv() {

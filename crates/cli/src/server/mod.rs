@@ -57,7 +57,6 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     if resolved.joins {
         join::prepare(resolved.join.as_deref(), &mut config)?;
     }
-    server::memory::set_allocator_control(crate::allocator::set_eager);
     stop::serve(config)
 }
 

@@ -25,6 +25,7 @@ const FOREIGN: &[(&str, &str)] = &[
     ("member/wal", "etcd"),
     ("member/snap", "etcd"),
     ("snap/db", "etcd"),
+    ("../../member/snap/db", "etcd"),
     ("version-2", "ZooKeeper"),
     ("raft/raft.db", "Consul"),
     ("raft/wal", "Consul"),

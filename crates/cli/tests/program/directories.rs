@@ -54,6 +54,7 @@ fn the_data_directory_of_etcd_is_refused_and_not_touched() {
     for words in [
         &["server", "--data-dir", text(&data)][..],
         &[&["server", "--data-dir", text(&data)][..], &https].concat(),
+        &["server", "--data-dir", text(&data.join("member/wal"))],
         // etcd's own default, as when only the program was replaced.
         &["server", "--name", "n1"],
         &["unsafe-recover", text(&data)],

@@ -1,16 +1,21 @@
 //! `lock` and `elect`: one has it, the others wait, and whoever dies gives it up.
 
-use crate::harness::{Cluster, Output, Running, command, lives, send, wait_until};
+use crate::harness::{
+    Cluster, Output, Running, command, lives, program, send, wait_until, without_our_words,
+};
 use rustix::process::Signal;
 use std::fs::File;
+use std::process::Command;
 
 fn ask(at: &str, words: &[&str]) -> Output {
     let mut command = command();
     command.args(["--endpoints", at]).args(words).output().expect("the program runs").into()
 }
 
+/// The program leaves a signal ignored that it inherits so, as it would if the tests ran under `nohup`.
 fn start(at: &str, words: &[&str]) -> Running {
-    let mut command = command();
+    let mut command = without_our_words(Command::new("env"));
+    command.args(["--default-signal=HUP", &program()]);
     command.args(["--endpoints", at]).args(words);
     Running::start(command)
 }

@@ -174,9 +174,12 @@ impl ControlPlane {
         host: &mut ReplicaHost,
         now: Time,
         kept: StoredCheckpoint,
+        out: &mut Vec<Action>,
     ) {
+        let group = kept.contents.group;
         // A node that may have lost a disk does not know how it has voted.
         self.shards.start_replica(host, now, kept, !self.repair.may_vote());
+        self.repair.on_new_replica(host, now, group, out);
         self.membership.on_new_replica();
     }
 

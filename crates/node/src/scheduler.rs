@@ -89,7 +89,7 @@ impl JobScheduler {
                 let group = kept.contents.group;
                 host.space.on_checkpoint(group);
                 if control.shards.is_creating(group) {
-                    control.on_shard_created(host, now, kept);
+                    control.on_shard_created(host, now, kept, out);
                 } else {
                     host.with_replica(now, out, group, |it, turn| it.on_checkpoint(turn, kept));
                 }

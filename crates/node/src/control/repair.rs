@@ -1,6 +1,7 @@
 //! Gives a node its vote back after it has started with a new disk ([`crate::eligibility`]) or a damaged log
 //! ([`consensus::heal`]), and takes it away when its peers show that data was lost ([`crate::replica::rollback`]).
 
+use super::shards::ShardReconciler;
 use crate::eligibility::Eligibility;
 use crate::event::{Action, Note};
 use crate::host::ReplicaHost;
@@ -79,6 +80,26 @@ impl Repair {
         }
         let ctx = host.prng.next();
         host.for_all_replicas(now, out, |replica, turn| replica.lose_vote(turn, ctx, group));
+    }
+
+    /// A replica that is created during a repair may replace one that an older copy of the directory lacks. It is then
+    /// repaired too, if the shard's other holders are a majority.
+    pub(super) fn on_new_replica(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        group: GroupId,
+        out: &mut Vec<Action>,
+    ) {
+        let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
+        if matches!(self.damage, Some((_, RepairStage::CatchingUp)))
+            && shard.is_some_and(|shard| shard.nodes.len() >= 3)
+        {
+            let ctx = host.prng.next();
+            host.with_replica(now, out, group, |it, turn| {
+                it.lose_vote(turn, ctx, GroupId::METADATA)
+            });
+        }
     }
 
     /// Records that the node has stopped serving, also for its later starts.
@@ -181,7 +202,8 @@ impl Repair {
             for Replica { healing, log, .. } in host.groups.all_mut() {
                 complete &= healing.as_mut().is_none_or(|it| it.is_whole(&log.protocol().status()));
             }
-            if complete {
+            // An older copy of the directory lacks the shards that the node has got since.
+            if complete && ShardReconciler::has_all(host) {
                 host.for_all_replicas(now, out, |it, turn| it.step(turn, Input::PersistVote));
                 *stage = RepairStage::PersistingVotes(host.wal.last_lsn());
             }

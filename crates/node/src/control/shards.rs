@@ -101,6 +101,15 @@ impl ShardReconciler {
         self.creating.contains_key(&group)
     }
 
+    /// Whether every shard that the current metadata assigns to this node has a running replica.
+    pub(super) fn has_all(host: &ReplicaHost) -> bool {
+        let is_current =
+            host.groups.get(GroupId::METADATA).is_some_and(|it| it.reads.has_recovered());
+        let is_missing =
+            |shard: &Shard| shard.since(host.own.me).is_some() && !host.groups.has(shard.group);
+        is_current && host.metadata().is_some_and(|it| !it.keyspaces().shards().any(is_missing))
+    }
+
     /// Drops the votes and log records of deleted shards, once their checkpoints, which need the records, are gone.
     fn forget_deleted(&mut self, host: &mut ReplicaHost) {
         self.retained_votes.retain(|group, _| {

@@ -12,6 +12,7 @@ use node::event::{
     Body, Caller, Event, Filter, KeyRange, Level, MemberChange, Note, RequestError, Response,
     WatchEvent, WatchOpen,
 };
+use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use std::time::Duration;
 
 const GROUPS: [GroupId; 2] = [GroupId::METADATA, GroupId::DEFAULT];
@@ -456,5 +457,31 @@ fn a_checkpoint_that_goes_bad_while_its_node_runs_is_replaced() {
         cluster.start(victim);
         cluster.run(is_whole);
         assert!(cluster.notes.iter().any(|(_, it)| matches!(it, Note::CheckpointDamaged { .. })));
+    }
+}
+
+/// It ended its repair first, and then created the shard as a voter with an empty log.
+#[test]
+fn a_shard_that_the_older_copy_lacks_is_repaired_too() {
+    for (mut cluster, [leader, victim, _]) in clusters() {
+        let copy = cluster.disks[victim].clone();
+        let new = NewKeyspace {
+            name: "orders".into(),
+            service: ServiceKind::Etcd,
+            shards: 1,
+            replicas: Some(3),
+            partition: Partition { delimiter: b'/', depth: 1 },
+            protocol: None,
+        };
+        cluster.answer(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        let shard = GroupId::DEFAULT.next();
+        let applied =
+            |cluster: &Cluster, at: usize| cluster.nodes[at].as_ref()?.lane.applied(shard);
+        cluster.run(|cluster| applied(cluster, victim).is_some_and(|index| index.0 > 0));
+        let acknowledged = applied(&cluster, victim).unwrap();
+        go_back(&mut cluster, victim, copy);
+        cluster.run(|cluster| cluster.notes.contains(&(victim, Note::Healed)));
+        let status = cluster.nodes[victim].as_ref().unwrap().lane.protocol_status(shard);
+        assert!(status.is_some_and(|it| it.confirmed >= acknowledged), "{status:?}");
     }
 }

@@ -33,7 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Named figures in milliseconds; lower is better.
 type Figures = Vec<(&'static str, f64)>;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Workload {
     Keys,
     Prefixes,
@@ -41,6 +41,12 @@ enum Workload {
 }
 
 pub(crate) fn run(words: &[&str]) -> Outcome {
+    let (only, words) = match words {
+        ["keys", rest @ ..] => (Some(Workload::Keys), rest),
+        ["prefixes", rest @ ..] => (Some(Workload::Prefixes), rest),
+        ["history", rest @ ..] => (Some(Workload::History), rest),
+        _ => (None, words),
+    };
     let options = Options::parse(words)?;
     let place = prepare(&options)?;
     let workloads = [
@@ -48,7 +54,8 @@ pub(crate) fn run(words: &[&str]) -> Outcome {
         (Workload::Prefixes, "10,000 watched prefixes, one put at a time"),
         (Workload::History, "200 watches of one key each that start 50,000 revisions back"),
     ];
-    for (workload, name) in workloads {
+    for (workload, name) in workloads.into_iter().filter(|it| only.is_none_or(|only| only == it.0))
+    {
         println!("{name}");
         let mut runs = [Vec::new(), Vec::new()];
         for pair in 0..options.pairs {

@@ -45,7 +45,7 @@ Usage: cargo run --release --manifest-path bench/Cargo.toml -- <COMMAND>
   watch [--watchers N] [--rate N] [--seconds N] ...
                        many watchers with open-loop puts, for Trimaran and etcd: put latency,
                        memory and watcher lag
-  events [--pairs N] [--seconds N]
+  events [keys|prefixes|history] [--pairs N] [--seconds N]
                        time from a put to its event with 100,000 watched keys and with 10,000
                        watched prefixes, and watches that start in the past, for Trimaran and etcd
   restart [--keys N] [--seconds N] ...

@@ -169,14 +169,13 @@ fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
 fn a_node_stops_if_a_verified_checkpoint_cannot_be_read_again_and_recovers_at_its_next_start() {
     use journal::disk::DiskOp;
     let (mut cluster, lost) = returning_with_old_data();
-    let mut stored = false;
-    cluster.sick = Some(Box::new(move |at, op, _| match op {
-        DiskOp::Replace { file, .. } if at == lost => {
-            stored |= file.starts_with("state-1-") && file.ends_with(".manifest");
-            false
-        }
-        DiskOp::Read { file, .. } => at == lost && stored && file.starts_with("state-1-"),
-        _ => false,
+    let is_verified = |(to, event): &(usize, node::event::Event)| {
+        let node::event::Event::JobDone(done) = event else { return false };
+        *to == lost && format!("{done:?}").contains("Ok(Fetched(")
+    };
+    cluster.run(|cluster| cluster.outgoing.front().is_some_and(is_verified));
+    cluster.sick = Some(Box::new(move |at, op, _| {
+        at == lost && matches!(op, DiskOp::Read { file, .. } if file.starts_with("state-1-"))
     }));
     cluster.run(|cluster| !cluster.halts.is_empty());
     cluster.sick = None;

@@ -12,7 +12,7 @@ const DOUBLINGS_MAX: u32 = 3;
 /// A candidate asks again every heartbeat or two, so this is the time of about two elections.
 const REFUSALS_MAX: u8 = 16;
 
-/// A longer sync means that the local disk hung; it predicts nothing about the peers.
+/// A longer sync means that the local disk hung or the process was suspended; it predicts nothing about the peers.
 const SYNC_MAX: Duration = Duration::from_secs(5);
 
 /// The election backoff state of a replica without a leader.
@@ -56,7 +56,8 @@ impl ElectionBackoff {
 
     /// Called when the promise is durable. Returns extra time for the peers' writes, estimated from this one.
     pub(crate) fn slack(&mut self, now: Time) -> Duration {
-        self.written.take().map_or(Duration::ZERO, |written| now.since(written).min(SYNC_MAX) * 2)
+        let sync = self.written.take().map(|written| now.since(written));
+        sync.filter(|sync| *sync <= SYNC_MAX).map_or(Duration::ZERO, |sync| sync * 2)
     }
 
     /// An election timed out without a leader.

@@ -169,6 +169,7 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     crash_points("RestoreVoidsKept"),
     flips("DamageTakenForTornWrite"),
     rules("ExpiresAnother"),
+    rules("CutResponseCached"),
     lost("EarlierProcessIgnored"),
     turnover("OldPromiseForgotten"),
     turnover("ReplicaGoesEarly"),

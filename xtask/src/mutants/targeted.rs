@@ -173,7 +173,7 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     lost("EarlierProcessIgnored"),
     turnover("OldPromiseForgotten"),
     turnover("ReplicaGoesEarly"),
-    TargetedMutant { name: "LastCopyLeaves", test: "crates/node/src/metadata.rs", protocol: "" },
+    TargetedMutant { name: "LastCopyLeaves", test: "crates/node/src/metadata/mod.rs", protocol: "" },
     returns("AnotherVotes"),
     moves("FoundsByOldWord"),
     moves("FollowsOldWord"),

@@ -51,7 +51,7 @@ fn page(reports: &[Report], draw: &str, beside: &str, window: Window) -> String 
     let under = if reports.len() > 1 { " under each protocol" } else { "" };
     let title = format!("trimaran sim: seed {seed} of version {VERSION}{under}");
     let passed = if reports.iter().all(Report::passed) { "yes" } else { "no" };
-    let mut page = include_str!("picture/page.html").to_owned();
+    let mut page = include_str!("page.html").to_owned();
     for (place, text) in [
         ("{{TITLE}}", escaped(&title).as_str()),
         ("{{PASSED}}", passed),
@@ -62,8 +62,8 @@ fn page(reports: &[Report], draw: &str, beside: &str, window: Window) -> String 
         ("{{CARRY}}", &text(Kind::Append)),
         ("{{PAPER}}", &papers.collect::<Vec<_>>().join("\n")),
         ("{{BESIDE}}", beside),
-        ("{{CSS}}", include_str!("picture/page.css").trim()),
-        ("{{JS}}", include_str!("picture/page.js").trim()),
+        ("{{CSS}}", include_str!("page.css").trim()),
+        ("{{JS}}", include_str!("page.js").trim()),
         ("{{DATA}}", &data(reports, window)),
     ] {
         page = page.replace(place, text);

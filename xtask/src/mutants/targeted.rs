@@ -43,7 +43,7 @@ const fn far(name: &'static str) -> TargetedMutant {
 
 /// Nodes whose connections are late, lost or dead.
 const fn lost(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/lost.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/node/tests/suite/lost.rs", protocol: "" }
 }
 
 /// Writes that are under way when the leader changes.
@@ -88,7 +88,7 @@ const fn returns(name: &'static str) -> TargetedMutant {
 
 /// Disks that are full, hang or fail.
 const fn sick(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/sick.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/node/tests/suite/sick.rs", protocol: "" }
 }
 
 /// Disks that lose the end of their log, or go back to an older copy.
@@ -173,7 +173,11 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     lost("EarlierProcessIgnored"),
     turnover("OldPromiseForgotten"),
     turnover("ReplicaGoesEarly"),
-    TargetedMutant { name: "LastCopyLeaves", test: "crates/node/src/metadata/mod.rs", protocol: "" },
+    TargetedMutant {
+        name: "LastCopyLeaves",
+        test: "crates/node/src/metadata/mod.rs",
+        protocol: "",
+    },
     returns("AnotherVotes"),
     moves("FoundsByOldWord"),
     moves("FollowsOldWord"),

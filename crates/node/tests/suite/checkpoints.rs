@@ -1,13 +1,7 @@
 //! Checkpoints: made beside the writes, started from, fallen back to, and taken
 //! over by those that are behind.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
-mod harness;
+use crate::harness;
 
 use base::{GroupId, Index};
 use harness::{Cluster, get, plain};
@@ -93,6 +87,9 @@ fn the_log_of_small_writes_is_no_longer_than_that_of_large_ones() {
 
 #[test]
 fn a_node_that_is_behind_takes_over_a_checkpoint_while_the_others_go_on() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     let mut cluster = Cluster::new();
     cluster.put(0, "a", "old");
     cluster.run(in_step);
@@ -188,6 +185,9 @@ fn a_node_stops_if_a_verified_checkpoint_cannot_be_read_again_and_recovers_at_it
 /// made for the node that needs it.
 #[test]
 fn who_lacks_what_no_log_and_no_checkpoint_holds_is_given_a_new_one() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     let mut cluster = Cluster::started(|name, seed| BootOptions {
         held_bytes: 0,
         checkpoint_bytes: 1 << 30,

@@ -1,13 +1,7 @@
 //! A write that another node should have proposed and did not: it is done all the
 //! same, or the reason is told, and never is it done twice.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
-mod harness;
+use crate::harness;
 
 use base::check::Mark;
 use base::{GroupId, NodeId, Revision};
@@ -24,6 +18,9 @@ fn leads(cluster: &Cluster, at: usize) -> bool {
 
 #[test]
 fn a_write_that_meets_a_handover_is_done_by_the_next_leader() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let before = revision(&cluster.put(0, "k", "before"));
     let old = cluster.leader();
@@ -73,6 +70,9 @@ fn where_too_few_disks_have_space_all_tell_their_clients() {
 /// A node that has no vote yet has others do what its clients ask.
 #[test]
 fn a_remote_request_that_comes_twice_is_done_once() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let before = revision(&cluster.put(0, "k", "before"));
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };

@@ -1,13 +1,7 @@
 //! Nodes that are far apart: what is late is not asked for again, and what was lost with its
 //! connection is, without a word to any client.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
-mod harness;
+use crate::harness;
 
 use base::{GroupId, Index, Revision};
 use harness::links::Links;
@@ -200,6 +194,9 @@ fn larger(name: &str, seed: u64) -> BootOptions {
 /// A chunk takes longer than a leader may be silent.
 #[test]
 fn a_checkpoint_over_a_narrow_link_comes_once() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     const PAIRS: usize = 400;
     let value: &'static str = "x".repeat(10_000).leak();
     let mut cluster = Cluster::started(larger);

@@ -1,6 +1,4 @@
 //! The integration tests of `node`, in one program so that they are compiled and linked once.
-//!
-//! Tests that read the counters of `sometimes!` are programs of their own, because the counters belong to the process.
 
 #![allow(
     clippy::indexing_slicing,
@@ -14,15 +12,19 @@ mod harness;
 mod alike;
 mod backup;
 mod backup_all;
+mod checkpoints;
 mod cluster;
 mod deleted;
+mod duplicates;
 mod far;
 mod full;
 mod golden;
 mod healing;
 mod hung;
+mod isolation;
 mod keyspaces;
 mod leases;
+mod lost;
 mod members;
 mod moves;
 mod removal;
@@ -30,8 +32,10 @@ mod rest;
 mod returns;
 mod rollback;
 mod services;
+mod sick;
 mod stall;
 mod turnover;
+mod upkeep;
 mod users;
 mod watches;
 mod writes;

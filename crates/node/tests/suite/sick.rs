@@ -1,13 +1,7 @@
 //! Disks that answer with an error or not at all, and crashes at bad moments:
 //! what follows is what docs/reliability.md says.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
-mod harness;
+use crate::harness;
 
 use base::check::Mark;
 use base::{GroupId, Index, NodeId};
@@ -124,6 +118,9 @@ fn an_error_while_a_checkpoint_is_written_stops_the_node_and_loses_nothing() {
 /// has it goes on, and the other is helped all the same.
 #[test]
 fn an_error_while_a_chunk_is_read_for_another_node_stops_nobody() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     let (mut cluster, lost, other) = with_a_straggler();
     let (sick, count) = fails(3, move |at, op| at != lost && reads_chunk(op));
     cluster.sick = Some(sick);
@@ -140,6 +137,9 @@ fn an_error_while_a_chunk_is_read_for_another_node_stops_nobody() {
 /// read, or is not what its name says, is fetched once more, and only that one.
 #[test]
 fn a_fetched_chunk_that_went_bad_is_fetched_again() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     for rots in [false, true] {
         let (mut cluster, lost, _) = with_a_straggler();
         let (mut fails, count) = fails(1, move |at, op| at == lost && reads_chunk(op));
@@ -187,6 +187,9 @@ fn manifests(disk: &mut MemoryDisk) -> Vec<(String, Vec<u8>)> {
 /// log then holds another entry at that place, and all of it is void.
 #[test]
 fn a_crash_between_a_checkpoint_that_was_taken_over_and_the_log_brings_nothing_back() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     let mut cluster = settled();
     let old = cluster.leader();
     cluster.cut = Some(old);
@@ -217,6 +220,9 @@ fn a_crash_between_a_checkpoint_that_was_taken_over_and_the_log_brings_nothing_b
 /// A node that lost its promises with its disk follows and never leads, whoever asks.
 #[test]
 fn leadership_is_not_moved_to_a_node_with_an_emptied_disk() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     let mut cluster = settled();
     let leader = cluster.leader();
     let non_voting = (leader + 1) % 3;

@@ -1,12 +1,6 @@
 //! Compaction, room and progress over whole clusters.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
-
-mod harness;
+use crate::harness;
 
 use base::{Revision, WatchKey};
 use bytes::Bytes;
@@ -171,6 +165,9 @@ fn history_that_is_older_than_the_period_is_forgotten_by_itself() {
 /// looked at every tenth of the period only, however much was written meanwhile.
 #[test]
 fn history_goes_before_it_fills_the_quota_however_fast_it_grows() {
+    if crate::isolation::ran_in_own_process() {
+        return;
+    }
     let mut cluster = Cluster::started(|name, seed| {
         let mut options = options(name, seed);
         options.quota = Some(20_000);

@@ -37,7 +37,11 @@ struct Example {
 }
 
 /// Pages beside README.md and the guides.
-const PAGES: &[&str] = &["docs/simulator.md", "docs/protocols.md", "docs/placement.md"];
+const PAGES: &[&str] = &[
+    "docs/explanation/simulator.md",
+    "docs/explanation/protocols.md",
+    "docs/explanation/placement.md",
+];
 
 /// Runs the named files, or README.md, every guide and the pages above.
 pub(crate) fn run(files: &[&str]) -> Outcome {

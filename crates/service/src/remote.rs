@@ -1,4 +1,4 @@
-//! The wire encoding of commands, queries and responses that nodes forward to each other (docs/formats.md).
+//! The wire encoding of commands, queries and responses that nodes forward to each other (docs/reference/formats.md).
 
 use crate::counter::{Add, Count};
 use crate::request::{Answer, Command, Envelope, LeaseQuery, Query};

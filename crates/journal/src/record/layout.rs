@@ -1,4 +1,4 @@
-//! The record format: a fixed-size header, then the body, each with a checksum. See docs/formats.md.
+//! The record format: a fixed-size header, then the body, each with a checksum. See docs/reference/formats.md.
 
 use super::types::{Link, Record, RecordKind, Seal};
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! Maps concepts to each protocol's terminology, for a diagram's legends, tables and glossary. docs/glossary.md has
+//! Maps concepts to each protocol's terminology, for a diagram's legends, tables and glossary. docs/reference/glossary.md has
 //! the terms that are not messages.
 
 use super::Kind;

@@ -1,6 +1,6 @@
 //! Defines the error of a command: a message and etcdctl's exit code.
 
-use crate::note::note;
+use crate::output::note;
 use std::process::ExitCode;
 
 /// The error of a command, printed on stderr.

@@ -2,31 +2,19 @@
 //! load generator.
 
 mod args;
-mod caller;
-mod certs;
-mod cluster_health;
-mod cluster_status;
 mod command;
 mod dev;
-mod doctor;
-mod duration;
-mod env;
 mod failure;
-mod key_file;
-mod key_range;
-mod note;
+mod offline;
+mod os;
 mod outage;
-mod password;
+mod output;
 mod print;
-mod recover;
-mod ring;
 mod server;
 mod sim;
-mod stop;
-mod transport;
 
 use clap::Parser;
-use command::lock::guard;
+use command::concurrency::lock::guard;
 use failure::Failure;
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -54,9 +42,9 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
         Some((first, rest)) if first == "server" => server::run(rest),
         Some((first, rest)) if first == "dev" => dev::run(rest),
         Some((first, rest)) if first == "sim" => sim::run(rest),
-        Some((first, rest)) if first == "certs" => certs::run(rest),
-        Some((first, rest)) if first == "ring" => ring::run(rest),
-        Some((first, rest)) if first == "unsafe-recover" => recover::run(rest),
+        Some((first, rest)) if first == "certs" => offline::certs::run(rest),
+        Some((first, rest)) if first == "ring" => offline::ring::run(rest),
+        Some((first, rest)) if first == "unsafe-recover" => offline::recover::run(rest),
         _ => verb(words),
     }
 }
@@ -70,7 +58,7 @@ fn verb(words: &[OsString]) -> Result<(), Failure> {
     {
         return async_run(guard::run(words));
     }
-    let caller = caller::ClientContext::resolve(&args.caller, &env::ProcessEnv)?;
+    let caller = command::context::ClientContext::resolve(&args.caller, &args::env::ProcessEnv)?;
     let mut stdout = std::io::stdout();
     async_run(command::run(&args.verb, &caller, &mut stdout, command::Stdin::Readable))
 }

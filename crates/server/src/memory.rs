@@ -1,22 +1,7 @@
-//! How much memory a node needs and may use.
+//! How much memory a node may use.
 
 use std::fs;
 use std::path::Path;
-
-/// What a node needs beside its data, however little that is: the end of the log, requests, buffers and the program.
-const MARGIN_BYTES_MIN: u64 = 256 << 20;
-
-/// The memory that a node needs for so many bytes of data and history.
-#[must_use]
-pub fn needed_for(data_bytes: u64) -> u64 {
-    data_bytes.saturating_add(MARGIN_BYTES_MIN.max(data_bytes / 2))
-}
-
-/// The largest quota, in whole mebibytes, for which this memory is enough. Zero if there is none.
-#[must_use]
-pub fn quota_for(memory_bytes: u64) -> u64 {
-    (memory_bytes / 3 * 2).min(memory_bytes.saturating_sub(MARGIN_BYTES_MIN)) >> 20 << 20
-}
 
 /// The memory that this process may use: that of the machine, or the lowest limit of its control groups.
 #[must_use]
@@ -75,13 +60,5 @@ mod tests {
         write("sys/fs/cgroup/memory/memory.limit_in_bytes", "3000\n");
         assert_eq!(limit_under(&root), Some(3000));
         fs::remove_dir_all(&root).unwrap();
-    }
-
-    #[test]
-    fn the_quota_that_is_advised_fits() {
-        assert_eq!((needed_for(2 << 30), quota_for(3 << 30)), (3 << 30, 2 << 30));
-        for memory in [300 << 20, 768 << 20, 1_000_000_000] {
-            assert!(needed_for(quota_for(memory)) <= memory, "{memory}");
-        }
     }
 }

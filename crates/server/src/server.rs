@@ -264,12 +264,12 @@ fn open(config: &ServerConfig) -> Result<(RealDisk, Booted), ServerError> {
 
 fn warn_of_little_memory(config: &ServerConfig) {
     let quota = config.quota.map_or(STATE_BYTES_MAX, |quota| quota.min(STATE_BYTES_MAX));
-    let needed_bytes = memory::needed_for(quota);
+    let needed_bytes = diagnosis::memory::needed_for(quota);
     if let Some(memory_bytes) = memory::limit().filter(|limit| *limit < needed_bytes) {
         warn!(
             memory_bytes,
             needed_bytes,
-            quota_that_fits = memory::quota_for(memory_bytes),
+            quota_that_fits = diagnosis::memory::quota_for(memory_bytes),
             "the machine or the control group has too little memory for the quota: the node may \
              be killed before writes are refused; add memory or lower --quota-backend-bytes"
         );

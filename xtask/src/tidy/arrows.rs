@@ -15,11 +15,12 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("service", &["base", "kv", "cluster"]),
     ("node", &["base", "consensus", "cluster", "journal", "service"]),
     ("tls", &[]),
-    ("server", &["base", "kv", "journal", "node", "api", "tls"]),
+    ("diagnosis", &["api"]),
+    ("server", &["base", "kv", "journal", "node", "api", "tls", "diagnosis"]),
     ("sim", &["base", "consensus", "kv", "journal", "service", "node", "api"]),
     ("explore", &["base", "consensus"]),
     ("client", &["base", "api", "cluster", "tls"]),
-    ("cli", &["cluster", "server", "sim", "client", "tls"]),
+    ("cli", &["cluster", "diagnosis", "server", "sim", "client", "tls"]),
     ("xtask", &[]),
 ];
 

@@ -1,10 +1,15 @@
-//! Defines the arguments of the client commands, with etcdctl's names and flags.
+//! Defines the arguments of the client commands, with etcdctl's names and flags, and parses values and environment
+//! variables for all commands. Uses only `failure`.
 
 mod claim;
+pub(crate) mod duration;
+pub(crate) mod env;
+pub(crate) mod key_range;
 mod keyspace;
 mod maintenance;
 mod snapshot;
 mod tls;
+pub(crate) mod transport;
 mod users;
 
 pub(crate) use claim::{ElectArgs, LockArgs};

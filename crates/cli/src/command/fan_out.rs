@@ -1,6 +1,6 @@
 //! Queries all members concurrently, so that an unresponsive one does not delay the others.
 
-use crate::caller::ClientContext;
+use crate::command::context::ClientContext;
 use client::Client;
 use client::wire::{Member, StatusResponse};
 use tokio::time::timeout;

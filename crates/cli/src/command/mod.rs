@@ -1,36 +1,20 @@
-//! Dispatches the client commands, one module each.
+//! Runs the client commands against a cluster. Uses `args`, `os` and `print`, and `server` for the configuration of a
+//! restored member.
 
-mod bench;
-mod check;
-mod claim;
-mod cluster_status;
-mod compaction;
-mod del;
+pub(crate) mod cluster;
+pub(crate) mod concurrency;
+pub(crate) mod context;
 mod doctor;
-mod elect;
-mod endpoint;
-mod events;
 mod fan_out;
-mod get;
 mod keyspace;
-mod lease;
+pub(crate) mod kv;
 mod load;
-pub(crate) mod lock;
-mod maintenance;
-mod member;
 mod number;
-mod put;
-mod rebalance;
-pub(crate) mod removal;
-mod settle;
 mod snapshot;
-mod status;
-mod txn;
 mod users;
-mod watch;
 
 use crate::args::Verb;
-use crate::caller::ClientContext;
+use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use std::io::Write;
 
@@ -55,32 +39,32 @@ pub(crate) async fn run(
     stdin: Stdin,
 ) -> Result<(), Failure> {
     match verb {
-        Verb::Put(args) => put::run(args, caller, out, stdin).await,
-        Verb::Get(args) => get::run(args, caller, out).await,
-        Verb::Del(args) => del::run(args, caller, out).await,
-        Verb::Watch(args) => watch::run(args, caller, out, stdin).await,
-        Verb::Txn(args) => txn::run(args, caller, out, stdin).await,
-        Verb::Lease(verb) => lease::run(verb, caller, out).await,
-        Verb::Lock(args) => lock::run(args, caller, out).await,
-        Verb::Elect(args) => elect::run(args, caller, out).await,
-        Verb::Compaction(args) => compaction::run(args, caller, out).await,
-        Verb::Alarm(verb) => maintenance::alarm(verb, caller, out).await,
-        Verb::MoveLeader(args) => maintenance::move_leader(args, caller, out).await,
-        Verb::Defrag(args) => maintenance::defrag(args, caller, out).await,
-        Verb::Status(args) => status::run(args, caller, out).await,
+        Verb::Put(args) => kv::put::run(args, caller, out, stdin).await,
+        Verb::Get(args) => kv::get::run(args, caller, out).await,
+        Verb::Del(args) => kv::del::run(args, caller, out).await,
+        Verb::Watch(args) => kv::watch::run(args, caller, out, stdin).await,
+        Verb::Txn(args) => kv::txn::run(args, caller, out, stdin).await,
+        Verb::Lease(verb) => kv::lease::run(verb, caller, out).await,
+        Verb::Lock(args) => concurrency::lock::run(args, caller, out).await,
+        Verb::Elect(args) => concurrency::elect::run(args, caller, out).await,
+        Verb::Compaction(args) => kv::compaction::run(args, caller, out).await,
+        Verb::Alarm(verb) => cluster::maintenance::alarm(verb, caller, out).await,
+        Verb::MoveLeader(args) => cluster::maintenance::move_leader(args, caller, out).await,
+        Verb::Defrag(args) => cluster::maintenance::defrag(args, caller, out).await,
+        Verb::Status(args) => cluster::status::run(args, caller, out).await,
         Verb::Doctor(args) => doctor::run(args, caller, out).await,
-        Verb::Endpoint(args) => endpoint::run(args, caller, out).await,
-        Verb::Member(verb) => member::run(verb, caller, out).await,
+        Verb::Endpoint(args) => cluster::endpoint::run(args, caller, out).await,
+        Verb::Member(verb) => cluster::member::run(verb, caller, out).await,
         Verb::Auth(verb) => users::auth(verb, caller, out).await,
         Verb::User(verb) => users::user(verb, caller, out).await,
         Verb::Role(verb) => users::role(verb, caller, out).await,
         Verb::Keyspace(verb) => keyspace::run(verb, caller, out).await,
-        Verb::Events(args) => events::run(args, caller, out).await,
+        Verb::Events(args) => cluster::events::run(args, caller, out).await,
         Verb::Node(verb) => keyspace::node(verb, caller, out).await,
         Verb::Shard(verb) => keyspace::shard(verb, caller, out).await,
         Verb::Snapshot(verb) => snapshot::run(verb, caller, out).await,
-        Verb::Check(verb) => check::run(verb, caller, out).await,
-        Verb::Bench(verb) => bench::run(verb, caller, out).await,
+        Verb::Check(verb) => load::check::run(verb, caller, out).await,
+        Verb::Bench(verb) => load::bench::run(verb, caller, out).await,
         Verb::Version(_) => write(out, VERSION.as_bytes()),
         Verb::Server(_)
         | Verb::Dev(_)

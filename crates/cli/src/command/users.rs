@@ -1,15 +1,16 @@
 //! Implements `auth`, `user` and `role`, with etcdctl's output.
 
 use super::write;
+use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::args::{
     AuthVerb, GrantPermissionArgs, RevokePermissionArgs, RoleVerb, UserAddArgs, UserGetArgs,
     UserVerb,
 };
-use crate::caller::ClientContext;
+use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::key_range::{KeyRange, RangeFlags};
-use crate::password;
-use crate::print::users::{self as print, NameList};
+use crate::os::password;
+use crate::print::etcdctl::users as print;
+use crate::print::etcdctl::users::NameList;
 use client::Error;
 use client::authpb::{Permission, UserAddOptions, permission::Type};
 use client::wire::{

@@ -1,16 +1,17 @@
 //! Implements `ps`, `kill`, `start`, `pause` and `resume`, for the prompt and for other terminals.
 
+use super::banner;
+use super::cluster::node::{CLIENT, DevNode};
+use super::cluster::plan::QuorumSizes;
+use super::cluster::probe::{Probe, leader};
+use super::cluster::state::{ClusterDir, DevMember, DevState};
+use super::cluster::{plan, ready, spawn};
 use super::downtime::{self, Loss, stamp};
-use super::node::{CLIENT, DevNode};
-use super::plan::QuorumSizes;
-use super::probe::{Probe, leader};
-use super::process::{Condition, Process};
-use super::state::{ClusterDir, DevMember, DevState};
-use super::{banner, plan, ready, spawn};
+use crate::args::env;
 use crate::args::{ClientArgs, TlsArgs};
-use crate::caller::ClientContext;
-use crate::env;
+use crate::command::context::ClientContext;
 use crate::failure::Failure;
+use crate::os::process::{Condition, Process};
 use rustix::process::Signal;
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -127,7 +128,7 @@ fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember),
             home.command("-d")
         )));
     }
-    super::ports::check_free(std::slice::from_ref(&member.node))?;
+    super::cluster::ports::check_free(std::slice::from_ref(&member.node))?;
     let process = spawn::node(home, &state, &member.node)?;
     let started = DevMember { process: Some(process), ..member };
     for member in state.nodes.iter_mut().filter(|member| member.node.name == name) {

@@ -1,11 +1,11 @@
 //! Formats the startup banner of a dev cluster and the table of `ps`.
 
-use super::certificates::PASSWORD;
-use super::node::{CLIENT, DevNode};
-use super::plan::endpoints;
-use super::probe::LeaderInfo;
-use super::process::Condition;
-use super::state::{ClusterDir, DevMember, DevState};
+use super::cluster::certificates::PASSWORD;
+use super::cluster::node::{CLIENT, DevNode};
+use super::cluster::plan::endpoints;
+use super::cluster::probe::LeaderInfo;
+use super::cluster::state::{ClusterDir, DevMember, DevState};
+use crate::os::process::Condition;
 use std::path::Path;
 use std::time::Duration;
 

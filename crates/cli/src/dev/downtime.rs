@@ -1,8 +1,8 @@
 //! Reports how long writes were unavailable after a node failure.
 
-use super::node::DevNode;
-use super::plan::QuorumSizes;
-use super::probe::{LeaderInfo, Probe, leader};
+use super::cluster::node::DevNode;
+use super::cluster::plan::QuorumSizes;
+use super::cluster::probe::{LeaderInfo, Probe, leader};
 use crate::failure::Failure;
 use crate::outage::{LIMIT, TIMEOUT, first_write};
 use std::io::Write;

@@ -1,11 +1,12 @@
 //! Adds nodes to a running dev cluster and removes them.
 
 use super::actions::{caller, print, removed, running};
+use super::cluster::node::DevNode;
+use super::cluster::state::{ClusterDir, DevMember, DevState};
+use super::cluster::{plan, ports, ready, spawn};
 use super::downtime::stamp;
-use super::node::DevNode;
-use super::state::{ClusterDir, DevMember, DevState};
-use super::{plan, ports, ready, spawn, stop};
-use crate::command::removal;
+use super::stop;
+use crate::command::cluster::removal;
 use crate::failure::Failure;
 use rustix::process::Signal;
 use std::io::Write;

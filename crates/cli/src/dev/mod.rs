@@ -1,27 +1,20 @@
-//! `dev`: runs a local cluster of real processes and injects faults into it.
+//! `dev`: runs a local cluster of real processes and injects faults into it. Uses `args`, `os`, `command` for its
+//! prompt, and `offline` for certificates.
 
 mod actions;
 mod args;
 mod banner;
-mod certificates;
+pub(crate) mod cluster;
 mod downtime;
 mod members;
-mod node;
-mod plan;
-mod ports;
-mod probe;
-pub(crate) mod process;
 mod prompt;
-mod ready;
-mod spawn;
-pub(crate) mod state;
 mod stop;
 mod up;
 
 use crate::failure::Failure;
 use args::{DevArgs, DevVerb};
 use clap::Parser;
-use state::ClusterDir;
+use cluster::state::ClusterDir;
 use std::ffi::OsString;
 use std::io::stdout;
 

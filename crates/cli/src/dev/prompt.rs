@@ -1,13 +1,13 @@
 //! Runs the interactive prompt of a dev cluster: client commands and fault injection.
 
-use super::state::ClusterDir;
+use super::cluster::state::ClusterDir;
 use super::{actions, members, stop};
 use crate::args::Root;
-use crate::caller::ClientContext;
+use crate::args::env;
+use crate::command::context::ClientContext;
 use crate::command::{self, Stdin};
-use crate::env;
 use crate::failure::Failure;
-use crate::note::note;
+use crate::output::note;
 use clap::Parser;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use rustyline::error::ReadlineError;

@@ -1,9 +1,9 @@
 //! Stops all processes of a dev cluster and deletes its files.
 
 use super::actions::print;
-use super::certificates;
-use super::node::DevNode;
-use super::state::{ClusterDir, DevMember, DevState};
+use super::cluster::certificates;
+use super::cluster::node::DevNode;
+use super::cluster::state::{ClusterDir, DevMember, DevState};
 use crate::failure::Failure;
 use rustix::process::Signal;
 use std::fs;

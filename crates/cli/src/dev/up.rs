@@ -1,11 +1,12 @@
 //! Starts a dev cluster and, in the foreground, runs it until the user stops it.
 
 use super::args::DevArgs;
-use super::process::Process;
+use super::cluster::state::{ClusterDir, DevMember, DevState};
+use super::cluster::{plan, ports, ready, spawn};
 use super::prompt;
-use super::state::{ClusterDir, DevMember, DevState};
-use super::{banner, plan, ports, ready, spawn, stop};
+use super::{banner, stop};
 use crate::failure::Failure;
+use crate::os::process::Process;
 use std::fs::File;
 use std::io::Write;
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 use super::format::{Format, Lines};
 use super::object::{Object, escaped};
 use super::rows;
-use crate::doctor::finding::{DoctorReport, Finding, When};
+use diagnosis::doctor::finding::{DoctorReport, Finding, When};
 use std::fmt::Write;
 
 const TITLES: [&str; 5] = ["When", "Check", "What", "Why", "Do"];

@@ -1,11 +1,11 @@
 //! Formats lists of keyspaces, shards and nodes.
 
 use super::format::Format;
-use super::go::size;
 use super::rows;
-use crate::cluster_status::ClusterStatus;
 use client::own::{Held, Keyspace, Partition, Shard};
 use client::wire::Member;
+use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::size::size;
 use server::rescue::Chosen;
 
 const KEYSPACE_TITLES: [&str; 6] =

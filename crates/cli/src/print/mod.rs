@@ -1,38 +1,32 @@
-//! Formats responses byte for byte as etcdctl does, because scripts parse the output.
+//! Formats responses and reports in the four output formats. Does no I/O. Uses `args` and `failure`.
 
-mod cluster;
-mod cluster_health;
 mod doctor;
+pub(crate) mod etcdctl;
 mod events;
-mod fields;
 mod format;
-mod go;
-mod json;
 mod keyspace;
-mod lease;
-mod member;
 mod object;
 mod rows;
-mod simple;
-mod snapshot;
+pub(crate) mod status;
 mod table;
-mod txn;
-pub(crate) mod users;
 
 use client::wire::{
     AlarmResponse, DeleteRangeResponse, LeaseGrantResponse, LeaseKeepAliveResponse,
     LeaseLeasesResponse, LeaseRevokeResponse, LeaseTimeToLiveResponse, PutResponse, RangeResponse,
     TxnResponse, WatchResponse,
 };
-pub(crate) use cluster::{EndpointStatus, Hash, Health, hashes, health, members, statuses};
-pub(crate) use cluster_health::{cluster_health, headline};
 pub(crate) use doctor::report;
+pub(crate) use etcdctl::cluster::{
+    EndpointStatus, Hash, Health, hashes, health, members, statuses,
+};
+pub(crate) use etcdctl::fields::quoted;
+pub(crate) use etcdctl::member::{MemberChange, added, changed};
+pub(crate) use etcdctl::snapshot::{SnapshotStatus, restored, status as snapshot_status};
+use etcdctl::{cluster, fields, json, lease, simple, txn};
 pub(crate) use events::{MemberEvent, events};
-pub(crate) use fields::quoted;
 pub(crate) use format::{Format, Lines};
 pub(crate) use keyspace::{keyspaces, nodes, shards, survivors};
-pub(crate) use member::{MemberChange, added, changed};
-pub(crate) use snapshot::{SnapshotStatus, restored, size, status as snapshot_status};
+pub(crate) use status::{cluster_health, headline};
 
 /// Prints the answers that are no tables.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@ use serde_json::Value;
 /// An object in the making: its fields so far, without the braces. Names are
 /// ours and need no escape.
 #[derive(Default)]
-pub(super) struct Object(String);
+pub(crate) struct Object(String);
 
 impl Object {
     pub(super) fn raw(&mut self, name: &str, value: &str) {

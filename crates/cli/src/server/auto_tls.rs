@@ -1,8 +1,8 @@
 //! `--auto-tls`: creates a certificate for the client port at startup, or renews one that expires soon.
 
-use super::urls::address_of;
 use crate::failure::Failure;
-use crate::key_file;
+use crate::os::key_file;
+use diagnosis::address::address_of;
 use server::config::ServerConfig;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;

@@ -1,7 +1,7 @@
 //! Stops a node when the foreground process of its dev cluster exits for any reason.
 
-use crate::dev::process::Process;
 use crate::failure::Failure;
+use crate::os::process::Process;
 use rustix::process::{Signal, getpid, kill_process};
 use std::time::Duration;
 

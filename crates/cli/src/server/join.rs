@@ -1,10 +1,10 @@
 //! Joins an existing cluster through any of its members.
 
-use super::urls::is_loopback;
+use crate::args::transport;
 use crate::failure::Failure;
-use crate::transport;
 use client::wire::{Member, MemberAddRequest};
 use client::{Client, Timeouts, Transport};
+use diagnosis::address::is_loopback;
 use server::config::{self, Joining, ProtocolKind, ServerConfig};
 use std::time::{Duration, Instant};
 use tls::Files;

@@ -1,27 +1,20 @@
-//! `server`: runs one node, configured with etcd's flags.
+//! `server`: runs one node, configured with etcd's flags. Uses `args` and `os`.
 
 mod auto_tls;
 mod banner;
+mod config;
 mod flags;
 mod guard;
 mod join;
 mod log;
-mod quorums;
-mod resolve;
-mod security;
-mod settings;
-mod stop;
-mod tls_flags;
-mod unsupported;
-pub(crate) mod urls;
-mod users;
-mod users_flags;
+mod serve;
 
-use crate::env;
+use crate::args::env;
 use crate::failure::Failure;
 use clap::Parser;
-use flags::ServerArgs;
-pub(crate) use resolve::restored;
+pub(crate) use config::restored;
+use diagnosis::address::is_loopback;
+use flags::{ServerArgs, unsupported};
 use server::config::ServerConfig;
 use std::ffi::OsString;
 use std::io::Write;
@@ -31,7 +24,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     unsupported::refuse_flags(&words)?;
     let args = ServerArgs::try_parse_from(std::iter::once("trimaran server".into()).chain(words))?;
     unsupported::refuse_variables(&env::ProcessEnv)?;
-    let resolved = resolve::resolve(&args, &env::ProcessEnv)?;
+    let resolved = config::resolve(&args, &env::ProcessEnv)?;
     // Before certificates are written there, and before a cluster is asked to add this node.
     server::config::check_data_dir(&resolved.config.data_dir)
         .map_err(|why| Failure::error(why.to_string()))?;
@@ -57,7 +50,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     if resolved.joins {
         join::prepare(resolved.join.as_deref(), &mut config)?;
     }
-    stop::serve(config)
+    serve::serve(config)
 }
 
 /// Warns if certificates are configured but a listener does not use TLS.
@@ -79,7 +72,7 @@ fn warn_of_unused(config: &ServerConfig) {
 fn warn_of_loopback(config: &ServerConfig) {
     let ServerConfig { listen_peer, advertise_client_urls: advertised, .. } = config;
     let alone = listen_peer.iter().all(|listen| listen.address.ip().is_loopback());
-    if !alone && advertised.iter().all(|url| urls::is_loopback(url)) {
+    if !alone && advertised.iter().all(|url| is_loopback(url)) {
         tracing::warn!(
             url = advertised.join(","),
             "this node advertises a loopback address to clients; set \

@@ -1,6 +1,6 @@
 //! Defines the arguments of `sim`.
 
-use crate::duration;
+use crate::args::duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use core::ops::Range;
 use sim::draw::{Network, ProtocolKind, Theme};

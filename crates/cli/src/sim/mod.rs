@@ -1,11 +1,11 @@
-//! `sim`: runs the deterministic simulator.
+//! `sim`: runs the deterministic simulator. Uses `args`.
 
 mod args;
 mod progress;
 mod trace;
 
 use crate::failure::Failure;
-use crate::note::note;
+use crate::output::note;
 use args::{Protocols, ReplayArgs, RunArgs, ShrinkArgs, SimArgs, SimVerb, WorldArgs};
 use clap::Parser;
 use progress::{CpuTimer, Ticker};

@@ -1,6 +1,6 @@
 //! Reports the progress and CPU cost of a simulation on stderr, so that stdout depends only on the seed.
 
-use crate::note;
+use crate::output;
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 use sim::counts::Counts;
@@ -98,14 +98,14 @@ impl Ticker {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if self.terminal && last.elapsed() >= TICK {
             *last = Instant::now();
-            note::write(format_args!("\r\x1b[K{}", show()));
+            output::write_stderr(format_args!("\r\x1b[K{}", show()));
         }
     }
 
     /// Clears the line.
     pub(super) fn end(&self) {
         if self.terminal {
-            note::write(format_args!("\r\x1b[K"));
+            output::write_stderr(format_args!("\r\x1b[K"));
         }
     }
 }

@@ -2,15 +2,15 @@
 //! answer the status request is only dialled again.
 
 use super::page::{obstacle, page};
-use crate::caller::ClientContext;
-use crate::cluster_health::ClusterHealth;
+use crate::command::cluster::status;
+use crate::command::context::ClientContext;
 use crate::command::fan_out::{Reached, join_all, query_members};
-use crate::command::status;
-use crate::doctor::facts::{Cluster, Obstacle};
-use crate::doctor::metrics::MemberMetrics;
 use crate::failure::Failure;
 use client::Client;
 use client::wire::{AuthUserGetRequest, AuthUserListRequest, HashKvResponse, Member};
+use diagnosis::doctor::facts::{Cluster, Obstacle};
+use diagnosis::doctor::metrics::MemberMetrics;
+use diagnosis::health::ClusterHealth;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tls::Certificate;

@@ -1,6 +1,6 @@
 //! Collects the facts for the machine checks. The disk test writes one small temporary file.
 
-use crate::doctor::machine::{FileSystem, MachineFacts};
+use diagnosis::doctor::checks::machine::{FileSystem, MachineFacts};
 use rustix::fs::{statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
 use server::config::{ServerConfig, holder};

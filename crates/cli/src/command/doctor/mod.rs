@@ -6,11 +6,11 @@ mod page;
 
 use super::write;
 use crate::args::DoctorArgs;
-use crate::caller::ClientContext;
-use crate::doctor::checks;
+use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::note::note;
+use crate::output::note;
 use crate::print;
+use diagnosis::doctor::checks;
 use std::io::Write;
 use std::time::Duration;
 use tokio::time::sleep;

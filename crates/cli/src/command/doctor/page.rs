@@ -1,7 +1,7 @@
 //! Fetches an HTTP page from a member's client port.
 
-use crate::doctor::facts::Obstacle;
-use crate::server::urls::address_of;
+use diagnosis::address::address_of;
+use diagnosis::doctor::facts::Obstacle;
 use std::time::Duration;
 use tls::{Security, Target, TlsFailure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -3,11 +3,11 @@
 mod save;
 
 use super::write;
+use crate::args::env;
 use crate::args::{RestoreArgs, SnapshotVerb};
-use crate::caller::ClientContext;
-use crate::env;
+use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::note::note;
+use crate::output::note;
 use crate::print::{self, SnapshotStatus};
 use crate::server as node;
 use server::backup::{self, Backup, BackupFault, BackupPart, Selection, ShardOf};

@@ -1,10 +1,10 @@
 //! `snapshot save`: writes all keyspaces to one file, fetching each shard from a member that holds it.
 
-use crate::caller::ClientContext;
+use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::note::note;
-use crate::print;
+use crate::output::note;
 use client::Client;
+use diagnosis::size::size;
 use server::backup::{self, DEFAULT, DIRECTORY, Head, ShardOf};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -300,7 +300,7 @@ impl<'a> Saving<'a> {
             received += next.bytes.len() as u64;
             if reported_at.elapsed() >= PROGRESS_INTERVAL {
                 reported_at = Instant::now();
-                let (done, all) = (print::size(received), print::size(received + next.remaining));
+                let (done, all) = (size(received), size(received + next.remaining));
                 note!("{what}: {done} of {all}");
             }
         }

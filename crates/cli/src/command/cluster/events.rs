@@ -1,0 +1,68 @@
+//! `events`: prints the recent events of all members.
+
+use crate::args::EventsArgs;
+use crate::command::context::ClientContext;
+use crate::command::fan_out::{Reached, query_members};
+use crate::command::write;
+use crate::failure::Failure;
+use crate::print::{self, MemberEvent};
+use client::wire::Member;
+use std::io::Write;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The polling interval of `--follow`.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(crate) async fn run(
+    args: &EventsArgs,
+    caller: &ClientContext,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
+    let mut printed: Vec<MemberEvent> = Vec::new();
+    loop {
+        let all = events(caller).await?;
+        let news = all.iter().filter(|event| !printed.contains(event));
+        let wanted =
+            |event: &&MemberEvent| args.code.as_ref().is_none_or(|code| *code == event.code);
+        let mut news: Vec<MemberEvent> = news.filter(wanted).cloned().collect();
+        if printed.is_empty() && args.limit > 0 {
+            let more = news.len().saturating_sub(args.limit);
+            news.drain(..more);
+        }
+        write(out, &print::events(caller.format, &news))?;
+        if !args.follow {
+            return Ok(());
+        }
+        printed = all;
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Everything that members remember, in the order of their clocks. One that does not answer is
+/// left out.
+async fn events(caller: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
+    let members = caller.client.members().await?.members;
+    let query = |it: Reached| async move { it.client.events().await.ok() };
+    let answers = query_members(caller, &members, query).await;
+    let mut all = Vec::new();
+    for (member, events) in members.iter().zip(answers) {
+        let events = events.unwrap_or_default();
+        all.extend(events.into_iter().map(|event| MemberEvent {
+            at_ms: event.at_ms,
+            node: member.name.clone(),
+            code: event.code,
+            text: with_names(&event.text, &members),
+        }));
+    }
+    all.sort_by_key(|event| event.at_ms);
+    Ok(all)
+}
+
+/// The text with the names of members instead of their numbers.
+fn with_names(text: &str, members: &[Member]) -> String {
+    let known = members.iter().filter(|member| !member.name.is_empty());
+    known.fold(text.to_owned(), |text, member| {
+        text.replace(&format!("{:x}", member.id), &member.name)
+    })
+}

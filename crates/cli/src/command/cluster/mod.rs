@@ -1,0 +1,10 @@
+//! Runs the commands that inspect the cluster or change its membership. Uses no other folder of `command`.
+
+pub(crate) mod endpoint;
+pub(crate) mod events;
+pub(crate) mod maintenance;
+pub(crate) mod member;
+pub(crate) mod removal;
+pub(crate) mod settle;
+pub(crate) mod shards;
+pub(crate) mod status;

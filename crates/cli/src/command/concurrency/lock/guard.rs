@@ -1,0 +1,74 @@
+//! Splits `lock COMMAND` into two processes, so that the job ends even if one of them is killed.
+//!
+//! The process that the user has started is the *guard*. It starts this program again as the *holder*, which renews the
+//! lease and runs the job. If the guard dies, the holder ends the job and then releases the lock. If the holder dies,
+//! the guard kills the job at once, long before the lease expires.
+
+use super::job::{self, Job};
+use crate::failure::Failure;
+use crate::os::process::Process;
+use crate::os::signals::Stop;
+use rustix::process::{Signal, WaitOptions, kill_process, waitpid};
+use std::ffi::OsString;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// The environment variable that names the guard to the holder.
+pub(super) const VARIABLE: &str = "TRIMARAN_LOCK_GUARD";
+
+/// How often the holder looks whether the guard lives.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+fn named() -> Option<Process> {
+    Process::parse(&std::env::var(VARIABLE).ok()?)
+}
+
+/// Whether this process is the holder.
+pub(crate) fn is_guarded() -> bool {
+    named().is_some()
+}
+
+/// Returns when the guard of this process has died; never if there is none.
+pub(super) async fn died() {
+    let Some(guard) = named() else { return std::future::pending().await };
+    while guard.alive() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Runs this program with `words` as the holder, and ends as that does.
+pub(crate) async fn run(words: &[OsString]) -> Result<(), Failure> {
+    let fault = |error| Failure::io("watch the process that holds the lock", &error);
+    let mut stop = Stop::listen_with_terminal()?;
+    let mut children = signal(SignalKind::child()).map_err(fault)?;
+    // This path also works after an upgrade has replaced the program's file.
+    let mut holder = Command::new("/proc/self/exe");
+    let own = Process::own().map(|own| own.to_string()).unwrap_or_default();
+    let job = Job::start(holder.arg0("trimaran").args(words).env(VARIABLE, own))?;
+    let status = loop {
+        let ended =
+            waitpid(Some(job.first()), WaitOptions::NOHANG).map_err(|it| fault(it.into()))?;
+        if let Some((_, status)) = ended {
+            break ExitStatus::from_raw(status.as_raw());
+        }
+        tokio::select! {
+            _ = children.recv() => {}
+            // The pid cannot be reused until the holder is reaped.
+            () = stop.asked() => drop(kill_process(job.first(), Signal::TERM)),
+        }
+    };
+    // A holder that ends in good order leaves no process.
+    job.kill().await;
+    match status.code() {
+        Some(0) => Ok(()),
+        Some(_) => Err(Failure { code: job::code(status), ..Failure::reported() }),
+        None => Err(Failure::ended(
+            job::code(status),
+            format!(
+                "the process that held the lock ended ({status}); the command does not run any more"
+            ),
+        )),
+    }
+}

@@ -1,0 +1,117 @@
+//! `lock`: holds a lock while a command runs, or until a signal arrives.
+
+pub(crate) mod guard;
+mod job;
+
+use super::claim::{claim, stay};
+use crate::args::LockArgs;
+use crate::command::context::ClientContext;
+use crate::failure::Failure;
+use crate::os::signals::Stop;
+use crate::output::note;
+use client::{Claim, Session};
+use job::Job;
+use std::ffi::{OsStr, OsString};
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::process::Command;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// If renewals fail, the job is asked to end when this fraction of the TTL is left: a quarter.
+const TERMINATE_AT: u32 = 4;
+/// It is killed when a tenth is left.
+const KILL_AT: u32 = 10;
+/// The longest time between SIGTERM and SIGKILL, once the lock is lost or the guard has died.
+const GRACE: Duration = Duration::from_secs(3);
+
+pub(crate) async fn run(
+    args: &LockArgs,
+    caller: &ClientContext,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
+    let Some(name) = &args.name else {
+        let text = "lock takes a lock name argument and an optional command to execute";
+        return Err(Failure::arguments(text));
+    };
+    let mut stop = Stop::listen_with_terminal()?;
+    let stopped = async {
+        tokio::select! {
+            () = stop.asked() => {}
+            () = guard::died() => {}
+        }
+    };
+    let (session, claim) = claim(args.ttl, (name, OsStr::new("")), caller, stopped).await?;
+    let outcome = match args.command.split_first() {
+        Some((program, rest)) => {
+            let mut command = Command::new(program);
+            command.args(rest).envs(variables(&claim)).env_remove(guard::VARIABLE);
+            under((&session, &claim), command, &mut stop).await
+        }
+        None => stay(&session, &claim, caller, out, &mut stop).await,
+    };
+    let freed = session.end().await;
+    outcome?;
+    freed.map(drop).map_err(|error| Failure::from(error).while_doing("give the lock back"))
+}
+
+/// The environment variables for the command.
+fn variables(claim: &Claim) -> [(&'static str, OsString); 3] {
+    let fence = OsString::from(claim.fence.to_string());
+    [
+        ("ETCD_LOCK_KEY", OsStr::from_bytes(&claim.key).to_owned()),
+        ("ETCD_LOCK_REV", fence.clone()),
+        ("TRIMARAN_FENCE", fence),
+    ]
+}
+
+/// Runs a command for as long as the lock is there. Returns when all its processes have ended.
+async fn under(
+    (session, claim): (&Session, &Claim),
+    mut command: Command,
+    stop: &mut Stop,
+) -> Result<(), Failure> {
+    let program = command.get_program().to_string_lossy().into_owned();
+    let job = Job::start(&mut command)?;
+    let first = job.first();
+    let mut ended = tokio::task::spawn_blocking(move || job::reap_all(first));
+    let mut aborted = None;
+    let abort = async {
+        let why = tokio::select! {
+            () = session.claim_lost(claim) => "the lock was lost",
+            () = session.expiring(session.ttl() / TERMINATE_AT) => "the lock could not be renewed",
+            () = guard::died() => "trimaran lock was killed",
+        };
+        aborted = Some(why);
+        job.terminate();
+        // A full pipe must not hold up the signals.
+        let message = format!("{why}: {program} is asked to end");
+        drop(std::thread::Builder::new().spawn(move || note!("{message}")));
+        tokio::select! {
+            () = sleep(GRACE) => {}
+            () = session.expiring(session.ttl() / KILL_AT) => {}
+        }
+        job.kill().await;
+        std::future::pending().await
+    };
+    // The lease is renewed for as long as the job takes to end after a signal.
+    let forward = async {
+        loop {
+            stop.asked().await;
+            job.terminate();
+        }
+    };
+    let status = tokio::select! {
+        status = &mut ended => status.ok().flatten(),
+        never = abort => never,
+        never = forward => never,
+    };
+    match (aborted, status) {
+        (Some(why), _) => Err(Failure::error(format!("{why} while {program} ran"))),
+        (None, None) => Err(Failure::error(format!("it is unknown how {program} ended"))),
+        (None, Some(status)) if status.success() => Ok(()),
+        (None, Some(status)) => {
+            Err(Failure::ended(job::code(status), status.to_string().replace(": ", " ")))
+        }
+    }
+}

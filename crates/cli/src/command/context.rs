@@ -1,0 +1,150 @@
+//! Resolves the options that all client commands share: endpoints, credentials and output format.
+
+use crate::args::ClientArgs;
+use crate::args::duration;
+use crate::args::env::{Environment, resolve_option, variable};
+use crate::args::transport;
+use crate::failure::Failure;
+use crate::os::password;
+use crate::print::{Format, Printer};
+use client::{Client, Timeouts, Transport};
+use std::sync::Arc;
+use std::time::Duration;
+use tls::Security;
+
+/// Unsupported etcdctl options that would change what a command may see or do. Their environment variables are
+/// rejected, because a setting is never silently ignored.
+const NOT_YET: &[&str] = &["discovery-srv", "discovery-srv-name"];
+
+/// A client and its output settings.
+pub(crate) struct ClientContext {
+    pub(crate) client: Client,
+    pub(crate) endpoints: Vec<String>,
+    /// The keyspace, if one was named.
+    pub(crate) keyspace: Option<String>,
+    pub(crate) timeouts: Timeouts,
+    /// The user who calls, and its password.
+    user: Option<(String, String)>,
+    transport: Transport,
+    pub(crate) format: Format,
+    hex: bool,
+}
+
+impl ClientContext {
+    /// flag > `TRIMARAN_…` > `ETCDCTL_…` > default.
+    pub(crate) fn resolve(
+        args: &ClientArgs,
+        environment: &dyn Environment,
+    ) -> Result<Self, Failure> {
+        refuse_not_yet(environment)?;
+        let resolve_option = |flag: &Option<String>, name| {
+            resolve_option(flag.as_deref(), name, "ETCDCTL_", environment)
+        };
+        let endpoints = (!args.endpoints.is_empty()).then(|| args.endpoints.join(","));
+        let endpoints =
+            resolve_option(&endpoints, "endpoints").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
+        let defaults = Timeouts::default();
+        let timeouts = Timeouts {
+            dial: wait(resolve_option(&args.dial_timeout, "dial-timeout"), defaults.dial)?,
+            command: wait(
+                resolve_option(&args.command_timeout, "command-timeout"),
+                defaults.command,
+            )?,
+        };
+        let hex = args.hex.then(|| "true".to_owned());
+        let hex = resolve_option(&hex, "hex").is_some_and(|value| value == "true");
+        let format = resolve_option(&args.write_out, "write-out");
+        let format = Format::parse(format.as_deref())?;
+        let endpoints: Vec<String> = endpoints.split(',').map(str::to_owned).collect();
+        let transport = transport::resolve(&args.tls, environment)?;
+        let client = Client::connect_with(&endpoints, timeouts, transport.clone())?;
+        let user =
+            user(resolve_option(&args.user, "user"), resolve_option(&args.password, "password"))?;
+        let client = as_user(client, user.as_ref());
+        let keyspace = resolve_option(&args.keyspace, "keyspace");
+        let client = match &keyspace {
+            Some(name) => client.in_keyspace(name)?,
+            None => client,
+        };
+        Ok(Self { client, endpoints, keyspace, timeouts, user, transport, format, hex })
+    }
+
+    /// The printer for non-tabular responses. Fails if the format is `table`.
+    pub(crate) fn printer(&self) -> Result<Printer, Failure> {
+        Ok(Printer { format: self.format.lines()?, hex: self.hex })
+    }
+
+    /// The certificates with which members are called.
+    pub(crate) fn security(&self) -> Option<Arc<Security>> {
+        self.transport.security.clone()
+    }
+
+    /// A client that connects to this endpoint only.
+    pub(crate) fn of(&self, endpoint: &str) -> Result<Client, Failure> {
+        let transport = self.transport.clone();
+        let client = Client::connect_with(&[endpoint], self.timeouts, transport)?;
+        Ok(as_user(client, self.user.as_ref()).plain())
+    }
+}
+
+fn as_user(client: Client, user: Option<&(String, String)>) -> Client {
+    match user {
+        Some((name, password)) => client.as_user(name, password),
+        None => client,
+    }
+}
+
+/// `NAME:PASSWORD`, or both apart; a password that is missing is asked for.
+fn user(
+    user: Option<String>,
+    password: Option<String>,
+) -> Result<Option<(String, String)>, Failure> {
+    let Some(user) = user else { return Ok(None) };
+    if let Some(password) = password {
+        return Ok(Some((user, password)));
+    }
+    if let Some((name, password)) = user.split_once(':') {
+        return Ok(Some((name.to_owned(), password.to_owned())));
+    }
+    let password = password::ask("Password: ")?;
+    Ok(Some((user, password)))
+}
+
+fn refuse_not_yet(environment: &dyn Environment) -> Result<(), Failure> {
+    for option in NOT_YET {
+        let name = variable("ETCDCTL_", option);
+        if environment.get(&name).is_some_and(|value| !value.is_empty()) {
+            return Err(Failure::feature(format!(
+                "{name} is set, and --{option} of etcdctl is known but not implemented yet\n  \
+                 try: unset {name}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn wait(given: Option<String>, default: Duration) -> Result<Duration, Failure> {
+    given.map_or(Ok(default), |text| duration::parse(&text).map_err(Failure::error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::args::env::tests::Made;
+
+    #[tokio::test]
+    async fn a_variable_we_cannot_honour_is_refused_by_name() {
+        let made = Made::of(&[("ETCDCTL_DISCOVERY_SRV", "x")]);
+        let failure = ClientContext::resolve(&ClientArgs::default(), &made).err();
+        let words = failure.map(|failure| failure.words()).unwrap_or_default();
+        assert!(words.contains("ETCDCTL_DISCOVERY_SRV is set"), "{words}");
+    }
+
+    #[tokio::test]
+    async fn endpoints_may_come_from_etcdctls_variable() {
+        let made = Made::of(&[("ETCDCTL_ENDPOINTS", "ftp://a:1")]);
+        let failure = ClientContext::resolve(&ClientArgs::default(), &made).err();
+        let words = failure.map(|failure| failure.words()).unwrap_or_default();
+        assert!(words.contains("ftp://a:1"), "{words}");
+    }
+}

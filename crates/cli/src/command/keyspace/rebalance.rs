@@ -1,0 +1,102 @@
+//! `shard rebalance --dry-run`: prints the moves that the cluster's own planner would make.
+
+use crate::failure::Failure;
+use client::own::Shard;
+use cluster::place::{Node, NodeId, Placed};
+use cluster::plan::plan;
+use diagnosis::cluster_status::ClusterStatus;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+/// A shard with what it is called.
+type Named<'a> = (String, &'a Shard);
+
+/// Every shard that would go elsewhere, and how many replicas would be copied, if these members
+/// held none.
+pub(super) fn describe_plan(
+    cluster_status: &ClusterStatus,
+    drained: &[u64],
+) -> Result<String, Failure> {
+    let node = |(domain, id): (u32, u64)| Node {
+        id: NodeId(id),
+        weight: 1,
+        domain,
+        stays: !drained.contains(&id),
+    };
+    let voters = cluster_status.members.iter().filter(|it| !it.is_learner).map(|it| it.id);
+    let nodes: Vec<Node> = (0..).zip(voters).map(node).collect();
+    let mut by_replicas: BTreeMap<usize, Vec<Named>> = BTreeMap::new();
+    for keyspace in &cluster_status.keyspaces {
+        let replicas = keyspace.shards.iter().map(|shard| shard.nodes.len()).max();
+        let shards = keyspace.shards.iter().enumerate();
+        let named = shards.map(|(at, shard)| (format!("{} {at}", keyspace.name), shard));
+        by_replicas.entry(replicas.unwrap_or_default()).or_default().extend(named);
+    }
+    let (mut text, mut copies, mut handovers) = (String::new(), 0, 0);
+    for (replicas, shards) in by_replicas {
+        let there: Vec<Placed> = shards.iter().map(|(_, shard)| placed(shard)).collect();
+        let planned =
+            plan(&nodes, &there, replicas).map_err(|why| Failure::error(why.to_string()))?;
+        copies += planned.copies.len();
+        handovers += planned.handovers.len();
+        for ((name, shard), new) in shards.iter().zip(&planned.shards) {
+            let to: Vec<u64> = new.replicas.iter().map(|id| id.0).collect();
+            let (old, new) = (names(cluster_status, &shard.nodes), names(cluster_status, &to));
+            if old != new {
+                let _ = writeln!(text, "{name}: {old} -> {new}");
+            }
+        }
+    }
+    let _ = match (copies, handovers) {
+        (0, 0) => writeln!(text, "everything is where it should be"),
+        _ => {
+            writeln!(text, "replicas to copy: {copies}; other leaders among the same: {handovers}")
+        }
+    };
+    Ok(text)
+}
+
+fn placed(shard: &Shard) -> Placed {
+    let replicas = shard.nodes.iter().copied().map(NodeId).collect();
+    Placed { replicas, leader: Some(NodeId(shard.leader)) }
+}
+
+fn names(cluster_status: &ClusterStatus, ids: &[u64]) -> String {
+    let mut names: Vec<String> = ids.iter().map(|id| cluster_status.name(*id)).collect();
+    names.sort();
+    names.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::describe_plan;
+    use client::own::{Keyspace, Shard};
+    use client::wire::Member;
+    use diagnosis::cluster_status::ClusterStatus;
+
+    fn cluster_status(held: &[&[u64]]) -> ClusterStatus {
+        let member = |id: u64| Member { id, name: format!("n{id}"), ..Member::default() };
+        let shard = |(group, nodes): (u64, &&[u64])| Shard {
+            group,
+            nodes: nodes.to_vec(),
+            leader: nodes[0],
+            moving: false,
+        };
+        let shards = (2..).zip(held).map(shard).collect();
+        let keyspace = Keyspace { name: "orders".into(), shards, ..Keyspace::default() };
+        ClusterStatus::new(vec![keyspace], (1..=4).map(member).collect(), Vec::new())
+    }
+
+    #[test]
+    fn a_plan_is_told_shard_by_shard() {
+        let even = cluster_status(&[&[1, 2], &[2, 3], &[3, 4], &[4, 1]]);
+        assert_eq!(
+            describe_plan(&even, &[]).ok().as_deref(),
+            Some("everything is where it should be\n")
+        );
+        let without = describe_plan(&even, &[4]).ok().unwrap_or_default();
+        assert!(without.contains("orders 2: n3 n4 -> n"), "{without}");
+        assert!(without.ends_with("same: 0\n") && without.contains("copy: 2"), "{without}");
+        assert!(describe_plan(&even, &[2, 3, 4]).is_err(), "one node for two replicas");
+    }
+}

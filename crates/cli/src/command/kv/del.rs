@@ -1,0 +1,30 @@
+//! `del`: delete a key or a range of keys.
+
+use crate::args::DelArgs;
+use crate::args::key_range::{KeyRange, RangeFlags};
+use crate::command::context::ClientContext;
+use crate::command::write;
+use crate::failure::Failure;
+use client::wire::DeleteRangeRequest;
+use std::io::Write;
+
+pub(crate) async fn run(
+    args: &DelArgs,
+    caller: &ClientContext,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
+    let printer = caller.printer()?;
+    let answer = caller.client.delete(request(args)?).await?;
+    write(out, &printer.delete(&answer))
+}
+
+/// Builds the request.
+pub(crate) fn request(args: &DelArgs) -> Result<DeleteRangeRequest, Failure> {
+    let reach = RangeFlags { prefix: args.prefix, from_key: args.from_key };
+    let range = KeyRange::of(&args.words, reach, "del")?;
+    Ok(DeleteRangeRequest {
+        key: range.key.into(),
+        range_end: range.end.into(),
+        prev_kv: args.prev_kv,
+    })
+}

@@ -1,0 +1,9 @@
+//! Runs the commands for keys, leases and history.
+
+pub(crate) mod compaction;
+pub(crate) mod del;
+pub(crate) mod get;
+pub(crate) mod lease;
+pub(crate) mod put;
+pub(crate) mod txn;
+pub(crate) mod watch;

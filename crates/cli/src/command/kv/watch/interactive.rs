@@ -1,0 +1,132 @@
+//! `watch -i`: reads `watch` and `progress` commands from stdin, one per line.
+
+use super::{command, ended, request, text};
+use crate::args::WatchArgs;
+use crate::args::env::ProcessEnv;
+use crate::command::context::ClientContext;
+use crate::command::kv::txn::split;
+use crate::command::write;
+use crate::failure::Failure;
+use crate::output::note;
+use crate::print::Printer;
+use clap::Parser;
+use client::Watch;
+use client::wire::WatchResponse;
+use std::ffi::OsString;
+use std::io::{BufRead, Write};
+use tokio::sync::{broadcast, mpsc};
+
+#[derive(Parser, Debug)]
+#[command(no_binary_name = true, args_override_self = true, disable_help_flag = true)]
+struct WatchLine {
+    #[command(flatten)]
+    args: WatchArgs,
+}
+
+/// A watch response and the command to run for it.
+type WatchUpdate = Result<(WatchResponse, Vec<OsString>), client::Error>;
+
+/// Goes on until a watch fails or there are no more lines.
+pub(super) async fn run(
+    first: &WatchArgs,
+    caller: &ClientContext,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
+    let printer = caller.printer()?;
+    let (mut lines, (updates, mut receiver)) = (lines(), mpsc::channel(16));
+    let progress = broadcast::Sender::new(16);
+    if !first.words.is_empty() {
+        start(first, caller, &progress, &updates).await?;
+    }
+    loop {
+        tokio::select! {
+            // Print pending responses before handling the end of the input.
+            biased;
+            Some(answer) = receiver.recv() => show(answer, printer, out)?,
+            line = lines.recv() => match line {
+                Some(line) => execute_line(&line, caller, &progress, &updates).await?,
+                None => return Err(Failure::input("error reading watch request line: EOF")),
+            },
+        }
+    }
+}
+
+/// stdin, line by line, from a thread of its own: a read there cannot be waited
+/// for beside others.
+fn lines() -> mpsc::Receiver<String> {
+    let (sender, receiver) = mpsc::channel(1);
+    std::thread::spawn(move || {
+        for line in std::io::stdin().lock().lines().map_while(Result::ok) {
+            if sender.blocking_send(line).is_err() {
+                return;
+            }
+        }
+    });
+    receiver
+}
+
+async fn execute_line(
+    line: &str,
+    caller: &ClientContext,
+    progress: &broadcast::Sender<()>,
+    updates: &mpsc::Sender<WatchUpdate>,
+) -> Result<(), Failure> {
+    let words = split(line).unwrap_or_default();
+    let Some((verb, rest)) = words.split_first() else { return Ok(()) };
+    match verb.to_str() {
+        // Sending fails if there is no watch yet.
+        Some("progress") => drop(progress.send(())),
+        Some("watch") => match WatchLine::try_parse_from(rest) {
+            Ok(line) => return start(&line.args, caller, progress, updates).await,
+            Err(error) => note!("Invalid command {line} ({})", error.kind()),
+        },
+        _ => note!("Invalid command {line} (only support watch)"),
+    }
+    Ok(())
+}
+
+/// Returns when the watch is there, so that lines that follow find it.
+async fn start(
+    args: &WatchArgs,
+    caller: &ClientContext,
+    progress: &broadcast::Sender<()>,
+    updates: &mpsc::Sender<WatchUpdate>,
+) -> Result<(), Failure> {
+    let mut watch = caller.client.watch(request(args, &ProcessEnv)?);
+    watch.next().await.map_err(ended)?;
+    tokio::spawn(follow(watch, args.command.clone(), progress.subscribe(), updates.clone()));
+    Ok(())
+}
+
+/// Forwards the responses of a watch, and requests its progress on demand.
+async fn follow(
+    mut watch: Watch,
+    command: Vec<OsString>,
+    mut progress: broadcast::Receiver<()>,
+    updates: mpsc::Sender<WatchUpdate>,
+) {
+    loop {
+        let answer = tokio::select! {
+            answer = watch.next() => answer,
+            Ok(()) = progress.recv() => {
+                watch.ask_progress();
+                continue;
+            }
+        };
+        let over = answer.is_err();
+        let sent = updates.send(answer.map(|answer| (answer, command.clone()))).await;
+        if over || sent.is_err() {
+            return;
+        }
+    }
+}
+
+fn show(
+    update: WatchUpdate,
+    printer: Printer,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
+    let (answer, words) = update.map_err(ended)?;
+    write(out, &text(&answer, printer))?;
+    command::run_for(&answer, &words)
+}

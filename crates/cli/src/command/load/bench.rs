@@ -1,0 +1,157 @@
+//! `bench`: measures the throughput and latency of puts or gets.
+
+use super::{LoadStats, Workload};
+use crate::args::{BenchArgs, BenchVerb};
+use crate::command::context::ClientContext;
+use crate::command::write;
+use crate::failure::Failure;
+use crate::output::note;
+use crate::print::{Format, Lines};
+use client::Client;
+use client::wire::{PutRequest, RangeRequest};
+use serde_json::json;
+use std::io::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Connections that the requests share.
+const CONNECTIONS: u64 = 16;
+
+/// The reported quantiles.
+const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("max", 1.0)];
+
+pub(crate) async fn run(
+    verb: &BenchVerb,
+    caller: &ClientContext,
+    out: &mut (dyn Write + Send),
+) -> Result<(), Failure> {
+    let (name, args) = match verb {
+        BenchVerb::Put(args) => ("put", args),
+        BenchVerb::Get { load, .. } => ("get", load),
+    };
+    // Report an unreachable cluster before measuring.
+    caller.client.status().await?;
+    let clients = clients(args, caller)?;
+    let BenchArgs { keys, val_size, .. } = *args;
+    let put = {
+        let (clients, value) = (Arc::clone(&clients), bytes::Bytes::from(vec![b'x'; val_size]));
+        move |number: u64| {
+            let (client, value) = (pick(&clients, number), value.clone());
+            let request = PutRequest { key: key(number % keys), value, ..PutRequest::default() };
+            async move { client.put(request).await.map(drop) }
+        }
+    };
+    let time = Duration::from_secs(args.seconds);
+    let load = Workload { clients: args.clients, rate: args.rate, time };
+    let stats = match verb {
+        BenchVerb::Put(_) => load.run(put).await?,
+        BenchVerb::Get { serializable, .. } => {
+            note!("writing {keys} keys to read");
+            fill(args, put).await?;
+            let serializable = *serializable;
+            let get = move |number: u64| {
+                let client = pick(&clients, number);
+                let key = key(number % keys);
+                let request = RangeRequest { key, serializable, ..RangeRequest::default() };
+                async move { client.range(request).await.map(drop) }
+            };
+            load.run(get).await?
+        }
+    };
+    let text = if caller.format == Format::Lines(Lines::Json) {
+        json(name, &stats, time)
+    } else {
+        text(name, &stats, time)
+    };
+    write(out, text.as_bytes())?;
+    match stats.failed.keys().next() {
+        Some(why) if stats.took.is_empty() => {
+            Err(Failure::error(format!("no request succeeded: {why}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Writes every key once.
+async fn fill<F>(
+    args: &BenchArgs,
+    put: impl Fn(u64) -> F + Clone + Send + 'static,
+) -> Result<(), Failure>
+where
+    F: Future<Output = Result<(), client::Error>> + Send,
+{
+    let writers = args.clients.min(args.keys);
+    let write = |first: u64| {
+        let (put, keys) = (put.clone(), args.keys);
+        tokio::spawn(async move {
+            for number in (first..keys).step_by(usize::try_from(writers).unwrap_or(usize::MAX)) {
+                put(number).await?;
+            }
+            Ok::<_, client::Error>(())
+        })
+    };
+    for writer in (0..writers).map(write).collect::<Vec<_>>() {
+        writer.await.map_err(|error| Failure::error(error.to_string()))??;
+    }
+    Ok(())
+}
+
+/// Clients with separate connections, assigned to the endpoints round-robin.
+fn clients(args: &BenchArgs, caller: &ClientContext) -> Result<Arc<[Client]>, Failure> {
+    let endpoints = caller.endpoints.iter().cycle();
+    let count = usize::try_from(args.clients.min(CONNECTIONS)).unwrap_or(1);
+    let client = |endpoint: &String| {
+        let client = caller.of(endpoint)?;
+        Ok(match &caller.keyspace {
+            Some(name) => client.in_keyspace(name)?,
+            None => client,
+        })
+    };
+    endpoints.take(count.max(caller.endpoints.len())).map(client).collect()
+}
+
+fn pick(clients: &[Client], number: u64) -> Client {
+    let at = usize::try_from(number).unwrap_or_default() % clients.len().max(1);
+    clients.get(at).cloned().expect("there is one for each endpoint")
+}
+
+fn key(number: u64) -> bytes::Bytes {
+    format!("bench/{number:010}").into()
+}
+
+fn per_second(stats: &LoadStats, time: Duration) -> f64 {
+    stats.took.len() as f64 / time.as_secs_f64()
+}
+
+fn text(name: &str, stats: &LoadStats, time: Duration) -> String {
+    let quantile = |(name, at): (&str, f64)| {
+        format!("{name} {:.2} ms", stats.took.value_at_quantile(at) as f64 / 1e6)
+    };
+    let latency = QUANTILES.map(quantile).join(", ");
+    let mut text = format!(
+        "{name} for {} s\n  throughput  {:.0} a second\n  latency     {latency}\n  errors      {}\n",
+        time.as_secs(),
+        per_second(stats, time),
+        stats.errors()
+    );
+    for (why, count) in &stats.failed {
+        text.push_str(&format!("    {count} x {why}\n"));
+    }
+    text
+}
+
+fn json(name: &str, stats: &LoadStats, time: Duration) -> String {
+    let quantile = |(name, at): (&str, f64)| {
+        (name.to_owned(), json!(stats.took.value_at_quantile(at) as f64 / 1e3))
+    };
+    let latency: serde_json::Map<_, _> = QUANTILES.map(quantile).into_iter().collect();
+    let object = json!({
+        "bench": name,
+        "seconds": time.as_secs(),
+        "operations": stats.took.len(),
+        "per_second": per_second(stats, time),
+        "latency_us": latency,
+        "errors": stats.errors(),
+    });
+    format!("{object}\n")
+}

@@ -1,0 +1,130 @@
+//! Generates concurrent requests for `bench` and `check perf`, at a fixed rate or in a closed loop.
+
+pub(crate) mod bench;
+pub(crate) mod check;
+
+use crate::failure::Failure;
+use crate::output::note;
+use hdrhistogram::Histogram;
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// Digits of a latency that are kept.
+const DIGITS: u8 = 4;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How many requests, and for how long.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Workload {
+    /// Requests that are under way at once, at most.
+    pub(crate) clients: u64,
+    /// Requests per second; `None` for a closed loop.
+    pub(crate) rate: Option<u64>,
+    pub(crate) time: Duration,
+}
+
+/// The latencies and errors of a run.
+pub(crate) struct LoadStats {
+    /// Nanoseconds from each request's scheduled time to its response, so that stalls are not hidden.
+    pub(crate) took: Histogram<u64>,
+    /// Failure counts by error message.
+    pub(crate) failed: BTreeMap<String, u64>,
+}
+
+impl Default for LoadStats {
+    fn default() -> Self {
+        let took = Histogram::new(DIGITS).expect("so many digits can be kept");
+        Self { took, failed: BTreeMap::new() }
+    }
+}
+
+impl LoadStats {
+    pub(crate) fn add(&mut self, took: Duration, outcome: Result<(), client::Error>) {
+        match outcome {
+            Ok(()) => self.took += u64::try_from(took.as_nanos()).unwrap_or(u64::MAX),
+            Err(error) => *self.failed.entry(error.to_string()).or_default() += 1,
+        }
+    }
+
+    fn join(&mut self, other: Self) {
+        self.took += other.took;
+        for (why, count) in other.failed {
+            *self.failed.entry(why).or_default() += count;
+        }
+    }
+
+    pub(crate) fn errors(&self) -> u64 {
+        self.failed.values().sum()
+    }
+}
+
+impl Workload {
+    /// Makes requests, each with a number of its own, until the time is over.
+    pub(crate) async fn run<F>(
+        self,
+        request: impl Fn(u64) -> F + Clone + Send + 'static,
+    ) -> Result<LoadStats, Failure>
+    where
+        F: Future<Output = Result<(), client::Error>> + Send,
+    {
+        let (began, next) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+        let client = |_| {
+            let (request, next) = (request.clone(), Arc::clone(&next));
+            tokio::spawn(async move {
+                let mut stats = LoadStats::default();
+                while let Some((number, due)) = self.next(began, &next) {
+                    tokio::time::sleep_until(due.into()).await;
+                    let outcome = request(number).await;
+                    stats.add(due.elapsed(), outcome);
+                }
+                stats
+            })
+        };
+        let clients: Vec<_> = (0..self.clients).map(client).collect();
+        let reporter = tokio::spawn(self.report_progress(began, Arc::clone(&next)));
+        let mut all = LoadStats::default();
+        for client in clients {
+            all.join(client.await.map_err(|error| Failure::error(error.to_string()))?);
+        }
+        reporter.abort();
+        Ok(all)
+    }
+
+    /// The number of the next request, and when it is due.
+    fn next(self, began: Instant, next: &AtomicU64) -> Option<(u64, Instant)> {
+        let Some(rate) = self.rate else {
+            let now = Instant::now();
+            let goes_on = now.duration_since(began) < self.time;
+            return goes_on.then(|| (next.fetch_add(1, Ordering::Relaxed), now));
+        };
+        let number = next.fetch_add(1, Ordering::Relaxed);
+        let (seconds, rest) = (number / rate, number % rate);
+        let due = Duration::from_secs(seconds) + Duration::from_secs(rest).div_f64(rate as f64);
+        (due < self.time).then(|| (number, began + due))
+    }
+
+    /// Prints progress if stderr is a terminal.
+    async fn report_progress(self, began: Instant, next: Arc<AtomicU64>) {
+        while std::io::stderr().is_terminal() {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            let left = self.time.saturating_sub(began.elapsed()).as_secs();
+            note!("{} requests, {left} s left", next.load(Ordering::Relaxed));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rate_is_kept_to_the_last_request() {
+        let load = Workload { clients: 7, rate: Some(123), time: Duration::from_millis(100) };
+        let stats = load.run(|_| std::future::ready(Ok(()))).await.expect("it runs");
+        assert_eq!((stats.took.len(), stats.errors()), (13, 0));
+    }
+}

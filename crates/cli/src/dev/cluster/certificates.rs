@@ -1,0 +1,73 @@
+//! Creates the certificates and the root password of a dev cluster with TLS, if they are missing or expire soon.
+
+use super::node::CLIENT;
+use crate::failure::Failure;
+use crate::offline::certs::{CertStore, DAYS};
+use crate::os::key_file;
+use std::path::Path;
+use std::{fs, io};
+
+/// The file with the password of the user root.
+pub(crate) const PASSWORD: &str = "root.password";
+
+/// Certificates that last less are made anew.
+const DAYS_LEFT_MIN: i64 = 7;
+
+/// Ensures that the CA, client and node certificates exist.
+pub(crate) fn prepare(store: &CertStore, node: &str) -> Result<(), Failure> {
+    let all = if store.dir.exists() { store.all()? } else { Vec::new() };
+    let lasts =
+        |name: &str| all.iter().any(|(known, it)| known == name && it.days_left() >= DAYS_LEFT_MIN);
+    if !lasts("ca") {
+        store.init("trimaran dev", DAYS, true)?;
+    }
+    if !lasts(CLIENT) {
+        store.client(CLIENT, DAYS, true)?;
+    }
+    if !lasts(node) {
+        // A dev cluster needs only the loopback hosts, which are always added.
+        store.node(node, Vec::new(), DAYS, true)?;
+    }
+    let password = store.dir.join(PASSWORD);
+    if password.exists() { Ok(()) } else { key_file::replace(&password, &random_password()?) }
+}
+
+/// Removes the certificates, keys and password, and the directory if nothing else is in it.
+pub(crate) fn delete(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        let is_issued = path
+            .extension()
+            .is_some_and(|it| ["crt", "key", "replaced"].iter().any(|known| it == *known));
+        if is_issued || path.ends_with("crl.pem") || path.ends_with(PASSWORD) {
+            fs::remove_file(path)?;
+        }
+    }
+    let _ = fs::remove_dir(dir);
+    Ok(())
+}
+
+fn random_password() -> Result<String, Failure> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes)
+        .map_err(|why| Failure::error(format!("no random numbers: {why}")))?;
+    let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    Ok(text + "\n")
+}
+
+/// The server flags that name these files.
+pub(crate) fn flags(dir: &Path, node: &str) -> [(&'static str, String); 8] {
+    let file = |name: String| dir.join(name).display().to_string();
+    let (certificate, key) = (file(format!("{node}.crt")), file(format!("{node}.key")));
+    let authority = file("ca.crt".into());
+    [
+        ("cert-file", certificate.clone()),
+        ("key-file", key.clone()),
+        ("trusted-ca-file", authority.clone()),
+        ("client-cert-auth", "true".into()),
+        ("peer-cert-file", certificate),
+        ("peer-key-file", key),
+        ("peer-trusted-ca-file", authority),
+        ("root-password-file", file(PASSWORD.into())),
+    ]
+}

@@ -1,0 +1,10 @@
+//! Describes, stores, starts and probes the nodes of a dev cluster. Uses nothing else of `dev`.
+
+pub(crate) mod certificates;
+pub(crate) mod node;
+pub(crate) mod plan;
+pub(crate) mod ports;
+pub(crate) mod probe;
+pub(crate) mod ready;
+pub(crate) mod spawn;
+pub(crate) mod state;

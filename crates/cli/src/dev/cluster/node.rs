@@ -1,0 +1,52 @@
+//! Describes the configuration of one node of a dev cluster.
+
+use crate::args::transport;
+use crate::failure::Failure;
+use client::Transport;
+use client::wire::Member;
+use diagnosis::address::address_of;
+use std::path::PathBuf;
+use tls::Files;
+
+/// The name of the client certificate, for `dev` and for its user.
+pub(crate) const CLIENT: &str = "root";
+
+/// The name, ports and certificates of a node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct DevNode {
+    pub(crate) name: String,
+    pub(crate) client_port: u16,
+    pub(crate) peer_port: u16,
+    /// Where the certificates are, if it speaks TLS.
+    pub(crate) certificates: Option<PathBuf>,
+}
+
+impl DevNode {
+    /// `127.0.0.1:2379`.
+    pub(crate) fn client(&self) -> String {
+        format!("127.0.0.1:{}", self.client_port)
+    }
+
+    /// `127.0.0.1:2380`.
+    pub(crate) fn peer(&self) -> String {
+        format!("127.0.0.1:{}", self.peer_port)
+    }
+
+    /// How its URLs begin.
+    pub(crate) const fn scheme(&self) -> &'static str {
+        if self.certificates.is_some() { "https" } else { "http" }
+    }
+
+    /// With which certificates it is called.
+    pub(crate) fn transport(&self) -> Result<Transport, Failure> {
+        let Some(dir) = &self.certificates else { return Ok(Transport::default()) };
+        let own = Some(transport::pair_in(dir, CLIENT));
+        let files = Files { own, authorities: Some(dir.join("ca.crt")), revoked: None };
+        transport::from_files(files, true)
+    }
+
+    /// Whether this member of the cluster is the node.
+    pub(crate) fn is(&self, member: &Member) -> bool {
+        member.peer_urls.iter().any(|url| address_of(url) == self.peer())
+    }
+}

@@ -1,0 +1,111 @@
+//! Assigns names and ports to the nodes of a dev cluster.
+
+use super::node::DevNode;
+use super::ports;
+use crate::failure::Failure;
+
+/// How many nodes may vote.
+const NODES_MAX: usize = 7;
+
+/// Plans `count` nodes, on etcd's ports by default.
+pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Failure> {
+    if !(1..=NODES_MAX).contains(&count) {
+        return Err(Failure::arguments(format!(
+            "-n {count}: a cluster has 1 to {NODES_MAX} nodes; 3 survive one loss, 5 two"
+        )));
+    }
+    let ports = match given {
+        None => ports::usual(count),
+        Some("auto") => ports::free(count)?,
+        Some(list) => ports::read(count, list)?,
+    };
+    let numbered = ports.into_iter().zip(1..);
+    let node = |((client_port, peer_port), number)| DevNode {
+        name: format!("n{number}"),
+        client_port,
+        peer_port,
+        certificates: None,
+    };
+    Ok(numbered.map(node).collect())
+}
+
+/// A node beside these: a name that none of them has, and the next ports.
+pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
+    let number = |node: &DevNode| node.name.strip_prefix('n')?.parse::<usize>().ok();
+    let number = nodes.iter().filter_map(number).max().unwrap_or_default() + 1;
+    let taken: Vec<u16> = nodes.iter().map(|node| node.client_port).collect();
+    let usual = ports::usual(NODES_MAX);
+    let usual_only = taken.iter().all(|port| usual.iter().any(|(client, _)| client == port));
+    let next = usual.into_iter().find(|(client, _)| usual_only && !taken.contains(client));
+    let next =
+        next.map_or_else(|| ports::free(1).map(|free| free.first().copied()), |it| Ok(Some(it)));
+    let (client_port, peer_port) = next?.ok_or_else(|| Failure::error("no port is free"))?;
+    let certificates = nodes.first().and_then(|node| node.certificates.clone());
+    Ok(DevNode { name: format!("n{number}"), client_port, peer_port, certificates })
+}
+
+/// The endpoints as clients want them.
+pub(crate) fn endpoints(nodes: &[DevNode]) -> String {
+    nodes.iter().map(DevNode::client).collect::<Vec<_>>().join(",")
+}
+
+/// The quorum sizes, in nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct QuorumSizes {
+    /// To elect a leader.
+    pub(crate) elect: usize,
+    /// To write as long as it leads.
+    pub(crate) commit: usize,
+}
+
+impl QuorumSizes {
+    /// Majorities, unless `flags` has `quorums=ELECT/COMMIT`. Vote weights are not considered.
+    pub(crate) fn of(nodes: usize, flags: &[String]) -> Self {
+        let value = flags.iter().rev().find_map(|flag| flag.strip_prefix("quorums="));
+        let both = value.and_then(|value| value.split_once('/'));
+        let both = both.and_then(|(elect, commit)| {
+            Some(Self { elect: elect.parse().ok()?, commit: commit.parse().ok()? })
+        });
+        let majority = nodes / 2 + 1;
+        both.unwrap_or(Self { elect: majority, commit: majority })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn three_nodes_stand_on_the_ports_of_etcds_local_cluster() {
+        let nodes = make(3, None).expect("a plan");
+        assert_eq!(endpoints(&nodes), "127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379");
+        let peers: Vec<String> = nodes.iter().map(DevNode::peer).collect();
+        assert_eq!(peers, ["127.0.0.1:2380", "127.0.0.1:22380", "127.0.0.1:32380"]);
+        assert_eq!(make(5, None).expect("a plan").last().map(|node| node.client_port), Some(5379));
+    }
+
+    #[test]
+    fn another_node_has_the_next_name_and_ports() {
+        let mut nodes = make(3, None).expect("a plan");
+        nodes.remove(1);
+        let next = another(&nodes).expect("a node");
+        assert_eq!((next.name.as_str(), next.client_port), ("n4", 22379));
+        nodes.push(next);
+        let free = another(&make(2, Some("11,12,13,14")).expect("a plan")).expect("a node");
+        assert!(free.name == "n3" && free.client_port > 11_000);
+    }
+
+    #[test]
+    fn no_node_and_too_many_are_refused() {
+        assert!(make(0, None).is_err());
+        assert!(make(8, None).is_err());
+        assert!(make(2, Some("1,2,3")).is_err());
+    }
+
+    #[test]
+    fn more_than_half_decide() {
+        assert_eq!([1, 2, 3, 4, 5].map(|nodes| QuorumSizes::of(nodes, &[]).elect), [1, 2, 2, 3, 3]);
+        let flexible = ["protocol=paxos".to_owned(), "quorums=4/2".to_owned()];
+        assert_eq!(QuorumSizes::of(5, &flexible), QuorumSizes { elect: 4, commit: 2 });
+    }
+}

@@ -1,0 +1,112 @@
+//! Probes the nodes of a dev cluster for status, reads and writes.
+
+use super::node::DevNode;
+use client::wire::{DeleteRangeRequest, StatusResponse};
+use client::wire::{RangeRequest, RequestOp, TxnRequest, request_op::Request};
+use client::{Client, Timeouts};
+use std::time::Duration;
+
+/// A key that is never in use: it is not valid text and no tool creates it.
+const PROBE_KEY: &[u8] = b"\0trimaran\0probe";
+
+/// A client of one node alone.
+#[derive(Clone, Debug)]
+pub(crate) struct Probe {
+    pub(crate) node: DevNode,
+    client: Option<Client>,
+}
+
+impl Probe {
+    /// `timeout` applies to each request.
+    pub(crate) fn new(node: &DevNode, timeout: Duration) -> Self {
+        let timeouts = Timeouts { dial: timeout, command: timeout };
+        let client = node.transport().ok().and_then(|transport| {
+            Client::connect_with(&[node.client()], timeouts, transport).ok().map(Client::plain)
+        });
+        Self { node: node.clone(), client }
+    }
+
+    /// The node's status; `None` if it does not respond.
+    pub(crate) async fn status(&self) -> Option<StatusResponse> {
+        self.client.as_ref()?.status().await.ok()
+    }
+
+    /// Whether it answers a read that needs the leader.
+    pub(crate) async fn reads(&self) -> bool {
+        let request = RangeRequest {
+            key: PROBE_KEY.to_vec().into(),
+            count_only: true,
+            ..RangeRequest::default()
+        };
+        match &self.client {
+            Some(client) => client.range(request).await.is_ok(),
+            None => false,
+        }
+    }
+
+    /// Whether it knows where clients reach every member, itself among them.
+    pub(crate) async fn knows_all(&self) -> bool {
+        let Some(client) = &self.client else { return false };
+        let known = client.members().await;
+        known.is_ok_and(|known| known.members.iter().all(|it| !it.client_urls.is_empty()))
+    }
+
+    /// Whether a write is accepted through it. What is written goes through the
+    /// log like any write and changes nothing: a deletion of a key that nobody
+    /// has, in a transaction. No revision is used up and no watch hears of it.
+    pub(crate) async fn writes(&self) -> bool {
+        let delete =
+            DeleteRangeRequest { key: PROBE_KEY.to_vec().into(), ..DeleteRangeRequest::default() };
+        let op = RequestOp { request: Some(Request::RequestDeleteRange(delete)) };
+        let request = TxnRequest { success: vec![op], ..TxnRequest::default() };
+        match &self.client {
+            Some(client) => client.txn(request).await.is_ok(),
+            None => false,
+        }
+    }
+}
+
+/// The current leader and its term.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct LeaderInfo {
+    pub(crate) name: String,
+    pub(crate) term: u64,
+}
+
+/// The leader according to the responding nodes. A status holds only ids, so the name comes from matching the
+/// responses.
+pub(crate) async fn leader(probes: &[Probe]) -> Option<LeaderInfo> {
+    let all = statuses(probes).await;
+    // The highest term is the latest news.
+    let (_, newest) = all.iter().filter(|(_, status)| status.leader != 0).max_by_key(term)?;
+    let leads = |status: &StatusResponse| member_id(status) == newest.leader;
+    let (name, _) = all.iter().find(|(_, status)| leads(status))?;
+    Some(LeaderInfo { name: name.clone(), term: newest.raft_term })
+}
+
+/// The name and status of every responding node.
+pub(crate) async fn statuses(probes: &[Probe]) -> Vec<(String, StatusResponse)> {
+    let asked: Vec<_> = probes
+        .iter()
+        .cloned()
+        .map(|probe| {
+            tokio::spawn(async move {
+                let status = probe.status().await?;
+                Some((probe.node.name, status))
+            })
+        })
+        .collect();
+    let mut all = Vec::new();
+    for answer in asked {
+        all.extend(answer.await.ok().flatten());
+    }
+    all
+}
+
+fn term(answer: &&(String, StatusResponse)) -> u64 {
+    answer.1.raft_term
+}
+
+fn member_id(status: &StatusResponse) -> u64 {
+    status.header.as_ref().map_or(0, |header| header.member_id)
+}

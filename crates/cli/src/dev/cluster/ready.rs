@@ -1,0 +1,63 @@
+//! Waits until the nodes of a dev cluster are ready.
+
+use super::probe::{LeaderInfo, Probe, leader};
+use super::state::{ClusterDir, DevMember};
+use crate::failure::Failure;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+/// How often to ask.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long one answer may take.
+const TIMEOUT: Duration = Duration::from_millis(500);
+/// When to give up. Generous: a slow machine is not an error.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Waits until each node serves a linearizable read and knows the client URLs of all members.
+pub(crate) async fn wait(
+    home: &ClusterDir,
+    members: &[DevMember],
+) -> Result<Option<LeaderInfo>, Failure> {
+    let until = Instant::now() + LIMIT;
+    let probes: Vec<Probe> =
+        members.iter().map(|member| Probe::new(&member.node, TIMEOUT)).collect();
+    for (member, probe) in members.iter().zip(&probes) {
+        while !(probe.reads().await && probe.knows_all().await) {
+            if member.alive().is_none() {
+                return Err(ended(home, member));
+            }
+            if Instant::now() >= until {
+                return Err(silent(home, member));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(leader(&probes).await)
+}
+
+fn ended(home: &ClusterDir, member: &DevMember) -> Failure {
+    let name = &member.node.name;
+    let path = home.log(&member.node);
+    Failure::error(format!("{name} ended; the end of {}:\n{}", path.display(), tail(&path)))
+}
+
+fn silent(home: &ClusterDir, member: &DevMember) -> Failure {
+    let path = home.log(&member.node);
+    Failure::error(format!(
+        "{} did not serve within {} s; the end of {}:\n{}",
+        member.node.name,
+        LIMIT.as_secs(),
+        path.display(),
+        tail(&path)
+    ))
+}
+
+/// The last lines of a log.
+fn tail(path: &std::path::Path) -> String {
+    const LINES: usize = 10;
+    let text = std::fs::read(path).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let lines: Vec<&str> = text.lines().collect();
+    let from = lines.len().saturating_sub(LINES);
+    lines.iter().skip(from).map(|line| format!("  {line}\n")).collect()
+}

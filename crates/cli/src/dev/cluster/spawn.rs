@@ -1,0 +1,100 @@
+//! Starts the process of one node.
+
+use super::certificates;
+use super::node::DevNode;
+use super::plan;
+use super::state::{ClusterDir, DevState};
+use crate::failure::Failure;
+use crate::os::process::Process;
+use std::fs::File;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+/// Starts a node. It ends with the foreground, if there is one; else it is on its
+/// own, in a session of its own.
+pub(crate) fn node(
+    home: &ClusterDir,
+    state: &DevState,
+    node: &DevNode,
+) -> Result<Process, Failure> {
+    if node.certificates.is_some() {
+        certificates::prepare(&home.certificates(), &node.name)?;
+    }
+    let program = std::env::current_exe()
+        .map_err(|error| Failure::io("find this program's own file", &error))?;
+    let path = home.log(node);
+    let log = File::options()
+        .append(true)
+        .create(true)
+        .open(&path)
+        .map_err(|error| Failure::io(&format!("write to {}", path.display()), &error))?;
+    let copy = log.try_clone().map_err(|error| Failure::io("share the log", &error))?;
+    let mut command = Command::new(program);
+    command.arg("server").args(words(home, state, node));
+    command.stdin(Stdio::null()).stdout(copy).stderr(log);
+    without_own_variables(&mut command);
+    match state.foreground() {
+        // Out of the terminal's group: Ctrl-C is for the foreground, which then
+        // stops the nodes in good order.
+        Some(foreground) => command.arg("--die-with").arg(foreground.to_string()).process_group(0),
+        None => command.arg("--own-session"),
+    };
+    let mut child =
+        command.spawn().map_err(|error| Failure::io(&format!("start {}", node.name), &error))?;
+    let process = Process::of(child.id())
+        .ok_or_else(|| Failure::error(format!("{} ended at once", node.name)))?;
+    // Reap the child, or it stays a zombie.
+    std::thread::spawn(move || child.wait());
+    Ok(process)
+}
+
+/// Log segments are zero-filled before use. Small ones let several disposable nodes on one disk start faster.
+const SEGMENT_BYTES: u64 = 8 << 20;
+
+/// What is set for this command is not meant for its nodes.
+fn without_own_variables(command: &mut Command) {
+    let names = std::env::vars_os().map(|(name, _)| name);
+    let ours = |name: &std::ffi::OsString| {
+        let name = name.to_string_lossy();
+        name.starts_with("ETCD_") || name.starts_with("TRIMARAN_")
+    };
+    for name in names.filter(ours) {
+        command.env_remove(name);
+    }
+}
+
+fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
+    let member = |node: &DevNode| format!("{}={}://{}", node.name, node.scheme(), node.peer());
+    let nodes = state.plan();
+    // After a membership change the initial cluster is obsolete.
+    let others: Vec<DevNode> = nodes.iter().filter(|other| *other != node).cloned().collect();
+    let cluster = match state.changed {
+        false => ("initial-cluster", nodes.iter().map(member).collect::<Vec<_>>().join(",")),
+        true if others.is_empty() => ("initial-cluster-state", "existing".to_owned()),
+        true => ("join", plan::endpoints(&others)),
+    };
+    let (heartbeat, election) = state.times;
+    let (client, peer) = (
+        format!("{}://{}", node.scheme(), node.client()),
+        format!("{}://{}", node.scheme(), node.peer()),
+    );
+    let own = [
+        ("name", node.name.clone()),
+        ("data-dir", home.data(node).display().to_string()),
+        ("listen-client-urls", client.clone()),
+        ("advertise-client-urls", client),
+        ("listen-peer-urls", peer.clone()),
+        ("initial-advertise-peer-urls", peer),
+        cluster,
+        ("initial-cluster-token", "dev".to_owned()),
+        ("segment-bytes", SEGMENT_BYTES.to_string()),
+        ("heartbeat-interval", heartbeat.to_string()),
+        ("election-timeout", election.to_string()),
+    ];
+    // The user's flags override the defaults.
+    let asked = |flag: &str| state.more.iter().any(|it| it.split('=').next() == Some(flag));
+    let secured = node.certificates.iter().flat_map(|dir| certificates::flags(dir, &node.name));
+    let own = own.into_iter().chain(secured).filter(|(flag, _)| !asked(flag));
+    let own = own.map(|(flag, value)| format!("--{flag}={value}"));
+    own.chain(state.more.iter().map(|flag| format!("--{flag}"))).collect()
+}

@@ -1,0 +1,320 @@
+//! Persists the state of a dev cluster between commands, in one small file.
+//!
+//! `DIR/cluster` is replaced as a whole under the lock `DIR/cluster.lock`, so
+//! that a prompt and other terminals can act on the same cluster.
+
+use super::node::DevNode;
+use super::plan::QuorumSizes;
+use crate::failure::Failure;
+use crate::offline::certs::CertStore;
+use crate::os::process::Process;
+use std::fmt::Write;
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+
+const FILE: &str = "cluster";
+const LOCK: &str = "cluster.lock";
+const UP_LOCK: &str = "up.lock";
+const TITLE: &str = "trimaran dev 1";
+
+/// The directory of one dev cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct ClusterDir {
+    pub(crate) dir: PathBuf,
+}
+
+/// The cluster as it was last known.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct DevState {
+    /// The foreground that the nodes end with, if there is one.
+    pub(crate) foreground: Option<Process>,
+    /// Heartbeat and election, in milliseconds.
+    pub(crate) times: (u64, u64),
+    /// Further flags of every node, without their dashes.
+    pub(crate) more: Vec<String>,
+    /// Whether nodes joined or left since the cluster began.
+    pub(crate) changed: bool,
+    /// Whether TLS is spoken.
+    pub(crate) secure: bool,
+    pub(crate) nodes: Vec<DevMember>,
+}
+
+/// A node and its last process.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct DevMember {
+    pub(crate) node: DevNode,
+    pub(crate) process: Option<Process>,
+}
+
+impl DevMember {
+    /// Its process, if that still lives.
+    pub(crate) fn alive(&self) -> Option<Process> {
+        self.process.filter(|process| process.alive())
+    }
+}
+
+impl DevState {
+    /// The configured protocol, if any.
+    pub(crate) fn protocol(&self) -> Option<&str> {
+        self.more.iter().rev().find_map(|flag| flag.strip_prefix("protocol="))
+    }
+
+    pub(crate) fn quorums(&self) -> QuorumSizes {
+        QuorumSizes::of(self.nodes.len(), &self.more)
+    }
+
+    pub(crate) fn foreground(&self) -> Option<Process> {
+        self.foreground.filter(|process| process.alive())
+    }
+
+    pub(crate) fn plan(&self) -> Vec<DevNode> {
+        self.nodes.iter().map(|member| member.node.clone()).collect()
+    }
+
+    pub(crate) fn any_alive(&self) -> bool {
+        self.nodes.iter().any(|member| member.alive().is_some())
+    }
+
+    /// The member of this name.
+    pub(crate) fn member(&self, name: &str) -> Result<&DevMember, Failure> {
+        self.nodes.iter().find(|member| member.node.name == name).ok_or_else(|| {
+            let names: Vec<&str> =
+                self.nodes.iter().map(|member| member.node.name.as_str()).collect();
+            Failure::arguments(format!("there is no node {name:?}; there are {}", names.join(" ")))
+        })
+    }
+
+    fn text(&self) -> String {
+        let word = |process: Option<Process>| {
+            process.map_or_else(|| "-".to_owned(), |process| process.to_string())
+        };
+        let (heartbeat, election) = self.times;
+        let mut text = format!("{TITLE}\nforeground {}\n", word(self.foreground));
+        let _ = writeln!(text, "times {heartbeat} {election}");
+        for flag in &self.more {
+            let _ = writeln!(text, "with {flag}");
+        }
+        if self.changed {
+            text.push_str("changed\n");
+        }
+        if self.secure {
+            text.push_str("secure\n");
+        }
+        for DevMember { node, process } in &self.nodes {
+            let DevNode { name, client_port, peer_port, .. } = node;
+            let _ = writeln!(text, "node {name} {client_port} {peer_port} {}", word(*process));
+        }
+        text
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut lines = text.lines();
+        if lines.next()? != TITLE {
+            return None;
+        }
+        let mut state = Self::default();
+        for line in lines {
+            let words: Vec<&str> = line.split(' ').collect();
+            match words.as_slice() {
+                ["foreground", process] => state.foreground = Process::parse(process),
+                ["times", heartbeat, election] => {
+                    state.times = (heartbeat.parse().ok()?, election.parse().ok()?);
+                }
+                ["with", ..] => state.more.push(line.strip_prefix("with ")?.to_owned()),
+                ["changed"] => state.changed = true,
+                ["secure"] => state.secure = true,
+                ["node", name, client, peer, process] => {
+                    let (client_port, peer_port) = (client.parse().ok()?, peer.parse().ok()?);
+                    let (name, certificates) = ((*name).to_owned(), None);
+                    let node = DevNode { name, client_port, peer_port, certificates };
+                    state.nodes.push(DevMember { node, process: Process::parse(process) });
+                }
+                _ => return None,
+            }
+        }
+        Some(state)
+    }
+}
+
+impl ClusterDir {
+    /// The directory that was named, or the one for a person's dev cluster.
+    pub(crate) fn new(given: Option<&Path>) -> Result<Self, Failure> {
+        let dir = given.map(Path::to_path_buf).or_else(usual_dir).ok_or_else(|| {
+            Failure::arguments("neither HOME nor XDG_STATE_HOME is set\n  try: --dir DIR")
+        })?;
+        let dir = std::path::absolute(&dir)
+            .map_err(|error| Failure::io(&format!("use {}", dir.display()), &error))?;
+        Ok(Self { dir })
+    }
+
+    /// The command line for this cluster, with `--dir` unless it is in the default directory.
+    pub(crate) fn command(&self, words: &str) -> String {
+        if usual_dir().is_some_and(|dir| dir == self.dir) {
+            format!("trimaran dev {words}")
+        } else {
+            format!("trimaran dev --dir {} {words}", self.dir.display())
+        }
+    }
+
+    pub(crate) fn data(&self, node: &DevNode) -> PathBuf {
+        self.dir.join(&node.name)
+    }
+
+    pub(crate) fn log(&self, node: &DevNode) -> PathBuf {
+        self.dir.join(format!("{}.log", node.name))
+    }
+
+    /// Refuses to give a new node the data or the log of something else: `dev rm` would delete them.
+    pub(crate) fn check_unused(&self, node: &DevNode) -> Result<(), Failure> {
+        let (data, log) = (self.data(node), self.log(node));
+        if server::config::has_node(&data) {
+            return Err(Self::occupied(&data));
+        }
+        if log.symlink_metadata().is_ok_and(|it| it.is_file()) {
+            Err(Self::occupied(&log))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn occupied(path: &Path) -> Failure {
+        Failure::error(format!(
+            "{} is there already, and this dev cluster has not made it\n  try: move it away, or --dir with another directory",
+            path.display()
+        ))
+    }
+
+    /// What is known, if there ever was a cluster here.
+    pub(crate) fn load(&self) -> Result<Option<DevState>, Failure> {
+        let path = self.dir.join(FILE);
+        let text = match fs::read_to_string(&path) {
+            Ok(text) => text,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(Failure::io(&format!("read {}", path.display()), &error)),
+        };
+        let mut state = DevState::parse(&text);
+        if let Some(state) = state.as_mut().filter(|state| state.secure) {
+            self.secure(&mut state.nodes);
+        }
+        state.map(Some).ok_or_else(|| {
+            Failure::error(format!(
+                "{} is not a state of `trimaran dev` that this version can read\n  \
+                 try: --dir with another directory",
+                path.display()
+            ))
+        })
+    }
+
+    /// The certificates of a cluster with TLS.
+    pub(crate) fn certificates(&self) -> CertStore {
+        CertStore { dir: self.dir.join("certs") }
+    }
+
+    /// These nodes speak TLS.
+    pub(crate) fn secure(&self, nodes: &mut [DevMember]) {
+        for member in nodes {
+            member.node.certificates = Some(self.certificates().dir);
+        }
+    }
+
+    /// Loads the state; fails if there is no cluster.
+    pub(crate) fn load_existing(&self) -> Result<DevState, Failure> {
+        self.load()?.ok_or_else(|| {
+            Failure::error(format!(
+                "there is no dev cluster in {}\n  try: `trimaran dev`, or --dir DIR",
+                self.dir.display()
+            ))
+        })
+    }
+
+    /// Takes the lock for a change; it is held until the file is dropped.
+    pub(crate) fn lock(&self) -> Result<File, Failure> {
+        let file = self.lock_file(LOCK)?;
+        file.lock().map_err(|error| self.fault("lock", &error))?;
+        Ok(file)
+    }
+
+    /// Takes the lock of the one `dev` that starts or keeps this cluster.
+    pub(crate) fn lock_up(&self) -> Result<File, Failure> {
+        fs::create_dir_all(&self.dir).map_err(|error| self.fault("make", &error))?;
+        let file = self.lock_file(UP_LOCK)?;
+        match file.try_lock() {
+            Ok(()) => Ok(file),
+            Err(TryLockError::WouldBlock) => Err(self.running()),
+            Err(TryLockError::Error(error)) => Err(self.fault("lock", &error)),
+        }
+    }
+
+    pub(crate) fn running(&self) -> Failure {
+        Failure::error(format!(
+            "a dev cluster already runs in {}\n  \
+             try: `{}`, `{}`, or --dir with another directory",
+            self.dir.display(),
+            self.command("ps"),
+            self.command("stop"),
+        ))
+    }
+
+    /// Replaces the state as a whole. The lock must be held.
+    pub(crate) fn store(&self, _lock: &File, state: &DevState) -> Result<(), Failure> {
+        let fresh = self.dir.join(format!("{FILE}.new"));
+        fs::write(&fresh, state.text())
+            .and_then(|()| fs::rename(&fresh, self.dir.join(FILE)))
+            .map_err(|error| self.fault("write to", &error))
+    }
+
+    /// Every file that `dev` makes here besides what belongs to a node.
+    pub(crate) fn own_files(&self) -> [PathBuf; 4] {
+        [FILE, LOCK, UP_LOCK, "cluster.new"].map(|name| self.dir.join(name))
+    }
+
+    fn lock_file(&self, name: &str) -> Result<File, Failure> {
+        let options = File::options().create(true).truncate(false).write(true).clone();
+        options.open(self.dir.join(name)).map_err(|error| self.fault("write to", &error))
+    }
+
+    fn fault(&self, what: &str, error: &io::Error) -> Failure {
+        Failure::io(&format!("{what} {}", self.dir.display()), error)
+    }
+}
+
+fn usual_dir() -> Option<PathBuf> {
+    let named = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let state = named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")))?;
+    Some(state.join("trimaran/dev"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_is_read_as_it_was_written() {
+        let node = |number: u16| DevNode {
+            name: format!("n{number}"),
+            client_port: 2379 + number,
+            peer_port: 3379 + number,
+            certificates: None,
+        };
+        let state = DevState {
+            foreground: Process::parse("3:4"),
+            times: (50, 500),
+            more: vec!["log-level=debug".to_owned()],
+            changed: true,
+            secure: true,
+            nodes: vec![
+                DevMember { node: node(1), process: Process::parse("1:2") },
+                DevMember { node: node(2), process: None },
+            ],
+        };
+        assert_eq!(DevState::parse(&state.text()), Some(state));
+    }
+
+    #[test]
+    fn what_is_no_state_is_refused() {
+        for text in ["", "trimaran dev 2\n", "trimaran dev 1\nnode n1 1\n", "x\n"] {
+            assert_eq!(DevState::parse(text), None, "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Stores a CA's certificate and key, and the certificates that it has issued.
+
+use crate::failure::Failure;
+use crate::os::key_file;
+use crate::output::note;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use tls::Certificate;
+use tls::issue::{Authority, Days, Issued, Purpose, is_revoked};
+
+/// The name of the authority's own files.
+const AUTHORITY: &str = "ca";
+/// The list of revoked certificates.
+const REVOKED: &str = "crl.pem";
+/// The extension of the file that keeps a name's earlier certificates, so that they can still be revoked.
+const REPLACED: &str = "replaced";
+/// Added to every node certificate, so that local clients can connect.
+const HERE: [&str; 2] = ["localhost", "127.0.0.1"];
+
+/// The directory of a CA.
+#[derive(Clone, Debug)]
+pub(crate) struct CertStore {
+    pub(crate) dir: PathBuf,
+}
+
+impl CertStore {
+    /// A new authority.
+    pub(crate) fn init(&self, name: &str, days: u16, force: bool) -> Result<(), Failure> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.dir)
+            .map_err(|why| Failure::io(&format!("make {}", self.dir.display()), &why))?;
+        let issued = Authority::create(name, lasting(days)).map_err(Failure::error)?;
+        self.write(AUTHORITY, &issued, force)?;
+        let list = Authority::load(&issued).and_then(|it| it.revoke_nothing());
+        let write = if force { key_file::replace } else { key_file::create };
+        write(&self.dir.join(REVOKED), &list.map_err(Failure::error)?)
+    }
+
+    /// A certificate for a node that is reached at these hosts.
+    pub(crate) fn node(
+        &self,
+        name: &str,
+        mut hosts: Vec<String>,
+        days: u16,
+        force: bool,
+    ) -> Result<(), Failure> {
+        hosts.extend(HERE.map(str::to_owned));
+        hosts.sort();
+        hosts.dedup();
+        self.issue(name, Purpose::Node(&hosts), days, force)
+    }
+
+    /// A certificate for a client.
+    pub(crate) fn client(&self, name: &str, days: u16, force: bool) -> Result<(), Failure> {
+        self.issue(name, Purpose::Client, days, force)
+    }
+
+    /// Every certificate, by name; the authority's first.
+    pub(crate) fn all(&self) -> Result<Vec<(String, Certificate)>, Failure> {
+        let files = fs::read_dir(&self.dir);
+        let files =
+            files.map_err(|why| Failure::io(&format!("read {}", self.dir.display()), &why))?;
+        let paths = files.flatten().map(|entry| entry.path());
+        let certificates = paths.filter(|path| path.extension().is_some_and(|end| end == "crt"));
+        let read = |path: PathBuf| {
+            let name = path.file_stem()?.to_string_lossy().into_owned();
+            Some((name, Certificate::read_pem(&fs::read(&path).ok()?).into_iter().next()?))
+        };
+        let mut all: Vec<_> = certificates.filter_map(read).collect();
+        all.sort_by(|(a, _), (b, _)| (a != AUTHORITY, a).cmp(&(b != AUTHORITY, b)));
+        Ok(all)
+    }
+
+    /// Whether the current certificate of a name is in the revocation list.
+    pub(crate) fn is_revoked(&self, name: &str) -> bool {
+        let files = read(&self.file(name, "crt")).ok().zip(read(&self.dir.join(REVOKED)).ok());
+        files.is_some_and(|(certificate, list)| is_revoked(&certificate, &list) == Ok(true))
+    }
+
+    /// Revokes the replaced certificates of a name and, unless `keep_current`, its current one.
+    pub(crate) fn revoke(&self, name: &str, keep_current: bool) -> Result<PathBuf, Failure> {
+        check_name(name)?;
+        let certificates = match keep_current {
+            true if !self.file(name, REPLACED).exists() => {
+                return Err(Failure::error(format!("no certificate of {name} was replaced")));
+            }
+            true => read(&self.file(name, REPLACED))?,
+            false => self.all_issued(name)?,
+        };
+        let list = self.dir.join(REVOKED);
+        let older = list.exists().then(|| read(&list)).transpose()?;
+        let revoked = self.authority()?.revoke(&certificates, older.as_deref());
+        key_file::replace(&list, &revoked.map_err(Failure::error)?)?;
+        Ok(list)
+    }
+
+    fn issue(
+        &self,
+        name: &str,
+        purpose: Purpose<'_>,
+        days: u16,
+        force: bool,
+    ) -> Result<(), Failure> {
+        check_name(name)?;
+        let authority = self.authority()?;
+        let ends = read(&self.file(AUTHORITY, "crt"))?;
+        let ends = Certificate::read_pem(ends.as_bytes()).iter().map(Certificate::days_left).min();
+        // A certificate must not outlive its CA.
+        let left = u16::try_from(ends.unwrap_or_default().max(1)).unwrap_or(u16::MAX);
+        if left < days {
+            note!(
+                "the authority ends in {left} days, and so does this certificate: `trimaran certs init` in another directory makes the next one"
+            );
+        }
+        let issued =
+            authority.issue(name, purpose, lasting(days.min(left))).map_err(Failure::error)?;
+        if force && self.file(name, "crt").exists() {
+            key_file::replace(&self.file(name, REPLACED), &self.all_issued(name)?)?;
+            if !self.is_revoked(name) {
+                note!(
+                    "the previous certificate stays valid until: trimaran certs revoke {name} --replaced"
+                );
+            }
+        }
+        self.write(name, &issued, force)
+    }
+
+    /// The replaced certificates of a name and its current one, in PEM.
+    fn all_issued(&self, name: &str) -> Result<String, Failure> {
+        let replaced = self.file(name, REPLACED);
+        let replaced = replaced.exists().then(|| read(&replaced)).transpose()?;
+        Ok(replaced.unwrap_or_default() + &read(&self.file(name, "crt"))?)
+    }
+
+    fn authority(&self) -> Result<Authority, Failure> {
+        let (certificate, key) = (self.file(AUTHORITY, "crt"), self.file(AUTHORITY, "key"));
+        if !certificate.exists() {
+            return Err(Failure::error(format!(
+                "there is no certificate authority in {}\n  try: `trimaran certs init`, or --dir with its directory",
+                self.dir.display()
+            )));
+        }
+        let issued = Issued { certificate: read(&certificate)?, key: read(&key)? };
+        Authority::load(&issued)
+            .map_err(|why| Failure::error(format!("{}: {why}", certificate.display())))
+    }
+
+    /// Writes the key first. A process that reloads between the two writes keeps using the old pair.
+    fn write(&self, name: &str, issued: &Issued, force: bool) -> Result<(), Failure> {
+        let write = if force { key_file::replace } else { key_file::create };
+        write(&self.file(name, "key"), &issued.key)?;
+        write(&self.file(name, "crt"), &issued.certificate)
+    }
+
+    fn file(&self, name: &str, end: &str) -> PathBuf {
+        self.dir.join(format!("{name}.{end}"))
+    }
+}
+
+/// Rejects the CA's own name, and names that are no plain file names.
+fn check_name(name: &str) -> Result<(), Failure> {
+    if name.is_empty() || name == AUTHORITY || name.contains('/') || name.starts_with('.') {
+        return Err(Failure::arguments(format!("{name:?} cannot be the name of a certificate")));
+    }
+    Ok(())
+}
+
+fn lasting(days: u16) -> Days {
+    Days { from: 0, until: days.into() }
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    fs::read_to_string(path).map_err(|why| Failure::io(&format!("read {}", path.display()), &why))
+}

@@ -1,0 +1,5 @@
+//! Runs the commands that need no running cluster: `certs`, `ring` and `unsafe-recover`. Uses `os` and `print`.
+
+pub(crate) mod certs;
+pub(crate) mod recover;
+pub(crate) mod ring;

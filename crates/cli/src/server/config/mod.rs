@@ -1,0 +1,506 @@
+//! Resolves flags and environment variables into the server configuration.
+
+pub(crate) mod quorums;
+pub(crate) mod security;
+pub(crate) mod settings;
+pub(crate) mod urls;
+pub(crate) mod users;
+
+use super::flags::ServerArgs;
+use crate::args::RestoreArgs;
+use crate::args::duration;
+use crate::args::env::Environment;
+use crate::failure::Failure;
+use server::config::{Keepalive, Listen, ProtocolKind, ServerConfig, has_node, name_in};
+use settings::Settings;
+use std::time::Duration;
+use tls::Options;
+
+/// The maximum election timeout (etcd's bound).
+const ELECTION_MAX: Duration = Duration::from_secs(50);
+/// An election takes at least so many heartbeats (etcd's bound).
+const HEARTBEATS_PER_ELECTION: u32 = 5;
+/// Notices of progress do not come more often (etcd's bound).
+const NOTICES_MIN: Duration = Duration::from_millis(100);
+/// The default of gRPC servers.
+const GRPC_KEEPALIVE_MIN: Duration = Duration::from_secs(300);
+/// A shorter absence may be just a restart.
+const REPLACE_AFTER_MIN: Duration = Duration::from_secs(5);
+
+/// The server configuration and the startup options.
+#[derive(Debug)]
+pub(crate) struct Resolved {
+    pub(crate) config: ServerConfig,
+    /// Whether this node has no data and joins an existing cluster.
+    pub(crate) joins: bool,
+    /// Members of the cluster to join.
+    pub(crate) join: Option<String>,
+    pub(crate) log_level: String,
+    /// How many years the certificate is valid that `--auto-tls` makes, if that is asked for.
+    pub(crate) auto_tls: Option<i64>,
+}
+
+/// flag > `TRIMARAN_…` > `ETCD_…` > default.
+pub(crate) fn resolve(
+    args: &ServerArgs,
+    environment: &dyn Environment,
+) -> Result<Resolved, Failure> {
+    let settings = Settings { environment };
+    let log_level = settings.text(&args.log_level, "log-level", "info");
+    let mut config = config(args, &settings).map_err(Failure::arguments)?;
+    // With the same flags etcd has its data here, so this is etcd's command line with the program replaced.
+    if settings.of(&args.data_dir, "data-dir").is_none() && !has_node(&config.data_dir) {
+        let of_etcd = config.data_dir.with_extension("etcd");
+        server::config::check_data_dir(&of_etcd).map_err(|why| Failure::error(why.to_string()))?;
+    }
+    let join = settings.of(&args.join, "join");
+    let auto_tls = security::auto(&args.tls, &settings).map_err(Failure::arguments)?;
+    // A node with data ignores the bootstrap flags. As with etcd, the same command line keeps working while the
+    // membership changes.
+    let joins = !has_node(&config.data_dir)
+        && (begin(&mut config, args, &settings).map_err(Failure::arguments)? || join.is_some());
+    Ok(Resolved { config, joins, join, log_level, auto_tls })
+}
+
+/// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
+/// finds its own identity there.
+pub(crate) fn restored(
+    args: &RestoreArgs,
+    environment: &dyn Environment,
+) -> Result<ServerConfig, Failure> {
+    let server = ServerArgs {
+        name: args.name.clone(),
+        data_dir: args.data_dir.clone(),
+        initial_cluster: args.initial_cluster.clone(),
+        initial_cluster_token: args.initial_cluster_token.clone(),
+        initial_advertise_peer_urls: args.initial_advertise_peer_urls.clone(),
+        protocol: args.protocol.clone(),
+        quorums: args.quorums.clone(),
+        votes: args.votes.clone(),
+        // Nothing is listened on.
+        insecure: true,
+        ..ServerArgs::default()
+    };
+    resolve(&server, environment).map(|resolved| resolved.config)
+}
+
+fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, String> {
+    let name = settings.of(&args.name, "name");
+    let home = format!("{}.trimaran", name.as_deref().unwrap_or("default"));
+    let data_dir = settings.text(&args.data_dir, "data-dir", &home);
+    // Without `--name`, keep the name in the data directory.
+    let name = name.or_else(|| name_in(data_dir.as_ref())).unwrap_or_else(|| "default".to_owned());
+    let clients = settings.listen(&args.listen_client_urls, "listen-client-urls", 2379)?;
+    let peers = settings.listen(&args.listen_peer_urls, "listen-peer-urls", 2380)?;
+    let mut config = ServerConfig::new(&name, data_dir);
+    config.advertise_client_urls =
+        settings.advertise(&args.advertise_client_urls, "advertise-client-urls", &clients)?;
+    config.initial_advertise_peer_urls = peers.urls;
+    config.listen_client = clients.places;
+    config.listen_peer = peers.places;
+    if let Some(text) = settings.of(&args.listen_metrics_urls, "listen-metrics-urls") {
+        let parsed = urls::parse("listen-metrics-urls", &text)?;
+        let places = parsed.iter().map(|url| urls::listen("listen-metrics-urls", url));
+        config.listen_metrics = places.collect::<Result<_, _>>()?;
+    }
+    security::resolve(&mut config, &args.tls, settings)?;
+    users::resolve(&mut config, &args.users, settings)?;
+    let insecure = args.insecure.then(|| "true".to_owned());
+    if settings.text(&insecure, "insecure", "false") != "true" {
+        check_exposure(&config)?;
+    }
+    if let Some(text) = settings.of(&args.protocol, "protocol") {
+        config.protocol = Some(protocol(&text)?);
+    }
+    let (thresholds, votes) =
+        (settings.of(&args.quorums, "quorums"), settings.of(&args.votes, "votes"));
+    config.quorums = quorums::read(thresholds.as_deref(), votes.as_deref())?;
+    config.heartbeat =
+        settings.milliseconds(&args.heartbeat_interval, "heartbeat-interval", config.heartbeat)?;
+    config.election =
+        settings.milliseconds(&args.election_timeout, "election-timeout", config.election)?;
+    check_times(&config)?;
+    if let Some(text) = settings.of(&args.quota_backend_bytes, "quota-backend-bytes") {
+        config.quota = quota(&text, config.quota)?;
+    }
+    only_periodic(&settings.text(&args.auto_compaction_mode, "auto-compaction-mode", "periodic"))?;
+    if let Some(text) = settings.of(&args.auto_compaction_retention, "auto-compaction-retention") {
+        config.keep_history = retention(&text)?;
+    }
+    let notices = settings
+        .of(&args.watch_progress_notify_interval, "watch-progress-notify-interval")
+        .or_else(|| {
+            let spelt = &args.experimental_watch_progress_notify_interval;
+            settings.of(spelt, "experimental-watch-progress-notify-interval")
+        });
+    if let Some(text) = notices {
+        config.progress_notices = notice_interval(&text, config.progress_notices)?;
+    }
+    config.keepalive = keepalive(args, settings)?;
+    if let Some(text) = settings.of(&args.replace_after, "replace-after") {
+        config.replace_after = replace_after(&text)?;
+    }
+    if let Some(text) = settings.of(&args.checkpoint_bytes, "checkpoint-bytes") {
+        config.checkpoint_bytes = bytes("checkpoint-bytes", &text, 1)?;
+    }
+    if let Some(text) = settings.of(&args.segment_bytes, "segment-bytes") {
+        config.segment_bytes = bytes("segment-bytes", &text, SEGMENT_BYTES_MIN)?;
+    }
+    Ok(config)
+}
+
+/// Rejects listeners beyond loopback that authenticate no caller.
+fn check_exposure(config: &ServerConfig) -> Result<(), String> {
+    let verifies = |tls: Option<&Options>| tls.is_some_and(|it| it.files.authorities.is_some());
+    let clients = verifies(config.client_tls.as_ref()) || config.root_password.is_some();
+    require_loopback("listen-client-urls", &config.listen_client, clients)?;
+    require_loopback("listen-peer-urls", &config.listen_peer, verifies(config.peer_tls.as_ref()))
+}
+
+/// Resolves the bootstrap flags of a node without data. Returns whether the cluster already exists.
+fn begin(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<bool, String> {
+    let peers = settings.listen(&args.listen_peer_urls, "listen-peer-urls", 2380)?;
+    config.initial_advertise_peer_urls = settings.advertise(
+        &args.initial_advertise_peer_urls,
+        "initial-advertise-peer-urls",
+        &peers,
+    )?;
+    config.initial_cluster = match settings.of(&args.initial_cluster, "initial-cluster") {
+        Some(text) => members(&text)?,
+        None => vec![(config.name.clone(), config.initial_advertise_peer_urls.clone())],
+    };
+    check_membership(config)?;
+    config.token =
+        settings.text(&args.initial_cluster_token, "initial-cluster-token", &config.token);
+    is_existing(&settings.text(&args.initial_cluster_state, "initial-cluster-state", "new"))
+}
+
+/// etcd's reading: without a least pause between pings gRPC's own one holds.
+fn keepalive(args: &ServerArgs, settings: &Settings<'_>) -> Result<Keepalive, String> {
+    let time = |flag: &Option<String>, name: &str, default: Duration| {
+        settings.of(flag, name).map_or(Ok(default), |text| duration_or_zero(name, &text))
+    };
+    let Keepalive { min_time, interval, timeout } = Keepalive::default();
+    let min_time = time(&args.grpc_keepalive_min_time, "grpc-keepalive-min-time", min_time)?;
+    Ok(Keepalive {
+        min_time: if min_time.is_zero() { GRPC_KEEPALIVE_MIN } else { min_time },
+        interval: time(&args.grpc_keepalive_interval, "grpc-keepalive-interval", interval)?,
+        timeout: time(&args.grpc_keepalive_timeout, "grpc-keepalive-timeout", timeout)?,
+    })
+}
+
+/// A duration; 0 needs no unit.
+fn duration_or_zero(flag: &str, text: &str) -> Result<Duration, String> {
+    let time = if text == "0" { Ok(Duration::ZERO) } else { duration::parse(text) };
+    time.map_err(|why| format!("--{flag}: {why}"))
+}
+
+/// A time that is longer than a restart takes, or never.
+fn replace_after(text: &str) -> Result<Option<Duration>, String> {
+    if text == "off" {
+        return Ok(None);
+    }
+    match duration::parse(text) {
+        Ok(time) if time >= REPLACE_AFTER_MIN => Ok(Some(time)),
+        _ => Err(format!("--replace-after is {text:?}; write a time of 5s or more, or off")),
+    }
+}
+
+fn protocol(text: &str) -> Result<ProtocolKind, String> {
+    ProtocolKind::named(text).ok_or_else(|| {
+        let names: Vec<&str> = ProtocolKind::ALL.iter().map(|kind| kind.name()).collect();
+        format!("--protocol is {text:?}; there are {}", names.join(", "))
+    })
+}
+
+/// Rejects a non-loopback listener without authentication over TLS, which would give full access to the network.
+fn require_loopback(flag: &str, listen: &[Listen], asks: bool) -> Result<(), String> {
+    let mut unchecked = listen.iter().filter(|it| !(it.secure && asks));
+    let open = unchecked.find(|it| !it.address.ip().is_loopback());
+    let Some(Listen { address, secure }) = open else {
+        return Ok(());
+    };
+    let (port, scheme) = (address.port(), if *secure { "https" } else { "http" });
+    Err(format!(
+        "--{flag}: {scheme}://{address} can be reached from other machines, and nobody who does so is asked for a \
+         certificate or password over TLS: whoever reaches it may read and change everything\n  \
+         try: --{flag} {scheme}://127.0.0.1:{port} to stay on this machine, or an https URL with certificates \
+         (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure if only friends are on that network"
+    ))
+}
+
+/// etcd's reading: 0 is the default, and what is too short is raised.
+fn notice_interval(text: &str, default: Duration) -> Result<Duration, String> {
+    let interval = duration_or_zero("watch-progress-notify-interval", text)?;
+    Ok(if interval.is_zero() { default } else { interval.max(NOTICES_MIN) })
+}
+
+/// Files of the log hold the largest entry, and are not made all the time.
+const SEGMENT_BYTES_MIN: u64 = 64 << 10;
+
+/// A number of bytes, not below `least`.
+fn bytes(flag: &str, text: &str, least: u64) -> Result<u64, String> {
+    let bytes = text.parse().ok().filter(|bytes| *bytes >= least);
+    bytes.ok_or_else(|| format!("--{flag} is {text:?}; write bytes, at least {least}"))
+}
+
+/// etcd's reading: 0 is the default, a negative number is no limit.
+fn quota(text: &str, default: Option<u64>) -> Result<Option<u64>, String> {
+    let bytes: i64 = text.parse().map_err(|_| {
+        format!("--quota-backend-bytes is {text:?}; write bytes, for example 8589934592")
+    })?;
+    Ok(if bytes == 0 { default } else { u64::try_from(bytes).ok() })
+}
+
+fn only_periodic(mode: &str) -> Result<(), String> {
+    if mode == "periodic" {
+        return Ok(());
+    }
+    Err(format!("--auto-compaction-mode {mode} is not implemented; only `periodic` is"))
+}
+
+/// A bare number is hours, as etcd has it.
+fn retention(text: &str) -> Result<Option<Duration>, String> {
+    if text == "off" {
+        return Ok(None);
+    }
+    let hours = text.parse::<u64>().ok().and_then(|hours| hours.checked_mul(3600));
+    let time = hours.map(Duration::from_secs).map_or_else(|| duration::parse(text), Ok);
+    let time = time.map_err(|why| format!("--auto-compaction-retention: {why}"))?;
+    Ok((!time.is_zero()).then_some(time))
+}
+
+/// `n1=http://a:1,n1=http://b:1,n2=…`: a member may have several URLs.
+fn members(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
+    let mut members: Vec<(String, Vec<String>)> = Vec::new();
+    for part in text.split(',') {
+        let (name, url) = part.trim().split_once('=').ok_or_else(|| {
+            format!(
+                "--initial-cluster: {part:?} is not NAME=URL, for example n1=http://10.0.0.1:2380"
+            )
+        })?;
+        let url = urls::parse("initial-cluster", url)?;
+        match members.iter_mut().find(|(known, _)| known == name) {
+            Some((_, urls)) => urls.extend(url),
+            None => members.push((name.to_owned(), url)),
+        }
+    }
+    Ok(members)
+}
+
+/// etcd's rule: a node finds itself among the members, by name and by URLs.
+fn check_membership(config: &ServerConfig) -> Result<(), String> {
+    let name = &config.name;
+    let own = config.initial_cluster.iter().find(|(known, _)| known == name);
+    let Some((_, urls)) = own else {
+        return Err(format!(
+            "--initial-cluster has no member {name:?}, which is this node's --name"
+        ));
+    };
+    let sorted = |urls: &[String]| {
+        let mut urls = urls.to_vec();
+        urls.sort();
+        urls
+    };
+    if sorted(urls) != sorted(&config.initial_advertise_peer_urls) {
+        return Err(format!(
+            "--initial-cluster has {name}={} but --initial-advertise-peer-urls is {}; they must be \
+             the same",
+            urls.join(","),
+            config.initial_advertise_peer_urls.join(","),
+        ));
+    }
+    Ok(())
+}
+
+fn is_existing(state: &str) -> Result<bool, String> {
+    match state {
+        "new" => Ok(false),
+        "existing" => Ok(true),
+        other => Err(format!("--initial-cluster-state is {other:?}; write new or existing")),
+    }
+}
+
+fn check_times(config: &ServerConfig) -> Result<(), String> {
+    let (heartbeat, election) = (config.heartbeat, config.election);
+    if heartbeat.is_zero() {
+        return Err("--heartbeat-interval must be at least 1".to_owned());
+    }
+    if election < heartbeat * HEARTBEATS_PER_ELECTION {
+        return Err(format!(
+            "--election-timeout {} must be at least {HEARTBEATS_PER_ELECTION} times \
+             --heartbeat-interval {}",
+            election.as_millis(),
+            heartbeat.as_millis()
+        ));
+    }
+    if election > ELECTION_MAX {
+        return Err(format!(
+            "--election-timeout {} is too long; at most {}",
+            election.as_millis(),
+            ELECTION_MAX.as_millis()
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::args::env::tests::Made;
+    use clap::Parser;
+
+    fn resolved(flags: &[&str], variables: &[(&str, &str)]) -> Result<ServerConfig, String> {
+        let words = std::iter::once("server").chain(flags.iter().copied());
+        let args = ServerArgs::try_parse_from(words).map_err(|error| error.to_string())?;
+        resolve(&args, &Made::of(variables))
+            .map(|resolved| resolved.config)
+            .map_err(|failure| failure.words())
+    }
+
+    #[test]
+    fn room_and_history_are_read_as_etcd_reads_them() {
+        assert_eq!(quota("0", Some(5)), Ok(Some(5)));
+        assert_eq!(quota("-1", Some(5)), Ok(None));
+        assert_eq!(quota("7", Some(5)), Ok(Some(7)));
+        assert!(quota("much", None).is_err());
+        assert_eq!(bytes("segment-bytes", "65536", SEGMENT_BYTES_MIN), Ok(64 << 10));
+        assert!(bytes("segment-bytes", "65535", SEGMENT_BYTES_MIN).is_err());
+        assert!(bytes("checkpoint-bytes", "-1", 1).is_err());
+        assert_eq!(retention("0"), Ok(None));
+        assert_eq!(retention("off"), Ok(None));
+        assert_eq!(retention("2"), Ok(Some(Duration::from_secs(7200))));
+        assert_eq!(retention("90s"), Ok(Some(Duration::from_secs(90))));
+        assert!(retention("long").is_err());
+        assert!(only_periodic("revision").is_err());
+    }
+
+    #[test]
+    fn without_a_word_it_is_one_durable_node_on_etcds_ports() {
+        let Ok(config) = resolved(&[], &[]) else { panic!("defaults must do") };
+        assert_eq!(config.name, "default");
+        assert_eq!(config.data_dir.to_str(), Some("default.trimaran"));
+        assert_eq!(config.listen_client[0].address.to_string(), "127.0.0.1:2379");
+        assert_eq!(config.advertise_client_urls, ["http://localhost:2379"]);
+        let alone = ("default".to_owned(), vec!["http://localhost:2380".to_owned()]);
+        assert_eq!(config.initial_cluster, [alone]);
+        assert_eq!(config.heartbeat, Duration::from_millis(100));
+        assert_eq!(config.election, Duration::from_millis(1000));
+    }
+
+    #[test]
+    fn a_node_is_replaced_after_a_while_or_never() {
+        let after =
+            |text: &str| resolved(&["--replace-after", text], &[]).map(|it| it.replace_after);
+        assert_eq!(after("1m"), Ok(Some(Duration::from_secs(60))));
+        assert_eq!(after("off"), Ok(None));
+        for bad in ["1s", "soon", ""] {
+            assert!(after(bad).is_err(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn pings_are_told_as_to_etcd() {
+        let resolved = |flags: &[&str]| resolved(flags, &[]).map(|config| config.keepalive);
+        assert_eq!(resolved(&[]), Ok(Keepalive::default()));
+        let [min, interval, timeout] =
+            ["--grpc-keepalive-min-time", "--grpc-keepalive-interval", "--grpc-keepalive-timeout"];
+        let other = Keepalive {
+            min_time: Duration::from_secs(1),
+            interval: Duration::ZERO,
+            timeout: Duration::from_secs(7),
+        };
+        assert_eq!(resolved(&[min, "1s", interval, "0", timeout, "7s"]), Ok(other));
+        let least = resolved(&[min, "0s"]).map(|keepalive| keepalive.min_time);
+        assert_eq!(least, Ok(GRPC_KEEPALIVE_MIN));
+        assert!(resolved(&[interval, "often"]).is_err());
+    }
+
+    #[test]
+    fn progress_notices_are_told_in_either_spelling() {
+        let interval = |flags: &[&str], variables: &[(&str, &str)]| {
+            resolved(flags, variables).map(|config| config.progress_notices)
+        };
+        let (new, old) =
+            ("--watch-progress-notify-interval", "--experimental-watch-progress-notify-interval");
+        let old_variable = "ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL";
+        assert_eq!(interval(&[new, "5s"], &[]), Ok(Duration::from_secs(5)));
+        assert_eq!(interval(&[old, "7s"], &[]), Ok(Duration::from_secs(7)));
+        assert_eq!(interval(&[], &[(old_variable, "8s")]), Ok(Duration::from_secs(8)));
+        assert_eq!(interval(&[new, "5s", old, "7s"], &[]), Ok(Duration::from_secs(5)));
+        assert_eq!(interval(&[new, "1ms"], &[]), Ok(Duration::from_millis(100)));
+        assert_eq!(interval(&[new, "0s"], &[]), Ok(Duration::from_secs(600)));
+        assert!(interval(&[new, "often"], &[]).is_err());
+    }
+
+    #[test]
+    fn other_machines_are_let_in_only_by_a_word() {
+        let (client, peer) = ("--listen-client-urls", "--listen-peer-urls");
+        let all = ["--advertise-client-urls", "http://10.0.0.1:2379"];
+        for [flag, url] in [[client, "http://0.0.0.0:2379"], [peer, "http://10.0.0.1:2380"]] {
+            let flags = [&all[..], &[flag, url]].concat();
+            let settings = resolved(&flags, &[]).err().unwrap_or_default();
+            assert!(settings.contains(&format!("{flag}: {url} can be reached")), "{settings}");
+            assert!(settings.contains("--insecure"), "{settings}");
+            assert!(resolved(&[&flags[..], &["--insecure"]].concat(), &[]).is_ok());
+            assert!(resolved(&flags, &[("TRIMARAN_INSECURE", "true")]).is_ok());
+            assert!(resolved(&flags, &[("TRIMARAN_INSECURE", "no")]).is_err());
+        }
+        assert!(resolved(&[client, "http://[::1]:2379", peer, "http://127.0.0.9:1"], &[]).is_ok());
+    }
+
+    #[test]
+    fn a_flag_beats_our_variable_beats_etcds() {
+        let both = [("TRIMARAN_NAME", "ours"), ("ETCD_NAME", "theirs")];
+        let name = |flags, variables| resolved(flags, variables).map(|config| config.name);
+        assert_eq!(name(&["--name", "flag"], &both), Ok("flag".into()));
+        assert_eq!(name(&[], &both), Ok("ours".into()));
+        assert_eq!(name(&[], &[("ETCD_NAME", "theirs")]), Ok("theirs".into()));
+    }
+
+    #[test]
+    fn three_members_are_read_and_one_finds_itself() {
+        let cluster = "a=http://h:1,b=http://h:2,c=http://h:3";
+        let flags = ["--name", "b", "--initial-cluster", cluster];
+        let own = ["--initial-advertise-peer-urls", "http://h:2"];
+        let config = resolved(&[&flags[..], &own[..]].concat(), &[]);
+        assert_eq!(config.map(|config| config.initial_cluster.len()), Ok(3));
+        let other = resolved(&flags, &[]).err().unwrap_or_default();
+        assert!(other.contains("they must be the same"), "{other}");
+        let stranger = resolved(&["--initial-cluster", cluster], &[]).err().unwrap_or_default();
+        assert!(stranger.contains("no member \"default\""), "{stranger}");
+    }
+
+    #[test]
+    fn of_a_flag_that_is_given_twice_the_last_one_counts() {
+        let flags = ["--name", "a", "--insecure", "--name=b", "--insecure"];
+        assert_eq!(resolved(&flags, &[]).map(|config| config.name), Ok("b".into()));
+    }
+
+    #[test]
+    fn one_place_is_listened_at_once_and_others_are_told_what_they_can_reach() {
+        let all = "http://localhost:2379,http://127.0.0.1:2379,http://10.0.0.1:2379";
+        let config = resolved(&["--insecure", "--listen-client-urls", all], &[]);
+        let Ok(config) = config else { panic!("{config:?}") };
+        assert_eq!(config.listen_client.len(), 2);
+        assert_eq!(config.advertise_client_urls, ["http://10.0.0.1:2379"]);
+    }
+
+    #[test]
+    fn what_makes_no_sense_is_refused() {
+        for (flags, part) in [
+            (["--initial-cluster-state", "old"], "write new or existing"),
+            (["--election-timeout", "100"], "at least 5 times"),
+            (["--election-timeout", "60000"], "too long"),
+            (["--heartbeat-interval", "x"], "write milliseconds"),
+            (["--listen-client-urls", "http://0.0.0.0:2379"], "--advertise-client-urls is needed"),
+        ] {
+            let settings = resolved(&flags, &[]).err().unwrap_or_default();
+            assert!(settings.contains(part), "{flags:?}: {settings}");
+        }
+    }
+}

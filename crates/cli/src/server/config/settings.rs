@@ -1,0 +1,88 @@
+//! Looks up a server setting by flag name, in the flags and the environment.
+
+use super::urls;
+use crate::args::env::{Environment, resolve_option};
+use crate::server::flags::milliseconds;
+use server::config::Listen;
+use std::time::Duration;
+
+/// Listen URLs and their socket addresses.
+pub(crate) struct Listening {
+    pub(crate) urls: Vec<String>,
+    pub(crate) places: Vec<Listen>,
+}
+
+/// What the flags and the environment set, the flag first.
+pub(crate) struct Settings<'a> {
+    pub(crate) environment: &'a dyn Environment,
+}
+
+impl Settings<'_> {
+    pub(crate) fn of(&self, flag: &Option<String>, name: &str) -> Option<String> {
+        resolve_option(flag.as_deref(), name, "ETCD_", self.environment)
+    }
+
+    pub(crate) fn text(&self, flag: &Option<String>, name: &str, default: &str) -> String {
+        self.of(flag, name).unwrap_or_else(|| default.to_owned())
+    }
+
+    /// A flag that is on or off.
+    pub(crate) fn is_set(&self, flag: &Option<String>, name: &str) -> Result<bool, String> {
+        match self.text(flag, name, "false").as_str() {
+            "true" | "1" => Ok(true),
+            "false" | "0" => Ok(false),
+            other => Err(format!("--{name} is {other:?}; write true or false")),
+        }
+    }
+
+    pub(crate) fn listen(
+        &self,
+        flag: &Option<String>,
+        name: &str,
+        port: u16,
+    ) -> Result<Listening, String> {
+        let text = self.text(flag, name, &format!("http://localhost:{port}"));
+        let mut listen = Listening { urls: Vec::new(), places: Vec::new() };
+        for url in urls::parse(name, &text)? {
+            let place = urls::listen(name, &url)?;
+            // `localhost` and 127.0.0.1 are the same address, which can be bound only once.
+            if !listen.places.contains(&place) {
+                listen.urls.push(url);
+                listen.places.push(place);
+            }
+        }
+        Ok(listen)
+    }
+
+    /// The URLs to advertise. They default to the listen URLs, unless one is a wildcard. Loopback URLs are useless to
+    /// other machines, so they are used only if there are no others.
+    pub(crate) fn advertise(
+        &self,
+        flag: &Option<String>,
+        name: &str,
+        listen: &Listening,
+    ) -> Result<Vec<String>, String> {
+        if let Some(text) = self.of(flag, name) {
+            return urls::parse(name, &text);
+        }
+        if listen.places.iter().any(|place| place.address.ip().is_unspecified()) {
+            return Err(format!(
+                "--{name} is needed, because this node listens on every address and cannot know \
+                 by which one others reach it"
+            ));
+        }
+        let all = listen.urls.iter().zip(&listen.places);
+        let outside = all.filter(|(_, place)| !place.address.ip().is_loopback());
+        let outside: Vec<String> = outside.map(|(url, _)| url.clone()).collect();
+        Ok(if outside.is_empty() { listen.urls.clone() } else { outside })
+    }
+
+    pub(crate) fn milliseconds(
+        &self,
+        flag: &Option<String>,
+        name: &str,
+        default: Duration,
+    ) -> Result<Duration, String> {
+        self.of(flag, name).map_or(Ok(default), |text| milliseconds(name, &text))
+    }
+}

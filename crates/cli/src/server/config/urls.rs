@@ -1,0 +1,76 @@
+//! Parses etcd's listen and advertise URLs.
+
+use diagnosis::address::address_of;
+use server::config::Listen;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// `http://host:port` or `https://host:port`, one or more, separated by commas.
+pub(crate) fn parse(flag: &str, text: &str) -> Result<Vec<String>, String> {
+    text.split(',').map(|url| check(flag, url.trim())).collect()
+}
+
+fn check(flag: &str, url: &str) -> Result<String, String> {
+    let bad = |why| format!("--{flag}: {url:?} {why}, for example http://127.0.0.1:2379");
+    match url.split_once("://") {
+        Some(("http" | "https", rest)) if host_and_port(rest).is_some() => Ok(url.to_owned()),
+        Some(("http" | "https", _)) => {
+            Err(bad("has no host and port; write scheme, host and port"))
+        }
+        _ => Err(bad("is no URL; write scheme, host and port")),
+    }
+}
+
+fn host_and_port(rest: &str) -> Option<(&str, u16)> {
+    let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
+    let bare = !host.is_empty() && !host.contains('/');
+    let port = port.parse().ok()?;
+    bare.then_some((host, port))
+}
+
+/// Where to listen, at an address or at `localhost` for the loopback, and whether with TLS.
+pub(crate) fn listen(flag: &str, url: &str) -> Result<Listen, String> {
+    let rest = address_of(url);
+    let (host, port) = host_and_port(rest).ok_or_else(|| format!("--{flag}: {url:?}"))?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    let ip: IpAddr = match host {
+        "localhost" => Ipv4Addr::LOCALHOST.into(),
+        other => other.parse().map_err(|_| {
+            format!(
+                "--{flag}: {url:?} names a host; to listen, write its address, for example \
+                 http://0.0.0.0:{port} for all of them"
+            )
+        })?,
+    };
+    Ok(Listen { address: SocketAddr::new(ip, port), secure: url.starts_with("https://") })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_to_listen_on() {
+        let all = |text: &str| {
+            let urls = parse("listen-client-urls", text)?;
+            urls.iter().map(|url| listen("listen-client-urls", url)).collect::<Result<Vec<_>, _>>()
+        };
+        let of = |text: &str| {
+            let address = text.parse::<SocketAddr>().map_err(|_| String::new());
+            address.map(Listen::from)
+        };
+        assert_eq!(all("http://localhost:2379"), of("127.0.0.1:2379").map(|one| vec![one]));
+        assert_eq!(all("http://[::1]:1/"), of("[::1]:1").map(|one| vec![one]));
+        assert_eq!(all("http://0.0.0.0:1,http://10.0.0.1:2").map(|all| all.len()), Ok(2));
+        let secure = all("https://127.0.0.1:1").map(|all| all.iter().all(|listen| listen.secure));
+        assert_eq!(secure, Ok(true));
+        for (text, part) in [
+            ("ftp://127.0.0.1:1", "is no URL"),
+            ("127.0.0.1:1", "is no URL"),
+            ("http://127.0.0.1", "no host and port"),
+            ("http://example.org:1", "names a host"),
+        ] {
+            let output = all(text).err().unwrap_or_default();
+            assert!(output.contains(part), "{text}: {output}");
+        }
+    }
+}

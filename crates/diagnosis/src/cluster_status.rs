@@ -1,0 +1,153 @@
+//! Merges the shard status that the members report.
+
+use api::etcd::wire::etcdserverpb::Member;
+use api::own::wire::{Held, Keyspace, OpenPorts};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// All keyspaces other than `default`, and the status of their shards.
+pub struct ClusterStatus {
+    /// The keyspaces, with the planned placement of their shards.
+    pub keyspaces: Vec<Keyspace>,
+    /// The members that were asked.
+    pub members: Vec<Member>,
+    /// Members that are to hold no shards.
+    pub drained: Vec<u64>,
+    /// How each member listens beyond loopback.
+    pub open_ports: BTreeMap<u64, OpenPorts>,
+    /// The status of each group as reported by its leader, or by any replica if it has none.
+    held: BTreeMap<u64, Held>,
+    /// The reported replicas, as (member, group).
+    holders: BTreeSet<(u64, u64)>,
+    /// The replicas that count towards no quorum.
+    non_voting: BTreeSet<(u64, u64)>,
+    /// The voters that each (member, group) reaches.
+    reached: BTreeMap<(u64, u64), Vec<u64>>,
+}
+
+impl ClusterStatus {
+    /// Whether the leader of some group says that this member needs more than five seconds for its entries.
+    pub fn lags(&self, member: u64) -> bool {
+        self.held.values().any(|held| held.behind.contains(&member))
+    }
+
+    /// Starts from one member's metadata, without replica status.
+    pub const fn new(keyspaces: Vec<Keyspace>, members: Vec<Member>, drained: Vec<u64>) -> Self {
+        Self {
+            keyspaces,
+            members,
+            drained,
+            open_ports: BTreeMap::new(),
+            held: BTreeMap::new(),
+            holders: BTreeSet::new(),
+            non_voting: BTreeSet::new(),
+            reached: BTreeMap::new(),
+        }
+    }
+
+    /// Adds the replicas that a member reports. `member` is `None` if the sender is unknown.
+    pub fn add(&mut self, held: Vec<Held>, member: Option<u64>) {
+        for held in held {
+            let copy = member.map(|member| (member, held.group));
+            self.holders.extend(copy);
+            self.non_voting.extend(copy.filter(|_| held.non_voting));
+            self.reached.extend(copy.map(|copy| (copy, held.reached.clone())));
+            let leads = member == Some(held.leader);
+            let better = self.held.get(&held.group).is_none_or(|known| {
+                (held.leader != 0, held.term, leads) > (known.leader != 0, known.term, false)
+            });
+            if better {
+                self.held.insert(held.group, held);
+            }
+        }
+    }
+
+    /// Whether `from` reaches the voter `to` of a group. True if `from` has reported nothing.
+    pub fn reaches(&self, group: u64, from: u64, to: u64) -> bool {
+        let reached = self.reached.get(&(from, group)).filter(|reached| !reached.is_empty());
+        reached.is_none_or(|reached| reached.contains(&to))
+    }
+
+    /// The pairs of members that both answer, hold a group together and do not reach each other.
+    pub fn broken_links(&self) -> BTreeSet<(u64, u64)> {
+        let mut links = BTreeSet::new();
+        for (from, group) in self.reached.keys().copied() {
+            let voters = self.of(group).map_or(&[][..], |held| &held.voters);
+            let cut = voters
+                .iter()
+                .filter(|to| self.holds(**to, group) && !self.reaches(group, from, **to));
+            links.extend(cut.map(|to| (from.min(*to), from.max(*to))));
+        }
+        links
+    }
+
+    /// The status of a group, if any member reported it.
+    pub fn of(&self, group: u64) -> Option<&Held> {
+        self.held.get(&group)
+    }
+
+    /// The keyspace of this name.
+    pub fn keyspace(&self, name: &str) -> Option<&Keyspace> {
+        self.keyspaces.iter().find(|keyspace| keyspace.name == name)
+    }
+
+    /// How many keys a keyspace has.
+    pub fn keys(&self, keyspace: &Keyspace) -> u64 {
+        keyspace.shards.iter().filter_map(|shard| self.of(shard.group)).map(|held| held.keys).sum()
+    }
+
+    fn is_led(&self, group: u64) -> bool {
+        self.of(group).is_some_and(|held| held.leader != 0)
+    }
+
+    /// How many of its shards have a leader.
+    pub fn led(&self, keyspace: &Keyspace) -> usize {
+        keyspace.shards.iter().filter(|shard| self.is_led(shard.group)).count()
+    }
+
+    /// The shards that nobody leads: `orders 11`.
+    pub fn leaderless(&self) -> Vec<String> {
+        let of = |keyspace: &Keyspace| {
+            let shards = keyspace.shards.iter().enumerate();
+            let silent = shards.filter(|(_, shard)| !self.is_led(shard.group));
+            silent.map(|(number, _)| format!("{} {number}", keyspace.name)).collect::<Vec<_>>()
+        };
+        self.keyspaces.iter().flat_map(of).collect()
+    }
+
+    /// Whether a member says that it holds this group.
+    pub fn holds(&self, id: u64, group: u64) -> bool {
+        self.holders.contains(&(id, group))
+    }
+
+    /// Whether a member says that its copy of this group counts for no quorum.
+    pub fn is_non_voting(&self, id: u64, group: u64) -> bool {
+        self.non_voting.contains(&(id, group))
+    }
+
+    /// How many shards a member holds, or is to hold.
+    pub fn shards_at(&self, id: u64) -> usize {
+        let shards = self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
+        let at = |group| self.holders.contains(&(id, group));
+        shards.filter(|shard| at(shard.group) || shard.nodes.contains(&id)).count()
+    }
+
+    /// The size of the shards that a member holds, without `default`.
+    pub fn bytes_at(&self, id: u64) -> u64 {
+        let shards = self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
+        let held = shards.filter(|shard| self.holds(id, shard.group));
+        held.filter_map(|shard| self.of(shard.group)).map(|held| held.bytes).sum()
+    }
+
+    /// How many shards a member leads.
+    pub fn led_by(&self, id: u64) -> usize {
+        let shards = self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
+        shards.filter(|shard| self.of(shard.group).is_some_and(|held| held.leader == id)).count()
+    }
+
+    /// A member's name, or its id if it has none yet.
+    pub fn name(&self, id: u64) -> String {
+        let member = self.members.iter().find(|member| member.id == id);
+        let name = member.map(|member| member.name.clone()).filter(|name| !name.is_empty());
+        name.unwrap_or_else(|| format!("{id:x}"))
+    }
+}

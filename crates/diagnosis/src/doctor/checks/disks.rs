@@ -1,0 +1,138 @@
+//! Checks sync latency, free disk space and file descriptor usage.
+
+use crate::doctor::facts::Cluster;
+use crate::doctor::finding::{Finding, Found, When};
+use crate::size::size;
+
+/// Slower syncs delay writes noticeably and, if frequent, disturb elections.
+pub(super) const SLOW_SECONDS: f64 = 0.032;
+/// As long as a leader may be silent, about: etcd's own alert begins here.
+pub(super) const HALTING_SECONDS: f64 = 0.5;
+
+/// The minimum sample count for a 99th percentile.
+const SYNCS_MIN: f64 = 200.0;
+
+/// The share of the file descriptor limit that triggers a finding.
+const FILES_SHARE: f64 = 0.8;
+
+/// The minimum free share of a disk, and the space that a member needs beside its data.
+const FREE_SHARE: f64 = 0.1;
+const SPARE_BYTES: f64 = 256.0 * 1024.0 * 1024.0;
+
+/// Members whose p99 sync latency since their start is high.
+pub(super) fn syncs(cluster: &Cluster) -> Found {
+    let mut known = cluster.with_metrics().filter(|(_, it)| !it.syncs.is_empty()).peekable();
+    known.peek()?;
+    let findings = known.filter_map(|(node, metrics)| {
+        let seconds = hundredth(&metrics.syncs)?;
+        let when = if seconds >= HALTING_SECONDS { When::Soon } else { When::OneDay };
+        let name = node.name();
+        let (what, why) = (
+            format!("1 of 100 syncs of {name}'s log takes longer than {:.0} ms", seconds * 1e3),
+            "every write waits for the disks of a majority",
+        );
+        let remedy = format!("give it a disk of its own, and measure that on {name}: {MEASURE}");
+        (seconds >= SLOW_SECONDS).then(|| Finding::new(when, what, why, remedy))
+    });
+    Some(findings.collect())
+}
+
+const MEASURE: &str = "trimaran doctor --data-dir DIR";
+
+/// The highest bucket bound that more than 1% of the syncs exceed.
+fn hundredth(syncs: &[(f64, f64)]) -> Option<f64> {
+    let all = syncs.last().map(|(_, count)| *count).filter(|all| *all >= SYNCS_MIN)?;
+    let slower = syncs.iter().filter(|(_, count)| all - count > all / 100.0);
+    slower.map(|(bound, _)| *bound).reduce(f64::max)
+}
+
+/// Members that have nearly all files open that they may.
+pub(super) fn files(cluster: &Cluster) -> Found {
+    let mut known =
+        cluster.with_metrics().filter_map(|(node, it)| Some((node, it.files?))).peekable();
+    known.peek()?;
+    let findings = known.filter(|(_, (open, most))| *open > most * FILES_SHARE);
+    let findings = findings.map(|(node, (open, most))| {
+        let what =
+            format!("{} has {open} files and sockets open, and may have {most}", node.name());
+        let why = "after that it turns clients away, and cannot open its own files";
+        Finding::new(When::Soon, what, why, "ulimit -n 65536 before it starts")
+    });
+    Some(findings.collect())
+}
+
+/// Members whose disks will soon be full.
+pub(super) fn space(cluster: &Cluster) -> Found {
+    let known = cluster.responding().filter_map(|(node, status)| {
+        let (free, all) =
+            cluster.metrics.get(&node.member.id)?.disk.filter(|(_, all)| *all > 0.0)?;
+        Some((node.name(), free, all, status.db_size_in_use as f64))
+    });
+    let mut known = known.peekable();
+    known.peek()?;
+    let findings = known.filter_map(|(name, free, all, data)| {
+        // A new checkpoint is written beside the old one, and the log has files of its own.
+        let needs = data + SPARE_BYTES;
+        let when = if free < needs { When::Soon } else { When::OneDay };
+        let what = format!("{name}'s disk has {} of {} left", size(free as u64), size(all as u64));
+        let why = format!(
+            "it needs {} free for a checkpoint and the log; when a majority of disks is full, nobody can write",
+            size(needs as u64)
+        );
+        let remedy = "make space there, or move the data directory to a larger disk";
+        (free < needs || free < all * FREE_SHARE).then(|| Finding::new(when, what, why, remedy))
+    });
+    Some(findings.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::facts::tests::{cluster, nodes};
+
+    fn with(syncs: &[(f64, f64)]) -> Found {
+        let mut cluster = cluster(nodes(3));
+        cluster.metrics.get_mut(&2).unwrap().syncs = syncs.to_vec();
+        super::syncs(&cluster)
+    }
+
+    #[test]
+    fn a_disk_is_slow_if_more_than_one_sync_of_a_hundred_is() {
+        let last = (f64::INFINITY, 1000.0);
+        assert_eq!(with(&[(0.032, 991.0), (0.064, 999.0), last]), Some(Vec::new()));
+        let slow = with(&[(0.016, 10.0), (0.032, 900.0), (0.064, 980.0), (0.128, 999.0), last]);
+        let slow = &slow.unwrap()[0];
+        assert_eq!(slow.what, "1 of 100 syncs of n2's log takes longer than 64 ms");
+        assert_eq!(slow.when, When::OneDay);
+        assert_eq!(with(&[(0.512, 900.0), last]).unwrap()[0].when, When::Soon);
+        assert_eq!(with(&[(0.512, 1.0), (f64::INFINITY, 9.0)]), Some(Vec::new()), "too few");
+        assert_eq!(with(&[]), None);
+    }
+
+    #[test]
+    fn a_disk_that_will_be_full_is_told_before_it_is() {
+        let mut cluster = cluster(nodes(3));
+        assert_eq!(space(&cluster), None);
+        let mut told = |free, all| {
+            cluster.metrics.get_mut(&1).unwrap().disk = Some((free, all));
+            space(&cluster).unwrap().first().map(|it| (it.when, it.what.clone()))
+        };
+        assert_eq!(told(20e9, 100e9), None);
+        assert_eq!(
+            told(9e9, 100e9),
+            Some((When::OneDay, "n1's disk has 9.0 GB of 100 GB left".into()))
+        );
+        assert_eq!(told(0.2e9, 1e9).unwrap().0, When::Soon);
+    }
+
+    #[test]
+    fn who_runs_out_of_files_is_told() {
+        let mut cluster = cluster(nodes(3));
+        assert_eq!(files(&cluster), None);
+        cluster.metrics.get_mut(&1).unwrap().files = Some((800.0, 1000.0));
+        assert_eq!(files(&cluster), Some(Vec::new()));
+        cluster.metrics.get_mut(&1).unwrap().files = Some((801.0, 1000.0));
+        let what = &files(&cluster).unwrap()[0].what;
+        assert_eq!(what, "n1 has 801 files and sockets open, and may have 1000");
+    }
+}

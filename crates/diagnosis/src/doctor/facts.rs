@@ -1,0 +1,187 @@
+//! Holds the input of the cluster checks.
+
+use super::metrics::MemberMetrics;
+use crate::address::{is_loopback, joining};
+use crate::health::{ClusterHealth, NodeHealth};
+use api::etcd::wire::etcdserverpb::{HashKvResponse, StatusResponse};
+use std::collections::BTreeMap;
+
+/// What each member reported. A member that is missing from a map did not respond.
+pub struct Cluster {
+    /// What `status` reports.
+    pub cluster_health: ClusterHealth,
+    /// The metrics, by member id.
+    pub metrics: BTreeMap<u64, MemberMetrics>,
+    /// Over `default` up to the same revision.
+    pub hashes: BTreeMap<u64, HashKvResponse>,
+    /// Users without a role, if the caller may list them.
+    pub without_roles: Option<Vec<String>>,
+    /// Days until the client's trusted CA expires, if one is configured.
+    pub authority: Option<i64>,
+    /// Why members that do not respond cannot be dialled from here, where the cause is known.
+    pub obstacles: BTreeMap<u64, Obstacle>,
+}
+
+/// What prevents a connection to a member that may well be running.
+pub enum Obstacle {
+    /// Its name has no address.
+    Dns(String),
+    /// The TLS handshake fails.
+    Tls(String),
+}
+
+impl Cluster {
+    /// The responding members and their status.
+    pub(super) fn responding(&self) -> impl Iterator<Item = (&NodeHealth, &StatusResponse)> {
+        self.cluster_health.nodes.iter().filter_map(|node| Some((node, node.status.as_ref()?)))
+    }
+
+    pub(super) fn silent(&self) -> impl Iterator<Item = &NodeHealth> {
+        self.cluster_health.nodes.iter().filter(|node| node.status.is_none())
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = &NodeHealth> {
+        self.cluster_health.nodes.iter().filter(|node| !node.member.is_learner)
+    }
+
+    /// The members that returned metrics.
+    pub(super) fn with_metrics(&self) -> impl Iterator<Item = (&NodeHealth, &MemberMetrics)> {
+        let nodes = self.cluster_health.nodes.iter();
+        nodes.filter_map(|node| Some((node, self.metrics.get(&node.member.id)?)))
+    }
+
+    /// What a member is called.
+    pub(super) fn name(&self, id: u64) -> String {
+        let node = self.cluster_health.nodes.iter().find(|node| node.member.id == id);
+        node.map_or_else(|| format!("{id:x}"), NodeHealth::name)
+    }
+
+    /// A member to call, as `--join` takes it.
+    pub(super) fn endpoint(&self) -> String {
+        let url = self.responding().find_map(|(node, _)| node.member.client_urls.first());
+        let url = url.map_or("HOST:2379", String::as_str);
+        url.trim_start_matches("http://").to_owned()
+    }
+
+    /// How one more node joins.
+    pub(super) fn join(&self) -> String {
+        let command = joining(&self.endpoint());
+        if self.is_for_development() { command } else { format!("on another machine: {command}") }
+    }
+
+    /// The newest revision of `default` on any member.
+    pub(super) fn revision(&self) -> i64 {
+        let revisions =
+            self.responding().filter_map(|(_, status)| Some(status.header.as_ref()?.revision));
+        revisions.max().unwrap_or_default()
+    }
+
+    /// Whether all peer URLs are loopback addresses, so the members share a machine on purpose.
+    pub(super) fn is_for_development(&self) -> bool {
+        let local =
+            |node: &NodeHealth| node.member.peer_urls.first().is_some_and(|url| is_loopback(url));
+        self.cluster_health.nodes.iter().all(local)
+    }
+}
+
+/// The machine on which others reach a member.
+pub(super) fn host(node: &NodeHealth) -> Option<&str> {
+    let url = node.member.peer_urls.first()?;
+    let address = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
+    let address = address.trim_end_matches('/');
+    Some(address.rsplit_once(':').map_or(address, |(host, _)| host))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::cluster_status::ClusterStatus;
+    use api::etcd::wire::etcdserverpb::{Member, ResponseHeader};
+    use api::own::wire::{Held, Keyspace, Shard};
+
+    /// So many members on machines of their own; all is well, and the first leads.
+    pub(in crate::doctor) fn nodes(count: u64) -> Vec<NodeHealth> {
+        let node = |id: u64| NodeHealth {
+            member: Member {
+                id,
+                name: format!("n{id}"),
+                peer_urls: vec![format!("http://10.0.0.{id}:2380")],
+                client_urls: vec![format!("http://10.0.0.{id}:2379")],
+                ..Member::default()
+            },
+            status: Some(StatusResponse {
+                header: Some(ResponseHeader { revision: 500, ..ResponseHeader::default() }),
+                leader: 1,
+                raft_index: 50_000,
+                raft_applied_index: 50_000,
+                db_size: 100,
+                db_size_quota: 1000,
+                ..StatusResponse::default()
+            }),
+            misrouted_url: None,
+        };
+        (1..=count).map(node).collect()
+    }
+
+    /// The keyspace `orders`: for each shard who leads it, and who holds it.
+    pub(in crate::doctor) fn cluster_status(
+        nodes: &[NodeHealth],
+        shards: &[(u64, &[u64])],
+    ) -> ClusterStatus {
+        let shard = |(at, (leader, holders)): (usize, &(u64, &[u64]))| Shard {
+            group: at as u64 + 2,
+            nodes: holders.to_vec(),
+            leader: *leader,
+            moving: false,
+        };
+        let all: Vec<Shard> = shards.iter().enumerate().map(shard).collect();
+        let keyspace =
+            Keyspace { name: "orders".into(), shards: all.clone(), ..Keyspace::default() };
+        let members = nodes.iter().map(|node| node.member.clone()).collect();
+        let mut cluster_status = ClusterStatus::new(vec![keyspace], members, Vec::new());
+        for node in nodes.iter().filter(|node| node.status.is_some()) {
+            let id = node.member.id;
+            let held = all.iter().filter(|shard| shard.nodes.contains(&id));
+            let held =
+                held.map(|it| Held { group: it.group, leader: it.leader, ..Held::default() });
+            cluster_status.add(held.collect(), Some(id));
+        }
+        cluster_status
+    }
+
+    /// These members, and one shard that the first three hold.
+    pub(in crate::doctor) fn cluster(nodes: Vec<NodeHealth>) -> Cluster {
+        let cluster_status = cluster_status(&nodes, &[(1, &[1, 2, 3])]);
+        holding(nodes, cluster_status)
+    }
+
+    pub(in crate::doctor) fn holding(
+        nodes: Vec<NodeHealth>,
+        cluster_status: ClusterStatus,
+    ) -> Cluster {
+        let responding = nodes.iter().filter(|node| node.status.is_some());
+        let metrics = responding.map(|node| (node.member.id, MemberMetrics::default())).collect();
+        let cluster_health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
+        let (hashes, without_roles, authority, obstacles) = Default::default();
+        Cluster { cluster_health, metrics, hashes, without_roles, authority, obstacles }
+    }
+
+    #[test]
+    fn a_machine_is_known_by_where_others_reach_it() {
+        let at = |url: &str| NodeHealth {
+            member: Member { peer_urls: vec![url.into()], ..Member::default() },
+            status: None,
+            misrouted_url: None,
+        };
+        for (url, expected) in [
+            ("http://10.0.0.1:2380", "10.0.0.1"),
+            ("http://[::1]:2380/", "[::1]"),
+            ("http://db-1.example", "db-1.example"),
+        ] {
+            assert_eq!(host(&at(url)), Some(expected));
+        }
+        assert!(!cluster(nodes(3)).is_for_development());
+        let local = (1..=3).map(|port| at(&format!("http://127.0.0.1:{port}"))).collect();
+        assert!(cluster(local).is_for_development());
+    }
+}

@@ -1,0 +1,152 @@
+//! Parses the values that the checks need from a member's `/metrics` page.
+
+/// Every value is optional, because a member may run an older version or etcd.
+#[derive(Clone, PartialEq, Default, Debug)]
+pub struct MemberMetrics {
+    /// The version of Trimaran.
+    pub version: Option<String>,
+    /// The offset of its clock.
+    pub clock: Option<Clock>,
+    /// For how many seconds it has been running.
+    pub age: Option<f64>,
+    /// The histogram of log sync latency: (upper bound in seconds, cumulative count).
+    pub syncs: Vec<(f64, f64)>,
+    /// Bytes that a compaction would free.
+    pub history: Option<f64>,
+    /// History retention in seconds; 0 if automatic compaction is off.
+    pub history_kept: Option<f64>,
+    /// Open files and sockets, and how many there may be.
+    pub files: Option<(f64, f64)>,
+    /// The memory of its machine, or the limit of its control group.
+    pub memory_limit: Option<f64>,
+    /// Free bytes of its disk, and all.
+    pub disk: Option<(f64, f64)>,
+    /// For how many days its certificates hold, the one for clients and the one for peers, if it shows any.
+    pub certificate: Option<i64>,
+    /// The TLS files that it cannot reload: the port, and which file.
+    pub unloaded: Vec<(String, String)>,
+    /// The peers that it cannot dial because of DNS.
+    pub unresolved: Vec<u64>,
+}
+
+/// The offset of a member's clock from the local one, in seconds.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Clock {
+    /// Positive if the member's clock is ahead.
+    pub ahead: f64,
+    /// The uncertainty: half the round-trip time.
+    pub unsure: f64,
+}
+
+impl MemberMetrics {
+    /// Reads a page that was asked for and answered at these times, in seconds since 1970.
+    pub fn read(page: &str, asked: f64, answered: f64) -> Self {
+        let number = |name: &str| value(page, name)?.parse::<f64>().ok();
+        let now = number("trimaran_clock_seconds");
+        let clock = now.map(|time| Clock {
+            ahead: time - (asked + answered) / 2.0,
+            unsure: (answered - asked).abs() / 2.0,
+        });
+        Self {
+            version: quoted(page, "trimaran_version{version="),
+            clock,
+            age: now.zip(number("process_start_time_seconds")).map(|(now, began)| now - began),
+            syncs: syncs(page),
+            history: number("trimaran_history_bytes"),
+            history_kept: number("trimaran_history_kept_seconds"),
+            files: number("process_open_fds").zip(number("process_max_fds")),
+            memory_limit: number("trimaran_memory_limit_bytes").filter(|bytes| *bytes > 0.0),
+            disk: number("trimaran_disk_free_bytes").zip(number("trimaran_disk_bytes")),
+            certificate: days_left(page),
+            unloaded: raised(page, "trimaran_tls_reload_failed{port=")
+                .filter_map(|labels| labels.split_once("\",file=\""))
+                .map(|(port, file)| (port.to_owned(), file.to_owned()))
+                .collect(),
+            unresolved: raised(page, "trimaran_peer_unresolved{To=")
+                .filter_map(|id| u64::from_str_radix(id.trim_start_matches('n'), 16).ok())
+                .collect(),
+        }
+    }
+}
+
+/// What stands behind a name that has no labels.
+fn value<'a>(page: &'a str, name: &str) -> Option<&'a str> {
+    page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+}
+
+/// The labels of the series that begin so and have the value 1, without the outer quotes.
+fn raised<'a>(page: &'a str, begins: &'a str) -> impl Iterator<Item = &'a str> {
+    page.lines()
+        .filter_map(move |line| line.strip_prefix(begins)?.strip_prefix('"')?.strip_suffix("\"} 1"))
+}
+
+/// The text in quotes behind `begins`.
+fn quoted(page: &str, begins: &str) -> Option<String> {
+    let rest = page.lines().find_map(|line| line.strip_prefix(begins)?.strip_prefix('"'))?;
+    rest.split_once('"').map(|(text, _)| text.to_owned())
+}
+
+/// Whole days until the first of the member's certificates expires, by the member's clock.
+fn days_left(page: &str) -> Option<i64> {
+    let now = value(page, "trimaran_clock_seconds")?.parse::<f64>().ok()?;
+    let ends = |line: &str| {
+        let (_, time) =
+            line.strip_prefix("trimaran_certificate_expiry_seconds{")?.split_once("} ")?;
+        time.parse::<f64>().ok()
+    };
+    let first = page.lines().filter_map(ends).min_by(f64::total_cmp)?;
+    #[expect(clippy::cast_possible_truncation, reason = "a time in days is small")]
+    let days = ((first - now) / (24.0 * 3600.0)).floor() as i64;
+    Some(days)
+}
+
+fn syncs(page: &str) -> Vec<(f64, f64)> {
+    let bucket = |line: &str| {
+        let rest = line.strip_prefix("etcd_disk_wal_fsync_duration_seconds_bucket{le=\"")?;
+        let (bound, count) = rest.split_once("\"} ")?;
+        Some((bound.parse().ok()?, count.parse().ok()?))
+    };
+    page.lines().filter_map(bucket).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PAGE: &str = "\
+# HELP trimaran_version Which trimaran this is: 1.
+trimaran_version{version=\"0.1.0\"} 1
+trimaran_clock_seconds 1003.5
+process_start_time_seconds 1000.5
+trimaran_certificate_expiry_seconds{shown_to=\"clients\"} 864000
+trimaran_certificate_expiry_seconds{shown_to=\"peers\"} 270000
+trimaran_history_bytes 12
+trimaran_history_kept_seconds 3600
+etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.001\"} 9
+etcd_disk_wal_fsync_duration_seconds_bucket{le=\"+Inf\"} 12
+process_open_fds 48
+process_max_fds 20000
+trimaran_disk_free_bytes 5
+trimaran_disk_bytes 9
+";
+
+    #[test]
+    fn a_page_is_read() {
+        let read = MemberMetrics::read(PAGE, 1000.0, 1001.0);
+        assert_eq!(read.version.as_deref(), Some("0.1.0"));
+        assert_eq!(read.clock, Some(Clock { ahead: 3.0, unsure: 0.5 }));
+        assert_eq!(read.age, Some(3.0));
+        assert_eq!(read.syncs, [(0.001, 9.0), (f64::INFINITY, 12.0)]);
+        assert_eq!((read.history, read.history_kept), (Some(12.0), Some(3600.0)));
+        assert_eq!(read.files, Some((48.0, 20000.0)));
+        assert_eq!(read.disk, Some((5.0, 9.0)));
+        assert_eq!(read.certificate, Some(3), "that of the peers expires first");
+    }
+
+    #[test]
+    fn what_is_not_there_is_not_made_up() {
+        for page in ["", "trimaran_clock_seconds", "trimaran_clock_seconds x\n\u{0}", "{}\" 1"] {
+            assert_eq!(MemberMetrics::read(page, 0.0, 0.0), MemberMetrics::default(), "{page:?}");
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Derives the findings of `trimaran doctor` from collected facts. May use the rest of this crate.
+
+pub mod checks;
+pub mod facts;
+pub mod finding;
+pub mod metrics;

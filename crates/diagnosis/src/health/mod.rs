@@ -1,0 +1,474 @@
+//! Derives a cluster's health and remaining fault tolerance from the status of its members. Uses `address` and
+//! `cluster_status`.
+
+mod keyspace;
+mod node;
+
+use crate::address::is_loopback;
+use crate::cluster_status::ClusterStatus;
+use api::etcd::wire::etcdserverpb::Member;
+use api::own::wire::OpenPorts;
+pub use keyspace::{HealthState, KeyspaceHealth};
+use keyspace::{default, served};
+use node::leader;
+pub use node::{NO_VOTE, NodeHealth};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// What to do if the members of two clusters are mixed up.
+pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that is not to go on \
+     (after unsafe-recover: the old one), and take their addresses away from clients";
+
+/// The health of a cluster.
+pub struct ClusterHealth {
+    /// The overall state.
+    pub state: HealthState,
+    /// How many arbitrary nodes can fail with all shards still writable.
+    pub spare: usize,
+    /// What is wrong, the worst first.
+    pub problems: Vec<String>,
+    /// What to do about it.
+    pub hint: Option<String>,
+    /// Whether authentication is enabled, if known.
+    pub has_users: Option<bool>,
+    /// The addresses that answer for each cluster id, if there is more than one.
+    pub clusters: BTreeMap<u64, Vec<String>>,
+    /// Every member.
+    pub nodes: Vec<NodeHealth>,
+    /// Every keyspace, `default` first.
+    pub keyspaces: Vec<KeyspaceHealth>,
+    /// The status of the shards; `None` if no member could report it.
+    pub cluster_status: Option<ClusterStatus>,
+}
+
+/// A way in which members are open to the network, with their names.
+pub enum Exposure {
+    /// There are no users, and clients need no certificate.
+    Anonymous(String),
+    /// There are users, and a client port without TLS.
+    PlainClients(String),
+    /// A peer port has no TLS.
+    PlainPeers(String),
+}
+
+impl fmt::Display for Exposure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Anonymous(names) => {
+                write!(f, "whoever reaches {names} can read and change everything")
+            }
+            Self::PlainClients(names) => {
+                write!(f, "clients of {names} send passwords and data without TLS")
+            }
+            Self::PlainPeers(names) => {
+                write!(f, "the peer port of {names} has no TLS and trusts every caller")
+            }
+        }
+    }
+}
+
+impl ClusterHealth {
+    /// `protocol` is the consensus protocol of `default`.
+    pub fn new(
+        nodes: Vec<NodeHealth>,
+        protocol: &str,
+        cluster_status: Option<ClusterStatus>,
+    ) -> Self {
+        let mut keyspaces = vec![default(&nodes, protocol, cluster_status.as_ref())];
+        let others = cluster_status.iter().flat_map(|cluster_status| {
+            cluster_status.keyspaces.iter().map(|keyspace| served(keyspace, cluster_status, &nodes))
+        });
+        keyspaces.extend(others);
+        let mut problems: Vec<String> =
+            keyspaces.iter().flat_map(KeyspaceHealth::problems).collect();
+        problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
+        let lags =
+            |node: &&NodeHealth| cluster_status.as_ref().is_some_and(|it| it.lags(node.member.id));
+        let lagging =
+            nodes.iter().filter(|it| it.status.is_some() && !it.has_diverged()).filter(lags);
+        problems.extend(lagging.map(|node| format!("{} is more than 5 s behind", node.name())));
+        problems.extend(errors(&nodes));
+        if cluster_status.is_none() {
+            problems.push("it is unknown how other keyspaces are".into());
+        }
+        let least = match (&cluster_status, problems.as_slice()) {
+            (None, _) => HealthState::Unknown,
+            (_, []) => HealthState::Healthy,
+            _ => HealthState::Degraded,
+        };
+        let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
+        let spare = keyspaces.iter().map(|it| it.spare).min().unwrap_or_default();
+        let hint = hint(state, &nodes);
+        let (has_users, clusters) = Default::default();
+        Self { state, spare, problems, hint, has_users, clusters, nodes, keyspaces, cluster_status }
+    }
+
+    /// Adds which cluster answers at which addresses. More than one outweighs every other problem.
+    pub fn with_clusters(mut self, clusters: BTreeMap<u64, Vec<String>>) -> Self {
+        if clusters.len() > 1 {
+            (self.state, self.hint) = (HealthState::Split, Some(SPLIT_REMEDY.into()));
+            self.clusters = clusters;
+            self.problems.insert(0, self.split().unwrap_or_default());
+        }
+        self
+    }
+
+    /// Names the clusters and their addresses, if there is more than one.
+    pub fn split(&self) -> Option<String> {
+        let each = self.clusters.iter().map(|(id, at)| format!("{id:x} at {}", at.join(", ")));
+        let (count, each) = (self.clusters.len(), each.collect::<Vec<_>>().join("; "));
+        (count > 1).then(|| format!("{count} clusters answer: {each}"))
+    }
+
+    /// What other machines can do that they should not, as far as it is known.
+    pub fn exposures(&self) -> Vec<Exposure> {
+        let names = |is_open: fn(OpenPorts) -> bool| {
+            let open = self
+                .nodes
+                .iter()
+                .filter(|it| it.status.is_some() && is_open(self.open_ports(&it.member)));
+            let names = open.map(NodeHealth::name).collect::<Vec<_>>().join(", ");
+            Some(names).filter(|names| !names.is_empty())
+        };
+        let clients = match self.has_users {
+            Some(true) => names(|it| it.plain_clients).map(Exposure::PlainClients),
+            Some(false) => names(|it| it.unverified_clients).map(Exposure::Anonymous),
+            None => None,
+        };
+        clients.into_iter().chain(names(|it| it.plain_peers).map(Exposure::PlainPeers)).collect()
+    }
+
+    /// What a member reports of its listeners, or else what its advertised URLs show.
+    fn open_ports(&self, member: &Member) -> OpenPorts {
+        let is_plain = |urls: &[String]| {
+            urls.iter().any(|url| url.starts_with("http://") && !is_loopback(url))
+        };
+        let (plain_clients, plain_peers) =
+            (is_plain(&member.client_urls), is_plain(&member.peer_urls));
+        let advertised =
+            OpenPorts { unverified_clients: plain_clients, plain_clients, plain_peers };
+        let reported = self.cluster_status.as_ref().and_then(|it| it.open_ports.get(&member.id));
+        reported.copied().unwrap_or(advertised)
+    }
+
+    /// The leader of `default`, if it answers.
+    pub fn leader(&self) -> Option<u64> {
+        leader(&self.nodes)
+    }
+}
+
+/// The first remedy to try. It never risks data: unsafe recovery is only for an operator who knows that the loss is
+/// permanent.
+fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
+    let silent = |node: &&NodeHealth| node.status.is_none() && !node.has_no_usable_url();
+    let silent: Vec<&NodeHealth> = nodes.iter().filter(silent).collect();
+    let names: Vec<String> = silent.iter().map(|node| node.name()).collect();
+    let misrouting_hint = nodes.iter().find_map(NodeHealth::misrouting_hint);
+    Some(match (state, silent.as_slice()) {
+        (HealthState::Healthy, _) => return None,
+        (HealthState::Unknown | HealthState::Degraded, []) if misrouting_hint.is_some() => {
+            return misrouting_hint;
+        }
+        (HealthState::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
+        (HealthState::NoLeader | HealthState::Unknown, _) => "trimaran status --wait".into(),
+        (HealthState::Degraded, [one, ..]) => format!(
+            "start {}; if it is gone for good: trimaran member remove {:x}",
+            one.name(),
+            one.member.id
+        ),
+        _ => "trimaran doctor".into(),
+    })
+}
+
+/// Whether a majority of the voters may be up.
+pub fn may_have_majority(nodes: &[NodeHealth]) -> bool {
+    default(nodes, "", None).lost == 0
+}
+
+/// The errors that members report, grouped by text: `n1, n2: …`.
+fn errors(nodes: &[NodeHealth]) -> Vec<String> {
+    let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for node in nodes {
+        for error in node.status.iter().flat_map(|status| &status.errors) {
+            let named = nodes.iter().fold(error.clone(), |text, it| {
+                text.replace(&format!("memberID:{} ", it.member.id), &format!("{} ", it.name()))
+            });
+            all.entry(named).or_default().push(node.name());
+        }
+    }
+    all.into_iter().map(|(error, names)| format!("{}: {error}", names.join(", "))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::etcd::wire::etcdserverpb::StatusResponse;
+    use api::own::wire::{Held, Keyspace, Shard};
+    use keyspace::DEFAULT;
+
+    /// So many members, of which the first answer; n1 leads.
+    fn nodes(count: u64, up: u64) -> Vec<NodeHealth> {
+        let node = |id: u64| NodeHealth {
+            member: Member {
+                id,
+                name: format!("n{id}"),
+                client_urls: vec![format!("http://n{id}:2379")],
+                ..Member::default()
+            },
+            status: (id <= up).then(|| StatusResponse { leader: 1, ..StatusResponse::default() }),
+            misrouted_url: None,
+        };
+        (1..=count).map(node).collect()
+    }
+
+    /// A keyspace of one shard that these are to hold.
+    fn planned(holders: &[u64]) -> ClusterStatus {
+        let shard = Shard { group: 2, nodes: holders.to_vec(), ..Shard::default() };
+        let keyspace =
+            Keyspace { name: "orders".into(), shards: vec![shard], ..Keyspace::default() };
+        ClusterStatus::new(vec![keyspace], Vec::new(), Vec::new())
+    }
+
+    /// The same, and they do; the first leads it.
+    fn cluster_status(holders: &[u64]) -> ClusterStatus {
+        let mut cluster_status = planned(holders);
+        for id in holders {
+            let held = Held { group: 2, leader: holders[0], ..Held::default() };
+            cluster_status.add(vec![held], Some(*id));
+        }
+        cluster_status
+    }
+
+    /// What the leader of a group says of those who have a vote, and whom of them it reaches.
+    fn led(group: u64, voters: &[u64], reached: &[u64]) -> Held {
+        let (voters, reached) = (voters.to_vec(), reached.to_vec());
+        Held { group, leader: reached[0], voters, reached, ..Held::default() }
+    }
+
+    fn judged(
+        nodes: Vec<NodeHealth>,
+        cluster_status: Option<ClusterStatus>,
+    ) -> (HealthState, usize, Vec<String>) {
+        let cluster_health = ClusterHealth::new(nodes, "raft", cluster_status);
+        (cluster_health.state, cluster_health.spare, cluster_health.problems)
+    }
+
+    #[test]
+    fn who_is_whole_says_how_many_nodes_it_can_lose() {
+        for (count, spare) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)] {
+            let all: Vec<u64> = (1..=count).collect();
+            let judged = judged(nodes(count, count), Some(cluster_status(&all)));
+            assert_eq!(judged, (HealthState::Healthy, spare, Vec::new()), "{count}");
+        }
+        // Each shard counts, not only `default`.
+        assert_eq!(judged(nodes(5, 5), Some(cluster_status(&[1, 2, 3]))).1, 1);
+    }
+
+    /// The leader heard both others, which refused each other's certificates: "any one node can be lost".
+    #[test]
+    fn followers_that_do_not_reach_each_other_are_no_spare() {
+        let held = |reached: &[u64]| Held { leader: 2, ..led(2, &[1, 2, 3], reached) };
+        let mut status = planned(&[1, 2, 3]);
+        status.add(vec![held(&[2, 1, 3])], Some(2));
+        assert_eq!(judged(nodes(3, 3), Some(status)).1, 1);
+        let mut status = planned(&[1, 2, 3]);
+        for (id, reached) in [(1, [1, 2].as_slice()), (2, &[2, 1, 3]), (3, &[3, 2])] {
+            status.add(vec![held(reached)], Some(id));
+        }
+        let (state, spare, problems) = judged(nodes(3, 3), Some(status));
+        assert_eq!((state, spare, problems.len()), (HealthState::Degraded, 0, 1), "{problems:?}");
+    }
+
+    #[test]
+    fn who_misses_a_node_is_degraded_until_a_majority_is_gone() {
+        let (state, spare, problems) = judged(nodes(5, 4), Some(cluster_status(&[1, 2, 5])));
+        assert_eq!((state, spare), (HealthState::Degraded, 0));
+        let expected =
+            ["default: a replica is missing", "orders: a replica is missing", "n5 does not answer"];
+        assert_eq!(problems, expected);
+        let (state, _, problems) = judged(nodes(3, 1), None);
+        assert_eq!(state, HealthState::NoQuorum);
+        assert_eq!(problems[0], "default: no majority answers");
+        // The shard is lost, though most members are there.
+        assert_eq!(judged(nodes(5, 3), Some(cluster_status(&[3, 4, 5]))).0, HealthState::NoQuorum);
+    }
+
+    /// One of five reached only the leader, and "any 2 nodes can be lost" was said.
+    #[test]
+    fn every_set_of_losses_is_tried() {
+        let all = [1, 2, 3, 4, 5];
+        let with = |cut: &[(u64, u64)]| {
+            let mut status = planned(&all);
+            for id in all {
+                let reaches = |to: &u64| !cut.contains(&(id, *to)) && !cut.contains(&(*to, id));
+                let reached: Vec<u64> = all.into_iter().filter(reaches).collect();
+                status.add(vec![Held { leader: 1, ..led(2, &all, &reached) }], Some(id));
+            }
+            assert_eq!(Vec::from_iter(status.broken_links()), cut);
+            let (state, spare, _) = judged(nodes(5, 5), Some(status));
+            (state, spare)
+        };
+        assert_eq!(with(&[(2, 5), (3, 5), (4, 5)]), (HealthState::Degraded, 1));
+        // Of any three, one reaches the two others.
+        assert_eq!(with(&[(2, 3), (4, 5)]), (HealthState::Healthy, 2));
+    }
+
+    /// Two nodes that joined were to hold a shard of which they had nothing yet: "no quorum".
+    #[test]
+    fn a_shard_that_moves_is_judged_by_those_who_have_it() {
+        let mut cluster_status = planned(&[1, 4, 5]);
+        cluster_status.add(vec![led(2, &[1, 2, 3], &[1, 2, 3])], Some(1));
+        assert_eq!(
+            judged(nodes(5, 5), Some(cluster_status)),
+            (HealthState::Healthy, 1, Vec::new())
+        );
+        // Who was let in and has not started has no vote yet.
+        let mut joining = nodes(5, 3);
+        joining[3..].iter_mut().for_each(|node| node.member.name.clear());
+        joining[3..].iter_mut().for_each(|node| node.member.client_urls.clear());
+        let (state, spare, problems) = judged(joining, Some(self::cluster_status(&[1, 2, 3])));
+        assert_eq!((state, spare, problems.len()), (HealthState::Degraded, 1, 2), "{problems:?}");
+    }
+
+    /// Members that had not said yet where they serve counted as lost.
+    #[test]
+    fn who_cannot_be_asked_is_unknown_until_others_tell() {
+        let mut young = nodes(3, 1);
+        young[1..].iter_mut().for_each(|node| node.member.client_urls.clear());
+        assert!(may_have_majority(&young) && !may_have_majority(&nodes(3, 1)));
+        assert_eq!(judged(young.clone(), None).0, HealthState::Unknown);
+        let mut cluster_status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
+        cluster_status.add(vec![led(DEFAULT, &[1, 2, 3], &[2, 1, 3])], Some(1));
+        let (state, spare, problems) = judged(young, Some(cluster_status));
+        assert_eq!((state, spare), (HealthState::Degraded, 1));
+        assert_eq!(problems[0], "n2 has no known client URL");
+    }
+
+    #[test]
+    fn who_has_forgotten_its_promises_does_not_count() {
+        let mut cluster_status = cluster_status(&[1, 2, 3]);
+        let non_voting = |non_voting| Held { non_voting, ..led(2, &[1, 2, 3], &[1, 2, 3]) };
+        cluster_status.add(vec![non_voting(false)], Some(1));
+        cluster_status.add(vec![non_voting(true)], Some(3));
+        let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
+        assert_eq!((state, spare), (HealthState::Degraded, 0));
+        assert_eq!(problems, ["orders: a replica is missing"]);
+    }
+
+    /// Two of three disks had hung, no write succeeded, and "any one node can be lost" was said.
+    #[test]
+    fn a_node_whose_disk_has_stalled_is_no_spare() {
+        let with = |stalled: &[u64]| {
+            let mut cluster_status = cluster_status(&[1, 2, 3]);
+            let held =
+                |group| Held { stalled: stalled.to_vec(), ..led(group, &[1, 2, 3], &[1, 2, 3]) };
+            cluster_status.add(vec![held(DEFAULT), held(2)], Some(1));
+            let mut nodes = nodes(3, 3);
+            for id in stalled {
+                let status = nodes[*id as usize - 1].status.as_mut().expect("it answers");
+                status.errors = vec!["the disk has not answered for 12 s".into()];
+            }
+            judged(nodes, Some(cluster_status))
+        };
+        let status = "the disk has not answered for 12 s";
+        assert_eq!(with(&[3]), (HealthState::Degraded, 0, vec![format!("n3: {status}")]));
+        // The others do without the disk of a leader.
+        assert_eq!(with(&[1]), (HealthState::Degraded, 0, vec![format!("n1: {status}")]));
+        let (state, _, problems) = with(&[2, 3]);
+        let stalled =
+            ["default", "orders"].map(|name| format!("{name}: too few disks answer for a write"));
+        assert_eq!((state, &problems[..2]), (HealthState::NoQuorum, &stalled[..]));
+        assert_eq!(problems[2..], [format!("n2, n3: {status}")]);
+    }
+
+    /// A member that the leader heard, but that heard nothing itself, counted as a spare while nobody wrote.
+    #[test]
+    fn a_node_without_a_leader_is_no_spare() {
+        let mut nodes = nodes(3, 3);
+        nodes[1].status = Some(StatusResponse::default());
+        assert_eq!(judged(nodes, Some(cluster_status(&[1, 2, 3]))).1, 0);
+    }
+
+    /// One member had 42 writes of 100 kB to get over a link of 50 kB/s, and counted as a spare.
+    #[test]
+    fn a_node_that_lacks_recent_writes_is_no_spare() {
+        let mut cluster_status = cluster_status(&[1, 2, 3]);
+        let held = Held { behind: vec![3], ..led(2, &[1, 2, 3], &[1, 2, 3]) };
+        cluster_status.add(vec![held], Some(1));
+        let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
+        assert_eq!((state, spare), (HealthState::Degraded, 0));
+        assert_eq!(
+            problems,
+            ["orders: a replica lacks recent writes", "n3 is more than 5 s behind"]
+        );
+    }
+
+    /// "any one node can be lost" was said while one disk was full, and the loss of another node stopped writes.
+    #[test]
+    fn a_node_whose_disk_is_full_is_no_spare() {
+        let mut cluster_status = cluster_status(&[1, 2, 3]);
+        let held = Held { full: vec![3], behind: vec![3], ..led(2, &[1, 2, 3], &[1, 2, 3]) };
+        cluster_status.add(vec![held], Some(1));
+        let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
+        assert_eq!((state, spare), (HealthState::Degraded, 0));
+        assert_eq!(problems, ["orders: a replica has no disk space", "n3 is more than 5 s behind"]);
+    }
+
+    #[test]
+    fn a_leader_that_does_not_answer_leads_nobody() {
+        let mut nodes = nodes(3, 3);
+        nodes[0].status = None;
+        let (state, _, problems) = judged(nodes, Some(cluster_status(&[1, 2, 3])));
+        assert_eq!(state, HealthState::NoLeader);
+        assert_eq!(problems[0], "default: nobody leads");
+        assert!(problems.contains(&"orders: nobody leads".into()), "{problems:?}");
+    }
+
+    #[test]
+    fn a_shard_that_refuses_writes_is_not_called_writable() {
+        let mut cluster_status = planned(&[1, 2, 3]);
+        let full = Held { read_only: true, ..led(2, &[1, 2, 3], &[1, 2, 3]) };
+        cluster_status.add(vec![full], Some(1));
+        let (state, _, problems) = judged(nodes(3, 3), Some(cluster_status));
+        let expected = vec!["orders: writes that need space are refused".to_owned()];
+        assert_eq!((state, problems), (HealthState::ReadOnly, expected));
+    }
+
+    #[test]
+    fn what_throws_data_away_is_no_advice() {
+        for up in 0..=3 {
+            let hint = ClusterHealth::new(nodes(3, up), "raft", None).hint.unwrap_or_default();
+            assert!(!hint.contains("unsafe"), "{hint}");
+        }
+        assert_eq!(ClusterHealth::new(nodes(3, 1), "raft", None).hint, Some("start n2, n3".into()));
+    }
+
+    /// Three members that all said `localhost` were taken for healthy with two of them dead.
+    #[test]
+    fn a_member_whose_address_leads_elsewhere_is_unknown() {
+        let mut nodes = nodes(3, 1);
+        for node in &mut nodes[1..] {
+            node.misrouted_url = Some("http://localhost:2379".into());
+        }
+        let cluster_health = ClusterHealth::new(nodes, "raft", None);
+        assert_eq!(cluster_health.state, HealthState::Unknown);
+        let status = "n3 cannot be asked: from here, http://localhost:2379 leads to another member";
+        assert!(cluster_health.problems.contains(&status.into()), "{:?}", cluster_health.problems);
+        let hint = cluster_health.hint.unwrap_or_default();
+        assert!(hint.starts_with("start n2 with --advertise-client-urls"), "{hint}");
+    }
+
+    #[test]
+    fn what_several_members_say_is_output_once() {
+        let mut nodes = nodes(3, 3);
+        for node in &mut nodes[..2] {
+            let status = node.status.as_mut().expect("it answers");
+            status.errors = vec!["memberID:3 alarm:NOSPACE".into()];
+        }
+        let (state, _, problems) = judged(nodes, Some(cluster_status(&[1])));
+        assert_eq!(
+            (state, problems),
+            (HealthState::Degraded, vec!["n1, n2: n3 alarm:NOSPACE".into()])
+        );
+    }
+}

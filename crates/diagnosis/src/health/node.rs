@@ -1,0 +1,92 @@
+//! Describes the health of one member: whether it responds, and which leader it follows.
+
+use api::etcd::wire::etcdserverpb::{Member, StatusResponse};
+
+/// How a member begins its report that it counts for no quorum, because its data directory is new.
+pub const NO_VOTE: &str = "this member has no vote";
+
+/// A member and the status that it reported.
+#[derive(Clone)]
+pub struct NodeHealth {
+    /// Its entry in the member list.
+    pub member: Member,
+    /// Nothing if it does not answer.
+    pub status: Option<StatusResponse>,
+    /// One of its addresses, if another member answers there and it does not answer at any.
+    pub misrouted_url: Option<String>,
+}
+
+impl NodeHealth {
+    /// The display name.
+    pub fn name(&self) -> String {
+        match self.member.name.as_str() {
+            "" => format!("the member at {}", self.member.peer_urls.join(",")),
+            name => name.to_owned(),
+        }
+    }
+
+    /// Why it reported no status, if it did not.
+    pub fn silence(&self) -> Option<&'static str> {
+        match &self.status {
+            Some(_) => None,
+            None if self.member.name.is_empty() => Some("has not started"),
+            None if self.misrouted_url.is_some() => Some("cannot be asked"),
+            None if self.has_no_usable_url() => Some("has no known client URL"),
+            None => Some("does not answer"),
+        }
+    }
+
+    /// The same as a sentence.
+    pub fn trouble(&self) -> Option<String> {
+        let silent = format!("{} {}", self.name(), self.silence()?);
+        Some(match &self.misrouted_url {
+            Some(url) => format!("{silent}: from here, {url} leads to another member"),
+            None => silent,
+        })
+    }
+
+    /// The remedy if its address leads to another member. The member itself may be running.
+    pub fn misrouting_hint(&self) -> Option<String> {
+        let name = self.name();
+        let remedy = "with --advertise-client-urls that lead to it from every machine";
+        self.misrouted_url.as_ref().map(|_| format!("start {name} {remedy}"))
+    }
+
+    /// Whether it has stopped serving because a majority contradicts its committed writes.
+    pub fn has_diverged(&self) -> bool {
+        let mut errors = self.status.iter().flat_map(|status| &status.errors);
+        errors.any(|error| error.starts_with("this member has stopped serving"))
+    }
+
+    /// Whether it responds and knows no leader.
+    pub fn has_no_leader(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.leader == 0)
+    }
+
+    /// Whether it reports that it has no vote, because its data directory is new.
+    pub fn has_no_vote(&self) -> bool {
+        self.status.iter().flat_map(|status| &status.errors).any(|it| it.starts_with(NO_VOTE))
+    }
+
+    /// Whether it has no client URL yet, or its URL leads to another member. It may still be healthy.
+    pub(super) fn has_no_usable_url(&self) -> bool {
+        self.status.is_none()
+            && (self.member.client_urls.is_empty() || self.misrouted_url.is_some())
+    }
+
+    /// Whether it votes in `default`. An added member gets its vote after it has started.
+    pub(super) fn votes(&self) -> bool {
+        let learns =
+            self.status.as_ref().map_or(self.member.is_learner, |status| status.is_learner);
+        !learns && !self.member.name.is_empty()
+    }
+}
+
+/// The leader of the highest reported term, if that member responds.
+pub(super) fn leader(nodes: &[NodeHealth]) -> Option<u64> {
+    let status = nodes.iter().filter_map(|node| node.status.as_ref());
+    let newest =
+        status.filter(|status| status.leader != 0).max_by_key(|status| status.raft_term)?;
+    let answers = |node: &NodeHealth| node.member.id == newest.leader && node.status.is_some();
+    nodes.iter().any(answers).then_some(newest.leader)
+}

@@ -1,0 +1,11 @@
+//! Judges the health of a cluster or a machine: facts in, findings out.
+//!
+//! The crate does no I/O and knows neither the client nor the server. Its caller collects the facts and formats the
+//! result, as `trimaran status` and `trimaran doctor` do.
+
+pub mod address;
+pub mod cluster_status;
+pub mod doctor;
+pub mod health;
+pub mod memory;
+pub mod size;

@@ -1,0 +1,51 @@
+//! Formats byte counts for people, exactly as etcdctl does.
+
+/// `20 kB`, `1.5 MB`: at least two significant digits, in decimal units.
+pub fn size(bytes: u64) -> String {
+    const UNITS: [&str; 6] = ["kB", "MB", "GB", "TB", "PB", "EB"];
+    let (mut unit, mut divisor) = ("B", 1u64);
+    for next in UNITS {
+        if bytes / divisor < 1000 {
+            break;
+        }
+        (unit, divisor) = (next, divisor * 1000);
+    }
+    // Rounded to tenths before it is decided whether a tenth is shown.
+    let tenths = (u128::from(bytes) * 10 + u128::from(divisor) / 2) / u128::from(divisor);
+    match (unit, tenths) {
+        ("B", _) => format!("{bytes} B"),
+        (_, ..100) => format!("{}.{} {unit}", tenths / 10, tenths % 10),
+        _ => format!("{} {unit}", half_to_even(tenths)),
+    }
+}
+
+/// Tenths to whole ones, as IEEE 754 rounds.
+fn half_to_even(tenths: u128) -> u128 {
+    match (tenths / 10, tenths % 10) {
+        (whole, 5) => whole + whole % 2,
+        (whole, rest) => whole + u128::from(rest > 5),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::size;
+
+    #[test]
+    fn sizes_in_steps_of_a_thousand() {
+        for (bytes, text) in [
+            (0, "0 B"),
+            (999, "999 B"),
+            (1_000, "1.0 kB"),
+            (9_949, "9.9 kB"),
+            (9_951, "10 kB"),
+            (20_480, "20 kB"),
+            (21_500, "22 kB"),
+            (1_500_000, "1.5 MB"),
+            (82_854_982, "83 MB"),
+            (u64::MAX, "18 EB"),
+        ] {
+            assert_eq!(size(bytes), text);
+        }
+    }
+}

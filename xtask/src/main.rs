@@ -34,7 +34,7 @@ Usage: cargo xtask <COMMAND>
   fix                  applies formatting and automatic lint fixes, and updates transcripts
   tidy                 repository rules: crate dependencies, import cycles, sizes, banned
                        calls, invariants, banned words
-  protos               generates the Rust code for the .proto files (crates/api/generated)
+  protos               generates the Rust code for the .proto files (crates/proto/generated)
   licences             checks the licences of everything that is linked or built
   advisories [--update DIR]
                        checks dependencies for known vulnerabilities, offline; `--update`

@@ -65,7 +65,7 @@ fn parse(text: &str) -> Result<CargoMetadata, String> {
 fn package(value: &Value, members: &[String]) -> Package {
     let features = value.get("features").and_then(Value::as_object);
     Package {
-        name: string(value.get("name")),
+        name: short_name(value),
         version: string(value.get("version")),
         licence: value.get("license").and_then(Value::as_str).map(ToString::to_string),
         member: members.contains(&string(value.get("id"))),
@@ -78,7 +78,7 @@ fn package(value: &Value, members: &[String]) -> Package {
 
 fn dependency(value: &Value) -> Dependency {
     Dependency {
-        name: string(value.get("name")),
+        name: short_name(value),
         kind: match value.get("kind").and_then(Value::as_str) {
             Some("build") => DependencyKind::Build,
             Some("dev") => DependencyKind::Dev,
@@ -87,6 +87,11 @@ fn dependency(value: &Value) -> Dependency {
         features: strings(value.get("features")),
         ours: value.get("path").is_some_and(Value::is_string),
     }
+}
+
+/// Publishable packages have a prefix that their directories and imports lack.
+fn short_name(value: &Value) -> String {
+    string(value.get("name")).trim_start_matches("trimaran-").to_string()
 }
 
 fn string(value: Option<&Value>) -> String {

@@ -7,4 +7,3 @@
 extern crate alloc;
 
 pub mod etcd;
-pub mod own;

@@ -11,15 +11,15 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::session::{RETRY_PAUSE, Session};
-use api::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use api::etcd::wire::etcdserverpb::range_request::{SortOrder, SortTarget};
-use api::etcd::wire::etcdserverpb::request_op::Request as Op;
-use api::etcd::wire::etcdserverpb::{
+use bytes::Bytes;
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use proto::etcdserverpb::request_op::Request as Op;
+use proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
 };
-use api::etcd::wire::mvccpb::KeyValue;
-use api::etcd::wire::mvccpb::event::EventType;
-use bytes::Bytes;
+use proto::mvccpb::KeyValue;
+use proto::mvccpb::event::EventType;
 
 /// A lock or leadership that a session holds.
 #[derive(Clone, PartialEq, Eq, Debug)]

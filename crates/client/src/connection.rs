@@ -1,7 +1,7 @@
 //! Attaches gRPC metadata to calls: keyspace, sequence number and auth token.
 
 use crate::login::{Login, TOKEN};
-use api::own::{KEYSPACE, NUMBER, Number};
+use proto::metadata::{KEYSPACE, NUMBER, Number};
 use std::sync::Arc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;

@@ -2,9 +2,9 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::stub::own::events_client::EventsClient;
-use crate::stub::own::keyspaces_client::KeyspacesClient;
-use api::own::wire::{
+use proto::client::events_client::EventsClient;
+use proto::client::keyspaces_client::KeyspacesClient;
+use proto::trimaranpb::{
     CreateKeyspaceRequest, DrainRequest, Event, KeyspacesResponse, ListKeyspacesRequest,
     PlaceRequest, RecentEventsRequest, RecentEventsResponse, RemoveKeyspaceRequest,
     ReplicateRequest,

@@ -3,9 +3,9 @@
 use crate::client::Client;
 use crate::connection::MemberConnection;
 use crate::error::Error;
-use crate::stub::kv_client::KvClient;
-use api::etcd::wire::etcdserverpb::request_op::Request as Op;
-use api::etcd::wire::etcdserverpb::{
+use proto::client::kv_client::KvClient;
+use proto::etcdserverpb::request_op::Request as Op;
+use proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     TxnRequest, TxnResponse,
 };

@@ -1,7 +1,7 @@
 //! Authenticates with a password: on first use, and again when the token becomes invalid.
 
-use crate::stub::auth_client::AuthClient;
-use api::etcd::wire::etcdserverpb::AuthenticateRequest;
+use proto::client::auth_client::AuthClient;
+use proto::etcdserverpb::AuthenticateRequest;
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use tonic::metadata::{Ascii, MetadataValue};

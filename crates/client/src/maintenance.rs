@@ -2,10 +2,10 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::stub::kv_client::KvClient;
-use crate::stub::maintenance_client::MaintenanceClient;
-use api::etcd::wire::etcdserverpb::alarm_request::AlarmAction;
-use api::etcd::wire::etcdserverpb::{
+use proto::client::kv_client::KvClient;
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, CompactionRequest, CompactionResponse,
     DefragmentRequest, DefragmentResponse, HashKvRequest, HashKvResponse, MoveLeaderRequest,
     MoveLeaderResponse,

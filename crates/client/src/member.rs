@@ -2,14 +2,14 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::stub::cluster_client::ClusterClient;
-use crate::stub::maintenance_client::MaintenanceClient;
-use api::etcd::wire::PROTOCOL;
-use api::etcd::wire::etcdserverpb::{
+use proto::client::cluster_client::ClusterClient;
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse, StatusRequest, StatusResponse,
 };
+use proto::metadata::PROTOCOL;
 use tonic::Response;
 
 impl Client {

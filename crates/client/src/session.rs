@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use api::etcd::wire::etcdserverpb::{LeaseGrantRequest, LeaseRevokeResponse};
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeResponse};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

@@ -2,10 +2,10 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::stub::maintenance_client::MaintenanceClient;
-use api::etcd::wire::etcdserverpb::{SnapshotRequest, SnapshotResponse};
-use api::own::{GROUP, PARTIAL};
 use base::sha256::{SHA256_BYTES, Sha256};
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use proto::metadata::{GROUP, PARTIAL};
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Streaming};

@@ -2,8 +2,8 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::stub::auth_client::AuthClient;
-use api::etcd::wire::etcdserverpb as wire;
+use proto::client::auth_client::AuthClient;
+use proto::etcdserverpb as wire;
 
 /// Defines unary calls of the Auth service.
 macro_rules! calls {

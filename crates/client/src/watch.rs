@@ -4,11 +4,9 @@ use crate::call::CallTarget;
 use crate::client::Client;
 use crate::error::Error;
 use crate::error::try_elsewhere;
-use crate::stub::watch_client::WatchClient;
-use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
-use api::etcd::wire::etcdserverpb::{
-    WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
-};
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -206,8 +204,8 @@ fn can_resume(status: &Status) -> bool {
 mod tests {
     use super::*;
     use crate::timeouts::Timeouts;
-    use api::etcd::wire::etcdserverpb::ResponseHeader;
-    use api::etcd::wire::mvccpb::{Event, KeyValue};
+    use proto::etcdserverpb::ResponseHeader;
+    use proto::mvccpb::{Event, KeyValue};
 
     async fn watch(start_revision: i64) -> Watch {
         let client = Client::connect(&["127.0.0.1:1"], Timeouts::default()).expect("a client");

@@ -1,6 +1,6 @@
 //! Pools idle writers for reuse.
 
-use api::own::Number;
+use proto::metadata::Number;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, PoisonError};
 

@@ -3,16 +3,16 @@
 
 mod member;
 
-use client::wire::{
-    self, MemberListResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, StatusResponse,
-    TxnResponse, WatchCreateRequest,
-};
-use client::{Client, Error, Timeouts};
 use member::{Member, Then, told};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::TcpListener;
+use trimaran_client::wire::{
+    self, MemberListResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, StatusResponse,
+    TxnResponse, WatchCreateRequest,
+};
+use trimaran_client::{Client, Error, Timeouts};
 
 /// Silence is waited for to its end; a slow machine must have connected before.
 const TIMEOUTS: Timeouts =

@@ -2,11 +2,11 @@
 
 use crate::error::ServerError;
 use crate::logins::PASSWORD_BYTES_MAX;
-use api::own::wire::OpenPorts;
 pub use base::NodeId;
 pub use node::boot::{Joining, ProtocolKind};
 pub use node::bootstrap::QuorumSpec;
 pub use node::event::Member;
+use proto::trimaranpb::OpenPorts;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use tonic_prost_build::Builder;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let api = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/api");
-    let (source, generated) = (api.join("proto"), api.join("generated"));
+    let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/proto");
+    let (source, generated) = (home.join("proto"), home.join("generated"));
     fs::remove_dir_all(&generated)?;
     let files = protox::compile(protos(&source)?, [&source])?;
     let folder = |name: &str| {
@@ -21,9 +21,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(["."])
         .out_dir(folder("messages")?)
         .compile_fds(files.clone())?;
-    let server = folder("server")?;
-    fs::write(server.join("calls.rs"), calls(&files)?)?;
-    stubs().build_client(false).out_dir(server).compile_fds(files.clone())?;
+    fs::write(generated.join("calls.rs"), calls(&files)?)?;
+    stubs().build_client(false).out_dir(folder("server")?).compile_fds(files.clone())?;
     stubs().build_server(false).out_dir(folder("client")?).compile_fds(files)?;
     Ok(())
 }
@@ -40,17 +39,17 @@ fn protos(source: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Stubs that take their messages from `api`.
+/// Stubs that take their messages from the root of `proto`.
 fn stubs() -> Builder {
     tonic_prost_build::configure()
         .build_transport(false)
-        .extern_path(".etcdserverpb", "::api::etcd::wire::etcdserverpb")
-        .extern_path(".mvccpb", "::api::etcd::wire::mvccpb")
-        .extern_path(".authpb", "::api::etcd::wire::authpb")
-        .extern_path(".v3lockpb", "::api::etcd::wire::v3lockpb")
-        .extern_path(".v3electionpb", "::api::etcd::wire::v3electionpb")
-        .extern_path(".grpc.health.v1", "::api::etcd::wire::health")
-        .extern_path(".trimaranpb", "::api::own::wire")
+        .extern_path(".etcdserverpb", "crate::etcdserverpb")
+        .extern_path(".mvccpb", "crate::mvccpb")
+        .extern_path(".authpb", "crate::authpb")
+        .extern_path(".v3lockpb", "crate::v3lockpb")
+        .extern_path(".v3electionpb", "crate::v3electionpb")
+        .extern_path(".grpc.health.v1", "crate::health")
+        .extern_path(".trimaranpb", "crate::trimaranpb")
 }
 
 /// A list of all calls: service, method and kind.

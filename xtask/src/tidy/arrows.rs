@@ -11,15 +11,16 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("kv", &["base"]),
     ("cluster", &["base"]),
     ("journal", &["base"]),
-    ("api", &["base", "kv"]),
+    ("proto", &[]),
+    ("api", &["base", "kv", "proto"]),
     ("service", &["base", "kv", "cluster"]),
     ("node", &["base", "consensus", "cluster", "journal", "service"]),
     ("tls", &[]),
-    ("diagnosis", &["api"]),
-    ("server", &["base", "kv", "journal", "node", "api", "tls", "diagnosis"]),
-    ("sim", &["base", "consensus", "kv", "journal", "service", "node", "api"]),
+    ("diagnosis", &["proto"]),
+    ("server", &["base", "kv", "journal", "node", "api", "proto", "tls", "diagnosis"]),
+    ("sim", &["base", "consensus", "kv", "journal", "service", "node", "api", "proto"]),
     ("explore", &["base", "consensus"]),
-    ("client", &["base", "api", "cluster", "tls"]),
+    ("client", &["base", "proto", "cluster", "tls"]),
     ("cli", &["cluster", "diagnosis", "server", "sim", "client", "tls"]),
     ("xtask", &[]),
 ];
@@ -31,12 +32,6 @@ const TEST_DEPENDENCIES: &[(&str, &str, &str)] =
 /// Dependencies restricted to some modules of a crate: from, to, modules, reason.
 const NARROW: &[(&str, &str, &[&str], &str)] = &[
     ("api", "kv", &["command"], "an API's quirk reaches the log only as a command"),
-    (
-        "client",
-        "api",
-        &["etcd::wire", "own"],
-        "a caller knows the messages, not how a server reads them",
-    ),
     ("client", "cluster", &["partition"], "a caller finds the shard of a key, it plans nothing"),
     (
         "server",
@@ -70,6 +65,7 @@ const OUTSIDE: &[(&str, &[&str])] = &[
     ("kv", &["bytes"]),
     ("cluster", &[]),
     ("journal", &["bytes"]),
+    ("proto", &["prost", "tonic", "tonic-prost"]),
     ("api", &["bytes", "prost"]),
     ("service", &["bytes"]),
     ("node", &["bytes"]),
@@ -217,8 +213,8 @@ mod tests {
         assert_eq!(says(api, "use kv::command::{Command, Reply};").len(), 0);
         assert_eq!(says(api, "use kv::{command::Command, watch::Event};").len(), 1);
         assert_eq!(says(api, "fn a(b: kv::commander::B) {}").len(), 1);
-        assert_eq!(says("crates/client/src/call.rs", "use api::etcd::wire::Put;").len(), 0);
-        assert_eq!(says("crates/client/src/call.rs", "use api::etcd::kv;").len(), 1);
+        assert_eq!(says("crates/client/src/call.rs", "use cluster::partition::Slot;").len(), 0);
+        assert_eq!(says("crates/client/src/call.rs", "use cluster::plan;").len(), 1);
         assert_eq!(says("crates/server/src/disk.rs", "use journal::wal::Wal;").len(), 1);
     }
 

@@ -10,8 +10,9 @@ use crate::shell::{Program, root};
 use std::fs;
 
 /// What the generator reads, itself, and what it writes.
-const PATHS: [&str; 3] = ["crates/api/proto/", "xtask/src/bin/protos.rs", "crates/api/generated/"];
-const CHECKSUM: &str = "crates/api/generated/checksum.txt";
+const PATHS: [&str; 3] =
+    ["crates/proto/proto/", "xtask/src/bin/protos.rs", "crates/proto/generated/"];
+const CHECKSUM: &str = "crates/proto/generated/checksum.txt";
 
 const GENERATOR: Program = Program {
     env: &[],
@@ -51,7 +52,8 @@ mod tests {
 
     #[test]
     fn a_change_on_either_side_is_told() {
-        let (proto, code) = ("crates/api/proto/etcd/kv.proto", "crates/api/generated/client/kv.rs");
+        let (proto, code) =
+            ("crates/proto/proto/etcd/kv.proto", "crates/proto/generated/client/kv.rs");
         let known = checksum(&tree(&[(code, "b"), (proto, "a"), ("README.md", "x")]));
         let is_current = |proto_text: &str, code_text: &str| {
             let files = [(CHECKSUM, &*known), (code, code_text), (proto, proto_text)];

@@ -2,13 +2,13 @@
 
 use crate::etcd::error::Status;
 use crate::etcd::header::Header;
-use crate::etcd::wire::etcdserverpb as wire;
-use crate::etcd::wire::etcdserverpb::AlarmType;
-use crate::etcd::wire::etcdserverpb::alarm_request::AlarmAction;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use kv::command::{Alarm, AlarmChange, AlarmKind, OpReply, Reply};
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::AlarmType;
+use proto::etcdserverpb::alarm_request::AlarmAction;
 
 /// A parsed `Alarm` request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

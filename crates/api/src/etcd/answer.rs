@@ -2,11 +2,11 @@
 
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, pair, signed};
-use crate::etcd::wire::etcdserverpb as wire;
-use crate::etcd::wire::etcdserverpb::response_op::Response;
 use alloc::vec::Vec;
 use base::Revision;
 use kv::command::{KeyValue, OpReply, RangeReply, Reply, TxnReply};
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::response_op::Response;
 
 /// The response to `Range`.
 pub fn range(reply: Reply, header: Header) -> Result<wire::RangeResponse, Status> {

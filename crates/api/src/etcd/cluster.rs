@@ -2,11 +2,11 @@
 
 use crate::etcd::error::Status;
 use crate::etcd::header::Header;
-use crate::etcd::wire::etcdserverpb as wire;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::limits::{URL_BYTES_MAX, URLS_MAX};
 use base::{NodeId, Revision};
+use proto::etcdserverpb as wire;
 
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]

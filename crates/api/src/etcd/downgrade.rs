@@ -2,8 +2,8 @@
 
 use crate::etcd::VERSION;
 use crate::etcd::error::Status;
-use crate::etcd::wire::etcdserverpb as wire;
-use crate::etcd::wire::etcdserverpb::downgrade_request::DowngradeAction;
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::downgrade_request::DowngradeAction;
 
 /// Returns the error for `Downgrade`. The checks follow etcd's order, so an invalid version is reported as such.
 #[must_use]

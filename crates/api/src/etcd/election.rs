@@ -6,7 +6,6 @@ use crate::etcd::header::{Header, pair, signed};
 use crate::etcd::kv::KvRequest;
 use crate::etcd::observer::ObservedLeader;
 use crate::etcd::recipe::{check_size, oldest_or_newest, queue, read, replies};
-use crate::etcd::wire::v3electionpb as wire;
 use alloc::vec;
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use kv::command::{
     Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpReply, Put, Reply, Txn,
     TxnOp,
 };
+use proto::v3electionpb as wire;
 
 /// `Campaign`. If the caller is already queued or leading, its value is updated.
 pub fn campaign(request: &wire::CampaignRequest) -> Result<Claim, Status> {

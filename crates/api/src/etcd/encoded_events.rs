@@ -2,8 +2,6 @@
 
 use crate::etcd::fragment;
 use crate::etcd::header::{pair, signed};
-use crate::etcd::wire::etcdserverpb::WatchResponse;
-use crate::etcd::wire::mvccpb;
 use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -13,6 +11,8 @@ use core::ops::Deref;
 use kv::command::{Change, Changes, KeyValue};
 use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message, encoding};
+use proto::etcdserverpb::WatchResponse;
+use proto::mvccpb;
 
 /// The number of the field of a response that holds its events: the highest.
 const EVENTS: u32 = 11;

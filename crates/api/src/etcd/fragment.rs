@@ -1,12 +1,12 @@
 //! Splits large watch responses for clients that enable fragmentation.
 
-use crate::etcd::wire::etcdserverpb::WatchResponse;
-use crate::etcd::wire::mvccpb::Event;
 use alloc::vec;
 use alloc::vec::Vec;
 use base::limits::{REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES_MAX};
 use core::mem;
 use prost::Message;
+use proto::etcdserverpb::WatchResponse;
+use proto::mvccpb::Event;
 
 /// A response above this size is split: what a client accepts by default, as it
 /// is what the server accepts.
@@ -57,9 +57,9 @@ fn groups(events: Vec<Event>, capacity: usize) -> Vec<Vec<Event>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::wire::mvccpb::KeyValue;
     use bytes::Bytes;
     use proptest::prelude::*;
+    use proto::mvccpb::KeyValue;
 
     fn response(sizes: &[usize]) -> WatchResponse {
         let event = |(n, size): (usize, &usize)| Event {

@@ -1,8 +1,8 @@
 //! Converts response headers, numbers and key-value pairs to their wire form.
 
-use crate::etcd::wire::{etcdserverpb, mvccpb};
 use base::{ClusterId, NodeId, Revision};
 use kv::command::KeyValue;
+use proto::{etcdserverpb, mvccpb};
 
 /// The response header: the responding member and its revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

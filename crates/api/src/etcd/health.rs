@@ -1,9 +1,9 @@
 //! Builds the responses of the gRPC health service.
 
 use crate::etcd::error::{Code, Status};
-use crate::etcd::wire::health::HealthCheckResponse;
-use crate::etcd::wire::health::health_check_response::ServingStatus;
 use alloc::borrow::Cow;
+use proto::health::HealthCheckResponse;
+use proto::health::health_check_response::ServingStatus;
 
 /// Only the empty service name, which means the whole server, is known: all services start and stop together.
 fn known(service: &str, serving: bool) -> Option<ServingStatus> {

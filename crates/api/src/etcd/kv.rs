@@ -5,9 +5,6 @@
 
 use crate::etcd::error::Status;
 use crate::etcd::range::{self, RangeContext};
-use crate::etcd::wire::etcdserverpb as wire;
-use crate::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use crate::etcd::wire::etcdserverpb::request_op::Request;
 use alloc::vec::Vec;
 use base::Revision;
 use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX};
@@ -17,6 +14,9 @@ use kv::command::{
     Txn, TxnOp,
 };
 use prost::Message;
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::request_op::Request;
 
 /// The maximum nesting depth of transactions. The decoder fails at about 50; this lower limit leaves stack space for
 /// every crate that walks the tree.

@@ -6,14 +6,14 @@
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, signed};
 use crate::etcd::kv::KvRequest;
-use crate::etcd::wire::etcdserverpb as wire;
-use crate::own;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::limits::LEASE_TTL_S_MAX;
 use bytes::Bytes;
 use kv::command::{Command, LeaseGrant, LeaseStatus, OpReply, Reply};
+use proto::etcdserverpb as wire;
+use proto::metadata::KEYSPACE;
 
 /// The TTL that `LeaseTimeToLive` reports for a missing lease.
 const GONE: i64 = -1;
@@ -73,7 +73,7 @@ pub fn elsewhere(keyspace: &str) -> Status {
     let why = format!(
         "{}: it is one of the keyspace {keyspace}, which every call about it must name in its metadata ({})",
         Status::LEASE_NOT_FOUND.text,
-        own::KEYSPACE
+        KEYSPACE
     );
     Status { code: Status::LEASE_NOT_FOUND.code, text: why.into() }
 }

@@ -5,9 +5,9 @@ use crate::etcd::error::Status;
 use crate::etcd::header::Header;
 use crate::etcd::kv::{KvRequest, delete_range};
 use crate::etcd::recipe::{failed, plain};
-use crate::etcd::wire::etcdserverpb::DeleteRangeRequest;
-use crate::etcd::wire::v3lockpb as wire;
 use kv::command::Reply;
+use proto::etcdserverpb::DeleteRangeRequest;
+use proto::v3lockpb as wire;
 
 /// `Lock`. Succeeds at once if the caller already holds the lock.
 pub fn lock(request: &wire::LockRequest) -> Result<Claim, Status> {

@@ -4,7 +4,6 @@ use crate::etcd::alarm;
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, signed};
 use crate::etcd::range::{self, RangeContext};
-use crate::etcd::wire::etcdserverpb as wire;
 use crate::etcd::{STORAGE_VERSION, VERSION};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -12,6 +11,7 @@ use alloc::vec::Vec;
 use base::{Index, NodeId, Revision};
 use core::time::Duration;
 use kv::command::Alarm;
+use proto::etcdserverpb as wire;
 
 /// What `Status` says of a disk that is full.
 const DISK_FULL: &str = "the disk of this member is full";

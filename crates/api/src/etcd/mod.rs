@@ -25,7 +25,6 @@ pub mod recipe;
 pub mod snapshot;
 pub mod watch;
 mod watcher;
-pub mod wire;
 
 /// The etcd version reported to clients. It must be at least 3.5.13, or Kubernetes distrusts watch progress
 /// notifications.

@@ -2,10 +2,10 @@
 
 use crate::etcd::error::Status;
 use crate::etcd::header::signed;
-use crate::etcd::wire::etcdserverpb::range_request::{SortOrder, SortTarget as WireTarget};
 use base::{Revision, mutant};
 use bytes::Bytes;
 use kv::command::{KeyRange, REVISION_OF_SEVERAL, Sort, SortTarget};
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget as WireTarget};
 
 /// The end that stands for "no end".
 const NO_END: &[u8] = b"\0";

@@ -1,10 +1,10 @@
 //! Splits a file into `Snapshot` responses and appends its SHA-256.
 
 use crate::etcd::STORAGE_VERSION;
-use crate::etcd::wire::etcdserverpb::SnapshotResponse;
 use alloc::vec::Vec;
 use base::sha256::{SHA256_BYTES, Sha256};
 use bytes::Bytes;
+use proto::etcdserverpb::SnapshotResponse;
 
 /// The maximum blob size per response, as in etcd.
 const BLOB_BYTES_MAX: usize = 32 << 10;

@@ -13,14 +13,14 @@ use crate::etcd::error::{self, Status};
 use crate::etcd::header::{Header, signed};
 use crate::etcd::range;
 use crate::etcd::watcher::{StreamWatch, WatchPhase, canceled, response};
-use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
-use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 use base::{Revision, WatchKey, mutant};
 use kv::command::{KeyRange, RequestError};
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 
 pub use crate::etcd::watcher::{WATCH_BYTES, watch_bytes};
 

@@ -2,14 +2,14 @@
 
 use crate::etcd::encoded_events::{EncodedEvents, Response};
 use crate::etcd::header::Header;
-use crate::etcd::wire::etcdserverpb::watch_create_request::FilterType;
-use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 use base::{Revision, WatchKey};
 use bytes::Bytes;
 use core::mem;
+use proto::etcdserverpb::watch_create_request::FilterType;
+use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 
 /// A live watch that receives more revisions at once is lagging: one response per revision would cost more than the
 /// events.

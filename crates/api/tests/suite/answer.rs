@@ -3,11 +3,11 @@
 use api::etcd::answer;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::etcd::wire::etcdserverpb::ResponseHeader;
-use api::etcd::wire::etcdserverpb::response_op::Response;
 use base::{ClusterId, NodeId, Revision};
 use bytes::Bytes;
 use kv::command::{KeyValue, KvError, OpReply, RangeReply, Reply, TxnReply};
+use proto::etcdserverpb::ResponseHeader;
+use proto::etcdserverpb::response_op::Response;
 
 const HEADER: Header =
     Header { cluster_id: ClusterId(7), member_id: NodeId(2), revision: Revision(1), raft_term: 3 };

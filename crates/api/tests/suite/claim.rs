@@ -4,7 +4,6 @@ use api::etcd::claim::{Claim, Won};
 use api::etcd::error::{Code, Status};
 use api::etcd::kv::KvRequest;
 use api::etcd::recipe::{Next, Outcome};
-use api::etcd::wire::v3lockpb::LockRequest;
 use api::etcd::{election, lock};
 use base::Revision;
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use kv::command::{
     Command, CompareWith, KeyRange, KeyValue, KvError, OpReply, Query, RangeReply, Reply,
     RequestError, TxnOp, TxnReply,
 };
+use proto::v3lockpb::LockRequest;
 
 const LEASE: i64 = 0x2a;
 
@@ -194,7 +194,7 @@ fn a_member_that_cannot_watch_a_shard_looks_now_and_then() {
 #[test]
 fn what_does_not_fit_in_the_log_does_not_queue() {
     let value = Bytes::from(vec![0; 2 << 20]);
-    let request = api::etcd::wire::v3electionpb::CampaignRequest { value, ..Default::default() };
+    let request = proto::v3electionpb::CampaignRequest { value, ..Default::default() };
     let refused = election::campaign(&request).unwrap_err();
     assert_eq!(refused.text, "etcdserver: request is too large");
 }

@@ -6,7 +6,6 @@ use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
 use api::etcd::observer::Observer;
 use api::etcd::recipe::{Next, Outcome};
-use api::etcd::wire::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
 use base::{ClusterId, NodeId, Revision};
 use bytes::Bytes;
 use core::convert::Infallible;
@@ -14,6 +13,7 @@ use kv::command::{
     Change, Changes, KeyRange, KeyValue, KvError, OpReply, Query, RangeReply, Reply, RequestError,
     TxnOp, TxnReply,
 };
+use proto::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
 
 const HEADER: Header =
     Header { cluster_id: ClusterId(7), member_id: NodeId(2), revision: Revision(10), raft_term: 3 };

@@ -6,14 +6,14 @@ use ::kv::command::{
 };
 use api::etcd::error::Status;
 use api::etcd::kv::{self, KvRequest, TXN_DEPTH_MAX};
-use api::etcd::wire::etcdserverpb::compare::TargetUnion;
-use api::etcd::wire::etcdserverpb::request_op::Request;
-use api::etcd::wire::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-};
 use base::Revision;
 use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX};
 use bytes::Bytes;
+use proto::etcdserverpb::compare::TargetUnion;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
 
 fn bytes(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())

@@ -4,12 +4,10 @@ use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
 use api::etcd::lease;
-use api::etcd::wire::etcdserverpb::{
-    LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
-};
 use base::{ClusterId, NodeId, Revision};
 use bytes::Bytes;
 use kv::command::{Command, KvError, LeaseGrant, LeaseStatus, OpReply, Reply};
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 
 const HEADER: Header =
     Header { cluster_id: ClusterId(7), member_id: NodeId(2), revision: Revision(10), raft_term: 3 };

@@ -4,10 +4,15 @@ use ::kv::command::LeaseStatus;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream};
-use api::etcd::wire::etcdserverpb::compare::TargetUnion;
-use api::etcd::wire::etcdserverpb::request_op::Request;
-use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
-use api::etcd::wire::etcdserverpb::{
+use api::etcd::{alarm, downgrade, health, kv, lease, maintenance};
+use base::{ClusterId, NodeId, Revision, WatchKey};
+use bytes::Bytes;
+use proptest::prelude::*;
+use prost::Message;
+use proto::etcdserverpb::compare::TargetUnion;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{
     AlarmRequest, CompactionRequest, Compare, DefragmentRequest, DeleteRangeRequest,
     DowngradeRequest, HashKvRequest, HashRequest, LeaseCheckpointRequest, LeaseGrantRequest,
     LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
@@ -15,12 +20,7 @@ use api::etcd::wire::etcdserverpb::{
     StatusRequest, TxnRequest, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest,
     WatchRequest,
 };
-use api::etcd::wire::health::HealthCheckRequest;
-use api::etcd::{alarm, downgrade, health, kv, lease, maintenance};
-use base::{ClusterId, NodeId, Revision, WatchKey};
-use bytes::Bytes;
-use proptest::prelude::*;
-use prost::Message;
+use proto::health::HealthCheckRequest;
 
 const HEADER: Header =
     Header { cluster_id: ClusterId(7), member_id: NodeId(2), revision: Revision(10), raft_term: 3 };

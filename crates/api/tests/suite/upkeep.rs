@@ -4,10 +4,10 @@ use api::etcd::alarm::{self, AlarmOperation};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
-use api::etcd::wire::etcdserverpb::{AlarmRequest, AlarmResponse, CompactionRequest};
 use api::etcd::{answer, kv as words};
 use base::{ClusterId, NodeId, Revision};
 use kv::command::{Alarm, AlarmChange, AlarmKind, Command, Compact, KvError, OpReply, Reply};
+use proto::etcdserverpb::{AlarmRequest, AlarmResponse, CompactionRequest};
 
 const HEADER: Header =
     Header { cluster_id: ClusterId(7), member_id: NodeId(2), revision: Revision(10), raft_term: 3 };

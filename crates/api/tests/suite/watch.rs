@@ -5,15 +5,15 @@ use api::etcd::error::Status;
 use api::etcd::fragment::PART_BYTES_MAX;
 use api::etcd::header::Header;
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream};
-use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
-use api::etcd::wire::etcdserverpb::{
-    WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
-};
-use api::etcd::wire::mvccpb::event::EventType;
 use base::{ClusterId, NodeId, Revision, WatchKey};
 use bytes::Bytes;
 use kv::command::{Change, Changes, KeyRange, KeyValue};
 use prost::Message;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{
+    WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+};
+use proto::mvccpb::event::EventType;
 use std::collections::BTreeMap;
 
 const HEADER: Header =

@@ -1,9 +1,11 @@
 //! The wire to the byte: field numbers that were taken for others would be found here.
 
-use api::etcd::wire::etcdserverpb::compare::TargetUnion;
-use api::etcd::wire::etcdserverpb::request_op::Request;
-use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
-use api::etcd::wire::etcdserverpb::{
+use bytes::Bytes;
+use prost::Message;
+use proto::etcdserverpb::compare::TargetUnion;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, CompactionRequest, Compare, DeleteRangeRequest,
     DowngradeInfo, DowngradeRequest, HashKvResponse, HashResponse, LeaseCheckpoint,
     LeaseCheckpointRequest, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
@@ -13,10 +15,8 @@ use api::etcd::wire::etcdserverpb::{
     RangeRequest, RequestOp, ResponseHeader, SnapshotResponse, StatusResponse, TxnRequest,
     WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use api::etcd::wire::health::{HealthCheckRequest, HealthCheckResponse};
-use api::etcd::wire::mvccpb::{Event, KeyValue};
-use bytes::Bytes;
-use prost::Message;
+use proto::health::{HealthCheckRequest, HealthCheckResponse};
+use proto::mvccpb::{Event, KeyValue};
 
 /// The tag of field `number`: 0 is a number, 2 has a length (Protocol Buffers,
 /// "Encoding").

@@ -2,18 +2,19 @@
 
 use super::dispatcher::Dispatcher;
 use super::failure::users_status;
-use super::grpc::stub::auth_server::Auth;
 use super::grpc::{mismatch, refusal};
 use super::metadata::CallMetadata;
 use api::etcd::error;
 use api::etcd::header::Header;
-use api::etcd::wire::authpb::{self, permission::Type};
-use api::etcd::wire::etcdserverpb as wire;
 use base::KeyspaceId;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use node::event::{self, Body, Level, Need, StateQuery};
 use node::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersQuery};
+use proto::authpb;
+use proto::authpb::permission::Type;
+use proto::etcdserverpb as wire;
+use proto::server::auth_server::Auth;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 use std::time::Duration;

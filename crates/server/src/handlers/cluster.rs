@@ -2,14 +2,14 @@
 
 use super::dispatcher::Dispatcher;
 use super::failure::member_status;
-use super::grpc::stub::cluster_server::Cluster;
 use super::grpc::{mismatch, refusal};
 use super::metadata::CallMetadata;
 use api::etcd::cluster::{self as etcd_api, Member};
 use api::etcd::header::Header;
-use api::etcd::wire::etcdserverpb as wire;
 use base::NodeId;
 use node::event::{self, Body, Level, MemberChange, StateQuery};
+use proto::etcdserverpb as wire;
+use proto::server::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
 pub(super) struct ClusterService {

@@ -5,13 +5,10 @@ use super::unary::Method;
 use crate::metrics::{Handled, Metrics};
 use api::etcd::error::Code;
 use prometheus_client::metrics::counter::Counter;
+use proto::CALLS;
 use std::sync::Arc;
 
-/// The labels of all known calls: service, method, kind. Labels are kept for ever, so they must not come from the
-/// client's path.
-const CALLS: &[(&str, &str, &str)] = include!("../../../api/generated/server/calls.rs");
-
-/// The labels of all unknown calls.
+/// The labels of all unknown calls. Labels are kept for ever, so they must not come from the client's path.
 const UNKNOWN: (&str, &str, &str) = ("unknown", "unknown", "unary");
 
 /// The path prefix of the KV service.

@@ -18,7 +18,6 @@ use crate::replies::{Replies, ReplySlot, Responder};
 use crate::watch_queue::WatchQueue;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::own::wire::OpenPorts;
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;
 use node::event::{
@@ -26,6 +25,7 @@ use node::event::{
     StateQuery, WatchOpen,
 };
 use node::users::{Need, UsersAnswer, UsersQuery};
+use proto::trimaranpb::OpenPorts;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,13 +1,13 @@
 //! The Election service.
 
 use super::dispatcher::Dispatcher;
-use super::grpc::election_stub::election_server::Election;
 use super::grpc::{refusal, refused};
 use super::recipe::{RecipeRunner, ask, claim};
 use api::etcd::election as etcd_api;
 use api::etcd::observer::Observer;
-use api::etcd::wire::v3electionpb as wire;
 use node::event::RequestError;
+use proto::server::election_server::Election;
+use proto::v3electionpb as wire;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};

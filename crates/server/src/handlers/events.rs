@@ -1,11 +1,11 @@
 //! The Events service, which lists recent events on this node.
 
 use super::dispatcher::Dispatcher;
-use super::grpc::own_stub::events_server::Events;
 use super::metadata::CallMetadata;
 use crate::events::RecordedEvent;
-use api::own::wire;
 use node::users::Need;
+use proto::server::events_server::Events;
+use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};
 
 pub(super) struct EventsService {

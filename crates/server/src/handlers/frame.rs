@@ -222,8 +222,7 @@ mod tests {
 
     #[test]
     fn what_goes_out_can_be_read() {
-        let message =
-            api::etcd::wire::etcdserverpb::PutRequest { key: "k".into(), ..Default::default() };
+        let message = proto::etcdserverpb::PutRequest { key: "k".into(), ..Default::default() };
         let mut incoming = MessageBuffer::default();
         let frame = outgoing(&message, &mut BytesMut::new()).unwrap();
         incoming.push(frame, PLAIN).unwrap();

@@ -1,10 +1,10 @@
 //! The standard gRPC health service.
 
 use super::dispatcher::Dispatcher;
-use super::grpc::health_stub::health_server::Health;
 use super::grpc::refusal;
 use api::etcd::health as etcd_api;
-use api::etcd::wire::health::{HealthCheckRequest, HealthCheckResponse};
+use proto::health::{HealthCheckRequest, HealthCheckResponse};
+use proto::server::health_server::Health;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};

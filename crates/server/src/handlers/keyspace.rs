@@ -1,13 +1,13 @@
 //! Resolves the keyspace named in a call's metadata, or `default` if none is named.
 
 use api::etcd::header::Header;
-use api::own;
 use base::{KeyspaceId, Revision};
 use http::HeaderMap;
+use proto::metadata::KEYSPACE;
 
 /// The keyspace of a call. The lane checks that it exists.
 pub(super) fn of(headers: &HeaderMap) -> KeyspaceId {
-    let name = headers.get(own::KEYSPACE).map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let name = headers.get(KEYSPACE).map(|value| String::from_utf8_lossy(value.as_bytes()));
     name.map_or(KeyspaceId::DEFAULT, |name| KeyspaceId::named(&name))
 }
 
@@ -27,7 +27,7 @@ mod tests {
         assert_eq!(of(&HeaderMap::new()), KeyspaceId::DEFAULT);
         let named = |name| {
             HeaderMap::from_iter([(
-                http::HeaderName::from_static(own::KEYSPACE),
+                http::HeaderName::from_static(KEYSPACE),
                 HeaderValue::from_static(name),
             )])
         };

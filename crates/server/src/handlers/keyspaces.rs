@@ -2,14 +2,14 @@
 
 use super::dispatcher::Dispatcher;
 use super::failure::keyspace_status;
-use super::grpc::own_stub::keyspaces_server::Keyspaces;
 use super::grpc::{mismatch, refusal};
 use super::metadata::CallMetadata;
-use api::own::wire;
 use base::{GroupId, KeyspaceId, NodeId};
 use node::boot::ProtocolKind;
 use node::event::{self, Body, Level, ShardStatus, StateQuery};
 use node::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use proto::server::keyspaces_server::Keyspaces;
+use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};
 
 pub(super) struct KeyspacesService {

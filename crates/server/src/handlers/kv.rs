@@ -3,12 +3,12 @@
 //! Only `Compact` comes here. The other calls take `connection` and `unary`.
 
 use super::dispatcher::Dispatcher;
-use super::grpc::stub::kv_server::Kv;
 use super::grpc::{mismatch, refusal};
 use super::metadata::{CallMetadata, caller};
-use api::etcd::wire::etcdserverpb as wire;
 use api::etcd::{answer, kv as etcd_api};
 use node::event::{self, Answer, Body, Command};
+use proto::etcdserverpb as wire;
+use proto::server::kv_server::Kv;
 use tonic::{Request, Response, Status};
 
 pub(super) struct KvService {

@@ -1,7 +1,6 @@
 //! The Lease service.
 
 use super::dispatcher::Dispatcher;
-use super::grpc::stub::lease_server::Lease;
 use super::grpc::{mismatch, refusal, refused};
 use super::keyspace;
 use super::metadata::CallMetadata;
@@ -11,12 +10,13 @@ use api::etcd::error;
 use api::etcd::header::{Header, signed};
 use api::etcd::kv as service;
 use api::etcd::lease as etcd_api;
-use api::etcd::wire::etcdserverpb as wire;
 use base::KeyspaceId;
 use bytes::Bytes;
 use kv::command::LeaseStatus;
 use kv::command::{KvError, Reply};
 use node::event::{self, Answer, Body, LeaseQuery, Query, RequestError, StateQuery};
+use proto::etcdserverpb as wire;
+use proto::server::lease_server::Lease;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;

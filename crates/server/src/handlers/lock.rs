@@ -1,11 +1,11 @@
 //! The Lock service.
 
 use super::dispatcher::Dispatcher;
-use super::grpc::lock_stub::lock_server::Lock;
 use super::grpc::refusal;
 use super::recipe::{RecipeRunner, ask, claim};
 use api::etcd::lock as etcd_api;
-use api::etcd::wire::v3lockpb as wire;
+use proto::server::lock_server::Lock;
+use proto::v3lockpb as wire;
 use tonic::{Request, Response, Status};
 
 pub(super) struct LockService {

@@ -1,7 +1,6 @@
 //! The Maintenance service.
 
 use super::dispatcher::Dispatcher;
-use super::grpc::stub::maintenance_server::Maintenance;
 use super::grpc::{mismatch, refusal};
 use super::metadata::CallMetadata;
 use super::snapshot;
@@ -10,12 +9,14 @@ use api::etcd::downgrade::downgrade;
 use api::etcd::error;
 use api::etcd::header::Header;
 use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
-use api::etcd::wire::{PROTOCOL, etcdserverpb as wire};
-use api::own::{GROUP, PARTIAL};
 use base::{KeyspaceId, Revision};
 use kv::command::{AlarmChange, AlarmKind, Command};
 use node::event::{self, Answer, Body, Level, Query, StateQuery, Summary};
 use node::users::Need;
+use proto::etcdserverpb as wire;
+use proto::metadata::PROTOCOL;
+use proto::metadata::{GROUP, PARTIAL};
+use proto::server::maintenance_server::Maintenance;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};

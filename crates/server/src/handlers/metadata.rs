@@ -5,10 +5,10 @@ use super::keyspace;
 use crate::clock;
 use api::etcd::error::Status;
 use api::etcd::kv as etcd_api;
-use api::own::{NUMBER, Number};
 use base::KeyspaceId;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use node::event::{Body, Caller, Query, Request, StateQuery};
+use proto::metadata::{NUMBER, Number};
 use std::net::IpAddr;
 
 /// The caller, keyspace and request number of a call.

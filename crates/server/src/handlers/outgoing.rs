@@ -87,7 +87,7 @@ mod tests {
     use super::*;
     use crate::handlers::trailers;
     use api::etcd::error::Status;
-    use api::etcd::wire::etcdserverpb::WatchResponse;
+    use proto::etcdserverpb::WatchResponse;
 
     fn response(id: i64, events: &Bytes) -> Response {
         let head = WatchResponse { watch_id: id, ..WatchResponse::default() };

@@ -2,11 +2,11 @@
 //!
 //! Protobuf allows fields in any order: each message is written without its list first, and then the list.
 
-use api::etcd::wire::etcdserverpb::response_op::Response;
-use api::etcd::wire::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
-use api::etcd::wire::mvccpb::KeyValue;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
+use proto::etcdserverpb::response_op::Response;
+use proto::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
+use proto::mvccpb::KeyValue;
 use std::iter::once;
 use std::mem::take;
 
@@ -62,7 +62,7 @@ fn prefix(number: u32, message: &impl Message) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::etcd::wire::etcdserverpb::PutResponse;
+    use proto::etcdserverpb::PutResponse;
 
     #[test]
     fn the_pieces_are_small_and_make_up_the_message() {

@@ -1,11 +1,11 @@
 //! A backup as clients are sent it: whole, countable, and nobody's burden.
 
-use crate::world::stub::maintenance_client::MaintenanceClient;
 use crate::world::{World, put};
-use api::etcd::wire::etcdserverpb as wire;
 use base::sha256::Sha256;
 use bytes::Bytes;
 use node::backup::{Found, Reading};
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb as wire;
 use tonic::{Code, Streaming};
 
 /// Backups that a node streams at one time.

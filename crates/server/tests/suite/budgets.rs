@@ -4,14 +4,15 @@ use crate::callers::{create, next};
 use crate::rights::{prepare, token};
 use crate::world::http2::{Outcome, call, connect, frame, outcome, raw_frame, request, send};
 use crate::world::{World, put, range};
-use api::etcd::wire::etcdserverpb::request_op::Request as Operation;
-use api::etcd::wire::etcdserverpb::{self as wire, watch_request::RequestUnion};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::select_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, SendStream};
 use http::Request;
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::request_op::Request as Operation;
+use proto::etcdserverpb::watch_request::RequestUnion;
 use std::io::Read;
 use tokio::net::TcpStream;
 

@@ -1,14 +1,14 @@
 //! What client libraries of etcd do that no other client does, and etcd takes.
 
 use crate::world::http2::{connect, frame, outcome, request, send};
-use crate::world::stub::watch_client::WatchClient;
 use crate::world::{World, put};
-use api::etcd::wire::etcdserverpb as wire;
-use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
 use h2::client::SendRequest;
 use prost::Message;
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::watch_request::RequestUnion;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

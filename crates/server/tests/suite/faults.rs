@@ -1,9 +1,9 @@
 //! Bad input and bad manners, with etcd's codes and words; and a disk that was emptied.
 
-use crate::world::stub::maintenance_client::MaintenanceClient;
-use crate::world::stub::watch_client::WatchClient;
 use crate::world::{World, put, range};
-use api::etcd::wire::etcdserverpb as wire;
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb as wire;
 use std::fs;
 use std::time::Instant;
 use tokio::sync::mpsc;

@@ -1,10 +1,10 @@
 //! A disk that is really full: a small file system of its own, where the system
 //! allows this process to mount one.
 
-use crate::world::stub::maintenance_client::MaintenanceClient;
 use crate::world::{Node, World, any_ports, put, range, urls};
-use api::etcd::wire::etcdserverpb as wire;
 use journal::segment::file_name;
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb as wire;
 use server::{Listeners, Server, ServerConfig};
 use std::fs;
 use std::path::PathBuf;

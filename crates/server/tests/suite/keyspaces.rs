@@ -1,24 +1,19 @@
 //! Keyspaces beside `default`, as clients of etcd meet them.
 
-use crate::world::stub::lease_client::LeaseClient;
-use crate::world::stub::watch_client::WatchClient;
 use crate::world::{World, put, range};
-use api::etcd::wire::etcdserverpb as wire;
-use api::etcd::wire::etcdserverpb::compare::{CompareTarget, TargetUnion};
-use api::etcd::wire::etcdserverpb::request_op::Request::RequestPut;
-use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
-use api::own::KEYSPACE;
-use api::own::wire::CreateKeyspaceRequest;
-use own_stub::keyspaces_client::KeyspacesClient;
+use proto::client::keyspaces_client::KeyspacesClient;
+use proto::client::lease_client::LeaseClient;
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use proto::etcdserverpb::request_op::Request::RequestPut;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::metadata::KEYSPACE;
+use proto::trimaranpb::CreateKeyspaceRequest;
 use tokio_stream::Stream;
 use tonic::codec::CompressionEncoding;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request};
-
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
-mod own_stub {
-    include!("../../../api/generated/client/trimaranpb.rs");
-}
 
 /// A node with a keyspace of so many shards.
 fn world(name: &str, keyspace: &'static str, shards: u32) -> World {

@@ -2,8 +2,8 @@
 
 use crate::world::World;
 use crate::world::relay::Relay;
-use crate::world::stub::watch_client::WatchClient;
-use api::etcd::wire::etcdserverpb as wire;
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb as wire;
 use server::config::Keepalive;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,16 +1,16 @@
 //! Locks and elections over real sockets: leaders and callers go while others wait.
 
 use crate::world::World;
-use crate::world::stub::kv_client::KvClient;
-use crate::world::stub::lease_client::LeaseClient;
-use api::etcd::wire::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest, RangeRequest};
-use api::etcd::wire::v3electionpb::{CampaignRequest, LeaderRequest};
-use api::etcd::wire::v3lockpb::{LockRequest, UnlockRequest};
-use api::own::KEYSPACE;
-use api::own::wire::{CreateKeyspaceRequest, Partition};
-use election_stub::election_client::ElectionClient;
-use lock_stub::lock_client::LockClient;
-use own_stub::keyspaces_client::KeyspacesClient;
+use proto::client::election_client::ElectionClient;
+use proto::client::keyspaces_client::KeyspacesClient;
+use proto::client::kv_client::KvClient;
+use proto::client::lease_client::LeaseClient;
+use proto::client::lock_client::LockClient;
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest, RangeRequest};
+use proto::metadata::KEYSPACE;
+use proto::trimaranpb::{CreateKeyspaceRequest, Partition};
+use proto::v3electionpb::{CampaignRequest, LeaderRequest};
+use proto::v3lockpb::{LockRequest, UnlockRequest};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,21 +18,6 @@ use tokio::task::JoinSet;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
-
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
-mod lock_stub {
-    include!("../../../api/generated/client/v3lockpb.rs");
-}
-
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
-mod election_stub {
-    include!("../../../api/generated/client/v3electionpb.rs");
-}
-
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
-mod own_stub {
-    include!("../../../api/generated/client/trimaranpb.rs");
-}
 
 /// A keyspace, and a member that is asked about it.
 #[derive(Clone)]
@@ -92,8 +77,8 @@ impl World {
 
 /// A protocol's leader: whoever says that it leads.
 fn leader(world: &World) -> usize {
-    use crate::world::stub::maintenance_client::MaintenanceClient;
-    use api::etcd::wire::etcdserverpb::StatusRequest;
+    use proto::client::maintenance_client::MaintenanceClient;
+    use proto::etcdserverpb::StatusRequest;
     world.run(async {
         loop {
             for node in 0..world.nodes.len() {

@@ -1,11 +1,11 @@
 //! One node, seen by clients of etcd.
 
-use crate::world::stub::cluster_client::ClusterClient;
-use crate::world::stub::kv_client::KvClient;
-use crate::world::stub::maintenance_client::MaintenanceClient;
-use crate::world::stub::watch_client::WatchClient;
 use crate::world::{World, put, range};
-use api::etcd::wire::etcdserverpb as wire;
+use proto::client::cluster_client::ClusterClient;
+use proto::client::kv_client::KvClient;
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb as wire;
 use server::{Server, ServerError};
 use std::io::ErrorKind;
 use tokio::sync::mpsc;

@@ -2,19 +2,18 @@
 
 use crate::world::http2::{Outcome, connect, frame, header, outcome, request, send};
 use crate::world::{World, put, range};
-use api::etcd::wire::authpb::{Permission, UserAddOptions};
-use api::etcd::wire::etcdserverpb::request_op::Request as Operation;
-use api::etcd::wire::etcdserverpb::{self as wire, watch_request::RequestUnion};
-use api::etcd::wire::{v3electionpb, v3lockpb};
-use api::own::wire as own;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use prost::Message;
+use proto::CALLS;
+use proto::authpb::{Permission, UserAddOptions};
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::request_op::Request as Operation;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::trimaranpb as own;
+use proto::{v3electionpb, v3lockpb};
 use std::collections::BTreeSet;
-
-/// All calls that there are; one that is missing in the table below fails.
-const CALLS: &[(&str, &str, &str)] = include!("../../../api/generated/server/calls.rs");
 
 /// Who may have a call as it is asked for in the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -201,12 +200,12 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
         (
             "grpc.health.v1.Health/Check",
             For::Everybody,
-            frame(&api::etcd::wire::health::HealthCheckRequest::default()),
+            frame(&proto::health::HealthCheckRequest::default()),
         ),
         (
             "grpc.health.v1.Health/Watch",
             For::Everybody,
-            frame(&api::etcd::wire::health::HealthCheckRequest::default()),
+            frame(&proto::health::HealthCheckRequest::default()),
         ),
         (
             "etcdserverpb.Cluster/MemberList",

@@ -2,11 +2,11 @@
 
 use crate::world::http2::{call, connect, frame, outcome, raw_frame, request, send};
 use crate::world::{World, put, range};
-use api::etcd::wire::etcdserverpb as wire;
 use bytes::Bytes;
 use h2::client::SendRequest;
 use http::{Method, Request, StatusCode};
 use prost::Message;
+use proto::etcdserverpb as wire;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

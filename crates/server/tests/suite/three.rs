@@ -1,13 +1,13 @@
 //! Three nodes over real sockets: followers forward, one may die and come back.
 
 use crate::world::World;
-use crate::world::stub::cluster_client::ClusterClient;
-use crate::world::stub::maintenance_client::MaintenanceClient;
-use api::etcd::wire::etcdserverpb as wire;
 use base::checksum::crc32c;
 use base::{ClusterId, Incarnation, NodeId};
 use node::event::Class;
 use node::hello::Hello;
+use proto::client::cluster_client::ClusterClient;
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb as wire;
 use server::config::PeerNames;
 use std::fs;
 use std::io::{Read, Write};

@@ -1,12 +1,12 @@
 //! Leases, compaction, alarms, progress and health, seen by clients of etcd.
 
-use crate::world::health_stub::health_client::HealthClient;
-use crate::world::stub::lease_client::LeaseClient;
-use crate::world::stub::maintenance_client::MaintenanceClient;
-use crate::world::stub::watch_client::WatchClient;
 use crate::world::{World, put, range};
-use api::etcd::wire::etcdserverpb as wire;
-use api::etcd::wire::health::HealthCheckRequest;
+use proto::client::health_client::HealthClient;
+use proto::client::lease_client::LeaseClient;
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb as wire;
+use proto::health::HealthCheckRequest;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;

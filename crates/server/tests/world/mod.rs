@@ -2,7 +2,8 @@
 
 #![allow(dead_code, reason = "each test file uses its part of it")]
 
-use api::etcd::wire::etcdserverpb as wire;
+use proto::client::kv_client::KvClient;
+use proto::etcdserverpb as wire;
 use server::config::{Listen, PeerNames, ProtocolKind};
 use server::{Listeners, Server, ServerConfig};
 use std::fs;
@@ -10,7 +11,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use stub::kv_client::KvClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
@@ -19,18 +19,6 @@ use tonic::transport::{Channel, Endpoint};
 
 pub(crate) mod http2;
 pub(crate) mod relay;
-
-/// The callers' stubs; the messages are `api`'s.
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
-pub(crate) mod stub {
-    include!("../../../api/generated/client/etcdserverpb.rs");
-}
-
-/// The callers' stubs of the health service.
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
-pub(crate) mod health_stub {
-    include!("../../../api/generated/client/grpc.health.v1.rs");
-}
 
 /// Longer than any machine needs: it ends a test that hangs, and decides nothing else.
 pub(crate) const LONG: Duration = Duration::from_secs(60);

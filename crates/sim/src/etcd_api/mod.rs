@@ -17,14 +17,14 @@ use crate::history::{Outcome, What};
 use ::kv::command::{AlarmChange, AlarmKind, Command, Level, Query, Reply, RequestError};
 use api::etcd::error::Status;
 use api::etcd::header::{Header, signed};
-use api::etcd::wire::etcdserverpb as wire;
-use api::etcd::wire::etcdserverpb::AlarmType;
-use api::etcd::wire::etcdserverpb::alarm_request::AlarmAction;
 use api::etcd::{alarm, answer, kv, lease};
 use base::{ClusterId, KeyspaceId, NodeId, Revision};
 use connection::ClientConnection;
 use errors::LaneError;
 use node::event::{self, Answer, Body, LeaseQuery, Request, Response, StateQuery};
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::AlarmType;
+use proto::etcdserverpb::alarm_request::AlarmAction;
 use read::Read;
 
 /// The keyspace that callers use.

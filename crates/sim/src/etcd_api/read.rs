@@ -1,14 +1,14 @@
 //! Decodes responses as a client does, from the message alone. An inconsistent message is a bug in the API layer.
 
 use api::etcd::header::Header;
-use api::etcd::wire::etcdserverpb as wire;
-use api::etcd::wire::etcdserverpb::AlarmType;
-use api::etcd::wire::etcdserverpb::response_op;
-use api::etcd::wire::mvccpb;
 use base::Revision;
 use bytes::Bytes;
 use kv::command::{Alarm, AlarmKind, KeyValue, LeaseStatus, OpReply, RangeReply, Reply, TxnReply};
 use node::event::{Answer, Response};
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::AlarmType;
+use proto::etcdserverpb::response_op;
+use proto::mvccpb;
 
 /// What was read, or what is wrong with the message.
 pub(super) type Read<T> = Result<T, String>;

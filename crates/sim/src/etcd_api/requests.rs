@@ -1,14 +1,14 @@
 //! Builds wire requests as etcd's documentation specifies, independently of the server's translation.
 
-use api::etcd::wire::etcdserverpb as wire;
-use api::etcd::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use api::etcd::wire::etcdserverpb::range_request::{SortOrder, SortTarget as Target};
-use api::etcd::wire::etcdserverpb::request_op::Request;
 use bytes::Bytes;
 use kv::command::{
     Compare, CompareHow, CompareWith, DeleteRange, KeyRange, Put, RangeQuery, SortTarget, Txn,
     TxnOp,
 };
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget as Target};
+use proto::etcdserverpb::request_op::Request;
 
 /// A range request.
 pub(super) fn range(query: &RangeQuery, serializable: bool) -> wire::RangeRequest {

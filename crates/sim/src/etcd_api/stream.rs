@@ -7,11 +7,6 @@ use crate::etcd_api::KEYSPACE;
 use crate::history::{Batch, WatchHistory};
 use api::etcd::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{self, StreamOut, WatchStream, end_of_stream};
-use api::etcd::wire::etcdserverpb as wire;
-use api::etcd::wire::etcdserverpb::watch_create_request::FilterType;
-use api::etcd::wire::etcdserverpb::watch_request::RequestUnion;
-use api::etcd::wire::mvccpb;
-use api::etcd::wire::mvccpb::event::EventType;
 use base::{NodeId, Revision, WatchKey};
 use kv::command::{Change, Changes};
 use kv::pair::{Fields, Pair};
@@ -19,6 +14,11 @@ use kv::watch::WatchFilter;
 use node::event::{Caller, Filter, WatchChanges};
 use node::event::{WatchEvent, WatchOpen};
 use prost::Message;
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::watch_create_request::FilterType;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::mvccpb;
+use proto::mvccpb::event::EventType;
 use std::sync::Arc;
 
 /// A stream with one watch, and what its client knows of it.

@@ -1,4 +1,4 @@
-//! Defines Trimaran's extensions to the etcd API: keyspaces, shard placement and call metadata.
+//! Trimaran's keys in the metadata of calls and responses.
 
 use core::fmt;
 
@@ -16,6 +16,10 @@ pub const GROUP: &str = "trimaran-group";
 /// The metadata key that allows a snapshot of the member's local state if no quorum can confirm that it is complete.
 /// The file records this. The value is ignored.
 pub const PARTIAL: &str = "trimaran-partial";
+
+/// The metadata key for the consensus protocol in a `Status` response. etcd's message has no such field, and its
+/// clients ignore the key.
+pub const PROTOCOL: &str = "trimaran-protocol";
 
 /// Identifies a write by client id and per-shard sequence number, starting at 1. The text form is `CLIENT.SEQUENCE`
 /// in decimal.
@@ -40,12 +44,6 @@ impl Number {
         let (client, sequence) = text.split_once('.')?;
         Some(Self { client: client.parse().ok()?, sequence: sequence.parse().ok()? })
     }
-}
-
-/// Requests and responses, generated from `proto/trimaran/`.
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
-pub mod wire {
-    include!("../generated/messages/trimaranpb.rs");
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Constructs and configures a [`Client`].
 
-use crate::connection::CallMetadata;
-use crate::connector::Transport;
+use crate::members::connection::CallMetadata;
+use crate::members::connector::Transport;
 use crate::error::Error;
-use crate::login::Login;
-use crate::pool::Endpoints;
-use crate::shard_map::ShardMapCache;
+use crate::members::login::Login;
+use crate::members::pool::Endpoints;
+use crate::members::shard_map::ShardMapCache;
 use crate::timeouts::Timeouts;
 use crate::writers::Writers;
 use std::sync::Arc;

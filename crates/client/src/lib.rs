@@ -6,38 +6,23 @@
 //! only if they were certainly not applied. A write without a response in time ends with [`Error::UnknownOutcome`],
 //! which is never folded into "failed".
 
-mod call;
-mod claim;
 mod client;
-mod connection;
-mod connector;
-mod endpoint;
 mod error;
-mod extensions;
-mod kv;
-mod lease;
-mod login;
-mod maintenance;
-mod member;
-mod pool;
-mod routing;
-mod sequence;
-mod session;
-mod shard_map;
-mod snapshot;
 mod timeouts;
-mod users;
-mod watch;
 mod writers;
+mod retry;
+mod recipes;
+mod members;
+mod calls;
 
-pub use claim::{Claim, Leaders};
+pub use recipes::claim::{Claim, Leaders};
 pub use client::Client;
-pub use connector::Transport;
+pub use members::connector::Transport;
 pub use error::Error;
 pub use proto::metadata::KEYSPACE;
 pub use proto::trimaranpb as own;
 pub use proto::{authpb, etcdserverpb as wire, mvccpb};
-pub use session::Session;
-pub use snapshot::{Snapshot, SnapshotPart};
+pub use recipes::session::Session;
+pub use calls::snapshot::{Snapshot, SnapshotPart};
 pub use timeouts::Timeouts;
-pub use watch::Watch;
+pub use calls::watch::Watch;

@@ -4,43 +4,19 @@
 //! the deterministic simulator. The lane, the log and background jobs each have an OS thread; tokio serves the
 //! sockets.
 
-mod audit;
-mod authenticator;
-pub mod backup;
-mod bounds;
-mod clock;
 pub mod config;
-mod directory;
-pub mod disk;
-mod driver;
 pub mod error;
-mod event_batch;
-mod event_loop;
-mod events;
-mod evict;
-mod handlers;
-mod inbox;
-mod item;
-pub mod listen;
-mod log_thread;
-mod logins;
-pub mod memory;
 mod metrics;
-mod node_view;
-mod other_cluster;
 mod peer;
-mod process;
-mod replies;
-pub mod rescue;
-mod server;
-mod socket;
-mod threads;
-mod transport;
-mod watch_queue;
-mod watch_runtime;
-mod work_thread;
+mod frontend;
+mod auth;
+pub mod offline;
+pub mod os;
+mod runtime;
+mod lane;
+pub mod transport;
 
 pub use config::ServerConfig;
 pub use error::ServerError;
-pub use listen::Listeners;
-pub use server::{Server, run};
+pub use transport::listen::Listeners;
+pub use crate::runtime::server::{Server, run};

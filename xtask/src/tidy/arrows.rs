@@ -209,13 +209,13 @@ mod tests {
 
     #[test]
     fn a_narrow_arrow_leads_to_its_part_only() {
-        let api = "crates/api/src/etcd/kv.rs";
+        let api = "crates/api/src/etcd/kv/mod.rs";
         assert_eq!(says(api, "use kv::command::{Command, Reply};").len(), 0);
         assert_eq!(says(api, "use kv::{command::Command, watch::Event};").len(), 1);
         assert_eq!(says(api, "fn a(b: kv::commander::B) {}").len(), 1);
-        assert_eq!(says("crates/client/src/call.rs", "use cluster::partition::Slot;").len(), 0);
-        assert_eq!(says("crates/client/src/call.rs", "use cluster::plan;").len(), 1);
-        assert_eq!(says("crates/server/src/disk.rs", "use journal::wal::Wal;").len(), 1);
+        assert_eq!(says("crates/client/src/retry/call.rs", "use cluster::partition::Slot;").len(), 0);
+        assert_eq!(says("crates/client/src/retry/call.rs", "use cluster::plan;").len(), 1);
+        assert_eq!(says("crates/server/src/os/disk.rs", "use journal::wal::Wal;").len(), 1);
     }
 
     #[test]
@@ -225,6 +225,6 @@ mod tests {
         assert_eq!(says(raft, "use crate::paxos::message::Prepare;").len(), 1);
         assert_eq!(says(raft, "fn a() { super::super::zab::b() }").len(), 1);
         assert_eq!(says("crates/consensus/src/protocol.rs", "use crate::paxos::Paxos;").len(), 0);
-        assert_eq!(says("crates/api/src/etcd/kv.rs", "use crate::consul::A;").len(), 1);
+        assert_eq!(says("crates/api/src/etcd/kv/mod.rs", "use crate::consul::A;").len(), 1);
     }
 }

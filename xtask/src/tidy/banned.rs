@@ -152,7 +152,7 @@ mod tests {
             assert_eq!(count(pure, &format!("// {bad}\nconst A: &str = {bad:?};")), 0, "{bad}");
         }
         assert_eq!(count(pure, "use core::fmt; struct InstantLike; fn std_like() {}"), 0);
-        assert_eq!(count("crates/server/src/disk.rs", "use std::fs;"), 0);
+        assert_eq!(count("crates/server/src/os/disk.rs", "use std::fs;"), 0);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Answers of the KV service: what the keyspace says, in etcd's words.
 
-use api::etcd::answer;
+use api::etcd::kv::response as answer;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use base::{ClusterId, NodeId, Revision};

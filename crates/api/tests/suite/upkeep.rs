@@ -1,10 +1,12 @@
 //! Alarms and compaction: what clients ask and what they are told.
 
-use api::etcd::alarm::{self, AlarmOperation};
+use api::etcd::maintenance::alarm;
+use api::etcd::maintenance::alarm::AlarmOperation;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
-use api::etcd::{answer, kv as words};
+use api::etcd::kv::response as answer;
+use api::etcd::kv as words;
 use base::{ClusterId, NodeId, Revision};
 use kv::command::{Alarm, AlarmChange, AlarmKind, Command, Compact, KvError, OpReply, Reply};
 use proto::etcdserverpb::{AlarmRequest, AlarmResponse, CompactionRequest};

@@ -1,9 +1,11 @@
 //! Prometheus metrics. They use etcd's names where the meaning matches, so that its dashboards work.
 
 mod queues;
+pub(crate) mod events;
+pub(crate) mod other_cluster;
 
-use crate::inbox::InboxDepth;
-use crate::process::{DiskSampler, DiskUsage, ProcessStats, process};
+use crate::lane::inbox::InboxDepth;
+use crate::os::process::{DiskSampler, DiskUsage, ProcessStats, process};
 use base::NodeId;
 use node::event::Status;
 use prometheus_client::encoding::{EncodeLabelSet, text};

@@ -1,8 +1,8 @@
 //! Metrics for the depth, limit and drops of every queue, under etcd's names where they exist.
 
-use crate::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
-use crate::handlers::budget::BudgetMeter;
-use crate::inbox::InboxDepth;
+use crate::config::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
+use crate::transport::budget::BudgetMeter;
+use crate::lane::inbox::InboxDepth;
 use base::NodeId;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
 use node::event::{Class, Queues, RequestError};
@@ -157,7 +157,7 @@ pub(crate) struct LiveMetrics {
     budget_max: Family<Labels<2>, Number>,
     budget_refused: Family<Labels<2>, Counter>,
     /// Which other cluster has dialled the peer port.
-    pub(crate) other_cluster: crate::other_cluster::OtherCluster,
+    pub(crate) other_cluster: crate::metrics::other_cluster::OtherCluster,
     dropped: Family<Labels<1>, Counter>,
     refused: Family<Labels<1>, Counter>,
     peer_queue: Family<Labels<2>, Gauge>,

@@ -3,10 +3,10 @@
 use super::frame;
 use super::handshake::{self, HandshakeError};
 use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode, revoked};
-use crate::evict::EvictOldest;
+use crate::transport::evict::EvictOldest;
 use crate::metrics::class_name;
-use crate::process::files_max;
-use crate::socket;
+use crate::os::process::files_max;
+use crate::os::socket;
 use base::NodeId;
 use node::event::Class;
 use node::hello::Hello;
@@ -165,10 +165,10 @@ mod tests {
     use super::super::frame::FrameQueue;
     use super::super::peers::{LocalIdentity, PeerOptions};
     use super::*;
-    use crate::inbox::Inbox;
-    use crate::item::InboxItem;
+    use crate::lane::inbox::Inbox;
+    use crate::lane::item::InboxItem;
     use crate::metrics::LiveMetrics;
-    use crate::transport::PeerTls;
+    use crate::transport::certificates::PeerTls;
     use base::{ClusterId, Incarnation};
     use bytes::Bytes;
     use node::event::Event;

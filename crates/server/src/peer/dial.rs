@@ -4,9 +4,9 @@
 use super::handshake::{self, HandshakeError};
 use super::peers::{NewPeers, PeerConnections, PeerOptions, RemoteNode, revoked};
 use super::{admission, frame};
-use crate::event_loop::Execution;
+use crate::lane::event_loop::Execution;
 use crate::metrics::class_name;
-use crate::{clock, socket};
+use crate::os::{clock, socket};
 use base::NodeId;
 use base::prng::Prng;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -274,10 +274,10 @@ async fn end_of(connection: &mut (impl AsyncRead + Unpin)) -> io::Error {
 mod tests {
     use super::super::peers::LocalIdentity;
     use super::*;
-    use crate::inbox::Inbox;
-    use crate::item::InboxItem;
+    use crate::lane::inbox::Inbox;
+    use crate::lane::item::InboxItem;
     use crate::metrics::LiveMetrics;
-    use crate::transport::PeerTls;
+    use crate::transport::certificates::PeerTls;
     use base::{ClusterId, Incarnation};
     use bytes::Bytes;
     use node::boot::Peer;

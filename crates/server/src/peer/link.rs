@@ -2,8 +2,8 @@
 //! one closes or a dial fails. Down is reported again when the last incoming connection closes, because in-flight
 //! frames from a dead process may have made it look alive.
 
-use crate::inbox::Inbox;
-use crate::item::InboxItem;
+use crate::lane::inbox::Inbox;
+use crate::lane::item::InboxItem;
 use base::NodeId;
 use node::event::{Class, Event};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -3,11 +3,11 @@
 use super::admission;
 use super::link::LinkMonitor;
 use super::send_queue::SendQueue;
-use crate::clock::PeerClocks;
-use crate::event_loop::Execution;
-use crate::inbox::Inbox;
+use crate::os::clock::PeerClocks;
+use crate::lane::event_loop::Execution;
+use crate::lane::inbox::Inbox;
 use crate::metrics::{LiveMetrics, PeerMeter};
-use crate::transport::PeerTls;
+use crate::transport::certificates::PeerTls;
 use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
 use node::boot::Peer;

@@ -4,8 +4,8 @@
 
 use super::frame::FrameQueue;
 use super::link::LinkMonitor;
-use crate::bounds::{PEER_QUEUE_BYTES_MAX, PEER_QUEUE_FREE_BYTES, PEER_QUEUE_FULL_BYTES};
-use crate::event_loop::Execution;
+use crate::config::bounds::{PEER_QUEUE_BYTES_MAX, PEER_QUEUE_FREE_BYTES, PEER_QUEUE_FULL_BYTES};
+use crate::lane::event_loop::Execution;
 use crate::metrics::PeerMeter;
 use bytes::Bytes;
 use node::event::Class;
@@ -145,8 +145,8 @@ impl SendQueue {
 mod tests {
     use super::super::frame;
     use super::*;
-    use crate::inbox::Inbox;
-    use crate::item::InboxItem;
+    use crate::lane::inbox::Inbox;
+    use crate::lane::item::InboxItem;
     use base::NodeId;
     use base::limits::FRAME_BYTES_MAX;
     use node::event::Event;

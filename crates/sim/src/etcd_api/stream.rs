@@ -5,7 +5,7 @@ use super::read::{self, Read, head};
 use super::{requests, response_header};
 use crate::etcd_api::KEYSPACE;
 use crate::history::{Batch, WatchHistory};
-use api::etcd::encoded_events::{EncodedEvents, Response};
+use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{self, StreamOut, WatchStream, end_of_stream};
 use base::{NodeId, Revision, WatchKey};
 use kv::command::{Change, Changes};

@@ -1,0 +1,96 @@
+//! Translates the Election service. The oldest key in a queue is the leader and publishes a value.
+
+use crate::etcd::recipe::claim::{Claim, Won};
+use crate::etcd::error::Status;
+use crate::etcd::header::{Header, pair, signed};
+use crate::etcd::kv::KvRequest;
+use crate::etcd::recipe::observer::ObservedLeader;
+use crate::etcd::recipe::{check_size, oldest_or_newest, queue, read, replies};
+use alloc::vec;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use kv::command::{
+    Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpReply, Put, Reply, Txn,
+    TxnOp,
+};
+use proto::v3electionpb as wire;
+
+/// `Campaign`. If the caller is already queued or leading, its value is updated.
+pub fn campaign(request: &wire::CampaignRequest) -> Result<Claim, Status> {
+    Claim::new(&request.name, &request.value, request.lease, Status::CAMPAIGN_LOST)
+}
+
+/// The response to `Campaign`.
+#[must_use]
+pub fn elected(won: Won, header: Header) -> wire::CampaignResponse {
+    let Won { name, key, created, lease, revision } = won;
+    let leader = wire::LeaderKey { name, key, rev: signed(created.0), lease };
+    wire::CampaignResponse { header: Some(header.at(revision).wire()), leader: Some(leader) }
+}
+
+/// `Proclaim`.
+pub fn proclaim(request: &wire::ProclaimRequest) -> Result<KvRequest, Status> {
+    let leader = request.leader.as_ref().ok_or(Status::LEADER_MISSING)?;
+    check_size(&[&leader.key, &request.value])?;
+    let value = Some(Bytes::copy_from_slice(&request.value));
+    // The key keeps its lease.
+    let put = |key| TxnOp::Put(Put { key, value, lease: None, want_previous: false });
+    Ok(if_leader(leader, put))
+}
+
+/// The response to `Proclaim`.
+pub fn proclaimed(reply: Reply, header: Header) -> Result<wire::ProclaimResponse, Status> {
+    let header = header.at(reply.revision).wire();
+    match replies(reply)? {
+        (true, _) => Ok(wire::ProclaimResponse { header: Some(header) }),
+        (false, _) => Err(Status::NOT_ELECTED),
+    }
+}
+
+/// `Resign`.
+pub fn resign(request: &wire::ResignRequest) -> Result<KvRequest, Status> {
+    let leader = request.leader.as_ref().ok_or(Status::LEADER_MISSING)?;
+    let delete =
+        |key| TxnOp::DeleteRange(DeleteRange { range: KeyRange::One(key), want_previous: false });
+    Ok(if_leader(leader, delete))
+}
+
+/// The response to `Resign`. It also succeeds if the caller is no longer the leader.
+pub fn resigned(reply: Reply, header: Header) -> Result<wire::ResignResponse, Status> {
+    let header = header.at(reply.revision).wire();
+    replies(reply).map(|_| wire::ResignResponse { header: Some(header) })
+}
+
+/// `Leader`.
+#[must_use]
+pub fn leader(request: &wire::LeaderRequest) -> KvRequest {
+    read([oldest_or_newest(queue(&request.name), false)])
+}
+
+/// The response to `Leader`.
+pub fn leads(reply: Reply, header: Header) -> Result<wire::LeaderResponse, Status> {
+    let revision = reply.revision;
+    match replies(reply)?.1.pop() {
+        Some(OpReply::Range(found)) => {
+            let kv = found.kvs.into_iter().next().ok_or(Status::NOBODY_ELECTED)?;
+            Ok(seen(ObservedLeader { kv, revision }, header))
+        }
+        _ => Err(Status::WRONG_ANSWER),
+    }
+}
+
+/// One response of `Observe`.
+#[must_use]
+pub fn seen(seen: ObservedLeader, header: Header) -> wire::LeaderResponse {
+    let header = header.at(seen.revision).wire();
+    wire::LeaderResponse { header: Some(header), kv: Some(pair(seen.kv)) }
+}
+
+/// Applies an operation to the leader's key if its create revision still matches.
+fn if_leader(leader: &wire::LeaderKey, what: impl FnOnce(Bytes) -> TxnOp) -> KvRequest {
+    let key = Bytes::copy_from_slice(&leader.key);
+    let range = KeyRange::One(key.clone());
+    let compare = Compare { range, how: CompareHow::Equal, with: CompareWith::Create(leader.rev) };
+    let txn = Txn { compare: vec![compare], success: vec![what(key)], failure: Vec::new() };
+    KvRequest::Write(Command::Txn(txn))
+}

@@ -1,0 +1,33 @@
+//! Translates the Lock service. The oldest key in a queue holds the lock.
+
+use crate::etcd::recipe::claim::{Claim, Won};
+use crate::etcd::error::Status;
+use crate::etcd::header::Header;
+use crate::etcd::kv::{KvRequest, delete_range};
+use crate::etcd::recipe::{failed, plain};
+use kv::command::Reply;
+use proto::etcdserverpb::DeleteRangeRequest;
+use proto::v3lockpb as wire;
+
+/// `Lock`. Succeeds at once if the caller already holds the lock.
+pub fn lock(request: &wire::LockRequest) -> Result<Claim, Status> {
+    Claim::new(&request.name, b"", request.lease, Status::LOCK_LOST)
+}
+
+/// The response to `Lock`.
+#[must_use]
+pub fn locked(won: Won, header: Header) -> wire::LockResponse {
+    wire::LockResponse { header: Some(header.at(won.revision).wire()), key: won.key }
+}
+
+/// `Unlock`. Checks neither the owner nor the existence of the key.
+pub fn unlock(request: wire::UnlockRequest) -> Result<KvRequest, Status> {
+    let key = DeleteRangeRequest { key: request.key, ..DeleteRangeRequest::default() };
+    delete_range(key).map_err(plain)
+}
+
+/// The response to `Unlock`.
+pub fn unlocked(reply: Reply, header: Header) -> Result<wire::UnlockResponse, Status> {
+    reply.result.map_err(failed)?;
+    Ok(wire::UnlockResponse { header: Some(header.at(reply.revision).wire()) })
+}

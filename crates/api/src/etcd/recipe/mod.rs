@@ -1,0 +1,143 @@
+//! Supports multi-step calls. Locks and elections consist of ordinary requests: a recipe returns the next request or
+//! watch, and its driver executes that and passes the result back.
+
+pub mod claim;
+pub mod election;
+pub mod lock;
+pub mod observer;
+
+use crate::etcd::error::{Code, Status};
+use crate::etcd::kv::KvRequest;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::Revision;
+use base::limits::REQUEST_BYTES_MAX;
+use bytes::Bytes;
+use kv::command::{
+    Changes, KeyRange, KvError, Level, OpReply, Query, RangeQuery, Reply, RequestError, Sort,
+    SortTarget, Txn, TxnOp,
+};
+
+/// The maximum attempts per request during a leader change.
+const TRIES_MAX: u32 = 5;
+
+/// A recipe's next action. Every action except `Listen` closes the previous watch.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Next<T> {
+    /// Execute this request.
+    Send(KvRequest),
+    /// Open this watch.
+    Watch(Watch),
+    /// Wait for the next event of the open watch.
+    Listen,
+    /// Report [`Outcome::Lost`] after a pause, because this member cannot serve the watch.
+    Pause,
+    /// Finish with this result.
+    End(Result<T, Status>),
+}
+
+/// What a recipe watches.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Watch {
+    /// Changes of any of these.
+    pub ranges: Vec<KeyRange>,
+    /// The first revision whose changes count.
+    pub from: Revision,
+    /// Only deletions.
+    pub no_put: bool,
+}
+
+/// The result of an action.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// The reply to the request.
+    Reply(Reply),
+    /// The request or watch failed.
+    Error(RequestError),
+    /// Events of the watch.
+    Changes(Arc<[Changes]>),
+    /// Events may have been missed.
+    Lost,
+}
+
+/// The last request, kept for retries after a leader change. Recipes send only requests that are safe to repeat.
+#[derive(Debug, Default)]
+pub(super) struct LastRequest {
+    last: Option<KvRequest>,
+    tries: u32,
+}
+
+impl LastRequest {
+    pub(super) fn send<T>(&mut self, request: KvRequest) -> Next<T> {
+        *self = Self { last: Some(request.clone()), tries: 1 };
+        Next::Send(request)
+    }
+
+    /// Repeats the last request if the error is transient and attempts remain.
+    pub(super) fn retry<T>(&mut self, why: RequestError) -> Option<Next<T>> {
+        let transient = matches!(
+            why,
+            RequestError::NoLeader
+                | RequestError::RightsUnconfirmed
+                | RequestError::LeaderChanged
+                | RequestError::TimedOut
+                | RequestError::OutcomeLost
+        );
+        let request = self.last.clone().filter(|_| transient && self.tries < TRIES_MAX)?;
+        self.tries += 1;
+        Some(Next::Send(request))
+    }
+}
+
+/// The key range of the queue for `name`.
+pub(super) fn queue(name: &[u8]) -> KeyRange {
+    let ending = |end: &[u8]| Bytes::from([name, end].concat());
+    // `0` is the byte after `/`.
+    KeyRange::Span { start: ending(b"/"), end: ending(b"0") }
+}
+
+/// A query for the oldest key in `range`, or the newest if `last`.
+pub(super) fn oldest_or_newest(range: KeyRange, last: bool) -> RangeQuery {
+    let sort = Sort { target: SortTarget::Create, descending: last };
+    RangeQuery { limit: 1, sort: Some((SortTarget::Create, Some(sort))), ..RangeQuery::of(range) }
+}
+
+/// Reads atomically. As a transaction, it is rejected if the queue spans several shards, which have no common order.
+pub(super) fn read(queries: impl IntoIterator<Item = RangeQuery>) -> KvRequest {
+    let success = queries.into_iter().map(TxnOp::Range).collect();
+    let query = Query::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
+    KvRequest::Read { query, level: Level::Linearizable }
+}
+
+/// Whether a transaction's comparisons held, and the replies of its operations.
+pub(super) fn replies(reply: Reply) -> Result<(bool, Vec<OpReply>), Status> {
+    match reply.result.map_err(failed)? {
+        OpReply::Txn(txn) => Ok((txn.succeeded, txn.replies)),
+        _ => Err(Status::WRONG_ANSWER),
+    }
+}
+
+/// A write must fit in a log entry.
+pub(super) fn check_size(parts: &[&[u8]]) -> Result<(), Status> {
+    let bytes: usize = parts.iter().map(|part| part.len()).sum();
+    if bytes > REQUEST_BYTES_MAX { Err(plain(Status::TOO_LARGE)) } else { Ok(()) }
+}
+
+/// Converts a keyspace error for the Lock and Election services.
+pub(super) fn failed(why: KvError) -> Status {
+    plain(why.into())
+}
+
+/// etcd's Lock and Election services report all inner errors as `Unknown`; only the text differs.
+pub(super) fn plain(status: Status) -> Status {
+    Status { code: Code::Unknown, ..status }
+}
+
+/// Converts a node error for these services. It keeps its usual code, so that clients fail over.
+#[must_use]
+pub fn refused(why: RequestError) -> Status {
+    match why {
+        RequestError::SeveralShards => Status::SCATTERED,
+        why => why.into(),
+    }
+}

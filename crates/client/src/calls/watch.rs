@@ -1,0 +1,256 @@
+//! Watches a range of keys and resumes on another member after a failure.
+
+use crate::retry::call::CallTarget;
+use crate::client::Client;
+use crate::error::Error;
+use crate::error::try_elsewhere;
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status, Streaming};
+
+/// The pause after every member has failed to open the watch.
+const REOPEN_PAUSE: Duration = Duration::from_millis(50);
+
+/// Consecutive logins after which a rejected watch fails.
+const LOGINS_MAX: u32 = 3;
+
+/// The capacity of the request queue: the create request and a few progress requests.
+const REQUESTS_MAX: usize = 4;
+
+/// The changes of a range of keys, in order, each exactly once.
+///
+/// If a member fails, the watch resumes on another one after the last delivered revision.
+#[derive(Debug)]
+pub struct Watch {
+    client: Client,
+    /// The request to resume with. Its start revision advances with each delivery.
+    request: WatchCreateRequest,
+    open: Option<OpenStream>,
+    /// Whether the watch was ever created. From then on a lost connection is not an error.
+    created: bool,
+    /// Logins since the last successful response.
+    logins: u32,
+}
+
+/// A stream at one member.
+#[derive(Debug)]
+struct OpenStream {
+    at: CallTarget,
+    responses: Streaming<WatchResponse>,
+    /// Dropping it would end the stream.
+    requests: mpsc::Sender<WatchRequest>,
+}
+
+impl Client {
+    /// Watches a range. Nothing is sent before the first [`Watch::next`].
+    #[must_use]
+    pub fn watch(&self, request: WatchCreateRequest) -> Watch {
+        Watch { client: self.clone(), request, open: None, created: false, logins: 0 }
+    }
+}
+
+impl Watch {
+    /// Returns the next response: first the confirmation of creation, then events. Later responses without events
+    /// report progress.
+    pub async fn next(&mut self) -> Result<WatchResponse, Error> {
+        loop {
+            // The stream stays in `self` during the wait, which makes this cancel safe.
+            let Some(open) = self.open.as_mut() else {
+                self.open = Some(self.reopen().await?);
+                continue;
+            };
+            match open.responses.message().await {
+                Ok(Some(response)) if response.canceled && self.log_in_again(&response).await => {
+                    self.open = None;
+                    continue;
+                }
+                Ok(Some(response)) => {
+                    let first = !self.created;
+                    self.record_progress(&response)?;
+                    if !response.created || first {
+                        return Ok(response);
+                    }
+                    continue;
+                }
+                Ok(None) => (),
+                Err(status) if can_resume(&status) => (),
+                Err(status) => return Err(status.into()),
+            }
+            if let Some(open) = self.open.take() {
+                self.leave(&open.at).await;
+            }
+        }
+    }
+
+    /// Requests a progress notification. The request is dropped if no stream is open.
+    pub fn ask_progress(&self) {
+        let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
+        if let Some(open) = &self.open {
+            let _ = open.requests.try_send(WatchRequest { request_union: Some(request) });
+        }
+    }
+
+    /// Renews the token, which may have expired while the watch was idle. Returns whether to reopen the watch.
+    async fn log_in_again(&mut self, response: &WatchResponse) -> bool {
+        let Some(open) = self.open.as_ref().filter(|_| self.logins < LOGINS_MAX) else {
+            return false;
+        };
+        let reason = response.cancel_reason.as_str();
+        let denied = reason.ends_with("permission denied");
+        let code = if denied { Code::PermissionDenied } else { Code::Unauthenticated };
+        let Ok(channel) = open.at.slot.channel().await else { return false };
+        self.logins += 1;
+        self.client.context.metadata.log_in_again(&channel, &Status::new(code, reason)).await
+    }
+
+    /// Advances the resume revision, or returns the error that ended the watch.
+    fn record_progress(&mut self, response: &WatchResponse) -> Result<(), Error> {
+        if response.compact_revision != 0 {
+            return Err(Error::Compacted { oldest: response.compact_revision });
+        }
+        if response.canceled {
+            let text = match response.cancel_reason.as_str() {
+                "" => "etcdserver: watch canceled".to_owned(),
+                reason => reason.to_owned(),
+            };
+            return Err(Error::Rejected { code: Code::FailedPrecondition, text });
+        }
+        self.created |= response.created;
+        self.logins = 0;
+        let revision = response.header.as_ref().map_or(0, |header| header.revision);
+        let delivered = response.events.iter().filter_map(|event| event.kv.as_ref());
+        if let Some(newest) = delivered.map(|kv| kv.mod_revision).max() {
+            self.request.start_revision = newest.saturating_add(1);
+        } else if self.request.start_revision == 0 || !response.created {
+            // Pin "from now on" to a revision, so that resuming does not skip events.
+            let next = revision.saturating_add(1);
+            self.request.start_revision = self.request.start_revision.max(next);
+        }
+        Ok(())
+    }
+
+    /// Drops the connection to a member whose stream failed, and avoids that member.
+    async fn leave(&self, at: &CallTarget) {
+        at.slot.disconnect().await;
+        self.client.avoid(at);
+    }
+
+    /// Opens the stream on the first member that accepts it.
+    async fn reopen(&mut self) -> Result<OpenStream, Error> {
+        loop {
+            let route = match self.client.resolve_route(&self.request.key).await {
+                Err(error) if !self.created => return Err(error),
+                route => route.unwrap_or_default(),
+            };
+            let mut tried = Vec::new();
+            for target in self.client.targets(route.leader) {
+                match self.open_at(target).await? {
+                    Ok(open) => return Ok(open),
+                    Err(why) => tried.push(why),
+                }
+            }
+            if !self.created {
+                return Err(Error::Unreachable { tried: tried.join("; ") });
+            }
+            sleep(REOPEN_PAUSE).await;
+        }
+    }
+
+    /// The inner error is retryable on another member.
+    async fn open_at(&self, at: CallTarget) -> Result<Result<OpenStream, String>, Error> {
+        let channel = match at.slot.channel().await {
+            Ok(channel) => channel,
+            Err(why) => {
+                self.client.avoid(&at);
+                return Ok(Err(format!("{}: {why}", at.slot.name)));
+            }
+        };
+        let (requests, receiver) = mpsc::channel(REQUESTS_MAX);
+        let create = RequestUnion::CreateRequest(self.request.clone());
+        // The channel is new, so it cannot be full.
+        let _ = requests.try_send(WatchRequest { request_union: Some(create) });
+        let metadata = &self.client.context.metadata;
+        if let Err(status) = metadata.log_in(&channel).await {
+            return if can_resume(&status) {
+                Ok(Err(status.message().to_owned()))
+            } else {
+                Err(status.into())
+            };
+        }
+        match WatchClient::new(metadata.on(channel)).watch(ReceiverStream::new(receiver)).await {
+            Ok(responses) => Ok(Ok(OpenStream { at, responses: responses.into_inner(), requests })),
+            Err(status) if can_resume(&status) => {
+                let rejection = at.slot.rejection();
+                self.leave(&at).await;
+                let why = rejection.unwrap_or_else(|| status.message().to_owned());
+                Ok(Err(format!("{}: {why}", at.slot.name)))
+            }
+            Err(status) => Err(status.into()),
+        }
+    }
+}
+
+/// Whether the watch can resume on another member.
+fn can_resume(status: &Status) -> bool {
+    try_elsewhere(status) || status.code() == Code::Cancelled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::timeouts::Timeouts;
+    use proto::etcdserverpb::ResponseHeader;
+    use proto::mvccpb::{Event, KeyValue};
+
+    async fn watch(start_revision: i64) -> Watch {
+        let client = Client::connect(&["127.0.0.1:1"], Timeouts::default()).expect("a client");
+        client.watch(WatchCreateRequest { start_revision, ..WatchCreateRequest::default() })
+    }
+
+    fn response(revision: i64, created: bool, events: &[i64]) -> WatchResponse {
+        let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
+        let kv = |mod_revision| KeyValue { mod_revision, ..KeyValue::default() };
+        let event = |revision: &i64| Event { kv: Some(kv(*revision)), ..Event::default() };
+        let events = events.iter().map(event).collect();
+        WatchResponse { header, created, events, ..WatchResponse::default() }
+    }
+
+    #[tokio::test]
+    async fn it_goes_on_with_the_revision_after_the_last_that_was_told() {
+        let mut watch = watch(0).await;
+        let mut next = |response| {
+            watch.record_progress(&response).expect("nothing is wrong");
+            watch.request.start_revision
+        };
+        assert_eq!(next(response(7, true, &[])), 8, "from now on has become a number");
+        assert_eq!(next(response(9, false, &[8, 9])), 10);
+        // Opened again at a member that is ahead: nothing between is skipped.
+        assert_eq!(next(response(20, true, &[])), 10);
+        assert_eq!(next(response(20, false, &[12])), 13, "the header may be ahead of the events");
+        assert_eq!(next(response(25, false, &[])), 26, "a notice of progress counts");
+    }
+
+    #[tokio::test]
+    async fn a_start_that_was_named_stays_until_something_is_told() {
+        let mut watch = watch(3).await;
+        watch.record_progress(&response(20, true, &[])).expect("nothing is wrong");
+        assert_eq!(watch.request.start_revision, 3);
+    }
+
+    #[tokio::test]
+    async fn its_end_says_why() {
+        let gone = WatchResponse { canceled: true, compact_revision: 9, ..response(0, false, &[]) };
+        let error = watch(1).await.record_progress(&gone).expect_err("history is gone");
+        assert!(matches!(error, Error::Compacted { oldest: 9 }), "{error:?}");
+        let reason = "mvcc: watcher range is empty";
+        let is_rejection = WatchResponse { canceled: true, ..response(0, true, &[]) };
+        let is_rejection = WatchResponse { cancel_reason: reason.into(), ..is_rejection };
+        let error = watch(1).await.record_progress(&is_rejection).expect_err("it was refused");
+        assert_eq!(error.to_string(), reason);
+    }
+}

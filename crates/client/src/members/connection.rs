@@ -1,0 +1,76 @@
+//! Attaches gRPC metadata to calls: keyspace, sequence number and auth token.
+
+use crate::members::login::{Login, TOKEN};
+use proto::metadata::{KEYSPACE, NUMBER, Number};
+use std::sync::Arc;
+use tonic::metadata::{Ascii, MetadataValue};
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+/// A connection to one member.
+pub(crate) type MemberConnection = InterceptedService<Channel, CallMetadata>;
+
+/// The gRPC metadata of a call.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CallMetadata {
+    keyspace: Option<MetadataValue<Ascii>>,
+    number: Option<MetadataValue<Ascii>>,
+    /// The credentials for password authentication.
+    login: Option<Arc<Login>>,
+}
+
+impl CallMetadata {
+    /// A copy for another keyspace; `None` if `name` is not a valid metadata value.
+    pub(crate) fn keyspace(&self, name: &str) -> Option<Self> {
+        let keyspace = Some(name.parse().ok()?);
+        Some(Self { keyspace, number: None, login: self.login.clone() })
+    }
+
+    /// A copy with these credentials.
+    pub(crate) fn user(&self, login: Login) -> Self {
+        Self { login: Some(Arc::new(login)), ..self.clone() }
+    }
+
+    /// Logs in if there are credentials and no login has happened yet.
+    pub(crate) async fn log_in(&self, channel: &Channel) -> Result<(), Status> {
+        match &self.login {
+            Some(login) => login.ensure(channel).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Renews the token if that may fix `status`. Returns whether to retry the call.
+    pub(crate) async fn log_in_again(&self, channel: &Channel, status: &Status) -> bool {
+        match &self.login {
+            Some(login) => login.should_renew(status) && login.renew(channel).await.is_ok(),
+            // The node's auth state was behind that of its shard.
+            None => status.message().ends_with("revision of auth store is old"),
+        }
+    }
+
+    /// A copy with the sequence number of a write.
+    pub(crate) fn numbered(&self, number: Number) -> Self {
+        Self { number: number.to_string().parse().ok(), ..self.clone() }
+    }
+
+    /// Wraps `channel` so that its calls carry this metadata.
+    pub(crate) fn on(&self, channel: Channel) -> MemberConnection {
+        InterceptedService::new(channel, self.clone())
+    }
+}
+
+impl Interceptor for CallMetadata {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        for (key, value) in [(KEYSPACE, &self.keyspace), (NUMBER, &self.number)] {
+            if let Some(value) = value {
+                request.metadata_mut().insert(key, value.clone());
+            }
+        }
+        if let Some(token) = self.login.as_ref().and_then(|login| login.token()) {
+            request.metadata_mut().insert(TOKEN, token);
+        }
+        Ok(request)
+    }
+}

@@ -1,0 +1,103 @@
+//! Parses a member's address into a dialer.
+
+use crate::members::connector::{Connector, Probes, RejectionReason, Transport};
+use crate::error::Error;
+use crate::timeouts::Timeouts;
+use std::sync::Arc;
+use std::time::Duration;
+use tls::{Options, Security, Target};
+use tonic::transport::{self, Channel};
+
+/// Pings detect an unresponsive member on an open connection. etcd servers reject more than one ping in 5 s.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Servers also reject pings on idle connections. TCP keepalive detects a dead idle connection before a write is sent
+/// over it and ends with an unknown outcome.
+const PROBES: u32 = 2;
+
+/// Dials one member.
+#[derive(Debug)]
+pub(crate) struct Dialer {
+    endpoint: transport::Endpoint,
+    connector: Connector,
+    lookup_timeout: Duration,
+}
+
+impl Dialer {
+    /// Opens a connection. The lookup of its address and the connection have a dial timeout each.
+    pub(crate) async fn connect(&self) -> Result<Channel, Box<dyn std::error::Error>> {
+        self.connector.target.resolve(self.lookup_timeout).await?;
+        Ok(self.endpoint.connect_with_connector(self.connector.clone()).await?)
+    }
+
+    /// Why the member rejected the last connection.
+    pub(crate) fn rejection(&self) -> Option<String> {
+        self.connector.rejection.take()
+    }
+}
+
+/// The URL without its scheme.
+pub(crate) fn address_of(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
+}
+
+/// Reads `host:port`, `http://host:port` or `https://host:port`.
+pub(crate) fn parse(
+    text: &str,
+    timeouts: &Timeouts,
+    transport: &Transport,
+) -> Result<Dialer, Error> {
+    let text = text.trim();
+    let bad = |why: &str| Error::BadEndpoint { endpoint: text.to_owned(), why: why.to_owned() };
+    let (scheme, address) = match text.split_once("://") {
+        None if transport.secure => ("https", text),
+        None => ("http", text),
+        Some((scheme @ ("http" | "https"), address)) => (scheme, address),
+        Some(_) => return Err(bad("only http:// and https:// are known")),
+    };
+    let address = address.trim_end_matches('/');
+    if !address.contains(':') {
+        return Err(bad("it has no port; write host:port"));
+    }
+    let url = format!("{scheme}://{address}");
+    let endpoint =
+        transport::Endpoint::from_shared(url.clone()).map_err(|_| bad("write host:port"))?;
+    let endpoint = endpoint
+        .connect_timeout(timeouts.dial)
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT);
+    let security = match &transport.security {
+        None if scheme == "https" => {
+            Some(Security::new(Options::default()).map_err(|why| bad(&why.to_string()))?)
+        }
+        given => given.clone(),
+    };
+    let probes = Probes { after: PING_INTERVAL, pause: PING_TIMEOUT, count: PROBES };
+    let target = Arc::new(Target::new(&url));
+    let connector = Connector { target, security, probes, rejection: RejectionReason::default() };
+    Ok(Dialer { endpoint, connector, lookup_timeout: timeouts.dial })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_may_stand_alone_or_with_its_scheme() {
+        for text in ["127.0.0.1:2379", "http://127.0.0.1:2379", "http://localhost:1/", "[::1]:2"] {
+            assert!(parse(text, &Timeouts::default(), &Transport::default()).is_ok(), "{text}");
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_reached_is_refused_with_the_reason() {
+        for (text, part) in
+            [("unix://a", "only http://"), ("localhost", "no port"), ("a b:1", "write host:port")]
+        {
+            let error = parse(text, &Timeouts::default(), &Transport::default()).err();
+            let error = error.map(|error| error.to_string());
+            assert!(error.as_deref().unwrap_or_default().contains(part), "{text}: {error:?}");
+        }
+    }
+}

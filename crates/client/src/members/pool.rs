@@ -1,0 +1,193 @@
+//! Keeps the connections to members and selects the member to try next.
+
+use crate::members::connector::Transport;
+use crate::members::endpoint;
+use crate::members::endpoint::{Dialer, address_of};
+use crate::error::Error;
+use crate::timeouts::Timeouts;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use tonic::transport::Channel;
+
+/// The maximum number of cached members beyond the configured endpoints.
+const OTHERS_MAX: usize = 1024;
+
+/// The members of one cluster, in the order they were given.
+#[derive(Debug)]
+pub(crate) struct Endpoints {
+    slots: Vec<Arc<MemberSlot>>,
+    /// Members discovered through the cluster, by address.
+    others: Mutex<BTreeMap<String, Arc<MemberSlot>>>,
+    timeouts: Timeouts,
+    transport: Transport,
+    /// The endpoint that calls go to. It advances only on failure, so a dead member costs one attempt instead of one
+    /// per call.
+    preferred: AtomicUsize,
+}
+
+/// One member's address and connection.
+#[derive(Debug)]
+pub(crate) struct MemberSlot {
+    pub(crate) name: String,
+    dialer: Dialer,
+    channel: tokio::sync::Mutex<Option<Channel>>,
+    /// It did not answer lately, or was never reached yet.
+    silent: AtomicBool,
+    /// Counts responses on all connections to it, plus connections dropped as unresponsive.
+    responses: AtomicU64,
+}
+
+impl Endpoints {
+    pub(crate) fn new<S: AsRef<str>>(
+        given: &[S],
+        timeouts: &Timeouts,
+        transport: Transport,
+    ) -> Result<Self, Error> {
+        let slots = given
+            .iter()
+            .map(|text| MemberSlot::new(text.as_ref().trim(), timeouts, &transport).map(Arc::new))
+            .collect::<Result<Vec<_>, _>>()?;
+        if slots.is_empty() {
+            let why = "no endpoint was given".to_owned();
+            return Err(Error::BadEndpoint { endpoint: String::new(), why });
+        }
+        let (others, timeouts) = (Mutex::default(), *timeouts);
+        Ok(Self { slots, others, timeouts, transport, preferred: AtomicUsize::new(0) })
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// The member that calls go to now.
+    pub(crate) fn preferred(&self) -> usize {
+        self.preferred.load(Ordering::Relaxed)
+    }
+
+    /// The configured endpoint at `number`, wrapping around.
+    pub(crate) fn slot(&self, number: usize) -> Option<&Arc<MemberSlot>> {
+        self.slots.get(number % self.slots.len().max(1))
+    }
+
+    /// The member at `url`; `None` if the URL is unusable.
+    pub(crate) fn at(&self, url: &str) -> Option<Arc<MemberSlot>> {
+        let address = address_of(url).to_owned();
+        if let Some(given) = self.slots.iter().find(|slot| address_of(&slot.name) == address) {
+            return Some(Arc::clone(given));
+        }
+        let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = others.get(&address) {
+            return Some(Arc::clone(known));
+        }
+        if others.len() >= OTHERS_MAX {
+            others.clear();
+        }
+        let slot = Arc::new(MemberSlot::new(url, &self.timeouts, &self.transport).ok()?);
+        slot.set_silent(true);
+        others.insert(address, Arc::clone(&slot));
+        Some(slot)
+    }
+
+    /// Moves on from a member that failed, unless another call already did.
+    pub(crate) fn avoid(&self, number: usize) {
+        let next = number.wrapping_add(1);
+        let order = Ordering::Relaxed;
+        let _ = self.preferred.compare_exchange(number, next, order, order);
+    }
+}
+
+impl MemberSlot {
+    fn new(name: &str, timeouts: &Timeouts, transport: &Transport) -> Result<Self, Error> {
+        let dialer = endpoint::parse(name, timeouts, transport)?;
+        Ok(Self {
+            name: name.to_owned(),
+            dialer,
+            channel: tokio::sync::Mutex::new(None),
+            silent: AtomicBool::new(false),
+            responses: AtomicU64::new(0),
+        })
+    }
+
+    /// An open connection. An error means that none could be opened, so that
+    /// nothing was sent.
+    pub(crate) async fn channel(&self) -> Result<Channel, String> {
+        let mut held = self.channel.lock().await;
+        if let Some(channel) = held.as_ref() {
+            return Ok(channel.clone());
+        }
+        let channel = self.dialer.connect().await.map_err(|error| root_cause(&*error))?;
+        *held = Some(channel.clone());
+        Ok(channel)
+    }
+
+    /// Why the member rejected the last connection without processing any request.
+    pub(crate) fn rejection(&self) -> Option<String> {
+        self.dialer.rejection()
+    }
+
+    /// Whether it did not answer lately, or was never reached yet.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.silent.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_silent(&self, silent: bool) {
+        self.silent.store(silent, Ordering::Relaxed);
+    }
+
+    pub(crate) fn responses(&self) -> u64 {
+        self.responses.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn record_response(&self) {
+        self.responses.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Drops the connection if the response count is still `responses`. Only one of the calls waiting on a dead
+    /// connection succeeds here; the others must not drop its replacement.
+    pub(crate) async fn disconnect_if_silent(&self, responses: u64) {
+        let order = Ordering::Relaxed;
+        if self.responses.compare_exchange(responses, responses + 1, order, order).is_ok() {
+            self.disconnect().await;
+        }
+    }
+
+    /// Drops a failed connection; the next call opens a new one.
+    pub(crate) async fn disconnect(&self) {
+        *self.channel.lock().await = None;
+    }
+}
+
+/// The innermost reason, which is the one a person can act on.
+fn root_cause(error: &dyn std::error::Error) -> String {
+    let mut innermost = error;
+    while let Some(source) = innermost.source() {
+        innermost = source;
+    }
+    innermost.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn of_all_calls_over_a_dead_connection_one_gives_it_up() {
+        let (timeouts, transport) = (Timeouts::default(), Transport::default());
+        let slot = MemberSlot::new("127.0.0.1:1", &timeouts, &transport).expect("an address");
+        let lazy = tonic::transport::Endpoint::from_static("http://127.0.0.1:1");
+        let open = async || *slot.channel.lock().await = Some(lazy.connect_lazy());
+        let is_open = async || slot.channel.lock().await.is_some();
+        open().await;
+        let begun = slot.responses();
+        slot.disconnect_if_silent(begun).await;
+        assert!(!is_open().await);
+        open().await;
+        slot.disconnect_if_silent(begun).await;
+        assert!(is_open().await, "the next one is not theirs");
+        let begun = slot.responses();
+        slot.record_response();
+        slot.disconnect_if_silent(begun).await;
+        assert!(is_open().await, "it lives");
+    }
+}

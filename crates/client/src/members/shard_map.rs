@@ -1,0 +1,79 @@
+//! Caches the shard map of a keyspace, so that calls go directly to the shard leader.
+//!
+//! Every member serves every call, so a stale or missing entry costs only an extra hop.
+
+use crate::members::pool::MemberSlot;
+use cluster::partition::{Partition, shard};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Calls before the map is first fetched. For a short-lived client, fetching costs more than an extra hop.
+const CALLS_BEFORE_FETCH: u32 = 16;
+
+/// The age at which the map is refreshed.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Maps keys to shards and shards to leaders.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderMap {
+    pub(crate) partition: Partition,
+    /// `None` where the leader is unknown or has no usable address.
+    pub(crate) leaders: Vec<Option<Arc<MemberSlot>>>,
+}
+
+/// The shard and preferred member for a key.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyRoute {
+    /// The number of its shard.
+    pub(crate) shard: usize,
+    /// The member to try first, if any.
+    pub(crate) leader: Option<Arc<MemberSlot>>,
+}
+
+/// The cached shard map of one keyspace.
+#[derive(Debug, Default)]
+pub(crate) struct ShardMapCache(Mutex<CachedMap>);
+
+#[derive(Debug, Default)]
+struct CachedMap {
+    map: Option<Arc<LeaderMap>>,
+    /// When the map was last requested.
+    requested_at: Option<Instant>,
+    calls: u32,
+}
+
+impl LeaderMap {
+    pub(crate) fn route(&self, key: &[u8]) -> KeyRoute {
+        let shard = shard(self.partition.part(key), self.leaders.len().max(1));
+        let leader = self.leaders.get(shard).and_then(Option::as_ref);
+        KeyRoute { shard, leader: leader.filter(|slot| !slot.is_silent()).cloned() }
+    }
+}
+
+impl ShardMapCache {
+    /// Returns the map and whether the caller should refresh it.
+    pub(crate) fn lookup(&self) -> (Option<Arc<LeaderMap>>, bool) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.calls = known.calls.saturating_add(1);
+        let old =
+            known.requested_at.is_none_or(|requested_at| requested_at.elapsed() > REFRESH_INTERVAL);
+        let needs_refresh = known.calls >= CALLS_BEFORE_FETCH && old;
+        if needs_refresh {
+            known.requested_at = Some(Instant::now());
+        }
+        (known.map.clone(), needs_refresh)
+    }
+
+    pub(crate) fn store(&self, map: LeaderMap) -> Arc<LeaderMap> {
+        let map = Arc::new(map);
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        (known.map, known.requested_at) = (Some(Arc::clone(&map)), Some(Instant::now()));
+        map
+    }
+
+    /// Marks the map as stale, so that the next call refreshes it.
+    pub(crate) fn invalidate(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).requested_at = None;
+    }
+}

@@ -1,0 +1,684 @@
+//! The audit log: one JSON line per operation, with the user, source address, keys and result.
+//!
+//! It never contains a value, a password or a token. A dedicated thread writes the lines. Lines that do not fit in
+//! its queue, or in the budget for callers without permission, are counted, and the next line reports how many are
+//! missing.
+
+mod budget;
+
+use crate::auth::authenticator::Authenticator;
+use crate::os::clock;
+use crate::config::AuditConfig;
+use crate::error::ServerError;
+use base::KeyspaceId;
+use budget::{LineBudget, Source};
+use bytes::Bytes;
+use kv::command::{AlarmChange, AlarmKind, Command as KvCommand};
+use node::event::{
+    Body, Caller, Command, KeyRange, MemberChange, Need, Request, StateQuery, WatchOpen,
+};
+use node::keyspace::KeyspaceChange;
+use node::users::{Permission, Scope, UsersChange, UsersQuery};
+use prometheus_client::metrics::counter::Counter;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+
+/// Bytes of the lines that wait to be written.
+const WAITING_BYTES_MAX: usize = 32 << 20;
+/// Limits on the key ranges listed in one line, and on the bytes of each name.
+const KEYS_MAX: usize = 16;
+const NAME_BYTES_MAX: usize = 256;
+
+/// The audit policy and the queue to the writer thread.
+#[derive(Debug)]
+pub(crate) struct Audit {
+    policy: AuditConfig,
+    authenticator: Arc<Authenticator>,
+    /// Bounded by `waiting_bytes`.
+    lines: Sender<String>,
+    waiting_bytes: Arc<AtomicUsize>,
+    lost: Arc<Lost>,
+    budget: Mutex<LineBudget>,
+}
+
+/// Lines that could not be written.
+#[derive(Debug)]
+struct Lost {
+    /// Lost lines that no later line has reported yet.
+    unreported: AtomicU64,
+    all: Counter,
+}
+
+impl Lost {
+    fn add(&self) {
+        self.unreported.fetch_add(1, Ordering::Relaxed);
+        self.all.inc();
+    }
+}
+
+/// An operation whose result is not known yet. Dropping it logs an unknown result, because a cancelled request
+/// may still take effect.
+#[derive(Debug)]
+pub(crate) struct PendingAudit {
+    audit: Arc<Audit>,
+    record: Option<Box<AuditRecord>>,
+}
+
+impl PendingAudit {
+    /// Names the operation, for a request that only checks the permission for it.
+    pub(crate) fn rename(&mut self, verb: &str, target: &str) {
+        if let Some(record) = &mut self.record {
+            record.operation = format!("{verb} {}", truncate(target.as_bytes())).trim_end().into();
+        }
+    }
+
+    /// Adds the keys that the revocation of a lease deletes.
+    pub(crate) fn add_deleted(&mut self, keys: Vec<Bytes>) {
+        if let Some(record) = &mut self.record {
+            record.keys.extend(keys.into_iter().map(KeyRange::One));
+            record.wanted |= self.audit.selects(&OperationKind::Write, record);
+        }
+    }
+
+    /// Logs the operation with its result.
+    pub(crate) fn end(&mut self, result: Result<(), &str>) {
+        if let Some(record) = self.record.take() {
+            self.audit.end(*record, result);
+        }
+    }
+}
+
+impl Drop for PendingAudit {
+    fn drop(&mut self) {
+        self.end(Err("unknown: the client did not wait"));
+    }
+}
+
+#[derive(Debug, Default)]
+struct AuditRecord {
+    user: Option<String>,
+    from: Option<IpAddr>,
+    operation: String,
+    /// The keyspace, unless it is `default`.
+    keyspace: Option<KeyspaceId>,
+    keys: Vec<KeyRange>,
+    leases: Vec<i64>,
+    /// Whether it is logged even if it succeeds.
+    wanted: bool,
+    /// Whether the caller has not proved who it is. `user` is then only what it claims.
+    is_stranger: bool,
+}
+
+impl Audit {
+    /// Opens the log and starts its thread. `all` counts the lines that are lost.
+    pub(crate) fn open(
+        policy: AuditConfig,
+        authenticator: Arc<Authenticator>,
+        all: Counter,
+    ) -> Result<Self, ServerError> {
+        let file = policy.file.as_ref().map(|path| {
+            let open = LogFile::open(path.clone());
+            open.map_err(|why| ServerError::Audit { path: path.clone(), why })
+        });
+        let file = file.transpose()?;
+        let (audit, written) = Self::new(policy, authenticator, all);
+        let (lost, waiting_bytes) = (Arc::clone(&audit.lost), Arc::clone(&audit.waiting_bytes));
+        let lines = written.into_iter().inspect(move |line| {
+            waiting_bytes.fetch_sub(line.len(), Ordering::Relaxed);
+        });
+        let write = move || match file {
+            Some(file) => write(file, lines, &lost),
+            None => write(io::stderr(), lines, &lost),
+        };
+        thread::Builder::new().name("audit".into()).spawn(write).map_err(ServerError::Threads)?;
+        Ok(audit)
+    }
+
+    fn new(
+        policy: AuditConfig,
+        authenticator: Arc<Authenticator>,
+        all: Counter,
+    ) -> (Self, Receiver<String>) {
+        let (lines, written) = channel();
+        let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all });
+        let (waiting_bytes, budget) = Default::default();
+        (Self { policy, authenticator, lines, waiting_bytes, lost, budget }, written)
+    }
+
+    /// The lease that a request revokes, if its line needs the lease's keys. A stranger must not be able to make the
+    /// node read them.
+    pub(crate) fn revoked_lease(&self, request: &Request) -> Option<i64> {
+        let Body::Write(command) = &request.body else { return None };
+        command.ends_lease().filter(|_| self.policy.writes && !self.is_stranger(&request.caller))
+    }
+
+    fn is_stranger(&self, caller: &Caller) -> bool {
+        matches!(caller, Caller::Anonymous) && self.authenticator.is_enabled()
+    }
+
+    /// Describes a request, to be logged once its result is known.
+    pub(crate) fn record(self: &Arc<Self>, request: &Request) -> Option<PendingAudit> {
+        let caller = (&request.caller, request.from);
+        self.begin(caller, request.keyspace, operation(&request.body), |need| match &request.body {
+            Body::Write(command) => command.each_need(need),
+            Body::Read(StateQuery::Service(query)) => query.each_need(need),
+            _ => {}
+        })
+    }
+
+    /// Describes a request to open a watch.
+    pub(crate) fn record_watch(
+        self: &Arc<Self>,
+        open: &WatchOpen,
+        from: Option<IpAddr>,
+    ) -> Option<PendingAudit> {
+        let watch = ("Watch".to_owned(), OperationKind::Read);
+        self.begin((&open.caller, from), open.keyspace, watch, |need| open.filter.each_need(need))
+    }
+
+    fn begin(
+        self: &Arc<Self>,
+        (caller, from): (&Caller, Option<IpAddr>),
+        keyspace: KeyspaceId,
+        (operation, kind): (String, OperationKind),
+        each: impl FnOnce(&mut dyn FnMut(Need)),
+    ) -> Option<PendingAudit> {
+        let user = match caller {
+            Caller::Node => return None,
+            Caller::Anonymous => None,
+            Caller::User { name, .. } => Some(shorten(&String::from_utf8_lossy(name))),
+        };
+        let (mut ranges, mut leases, mut is_for_root) = (BTreeMap::new(), BTreeSet::new(), false);
+        each(&mut |need| match need {
+            Need::Keys(range, access) => {
+                *ranges.entry(range.into_owned()).or_insert(false) |= access.write
+            }
+            // 0 stands for all leases.
+            Need::Lease(id, _) => leases.extend(Some(id).filter(|id| *id != 0)),
+            Need::Root => is_for_root = true,
+            _ => {}
+        });
+        // Keys that are written come first, because the list of a refused request may be cut short.
+        let (written, read): (Vec<_>, Vec<_>) = ranges.into_iter().partition(|(_, write)| *write);
+        let mut record = Box::new(AuditRecord {
+            user,
+            from,
+            operation,
+            keyspace: Some(keyspace).filter(|it| *it != KeyspaceId::DEFAULT),
+            keys: written.into_iter().chain(read).map(|(range, _)| range).collect(),
+            leases: Vec::from_iter(leases),
+            wanted: is_for_root,
+            is_stranger: self.is_stranger(caller),
+        });
+        record.wanted |= self.selects(&kind, &record);
+        Some(PendingAudit { audit: Arc::clone(self), record: Some(record) })
+    }
+
+    /// Whether the policy asks for this operation even if it succeeds.
+    fn selects(&self, kind: &OperationKind, record: &AuditRecord) -> bool {
+        let AuditConfig { reads, writes, prefix, users, .. } = &self.policy;
+        let is_audited =
+            |range: &KeyRange| range.start().starts_with(prefix) || range.contains(prefix);
+        let matches_prefix = prefix.is_empty() || record.keys.iter().any(is_audited);
+        let matches_user =
+            users.is_empty() || record.user.as_ref().is_some_and(|user| users.contains(user));
+        match kind {
+            OperationKind::Administration => true,
+            OperationKind::Read => *reads && matches_prefix && matches_user,
+            OperationKind::Write => *writes && matches_prefix && matches_user,
+        }
+    }
+
+    /// Logs a login attempt.
+    pub(crate) fn login(&self, user: &str, from: IpAddr, result: Result<(), &str>) {
+        let (user, operation) = (Some(truncate(user.as_bytes())), "login".to_owned());
+        let record = AuditRecord {
+            user,
+            from: Some(from),
+            operation,
+            wanted: true,
+            is_stranger: result.is_err(),
+            ..AuditRecord::default()
+        };
+        self.end(record, result);
+    }
+
+    /// Logs a refused TLS handshake.
+    pub(crate) fn refused_handshake(&self, from: IpAddr, why: &str) {
+        self.unauthenticated("TLS handshake", from, why);
+    }
+
+    /// Logs a call or a TLS handshake that was refused before its caller was known.
+    pub(crate) fn unauthenticated(&self, operation: &str, from: IpAddr, why: &str) {
+        let operation = truncate(operation.as_bytes());
+        let record = AuditRecord {
+            from: Some(from),
+            operation,
+            wanted: true,
+            is_stranger: true,
+            ..AuditRecord::default()
+        };
+        self.end(record, Err(why));
+    }
+
+    /// Logs an operation with its result, if the policy selects it or access was denied.
+    fn end(&self, record: AuditRecord, result: Result<(), &str>) {
+        let is_refused = result.is_err_and(|why| REFUSALS.iter().any(|text| why.contains(text)));
+        if !record.wanted && !is_refused {
+            return;
+        }
+        let result = shorten(result.err().unwrap_or("ok"));
+        let source = match &record.user {
+            Some(user) if !record.is_stranger => is_refused.then(|| Source::User(user.clone())),
+            _ => (is_refused || record.is_stranger).then(|| Source::address(record.from)),
+        };
+        // A stranger may use none of its keys, so one line is enough. Otherwise padding must hide no key.
+        let listed = match source {
+            Some(Source::Address(_)) => 1,
+            _ => record.keys.len().max(record.leases.len()).max(1),
+        };
+        for skip in (0..listed).step_by(KEYS_MAX) {
+            self.queue(source.as_ref(), |missing| Self::line(&record, skip, &result, missing));
+        }
+    }
+
+    /// Queues a line, which is made from the number of missing lines before it. `source` is charged for it.
+    fn queue(&self, source: Option<&Source>, line: impl FnOnce(u64) -> String) {
+        if self.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES_MAX {
+            return self.lost.add();
+        }
+        let line = || line(self.lost.unreported.swap(0, Ordering::Relaxed));
+        let budget = || self.budget.lock().unwrap_or_else(PoisonError::into_inner);
+        let line = match source {
+            Some(source) => budget().spend(source, clock::now(), line),
+            None => Some(line()),
+        };
+        let Some(line) = line else { return self.lost.add() };
+        self.waiting_bytes.fetch_add(line.len(), Ordering::Relaxed);
+        if self.lines.send(line).is_err() {
+            self.lost.add();
+        }
+    }
+
+    /// The line with the keys and leases from position `skip` on.
+    fn line(record: &AuditRecord, skip: usize, result: &str, missing: u64) -> String {
+        let AuditRecord { user, from, operation, keyspace, keys, leases, .. } = record;
+        let more_keys = keys.len().saturating_sub(skip + KEYS_MAX);
+        let keys = Vec::from_iter(keys.iter().skip(skip).take(KEYS_MAX).map(format_range));
+        let leases =
+            Vec::from_iter(leases.iter().skip(skip).take(KEYS_MAX).map(|id| format!("{id:x}")));
+        let mut line = json!({
+            "ts_ms": clock::wall_ms(),
+            "user": user,
+            "from": from.map(|from| from.to_string()),
+            "operation": operation,
+            "keys": keys,
+            "result": result,
+        });
+        let optional = [
+            ("keyspace", keyspace.map(|id| json!(format_keyspace(id)))),
+            ("continued", (skip > 0).then_some(json!(true))),
+            ("more_keys", (more_keys > 0).then(|| json!(more_keys))),
+            ("leases", (!leases.is_empty()).then(|| json!(leases))),
+            ("missing_before", (missing > 0).then(|| json!(missing))),
+        ];
+        if let Some(line) = line.as_object_mut() {
+            line.extend(
+                optional.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))),
+            );
+        }
+        line.to_string()
+    }
+}
+
+/// Errors that are logged regardless of the policy.
+const REFUSALS: [&str; 5] = [
+    "permission denied",
+    "user name is empty",
+    "invalid auth token",
+    "authentication failed",
+    "too many logins",
+];
+
+enum OperationKind {
+    Administration,
+    Read,
+    Write,
+}
+
+/// The name and kind of a request.
+fn operation(body: &Body) -> (String, OperationKind) {
+    match body {
+        Body::Write(command) => (describe_command(command), OperationKind::Write),
+        Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), OperationKind::Read),
+        Body::Read(StateQuery::Snapshot { .. }) => {
+            ("Snapshot".to_owned(), OperationKind::Administration)
+        }
+        Body::Read(StateQuery::Users(UsersQuery::Right(_))) => {
+            ("Authorize".to_owned(), OperationKind::Read)
+        }
+        Body::Read(StateQuery::Users(UsersQuery::User(name) | UsersQuery::Role(name, _))) => {
+            (format!("ReadUsers {}", truncate(name)), OperationKind::Read)
+        }
+        Body::Read(StateQuery::Users(_)) => ("ReadUsers".to_owned(), OperationKind::Read),
+        Body::Read(_) | Body::Status | Body::Shards => ("Status".to_owned(), OperationKind::Read),
+        Body::ChangeUsers(change) => (describe_users_change(change), OperationKind::Administration),
+        Body::ChangeMembers(change) => {
+            (describe_member_change(change), OperationKind::Administration)
+        }
+        Body::ChangeKeyspaces(change) => {
+            (describe_keyspace_change(change), OperationKind::Administration)
+        }
+        Body::MoveLeader(node) => {
+            (format!("MoveLeader {:x}", node.0), OperationKind::Administration)
+        }
+    }
+}
+
+/// Escapes and truncates untrusted bytes.
+fn truncate(name: &[u8]) -> String {
+    match name.get(..NAME_BYTES_MAX) {
+        Some(begin) if name.len() > NAME_BYTES_MAX => format!("{}…", begin.escape_ascii()),
+        _ => name.escape_ascii().to_string(),
+    }
+}
+
+/// Truncates untrusted text.
+fn shorten(text: &str) -> String {
+    match text.char_indices().nth(NAME_BYTES_MAX) {
+        Some((end, _)) => format!("{}…", text.split_at(end).0),
+        None => text.to_owned(),
+    }
+}
+
+/// The name of a command, with its target unless that is keys or leases.
+fn describe_command(command: &Command) -> String {
+    match command {
+        Command::Etcd(KvCommand::Compact(compact)) => format!("Compact {}", compact.revision.0),
+        Command::Etcd(KvCommand::Alarm(AlarmChange { alarm, raise })) => {
+            let verb = if *raise { "raise" } else { "disarm" };
+            let kind = if alarm.kind == AlarmKind::NoSpace { "NOSPACE" } else { "CORRUPT" };
+            format!("Alarm {verb} {kind} {:x}", alarm.member)
+        }
+        _ => command.name().to_owned(),
+    }
+}
+
+fn describe_member_change(change: &MemberChange) -> String {
+    let urls = |urls: &[String]| truncate(urls.join(",").as_bytes());
+    match change {
+        MemberChange::Add { peer_urls, learner: false } => format!("AddMember {}", urls(peer_urls)),
+        MemberChange::Add { peer_urls, learner: true } => format!("AddLearner {}", urls(peer_urls)),
+        MemberChange::Promote(node) => format!("PromoteMember {:x}", node.0),
+        MemberChange::Remove(node) => format!("RemoveMember {:x}", node.0),
+        MemberChange::Update { node, peer_urls } => {
+            format!("UpdateMember {:x} {}", node.0, urls(peer_urls))
+        }
+    }
+}
+
+fn describe_keyspace_change(change: &KeyspaceChange) -> String {
+    match change {
+        KeyspaceChange::Create(new) => {
+            let id = format_keyspace(KeyspaceId::named(&new.name));
+            format!("CreateKeyspace {id} {}", truncate(new.name.as_bytes()))
+        }
+        KeyspaceChange::Remove(id) => format!("RemoveKeyspace {}", format_keyspace(*id)),
+        KeyspaceChange::Drain { node, on: true } => format!("Drain {:x}", node.0),
+        KeyspaceChange::Drain { node, on: false } => format!("Undrain {:x}", node.0),
+        KeyspaceChange::Replicate { keyspace, replicas } => {
+            format!("SetReplicas {} {replicas}", format_keyspace(*keyspace))
+        }
+        KeyspaceChange::Place { group, nodes } => {
+            let nodes: Vec<String> = nodes.iter().map(|node| format!("{:x}", node.0)).collect();
+            format!("PlaceShard {} {}", group.0, truncate(nodes.join(",").as_bytes()))
+        }
+    }
+}
+
+/// Requests carry only the id of a keyspace. The line of its creation has the name too.
+fn format_keyspace(id: KeyspaceId) -> String {
+    if id == KeyspaceId::DEFAULT { "default".to_owned() } else { format!("{:x}", id.0) }
+}
+
+/// Describes a change of users or roles, omitting secrets.
+fn describe_users_change(change: &UsersChange) -> String {
+    use UsersChange::*;
+    let (verb, names): (&str, &[&Bytes]) = match change {
+        Enable { .. } => ("Enable", &[]),
+        Begin { .. } => ("Begin", &[]),
+        SetSecret(_) => ("SetSecret", &[]),
+        Disable => ("Disable", &[]),
+        AddUser { name, .. } => ("AddUser", &[name]),
+        DeleteUser(name) => ("DeleteUser", &[name]),
+        ChangePassword { name, .. } => ("ChangePassword", &[name]),
+        GrantRole { user, role } => ("GrantRole", &[user, role]),
+        RevokeRole { user, role } => ("RevokeRole", &[user, role]),
+        AddRole(name) => ("AddRole", &[name]),
+        DeleteRole(name) => ("DeleteRole", &[name]),
+        GrantPermission { role, permission: Permission { scope, access } } => {
+            return format!(
+                "GrantPermission {} {access:?} {}",
+                truncate(role),
+                format_scope(scope)
+            );
+        }
+        RevokePermission { role, scope } => {
+            return format!("RevokePermission {} {}", truncate(role), format_scope(scope));
+        }
+    };
+    names.iter().fold(verb.to_owned(), |text, name| text + " " + &truncate(name))
+}
+
+fn format_scope(Scope { keyspace, key, range_end }: &Scope) -> String {
+    let end =
+        if range_end.is_empty() { String::new() } else { format!("..{}", truncate(range_end)) };
+    format!("{}{end} in {}", truncate(key), format_keyspace(*keyspace))
+}
+
+fn format_range(range: &KeyRange) -> String {
+    let text = truncate;
+    match range {
+        KeyRange::One(key) => text(key),
+        KeyRange::Span { start, end } => format!("{}..{}", text(start), text(end)),
+        KeyRange::From(start) => format!("{}..", text(start)),
+    }
+}
+
+/// A file that is reopened after it has been rotated.
+struct LogFile {
+    path: PathBuf,
+    file: File,
+}
+
+impl LogFile {
+    /// Creates the file readable by its owner only, because it reveals who reads which keys.
+    fn open(path: PathBuf) -> io::Result<Self> {
+        let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
+        Ok(Self { path, file })
+    }
+
+    fn is_moved(&self) -> bool {
+        let which = |metadata: std::fs::Metadata| (metadata.dev(), metadata.ino());
+        let (there, own) = (std::fs::metadata(&self.path), self.file.metadata());
+        there.map(which).ok() != own.map(which).ok()
+    }
+}
+
+impl Write for LogFile {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if self.is_moved() {
+            *self = Self::open(self.path.clone())?;
+        }
+        self.file.write(line)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+fn write(mut to: impl Write, lines: impl IntoIterator<Item = String>, lost: &Lost) {
+    let mut begin = "";
+    for line in lines {
+        // After a partial write, start the next record on a new line.
+        let line = format!("{begin}{line}\n");
+        begin = match to.write_all(line.as_bytes()) {
+            Ok(()) => "",
+            Err(_) => {
+                lost.add();
+                "\n"
+            }
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kv::touch::Access;
+    use kv::watch::WatchFilter;
+    use node::event::Filter;
+
+    /// A disk that fills up after one and a half lines, and then has space again.
+    #[derive(Default)]
+    struct Disk {
+        writes: usize,
+        has: Vec<u8>,
+    }
+
+    impl Write for &mut Disk {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.writes += 1;
+            let count = if self.writes == 2 { bytes.len() / 2 } else { bytes.len() };
+            if self.writes == 3 {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            self.has.extend(&bytes[..count]);
+            Ok(count)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_line_that_the_disk_does_not_take_is_counted_and_spoils_no_other() {
+        let lost = Lost { unreported: AtomicU64::new(0), all: Counter::default() };
+        let mut disk = Disk::default();
+        write(&mut disk, ["one", "last", "more"].map(String::from), &lost);
+        assert_eq!(disk.has, b"one\nla\nmore\n");
+        assert_eq!((lost.unreported.into_inner(), lost.all.get()), (1, 1));
+    }
+
+    #[test]
+    fn a_file_that_was_moved_away_is_begun_anew() {
+        let dir = std::env::temp_dir().join(format!("trimaran-audit-{}", std::process::id()));
+        std::fs::create_dir(&dir).unwrap();
+        let (path, moved) = (dir.join("log"), dir.join("log.1"));
+        let mut file = LogFile::open(path.clone()).unwrap();
+        file.write_all(b"old\n").unwrap();
+        std::fs::rename(&path, &moved).unwrap();
+        file.write_all(b"new\n").unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), b"new\n");
+        assert_eq!(std::fs::read(&moved).unwrap(), b"old\n");
+        std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_watch_is_written_down_like_a_read_of_its_keys() {
+        let policy = AuditConfig { reads: true, prefix: b"a".to_vec(), ..AuditConfig::default() };
+        let (audit, _written) = audit_with(policy);
+        let record = |range| {
+            let filter =
+                WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
+            let (caller, keyspace) = (Caller::Anonymous, KeyspaceId::DEFAULT);
+            let filter = Filter::Etcd(filter);
+            let open = WatchOpen { caller, keyspace, filter, from: None, credit: 1 };
+            let record = audit
+                .record_watch(&open, None)
+                .and_then(|mut it| it.record.take())
+                .expect("a client asks");
+            (Vec::from_iter(record.keys.iter().map(format_range)), record.wanted)
+        };
+        assert_eq!(record(KeyRange::One("a1".into())), (vec!["a1".to_owned()], true));
+        assert_eq!(
+            record(KeyRange::One("b1".into())),
+            (vec!["b1".to_owned()], false),
+            "it does not begin so"
+        );
+        assert!(record(KeyRange::From("0".into())).1, "the range covers the prefix");
+    }
+
+    fn audit_with(policy: AuditConfig) -> (Arc<Audit>, Receiver<String>) {
+        let authenticator = Authenticator::new(base::ClusterId(7), &Default::default()).unwrap();
+        let (audit, written) = Audit::new(policy, Arc::new(authenticator), Counter::default());
+        (Arc::new(audit), written)
+    }
+
+    fn audit() -> (Arc<Audit>, Receiver<String>) {
+        audit_with(AuditConfig { writes: true, ..AuditConfig::default() })
+    }
+
+    #[test]
+    fn refused_handshakes_and_logins_beyond_the_budget_are_counted_and_not_written() {
+        let (audit, written) = audit();
+        let from = [192, 0, 2, 1].into();
+        for number in 0..5_000 {
+            audit.refused_handshake(from, "no certificate");
+            audit.login(&format!("guess{number}"), from, Err("authentication failed"));
+        }
+        let lines = written.try_iter().count() as u64;
+        assert!((1..5_000).contains(&lines), "{lines} lines");
+        assert_eq!(lines + audit.lost.all.get(), 10_000);
+        audit.login("ann", from, Ok(()));
+        assert!(written.try_recv().unwrap().contains("ann"), "what succeeds is never left out");
+    }
+
+    /// Sixteen reads at the beginning of a transaction kept its write out of the line.
+    #[test]
+    fn padding_hides_no_key() {
+        let (audit, written) = audit();
+        let key = |name: String| std::borrow::Cow::Owned(KeyRange::One(name.into()));
+        let lines = |result| {
+            let operation = ("Txn".to_owned(), OperationKind::Write);
+            let pending =
+                audit.begin((&Caller::Anonymous, None), KeyspaceId(9), operation, |need| {
+                    (0..40).for_each(|at| {
+                        need(Need::Keys(key(format!("pad{}", at / 2)), Access::WRITE))
+                    });
+                    need(Need::Keys(key("secret".into()), Access::WRITE));
+                });
+            pending.unwrap().end(result);
+            Vec::from_iter(written.try_iter())
+        };
+        let done = lines(Ok(()));
+        assert!(done[0].contains(r#""more_keys":5"#) && done[0].contains(r#""keyspace":"9""#));
+        assert!(done.len() == 2 && done[1].contains("secret") && done[1].contains("continued"));
+        assert_eq!(lines(Err("permission denied")).len(), 1, "the caller has no user");
+    }
+
+    #[test]
+    fn a_cancelled_request_is_logged_once_with_an_unknown_result() {
+        let (audit, written) = audit();
+        let request =
+            Request::new(Caller::Anonymous, KeyspaceId::DEFAULT, Body::MoveLeader(base::NodeId(1)));
+        drop(audit.record(&request));
+        audit.record(&request).unwrap().end(Ok(()));
+        let written: Vec<String> = written.try_iter().collect();
+        assert!(
+            matches!(&written[..], [a, b] if a.contains("unknown") && b.contains("\"ok\"")),
+            "{written:?}"
+        );
+    }
+}

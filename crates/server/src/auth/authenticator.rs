@@ -1,0 +1,405 @@
+//! Identifies the caller from a token or a certificate. The lane checks whether that user still exists and what it
+//! may do.
+
+
+use crate::os::clock;
+use crate::os::clock::{Moment, PeerClocks};
+use crate::config::TokenKind;
+use crate::error::ServerError;
+use api::etcd::error::{Code, Status};
+use base::{ClusterId, NodeId};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue};
+use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
+use super::keys::JwtKeys;
+use node::event::Caller;
+use node::users::Identity;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Size of the token cache. Verifying a token takes longer than a put.
+const TOKENS_MAX: usize = 16_384;
+
+/// Longer than any token that we issue.
+const TOKEN_BYTES_MAX: usize = 8 << 10;
+
+/// How far in the future a token may have been issued, because its issuer's clock is known only roughly. Tokens from
+/// a clock that was far ahead and has been corrected are refused; they would live too long.
+const ISSUED_AHEAD_SECONDS_MAX: u64 = 60;
+
+/// Issues tokens and identifies callers. Shared by all connections.
+pub(crate) struct Authenticator {
+    cluster: ClusterId,
+    me: NodeId,
+    clocks: Arc<PeerClocks>,
+    /// Whether the common name of a client's certificate is a user.
+    has_certificate_users: bool,
+    keys: Keys,
+    state: RwLock<AuthState>,
+    changed: Notify,
+}
+
+/// The cluster's authentication settings and the tokens verified under them.
+#[derive(Default)]
+struct AuthState {
+    identity: Identity,
+    tokens: HashMap<Bytes, VerifiedToken>,
+}
+
+/// A token that was verified.
+struct VerifiedToken {
+    name: Bytes,
+    revision: u64,
+    /// Expiry, in milliseconds of uptime.
+    expires_ms: AtomicU64,
+}
+
+/// The keys that sign and verify tokens.
+enum Keys {
+    /// The cluster's secret.
+    Cluster { ttl: Duration },
+    /// Keys of the operator.
+    Jwt { keys: JwtKeys, ttl: Duration },
+}
+
+/// A token's claims, with etcd's field names.
+#[derive(Serialize, Deserialize)]
+struct Claims {
+    username: String,
+    revision: u64,
+    /// Expiry, in seconds since 1970.
+    exp: u64,
+    /// The issuing cluster, since several may share keys. Optional in tokens signed by an operator's service.
+    cluster: Option<String>,
+    /// The start of its validity, in seconds since 1970. Only an operator's service sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nbf: Option<u64>,
+    /// Absent in tokens signed by an operator's service, whose times are compared with this node's clock.
+    trimaran: Option<Issue>,
+}
+
+/// Which node issued a token, and when. All times in the token are by that node's clock.
+#[derive(Serialize, Deserialize)]
+struct Issue {
+    /// In hexadecimal, because many JSON readers round large numbers.
+    node: String,
+    /// In seconds since 1970.
+    at: u64,
+}
+
+impl std::fmt::Debug for Authenticator {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Callers").field("cluster", &self.cluster).finish_non_exhaustive()
+    }
+}
+
+impl Authenticator {
+    /// Authentication is disabled until the lane enables it.
+    pub(crate) fn new(cluster: ClusterId, kind: &TokenKind) -> Result<Self, ServerError> {
+        Ok(Self {
+            cluster,
+            me: NodeId(0),
+            clocks: Arc::default(),
+            has_certificate_users: false,
+            keys: Keys::read(kind)?,
+            state: RwLock::default(),
+            changed: Notify::new(),
+        })
+    }
+
+    /// Sets this node's id, and the clocks by which the tokens of other nodes expire.
+    pub(crate) fn with_clocks(self, me: NodeId, clocks: Arc<PeerClocks>) -> Self {
+        Self { me, clocks, ..self }
+    }
+
+    /// Sets whether the common name of a client's certificate is a user.
+    pub(crate) fn with_certificate_users(self, has_certificate_users: bool) -> Self {
+        Self { has_certificate_users, ..self }
+    }
+
+    /// Whether this node knows that authentication is enabled.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.state().identity.enabled
+    }
+
+    /// Installs new settings from the lane and clears the token cache.
+    pub(crate) fn set(&self, identity: Identity) {
+        *self.state.write().unwrap_or_else(PoisonError::into_inner) =
+            AuthState { identity, tokens: HashMap::new() };
+        self.changed.notify_one();
+    }
+
+    /// Completes when the settings have changed since the last call. For one waiter only.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    /// Identifies the caller from the request headers or, without a token, from the client certificate's common name.
+    pub(crate) fn caller(
+        &self,
+        headers: &HeaderMap,
+        common_name: Option<&str>,
+    ) -> Result<Caller, Status> {
+        self.caller_at(Moment::now, headers, common_name)
+    }
+
+    /// Like [`Self::caller`], with another clock.
+    fn caller_at(
+        &self,
+        now: impl FnOnce() -> Moment,
+        headers: &HeaderMap,
+        common_name: Option<&str>,
+    ) -> Result<Caller, Status> {
+        if !self.state().identity.enabled {
+            return Ok(Caller::Anonymous);
+        }
+        let token = headers.get("token").or_else(|| headers.get(http::header::AUTHORIZATION));
+        match (token, common_name.filter(|_| self.has_certificate_users)) {
+            (Some(token), _) => self.of_token(now(), token),
+            (None, Some(name)) => {
+                Ok(Caller::User { name: Bytes::copy_from_slice(name.as_bytes()), since: u64::MAX })
+            }
+            (None, None) => Ok(Caller::Anonymous),
+        }
+    }
+
+    fn of_token(&self, moment: Moment, token: &HeaderValue) -> Result<Caller, Status> {
+        let now = moment.uptime_ms;
+        let text = token.as_bytes();
+        let text = text.strip_prefix(b"Bearer ").unwrap_or(text);
+        if let Some(caller) =
+            self.state().tokens.get(text).and_then(|token| self.reuse_token(token, now))
+        {
+            return Ok(caller);
+        }
+        if text.len() > TOKEN_BYTES_MAX {
+            return Err(Status::INVALID_TOKEN);
+        }
+        let verified_with = self.state().identity.clone();
+        let claims = self.verify(text).ok_or(Status::INVALID_TOKEN)?;
+        let left_ms = self.time_left_ms(&claims, moment).ok_or(Status::INVALID_TOKEN)?;
+        let expires_ms = now.saturating_add(left_ms);
+        let (name, revision) = (Bytes::from(claims.username), claims.revision);
+        let caller = Caller::User { name: name.clone(), since: revision };
+        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        if state.tokens.len() >= TOKENS_MAX {
+            state.tokens.retain(|_, token| token.expires_ms.load(Ordering::Relaxed) > now);
+        }
+        // The key may have been replaced meanwhile.
+        if state.tokens.len() < TOKENS_MAX && state.identity == verified_with {
+            let token =
+                VerifiedToken { name, revision, expires_ms: self.extended(expires_ms, now).into() };
+            state.tokens.insert(Bytes::copy_from_slice(text), token);
+        }
+        Ok(caller)
+    }
+
+    /// How long a token stays valid, by the clock of its issuer. `None` if it is not valid now.
+    fn time_left_ms(&self, claims: &Claims, now: Moment) -> Option<u64> {
+        let issue = claims.trimaran.as_ref();
+        let issuer = issue.and_then(|it| u64::from_str_radix(&it.node, 16).ok()).map(NodeId);
+        let now_ms = issuer.and_then(|it| self.clocks.wall_ms(it, now)).unwrap_or(now.wall_ms);
+        let begins = issue.map(|it| it.at.saturating_sub(ISSUED_AHEAD_SECONDS_MAX)).max(claims.nbf);
+        let left_ms = claims.exp.saturating_mul(1_000).saturating_sub(now_ms);
+        (begins.is_none_or(|it| it <= now_ms / 1_000) && left_ms > 0).then_some(left_ms)
+    }
+
+    /// The caller of a cached token, unless it has expired.
+    fn reuse_token(&self, token: &VerifiedToken, now: u64) -> Option<Caller> {
+        let expires_ms = token.expires_ms.load(Ordering::Relaxed);
+        if expires_ms <= now {
+            return None;
+        }
+        let extended = self.extended(expires_ms, now);
+        if extended > expires_ms + 1_000 {
+            token.expires_ms.store(extended, Ordering::Relaxed);
+        }
+        Some(Caller::User { name: token.name.clone(), since: token.revision })
+    }
+
+    /// Using a simple token extends its lifetime.
+    fn extended(&self, expires_ms: u64, now: u64) -> u64 {
+        match self.keys {
+            Keys::Cluster { ttl } => expires_ms.max(now.saturating_add(millis(ttl))),
+            Keys::Jwt { .. } => expires_ms,
+        }
+    }
+
+    fn state(&self) -> std::sync::RwLockReadGuard<'_, AuthState> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Issues a token for a user who logged in at this auth revision.
+    pub(crate) fn token(&self, name: &str, revision: u64) -> Result<String, Status> {
+        let ttl = match &self.keys {
+            Keys::Cluster { ttl } | Keys::Jwt { ttl, .. } => *ttl,
+        };
+        let now_ms = clock::wall_ms();
+        let exp = now_ms.saturating_add(millis(ttl)).div_ceil(1_000);
+        let claims = Claims {
+            username: name.to_owned(),
+            revision,
+            exp,
+            cluster: Some(self.cluster.to_string()),
+            nbf: None,
+            trimaran: Some(Issue { node: format!("{:x}", self.me.0), at: now_ms / 1_000 }),
+        };
+        let made = match &self.keys {
+            Keys::Cluster { .. } => {
+                let secret = self.secret().ok_or(Status::NO_LEADER)?;
+                encode(&Header::default(), &claims, &EncodingKey::from_secret(&secret))
+            }
+            Keys::Jwt { keys: JwtKeys { sign: Some(key), algorithm, .. }, .. } => {
+                encode(&Header::new(*algorithm), &claims, key)
+            }
+            Keys::Jwt { .. } => return Err(verify_only()),
+        };
+        made.map_err(|_| Status { code: Code::Internal, text: "the token cannot be signed".into() })
+    }
+
+    fn verify(&self, token: &[u8]) -> Option<Claims> {
+        let validation = |algorithm| {
+            let mut validation = Validation::new(algorithm);
+            // Expiry is checked only in `of_token`.
+            (validation.validate_exp, validation.validate_aud) = (false, false);
+            validation
+        };
+        let token = match &self.keys {
+            Keys::Cluster { .. } => {
+                let key = DecodingKey::from_secret(&self.secret()?);
+                decode(token, &key, &validation(Algorithm::HS256))
+            }
+            Keys::Jwt { keys, .. } => decode(token, &keys.verify, &validation(keys.algorithm)),
+        };
+        let claims: Claims = token.ok()?.claims;
+        claims.cluster.as_ref().is_none_or(|it| *it == self.cluster.to_string()).then_some(claims)
+    }
+
+    /// The signing secret. A cluster restored from a backup has none at first.
+    fn secret(&self) -> Option<Vec<u8>> {
+        let AuthState { identity, .. } = &*self.state();
+        let secret = [&identity.secret[..], &self.cluster.0.to_le_bytes()].concat();
+        (!identity.secret.is_empty()).then_some(secret)
+    }
+
+    /// Whether tokens cannot be signed before the cluster has a secret.
+    pub(crate) fn lacks_secret(&self) -> bool {
+        matches!(self.keys, Keys::Cluster { .. }) && self.secret().is_none()
+    }
+}
+
+impl Keys {
+    fn read(kind: &TokenKind) -> Result<Self, ServerError> {
+        match kind {
+            TokenKind::Simple(ttl) => Ok(Self::Cluster { ttl: *ttl }),
+            TokenKind::Jwt { method, private_key, public_key, ttl } => {
+                let keys = JwtKeys::read(method, private_key.as_deref(), public_key.as_deref());
+                Ok(Self::Jwt { keys: keys.map_err(ServerError::Token)?, ttl: *ttl })
+            }
+        }
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// etcd's error text.
+const fn verify_only() -> Status {
+    let text = "auth: token signing attempted with verify-only key";
+    Status { code: Code::Unknown, text: std::borrow::Cow::Borrowed(text) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn authenticator(cluster: u64, ttl: Duration) -> Authenticator {
+        let authenticator =
+            Authenticator::new(ClusterId(cluster), &TokenKind::Simple(ttl)).expect("no files");
+        authenticator.set(Identity { enabled: true, secret: "secret".into() });
+        authenticator
+    }
+
+    fn headers(token: &str) -> HeaderMap {
+        let value = HeaderValue::from_str(token).expect("a token is text");
+        HeaderMap::from_iter([(http::HeaderName::from_static("token"), value)])
+    }
+
+    fn later(minutes: u64) -> impl Fn() -> Moment {
+        let (now, ms) = (Moment::now(), minutes * 60_000);
+        move || Moment { wall_ms: now.wall_ms + ms, uptime_ms: now.uptime_ms + ms }
+    }
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    #[test]
+    fn a_token_is_of_its_cluster_and_time_and_nobody_changes_it() {
+        let (here, elsewhere) = (authenticator(1, HOUR), authenticator(2, HOUR));
+        let token = here.token("ann", 7).expect("a token");
+        let ann = Ok(Caller::User { name: "ann".into(), since: 7 });
+        for _ in 0..2 {
+            assert_eq!(here.caller(&headers(&token), Some("bob")), ann);
+        }
+        let invalid = Err(Status::INVALID_TOKEN);
+        assert_eq!(elsewhere.caller(&headers(&token), None), invalid);
+        for minutes in [50, 100] {
+            let used = here.caller_at(later(minutes), &headers(&token), None);
+            assert_eq!(used, ann, "it was used less than an hour before");
+        }
+        assert_eq!(here.caller_at(later(161), &headers(&token), None), invalid);
+        for other in [token[1..].to_owned(), token.replace('.', ""), "x".repeat(1 << 16)] {
+            assert_eq!(here.caller(&headers(&other), None), invalid);
+        }
+        here.set(Identity { enabled: true, secret: "another".into() });
+        assert_eq!(here.caller(&headers(&token), None), invalid, "users were switched on again");
+    }
+
+    #[test]
+    fn a_token_is_of_its_cluster_though_another_one_has_the_same_keys() {
+        let [here, elsewhere] = [1, 2].map(|cluster| {
+            let (sign, verify) =
+                (Some(EncodingKey::from_secret(b"k")), DecodingKey::from_secret(b"k"));
+            let keys = Keys::Jwt {
+                keys: JwtKeys { sign, verify, algorithm: Algorithm::HS256 },
+                ttl: HOUR,
+            };
+            Authenticator { keys, ..authenticator(cluster, HOUR) }
+        });
+        let token = headers(&here.token("ann", 7).expect("a token"));
+        assert!(here.caller(&token, None).is_ok());
+        assert_eq!(elsewhere.caller(&token, None), Err(Status::INVALID_TOKEN));
+    }
+
+    #[test]
+    fn a_token_expires_by_the_clock_of_its_issuer() {
+        let issuer = authenticator(1, HOUR).with_clocks(NodeId(7), Arc::default());
+        let token = headers(&issuer.token("ann", 7).expect("a token"));
+        let is_valid = |issuer_ms, minutes, own_ms| {
+            let here = authenticator(1, HOUR);
+            here.clocks.report(NodeId(7), issuer_ms);
+            here.caller_at(|| Moment { wall_ms: own_ms, ..later(minutes)() }, &token, None).is_ok()
+        };
+        let now_ms = clock::wall_ms();
+        for own_ms in [0, now_ms, 2 * now_ms] {
+            assert!(is_valid(now_ms, 50, own_ms) && !is_valid(now_ms, 70, own_ms));
+        }
+        assert!(!is_valid(now_ms / 2, 0, now_ms), "the issuer's clock was set back");
+    }
+
+    #[test]
+    fn a_certificate_names_a_user_if_there_is_no_token() {
+        let authenticator = authenticator(1, HOUR);
+        assert_eq!(authenticator.caller(&HeaderMap::new(), Some("bob")), Ok(Caller::Anonymous));
+        let authenticator = authenticator.with_certificate_users(true);
+        let bob = Caller::User { name: "bob".into(), since: u64::MAX };
+        assert_eq!(authenticator.caller(&HeaderMap::new(), Some("bob")), Ok(bob));
+        assert_eq!(authenticator.caller(&HeaderMap::new(), None), Ok(Caller::Anonymous));
+        authenticator.set(Identity::default());
+        assert_eq!(authenticator.caller(&headers("x"), Some("bob")), Ok(Caller::Anonymous));
+    }
+}

@@ -1,0 +1,268 @@
+//! The resolved configuration of a node. Parsing flags is left to the caller.
+
+pub(crate) mod bounds;
+
+use crate::error::ServerError;
+use crate::auth::logins::PASSWORD_BYTES_MAX;
+pub use base::NodeId;
+pub use node::boot::{Joining, ProtocolKind};
+pub use node::bootstrap::QuorumSpec;
+pub use node::event::Member;
+use proto::trimaranpb::OpenPorts;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The configuration of a node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServerConfig {
+    /// Its name, unique in the cluster.
+    pub name: String,
+    /// The data directory; created if missing.
+    pub data_dir: PathBuf,
+    /// Where it listens for clients.
+    pub listen_client: Vec<Listen>,
+    /// Where it listens for other nodes.
+    pub listen_peer: Vec<Listen>,
+    /// Where it serves only health and metrics, without requiring client certificates.
+    pub listen_metrics: Vec<Listen>,
+    /// TLS settings for client connections.
+    pub client_tls: Option<tls::Options>,
+    /// Whether the common name of a verified client certificate is a user.
+    pub client_cert_auth: bool,
+    /// TLS settings for peer connections.
+    pub peer_tls: Option<tls::Options>,
+    /// The names allowed in peer certificates.
+    pub peer_names: PeerNames,
+    /// The URLs advertised to clients.
+    pub advertise_client_urls: Vec<String>,
+    /// The URLs advertised to other nodes.
+    pub initial_advertise_peer_urls: Vec<String>,
+    /// Names and peer URLs of the members of a new cluster. Ignored if this node has data.
+    pub initial_cluster: Vec<(String, Vec<String>)>,
+    /// The existing cluster that this node joins, if it has no data yet.
+    pub joining: Option<Joining>,
+    /// Distinguishes clusters that have the same members. Ignored if this node has data.
+    pub token: String,
+    /// The consensus protocol. `None`: the stored one, or Raft for a new node.
+    pub protocol: Option<ProtocolKind>,
+    /// The election and commit quorums. `None`: the stored ones, or majorities for a new node.
+    pub quorums: Option<QuorumSpec>,
+    /// The leader's heartbeat interval.
+    pub heartbeat: Duration,
+    /// The minimum election timeout.
+    pub election: Duration,
+    /// The request timeout. Two election timeouts are added to it to allow for a leader change.
+    pub request_timeout: Duration,
+    /// Bytes of data and history that the keyspace may hold; `None` is no limit.
+    pub quota: Option<u64>,
+    /// How long history is kept; `None`: until it is compacted explicitly.
+    pub keep_history: Option<Duration>,
+    /// The interval between watch progress notifications, before jitter is added.
+    pub progress_notices: Duration,
+    /// How long a node may be silent before its shards are reassigned; `None`: for ever.
+    pub replace_after: Option<Duration>,
+    /// The size of one file of the log.
+    pub segment_bytes: u64,
+    /// Log bytes since the last checkpoint that trigger the next one, provided that they exceed half the size of the
+    /// last one.
+    pub checkpoint_bytes: u64,
+    /// HTTP/2 keepalive settings for client connections.
+    pub keepalive: Keepalive,
+    /// The kind of token issued at login.
+    pub token_kind: TokenKind,
+    /// The bcrypt cost: each step doubles the work of checking a password.
+    pub password_cost: u32,
+    /// The audit log policy.
+    pub audit: Option<AuditConfig>,
+    /// A file with the password of the user `root` that a cluster without users gets.
+    pub root_password: Option<PathBuf>,
+}
+
+/// The kind of token issued at login.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TokenKind {
+    /// A token that only the cluster issues and verifies. It expires on each node this long after its last use there.
+    Simple(Duration),
+    /// A JSON Web Token (RFC 7519), which other services can also issue and verify.
+    Jwt {
+        /// Its algorithm, as in `RS256`.
+        method: String,
+        /// The signing key file. Without it this node only verifies tokens.
+        private_key: Option<PathBuf>,
+        /// The verification key file. Without it the public key is derived from the signing key.
+        public_key: Option<PathBuf>,
+        /// The token's lifetime.
+        ttl: Duration,
+    },
+}
+
+impl Default for TokenKind {
+    /// etcd's default.
+    fn default() -> Self {
+        Self::Simple(Duration::from_secs(300))
+    }
+}
+
+/// The audit log policy. Logins, administration and denied requests are always logged.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct AuditConfig {
+    /// Where: a file to which lines are appended. `None` is standard error.
+    pub file: Option<PathBuf>,
+    /// Also all reads.
+    pub reads: bool,
+    /// Also all writes.
+    pub writes: bool,
+    /// Log only reads and writes of keys with this prefix.
+    pub prefix: Vec<u8>,
+    /// Log only reads and writes by these users; empty means all.
+    pub users: Vec<String>,
+}
+
+/// Where a node listens.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Listen {
+    /// The socket address.
+    pub address: SocketAddr,
+    /// Whether TLS is required.
+    pub secure: bool,
+}
+
+impl From<SocketAddr> for Listen {
+    /// Without TLS.
+    fn from(address: SocketAddr) -> Self {
+        Self { address, secure: false }
+    }
+}
+
+/// Names allowed in peer certificates. If empty, a certificate must cover a host in the node's peer URLs.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct PeerNames {
+    /// Allowed common names.
+    pub common_names: Vec<String>,
+    /// Allowed hosts.
+    pub hosts: Vec<String>,
+}
+
+/// HTTP/2 keepalive settings for client connections.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Keepalive {
+    /// A client that pings more often, or without an active call, is disconnected.
+    pub min_time: Duration,
+    /// How often the node pings; zero: never.
+    pub interval: Duration,
+    /// How long a client may take to answer.
+    pub timeout: Duration,
+}
+
+impl Default for Keepalive {
+    /// etcd's defaults.
+    fn default() -> Self {
+        Self {
+            min_time: Duration::from_secs(5),
+            interval: Duration::from_secs(2 * 60 * 60),
+            timeout: Duration::from_secs(20),
+        }
+    }
+}
+
+/// Whether a data directory is already initialized. If so, the bootstrap settings are ignored.
+#[must_use]
+pub fn has_node(data_dir: &Path) -> bool {
+    data_dir.join(node::boot::IDENTITY_FILE).exists()
+}
+
+/// The node name stored in a data directory. `None` if it is missing or unreadable; startup reports the cause.
+#[must_use]
+pub fn name_in(data_dir: &Path) -> Option<String> {
+    let identity = std::fs::read(data_dir.join(node::boot::IDENTITY_FILE)).ok()?;
+    node::boot::name_in(&identity.into())
+}
+
+/// The process that has locked this data directory, if any: `process 4711`.
+#[must_use]
+pub fn holder(data_dir: &Path) -> Option<String> {
+    crate::os::directory::holder(data_dir)
+}
+
+/// Refuses a directory in which no node may start: that of another store, or an unfinished restore. Changes nothing.
+pub fn check_data_dir(data_dir: &Path) -> Result<(), ServerError> {
+    crate::os::directory::check(data_dir)
+}
+
+/// Removes the files of a stopped node, and its data directory if nothing else is in it.
+pub fn delete_data_dir(data_dir: &Path) -> io::Result<()> {
+    crate::os::directory::delete(data_dir)
+}
+
+/// A node that has been down this long is unlikely to return soon.
+const REPLACE_AFTER: Duration = Duration::from_secs(600);
+
+impl ServerConfig {
+    /// How this node listens beyond loopback.
+    pub(crate) fn open_ports(&self) -> OpenPorts {
+        let is_remote = |listen: &&Listen| !listen.address.ip().is_loopback();
+        let is_plain = |all: &[Listen]| all.iter().filter(is_remote).any(|it| !it.secure);
+        let verifies = self.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+        let plain_clients = is_plain(&self.listen_client);
+        let has_remote_clients = self.listen_client.iter().any(|it| is_remote(&it));
+        OpenPorts {
+            unverified_clients: plain_clients || has_remote_clients && !verifies,
+            plain_clients,
+            plain_peers: is_plain(&self.listen_peer),
+        }
+    }
+
+    /// The password of the user `root`: the first line of the configured file, if any.
+    pub fn root_password(&self) -> Result<Option<String>, ServerError> {
+        let Some(path) = &self.root_password else { return Ok(None) };
+        let wrong = |why| ServerError::RootPassword { path: path.clone(), why };
+        let text = std::fs::read_to_string(path).map_err(wrong)?;
+        match text.lines().next().unwrap_or_default() {
+            "" => Err(wrong(io::Error::other("the first line is empty"))),
+            long if long.len() > PASSWORD_BYTES_MAX => {
+                let why = format!("a password has {PASSWORD_BYTES_MAX} bytes at most");
+                Err(wrong(io::Error::other(why)))
+            }
+            password => Ok(Some(password.to_owned())),
+        }
+    }
+
+    /// A configuration with etcd's default timeouts and no listen addresses.
+    #[must_use]
+    pub fn new(name: &str, data_dir: impl Into<PathBuf>) -> Self {
+        Self {
+            name: name.into(),
+            data_dir: data_dir.into(),
+            listen_client: Vec::new(),
+            listen_peer: Vec::new(),
+            listen_metrics: Vec::new(),
+            client_tls: None,
+            client_cert_auth: false,
+            peer_tls: None,
+            peer_names: PeerNames::default(),
+            advertise_client_urls: Vec::new(),
+            initial_advertise_peer_urls: Vec::new(),
+            initial_cluster: Vec::new(),
+            joining: None,
+            token: "etcd-cluster".into(),
+            protocol: None,
+            quorums: None,
+            heartbeat: Duration::from_millis(100),
+            election: Duration::from_millis(1000),
+            request_timeout: Duration::from_secs(5),
+            quota: Some(2 << 30),
+            keep_history: Some(Duration::from_secs(3600)),
+            progress_notices: Duration::from_secs(600),
+            replace_after: Some(REPLACE_AFTER),
+            segment_bytes: base::limits::SEGMENT_BYTES,
+            checkpoint_bytes: base::limits::CHECKPOINT_BYTES,
+            keepalive: Keepalive::default(),
+            token_kind: TokenKind::default(),
+            password_cost: 10,
+            audit: None,
+            root_password: None,
+        }
+    }
+}

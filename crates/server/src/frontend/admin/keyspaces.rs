@@ -1,0 +1,157 @@
+//! The Keyspaces service: creates, lists and removes keyspaces, and places their shards.
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::failure::keyspace_status;
+use crate::frontend::grpc::status::{mismatch, refusal};
+use crate::auth::call::CallMetadata;
+use base::{GroupId, KeyspaceId, NodeId};
+use node::boot::ProtocolKind;
+use node::event::{self, Body, Level, ShardStatus, StateQuery};
+use node::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use proto::server::keyspaces_server::Keyspaces;
+use proto::trimaranpb as wire;
+use tonic::{Request, Response, Status};
+
+pub(super) struct KeyspacesService {
+    pub(super) dispatcher: Dispatcher,
+}
+
+type KeyspacesResult = Result<Response<wire::KeyspacesResponse>, Status>;
+
+#[tonic::async_trait]
+impl Keyspaces for KeyspacesService {
+    async fn create(&self, request: Request<wire::CreateKeyspaceRequest>) -> KeyspacesResult {
+        let metadata = CallMetadata::of_call(&request);
+        let wire::CreateKeyspaceRequest { name, shards, replicas, partition, protocol } =
+            request.into_inner();
+        let protocol = parse_protocol(&protocol)?;
+        let replicas = Some(replicas as usize).filter(|replicas| *replicas > 0);
+        let partition = from_wire(partition.unwrap_or_default())?;
+        let (service, shards) = (ServiceKind::Etcd, shards as usize);
+        let new = NewKeyspace { name, service, shards, replicas, partition, protocol };
+        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Create(new))).await
+    }
+
+    async fn remove(&self, request: Request<wire::RemoveKeyspaceRequest>) -> KeyspacesResult {
+        let metadata = CallMetadata::of_call(&request);
+        let id = KeyspaceId::named(&request.get_ref().name);
+        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Remove(id))).await
+    }
+
+    async fn drain(&self, request: Request<wire::DrainRequest>) -> KeyspacesResult {
+        let metadata = CallMetadata::of_call(&request);
+        let wire::DrainRequest { member, on } = request.into_inner();
+        let node = NodeId(member);
+        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })).await
+    }
+
+    async fn replicate(&self, request: Request<wire::ReplicateRequest>) -> KeyspacesResult {
+        let metadata = CallMetadata::of_call(&request);
+        let wire::ReplicateRequest { name, replicas } = request.into_inner();
+        let (keyspace, replicas) = (KeyspaceId::named(&name), replicas as usize);
+        self.execute(
+            &metadata,
+            Body::ChangeKeyspaces(KeyspaceChange::Replicate { keyspace, replicas }),
+        )
+        .await
+    }
+
+    async fn place(&self, request: Request<wire::PlaceRequest>) -> KeyspacesResult {
+        let metadata = CallMetadata::of_call(&request);
+        let wire::PlaceRequest { group, members } = request.into_inner();
+        let (group, nodes) = (GroupId(group), members.into_iter().map(NodeId).collect());
+        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })).await
+    }
+
+    async fn list(&self, request: Request<wire::ListKeyspacesRequest>) -> KeyspacesResult {
+        let metadata = CallMetadata::of_call(&request);
+        let level =
+            if request.get_ref().serializable { Level::Serializable } else { Level::Linearizable };
+        self.respond(&metadata, metadata.request(Body::Read(StateQuery::Keyspaces)).with(level))
+            .await
+    }
+}
+
+impl KeyspacesService {
+    async fn execute(&self, metadata: &CallMetadata, body: Body) -> KeyspacesResult {
+        self.respond(metadata, metadata.request(body)).await
+    }
+
+    /// Runs a request whose response lists the keyspaces, and adds the state of this node.
+    async fn respond(&self, metadata: &CallMetadata, request: event::Request) -> KeyspacesResult {
+        let keyspaces = match self.dispatcher.request(request, 0).await?.0 {
+            event::Response::Keyspaces(all) => all.into_iter().map(to_wire).collect(),
+            event::Response::KeyspaceUnchanged(why) => return Err(refusal(keyspace_status(why))),
+            _ => return Err(mismatch()),
+        };
+        let shards = metadata.request(Body::Shards);
+        let event::Response::Shards(held) = self.dispatcher.request(shards, 0).await?.0 else {
+            return Err(mismatch());
+        };
+        // This node has applied the change. If it needed a leader now, a change that is done could look failed.
+        let drained = metadata.request(Body::Read(StateQuery::Drained)).with(Level::Serializable);
+        let event::Response::Drained(drained) = self.dispatcher.request(drained, 0).await?.0 else {
+            return Err(mismatch());
+        };
+        let held = held.into_iter().map(held_to_wire).collect();
+        let drained = drained.into_iter().map(|node| node.0).collect();
+        let open_ports = Some(self.dispatcher.open_ports());
+        Ok(Response::new(wire::KeyspacesResponse { keyspaces, held, drained, open_ports }))
+    }
+}
+
+fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {
+    let part = |number| {
+        u8::try_from(number).map_err(|_| {
+            Status::invalid_argument(
+                "a partition has a delimiter of one byte, and a depth of 0 to 255",
+            )
+        })
+    };
+    Ok(Partition { delimiter: part(partition.delimiter)?, depth: part(partition.depth)? })
+}
+
+/// Parses a protocol name. An empty name selects the cluster's default.
+fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
+    let unknown = || Status::invalid_argument("protocol: there are raft, paxos and zab");
+    match name {
+        "" => Ok(None),
+        name => ProtocolKind::named(name).map(Some).ok_or_else(unknown),
+    }
+}
+
+fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
+    let Partition { delimiter, depth } = keyspace.partition;
+    let partition = wire::Partition { delimiter: delimiter.into(), depth: depth.into() };
+    let shard = |shard: node::keyspace::Shard| wire::Shard {
+        group: shard.group.0,
+        nodes: shard.nodes.iter().map(|node| node.0).collect(),
+        leader: shard.leader.0,
+        moving: shard.moving,
+    };
+    let shards = keyspace.shards.into_iter().map(shard).collect();
+    let protocol = keyspace.protocol.name().to_owned();
+    let replicas = u32::try_from(keyspace.replicas).unwrap_or(u32::MAX);
+    wire::Keyspace { name: keyspace.name, partition: Some(partition), shards, protocol, replicas }
+}
+
+fn held_to_wire(held: ShardStatus) -> wire::Held {
+    let ShardStatus { group, leader, term, revision, keys, bytes, non_voting, read_only, .. } =
+        held;
+    let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
+    wire::Held {
+        group: group.0,
+        leader: leader.map_or(0, |leader| leader.0),
+        term,
+        revision: i64::try_from(revision.0).unwrap_or(i64::MAX),
+        keys,
+        bytes,
+        voters: ids(held.voters),
+        reached: ids(held.reached),
+        non_voting,
+        read_only,
+        stalled: ids(held.stalled),
+        behind: ids(held.behind),
+        full: ids(held.full),
+    }
+}

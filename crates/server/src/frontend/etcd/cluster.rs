@@ -1,0 +1,103 @@
+//! The Cluster service.
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::failure::member_status;
+use crate::frontend::grpc::status::{mismatch, refusal};
+use crate::auth::call::CallMetadata;
+use api::etcd::cluster::{self as etcd_api, Member};
+use api::etcd::header::Header;
+use base::NodeId;
+use node::event::{self, Body, Level, MemberChange, StateQuery};
+use proto::etcdserverpb as wire;
+use proto::server::cluster_server::Cluster;
+use tonic::{Request, Response, Status};
+
+pub(super) struct ClusterService {
+    pub(super) dispatcher: Dispatcher,
+}
+
+#[tonic::async_trait]
+impl Cluster for ClusterService {
+    async fn member_add(
+        &self,
+        request: Request<wire::MemberAddRequest>,
+    ) -> Result<Response<wire::MemberAddResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        let wire::MemberAddRequest { peer_urls, is_learner: learner } = request.into_inner();
+        let peer_urls = etcd_api::peer_urls(peer_urls).map_err(refusal)?;
+        let (node, members, header) =
+            self.change(&metadata, MemberChange::Add { peer_urls, learner }).await?;
+        let node = node.ok_or_else(mismatch)?;
+        Ok(Response::new(etcd_api::member_added(node, members, header)))
+    }
+
+    async fn member_remove(
+        &self,
+        request: Request<wire::MemberRemoveRequest>,
+    ) -> Result<Response<wire::MemberRemoveResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        let change = MemberChange::Remove(NodeId(request.get_ref().id));
+        let (_, members, header) = self.change(&metadata, change).await?;
+        Ok(Response::new(etcd_api::member_removed(members, header)))
+    }
+
+    async fn member_update(
+        &self,
+        request: Request<wire::MemberUpdateRequest>,
+    ) -> Result<Response<wire::MemberUpdateResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        let wire::MemberUpdateRequest { id, peer_urls } = request.into_inner();
+        let peer_urls = etcd_api::peer_urls(peer_urls).map_err(refusal)?;
+        let change = MemberChange::Update { node: NodeId(id), peer_urls };
+        let (_, members, header) = self.change(&metadata, change).await?;
+        Ok(Response::new(etcd_api::member_updated(members, header)))
+    }
+
+    async fn member_list(
+        &self,
+        request: Request<wire::MemberListRequest>,
+    ) -> Result<Response<wire::MemberListResponse>, Status> {
+        let linearizable = request.get_ref().linearizable;
+        let level = if linearizable { Level::Linearizable } else { Level::Serializable };
+        let metadata = CallMetadata::of_call(&request);
+        let members = metadata.request(Body::Read(StateQuery::Members)).with(level);
+        let (answer, header) = self.dispatcher.request(members, 0).await?;
+        let event::Response::Members(members) = answer else { return Err(mismatch()) };
+        let members = members.into_iter().map(to_api).collect();
+        Ok(Response::new(etcd_api::member_list(members, header)))
+    }
+
+    async fn member_promote(
+        &self,
+        request: Request<wire::MemberPromoteRequest>,
+    ) -> Result<Response<wire::MemberPromoteResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        let change = MemberChange::Promote(NodeId(request.get_ref().id));
+        let (_, members, header) = self.change(&metadata, change).await?;
+        Ok(Response::new(etcd_api::member_promoted(members, header)))
+    }
+}
+
+impl ClusterService {
+    /// Applies a membership change. Returns the added node, if any, and all members.
+    async fn change(
+        &self,
+        metadata: &CallMetadata,
+        change: MemberChange,
+    ) -> Result<(Option<NodeId>, Vec<Member>, Header), Status> {
+        let (answer, header) =
+            self.dispatcher.request(metadata.request(Body::ChangeMembers(change)), 0).await?;
+        let (node, members) = match answer {
+            event::Response::Joined { node, members } => (Some(node), members),
+            event::Response::Members(members) => (None, members),
+            event::Response::Unchanged(why) => return Err(refusal(member_status(why))),
+            _ => return Err(mismatch()),
+        };
+        Ok((node, members.into_iter().map(to_api).collect(), header))
+    }
+}
+
+fn to_api(member: event::Member) -> Member {
+    let event::Member { id, name, peer_urls, client_urls, learner } = member;
+    Member { id, name, peer_urls, client_urls, learner }
+}

@@ -1,0 +1,73 @@
+//! The KV service.
+//!
+//! Only `Compact` comes here. The other calls take `connection` and `unary`.
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::status::{mismatch, refusal};
+use crate::auth::call::{CallMetadata, caller};
+use api::etcd::kv::response as answer;
+use api::etcd::kv as etcd_api;
+use node::event::{self, Answer, Body, Command};
+use proto::etcdserverpb as wire;
+use proto::server::kv_server::Kv;
+use tonic::{Request, Response, Status};
+
+pub(super) struct KvService {
+    pub(super) dispatcher: Dispatcher,
+}
+
+#[tonic::async_trait]
+impl Kv for KvService {
+    async fn range(
+        &self,
+        _: Request<wire::RangeRequest>,
+    ) -> Result<Response<wire::RangeResponse>, Status> {
+        Err(mismatch())
+    }
+
+    async fn put(
+        &self,
+        _: Request<wire::PutRequest>,
+    ) -> Result<Response<wire::PutResponse>, Status> {
+        Err(mismatch())
+    }
+
+    async fn delete_range(
+        &self,
+        _: Request<wire::DeleteRangeRequest>,
+    ) -> Result<Response<wire::DeleteRangeResponse>, Status> {
+        Err(mismatch())
+    }
+
+    async fn txn(
+        &self,
+        _: Request<wire::TxnRequest>,
+    ) -> Result<Response<wire::TxnResponse>, Status> {
+        Err(mismatch())
+    }
+
+    async fn compact(
+        &self,
+        request: Request<wire::CompactionRequest>,
+    ) -> Result<Response<wire::CompactionResponse>, Status> {
+        let metadata =
+            CallMetadata::of(caller(&request), request.metadata().as_ref()).map_err(refusal)?;
+        let parsed = etcd_api::compact(request.into_inner()).map_err(refusal)?;
+        let (event::Response::Service(Answer::Kv(reply)), header) =
+            self.dispatcher.request(metadata.kv(parsed), 0).await?
+        else {
+            return Err(mismatch());
+        };
+        let mut response = Response::new(answer::compact(reply, header).map_err(refusal)?);
+        metadata.answer(response.metadata_mut().as_mut());
+        Ok(response)
+    }
+}
+
+/// The leases that a write names.
+pub(super) fn leases(request: &node::event::Request) -> Vec<i64> {
+    match &request.body {
+        Body::Write(Command::Etcd(command)) => command.leases(),
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,272 @@
+//! The Lease service.
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::status::{mismatch, refusal, refused};
+use crate::auth::keyspace;
+use crate::auth::call::CallMetadata;
+use crate::transport::budget::share::Share;
+use crate::config::bounds::CALL_BYTES;
+use api::etcd::error;
+use api::etcd::header::{Header, signed};
+use api::etcd::kv as service;
+use api::etcd::lease as etcd_api;
+use base::KeyspaceId;
+use bytes::Bytes;
+use kv::command::LeaseStatus;
+use kv::command::{KvError, Reply};
+use node::event::{self, Answer, Body, LeaseQuery, Query, RequestError, StateQuery};
+use proto::etcdserverpb as wire;
+use proto::server::lease_server::Lease;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+/// Renewals of one stream that are under way at once.
+const RENEWALS_MAX: usize = 64;
+
+/// Responses buffered per stream.
+const RESPONSES_WAITING: usize = 16;
+
+/// How many other keyspaces are searched for a missing lease.
+const SEARCHED_MAX: usize = 64;
+
+/// The time limit for that search. A keyspace may have no leader, and responses for other leases wait meanwhile.
+const SEARCH_TIME: Duration = Duration::from_millis(500);
+
+/// No minimum TTL here: the node enforces one based on its election timeout.
+const NO_FLOOR_S: u64 = 0;
+
+pub(super) struct LeaseService {
+    pub(super) dispatcher: Dispatcher,
+}
+
+type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
+
+#[tonic::async_trait]
+impl Lease for LeaseService {
+    type LeaseKeepAliveStream = ReceiverStream<Renewed>;
+
+    async fn lease_grant(
+        &self,
+        request: Request<wire::LeaseGrantRequest>,
+    ) -> Result<Response<wire::LeaseGrantResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        let ask = etcd_api::grant(request.into_inner(), NO_FLOOR_S).map_err(refusal)?;
+        let (reply, header) = self.write(&metadata, ask).await?;
+        etcd_api::granted(reply, header).map(Response::new).map_err(refusal)
+    }
+
+    async fn lease_revoke(
+        &self,
+        request: Request<wire::LeaseRevokeRequest>,
+    ) -> Result<Response<wire::LeaseRevokeResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        let request = request.into_inner();
+        let (id, ask) = (request.id, etcd_api::revoke(request));
+        let (reply, header) = self.write(&metadata, ask).await?;
+        if reply.result == Err(KvError::LeaseNotFound) {
+            let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata };
+            check_not_elsewhere(&scope, id).await?;
+        }
+        etcd_api::revoked(reply, header).map(Response::new).map_err(refusal)
+    }
+
+    async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
+    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+        let (responses, sent) = mpsc::channel(RESPONSES_WAITING);
+        let scope = LeaseScope {
+            dispatcher: self.dispatcher.clone(),
+            metadata: CallMetadata::of_call(&request),
+        };
+        let share = request.extensions().get::<Arc<Share>>().cloned().ok_or_else(mismatch)?;
+        tokio::spawn(keep_alive(scope, share, request.into_inner(), responses));
+        Ok(Response::new(ReceiverStream::new(sent)))
+    }
+
+    async fn lease_time_to_live(
+        &self,
+        request: Request<wire::LeaseTimeToLiveRequest>,
+    ) -> Result<Response<wire::LeaseTimeToLiveResponse>, Status> {
+        let scope = LeaseScope {
+            dispatcher: self.dispatcher.clone(),
+            metadata: CallMetadata::of_call(&request),
+        };
+        let request = request.into_inner();
+        let query = LeaseQuery { id: request.id, renew: false };
+        let (status, keys, header) = ask(&scope, query).await?;
+        Ok(Response::new(etcd_api::time_to_live(request, status, keys, header)))
+    }
+
+    async fn lease_leases(
+        &self,
+        request: Request<wire::LeaseLeasesRequest>,
+    ) -> Result<Response<wire::LeaseLeasesResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        match self
+            .dispatcher
+            .request(metadata.request(Body::Read(StateQuery::Service(Query::Leases))), 0)
+            .await?
+        {
+            (event::Response::Service(Answer::Leases(ids)), header) => Ok(Response::new(
+                etcd_api::leases(ids, keyspace::header(metadata.keyspace, header)),
+            )),
+            _ => Err(mismatch()),
+        }
+    }
+}
+
+impl LeaseService {
+    async fn write(
+        &self,
+        metadata: &CallMetadata,
+        ask: service::KvRequest,
+    ) -> Result<(Reply, Header), Status> {
+        match self.dispatcher.request(metadata.kv(ask), 0).await? {
+            (event::Response::Service(Answer::Kv(reply)), header) => Ok((reply, header)),
+            _ => Err(mismatch()),
+        }
+    }
+}
+
+/// The dispatcher, caller and keyspace for lease requests.
+#[derive(Clone)]
+pub(super) struct LeaseScope {
+    pub(super) dispatcher: Dispatcher,
+    pub(super) metadata: CallMetadata,
+}
+
+/// Serves a keep-alive stream until the client has ended it and received all responses, or a renewal fails.
+async fn keep_alive(
+    scope: LeaseScope,
+    share: Arc<Share>,
+    requests: Streaming<wire::LeaseKeepAliveRequest>,
+    responses: mpsc::Sender<Renewed>,
+) {
+    let (renewals, begun) = mpsc::channel(RENEWALS_MAX);
+    let closing = scope.dispatcher.closing();
+    let reading = async {
+        begin(&scope, &share, requests, renewals).await;
+        pending::<()>().await;
+    };
+    tokio::select! {
+        () = finish(begun, &responses) => {}
+        () = reading => {}
+        () = responses.closed() => {}
+        () = closing => {
+            // If the channel is full, the client still sees the stream end.
+            let _ = responses.try_send(Err(refused(RequestError::Stopped)));
+        }
+    }
+}
+
+/// Starts renewals concurrently, because each needs a round to confirm leadership.
+async fn begin(
+    scope: &LeaseScope,
+    share: &Share,
+    mut requests: Streaming<wire::LeaseKeepAliveRequest>,
+    renewals: mpsc::Sender<JoinHandle<Renewed>>,
+) {
+    while let Ok(Some(request)) = requests.message().await {
+        let (scope, charge) = (scope.clone(), share.calls.try_charge(CALL_BYTES));
+        let renewal = tokio::spawn(async move {
+            let _charge = charge.map_err(refusal)?;
+            renew(&scope, request.id).await
+        });
+        if renewals.send(renewal).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Sends responses in request order.
+async fn finish(mut begun: mpsc::Receiver<JoinHandle<Renewed>>, responses: &mpsc::Sender<Renewed>) {
+    while let Some(renewal) = begun.recv().await {
+        let renewed = renewal.await.unwrap_or_else(|_| Err(refused(RequestError::Stopped)));
+        let last = renewed.is_err();
+        // An error ends the stream, so first respond to the renewals that have already started.
+        while last && let Ok(renewal) = begun.try_recv() {
+            if let Ok(Ok(renewed)) = renewal.await {
+                let _ = responses.send(Ok(renewed)).await;
+            }
+        }
+        if responses.send(renewed).await.is_err() || last {
+            return;
+        }
+    }
+}
+
+async fn renew(scope: &LeaseScope, id: i64) -> Renewed {
+    let (status, _, header) = ask(scope, LeaseQuery { id, renew: true }).await?;
+    Ok(etcd_api::kept_alive(id, signed(status.ttl_s), header))
+}
+
+async fn ask(
+    scope: &LeaseScope,
+    ask: LeaseQuery,
+) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
+    let (status, keys, header) = query(scope, ask).await?;
+    if status.ttl_s == 0 {
+        check_not_elsewhere(scope, ask.id).await?;
+    }
+    Ok((status, keys, keyspace::header(scope.metadata.keyspace, header)))
+}
+
+async fn query(
+    scope: &LeaseScope,
+    ask: LeaseQuery,
+) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
+    let request = scope.metadata.request(Body::Read(StateQuery::Service(Query::Lease(ask))));
+    match scope.dispatcher.request(request, 0).await? {
+        (event::Response::Service(Answer::Lease { status, keys }), header) => {
+            Ok((status, keys, header))
+        }
+        _ => Err(mismatch()),
+    }
+}
+
+/// Refuses a lease that is not in this keyspace and is found in another one.
+async fn check_not_elsewhere(scope: &LeaseScope, id: i64) -> Result<(), Status> {
+    wrong_keyspace_error(scope, &[id]).await.map_or(Ok(()), |why| Err(refusal(why)))
+}
+
+/// Returns an error if another keyspace has one of these missing leases. Otherwise a client that omits the keyspace
+/// from some calls would silently lose its lease. One search at a time is enough: when many leases expire together,
+/// few are in another keyspace.
+pub(super) async fn wrong_keyspace_error(scope: &LeaseScope, ids: &[i64]) -> Option<error::Status> {
+    let _search = scope.dispatcher.try_search_permit()?;
+    let search = async {
+        for id in ids {
+            if let Some(name) = keyspace_of(scope, *id).await {
+                return Some(name);
+            }
+        }
+        None
+    };
+    timeout(SEARCH_TIME, search).await.ok()?.map(|name| etcd_api::elsewhere(&name))
+}
+
+/// The name of the other keyspace that has a lease.
+async fn keyspace_of(scope: &LeaseScope, id: i64) -> Option<String> {
+    let all = scope.metadata.request(Body::Read(StateQuery::Keyspaces));
+    let Ok((event::Response::Keyspaces(all), _)) = scope.dispatcher.request(all, 0).await else {
+        return None;
+    };
+    let default = (KeyspaceId::DEFAULT, "default".to_owned());
+    let all = [default].into_iter().chain(all.into_iter().map(|it| (it.id, it.name)));
+    for (keyspace, name) in all.filter(|it| it.0 != scope.metadata.keyspace).take(SEARCHED_MAX) {
+        let metadata = CallMetadata { keyspace, ..scope.metadata.clone() };
+        let other = LeaseScope { metadata, ..scope.clone() };
+        let found = query(&other, LeaseQuery { id, renew: false }).await;
+        if found.is_ok_and(|(status, ..)| status.ttl_s > 0) {
+            return Some(name);
+        }
+    }
+    None
+}

@@ -1,0 +1,210 @@
+//! The Maintenance service.
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::status::{mismatch, refusal};
+use crate::auth::call::CallMetadata;
+use super::snapshot;
+use api::etcd::maintenance::alarm;
+use api::etcd::maintenance::alarm::AlarmOperation;
+use api::etcd::maintenance::downgrade::downgrade;
+use api::etcd::error;
+use api::etcd::header::Header;
+use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
+use base::{KeyspaceId, Revision};
+use kv::command::{AlarmChange, AlarmKind, Command};
+use node::event::{self, Answer, Body, Level, Query, StateQuery, Summary};
+use node::users::Need;
+use proto::etcdserverpb as wire;
+use proto::metadata::PROTOCOL;
+use proto::metadata::{GROUP, PARTIAL};
+use proto::server::maintenance_server::Maintenance;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Status};
+use tracing::info;
+
+pub(super) struct MaintenanceService {
+    pub(super) dispatcher: Dispatcher,
+}
+
+#[tonic::async_trait]
+impl Maintenance for MaintenanceService {
+    async fn status(
+        &self,
+        request: Request<wire::StatusRequest>,
+    ) -> Result<Response<wire::StatusResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        let (answer, header) = self.dispatcher.request(metadata.request(Body::Status), 0).await?;
+        let event::Response::Status(status) = answer else { return Err(mismatch()) };
+        let header = header.at(status.state.revision);
+        let mut response = Response::new(etcd_api::status(&to_api(&status), header));
+        response.get_mut().errors.extend(self.dispatcher.metrics().counted.other_cluster.report());
+        let protocol = MetadataValue::from_static(status.protocol.name());
+        response.metadata_mut().insert(PROTOCOL, protocol);
+        Ok(response)
+    }
+
+    async fn alarm(
+        &self,
+        request: Request<wire::AlarmRequest>,
+    ) -> Result<Response<wire::AlarmResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        match alarm::alarm(request.into_inner()) {
+            AlarmOperation::List(kind) => self.alarms(&metadata, kind).await,
+            AlarmOperation::Change(change) => self.change_alarm(&metadata, change).await,
+            AlarmOperation::Nothing => {
+                self.dispatcher.permit(&metadata, Need::User, ("Alarm", "")).await?;
+                Ok(alarm::listed(&[], None, self.dispatcher.header()))
+            }
+        }
+        .map(Response::new)
+    }
+
+    async fn defragment(
+        &self,
+        request: Request<wire::DefragmentRequest>,
+    ) -> Result<Response<wire::DefragmentResponse>, Status> {
+        self.dispatcher
+            .permit(&CallMetadata::of_call(&request), Need::Root, ("Defragment", ""))
+            .await?;
+        info!("defragment: nothing to do, the storage does not fragment");
+        Ok(Response::new(etcd_api::defragment()))
+    }
+
+    async fn hash(
+        &self,
+        request: Request<wire::HashRequest>,
+    ) -> Result<Response<wire::HashResponse>, Status> {
+        let (of, header) = self.hash_of(&CallMetadata::of_call(&request), None).await?;
+        Ok(Response::new(etcd_api::hash(of.hash, header)))
+    }
+
+    async fn hash_kv(
+        &self,
+        request: Request<wire::HashKvRequest>,
+    ) -> Result<Response<wire::HashKvResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        let (of, header) = self.hash_of(&metadata, etcd_api::hash_kv(request.into_inner())).await?;
+        Ok(Response::new(etcd_api::hashed_kv(of, header)))
+    }
+
+    type SnapshotStream = ReceiverStream<Result<wire::SnapshotResponse, Status>>;
+
+    async fn snapshot(
+        &self,
+        request: Request<wire::SnapshotRequest>,
+    ) -> Result<Response<Self::SnapshotStream>, Status> {
+        let partial = request.metadata().contains_key(PARTIAL);
+        let group = request.metadata().get(GROUP).map(|it| it.to_str().unwrap_or_default().parse());
+        let mut metadata = CallMetadata::of_call(&request);
+        metadata.keyspace = match group {
+            Some(group) => KeyspaceId(group.map_err(|_| refusal(error::Status::NOT_CAPABLE))?),
+            None if metadata.keyspace == KeyspaceId::DEFAULT => KeyspaceId::DEFAULT,
+            // Its shards are saved one by one.
+            None => return Err(refusal(error::Status::NOT_CAPABLE)),
+        };
+        snapshot::begin(&self.dispatcher, &metadata, partial).await.map(Response::new)
+    }
+
+    async fn move_leader(
+        &self,
+        request: Request<wire::MoveLeaderRequest>,
+    ) -> Result<Response<wire::MoveLeaderResponse>, Status> {
+        let metadata = CallMetadata::of_call(&request);
+        let to = etcd_api::move_leader(request.into_inner());
+        match self.dispatcher.request(metadata.request(Body::MoveLeader(to)), 0).await? {
+            (event::Response::Done, _) => Ok(Response::new(etcd_api::moved_leader())),
+            _ => Err(mismatch()),
+        }
+    }
+
+    async fn downgrade(
+        &self,
+        request: Request<wire::DowngradeRequest>,
+    ) -> Result<Response<wire::DowngradeResponse>, Status> {
+        self.dispatcher
+            .permit(
+                &CallMetadata::of_call(&request),
+                Need::Root,
+                ("Downgrade", &request.get_ref().version),
+            )
+            .await?;
+        Err(refusal(downgrade(request.get_ref())))
+    }
+}
+
+impl MaintenanceService {
+    async fn alarms(
+        &self,
+        metadata: &CallMetadata,
+        kind: Option<AlarmKind>,
+    ) -> Result<wire::AlarmResponse, Status> {
+        let alarms = metadata.request(Body::Read(StateQuery::Service(Query::Alarms)));
+        let (event::Response::Service(Answer::Alarms(alarms)), header) =
+            self.dispatcher.request(alarms, 0).await?
+        else {
+            return Err(mismatch());
+        };
+        let (event::Response::Status(status), _) =
+            self.dispatcher.request(metadata.request(Body::Status), 0).await?
+        else {
+            return Err(mismatch());
+        };
+        let state = Summary { alarms, ..Summary::default() };
+        Ok(alarm::listed(&state.alarms_with_disks(&status.full_disks), kind, header))
+    }
+
+    async fn change_alarm(
+        &self,
+        metadata: &CallMetadata,
+        change: AlarmChange,
+    ) -> Result<wire::AlarmResponse, Status> {
+        let change = metadata.request(Body::Write(Command::Alarm(change).into()));
+        match self.dispatcher.request(change, 0).await? {
+            (event::Response::Service(Answer::Kv(reply)), header) => {
+                alarm::changed(reply, header).map_err(refusal)
+            }
+            _ => Err(mismatch()),
+        }
+    }
+
+    async fn hash_of(
+        &self,
+        metadata: &CallMetadata,
+        revision: Option<Revision>,
+    ) -> Result<(HashOfKv, Header), Status> {
+        let hash = metadata.request(Body::Read(StateQuery::Service(Query::HashKv(revision))));
+        let (answer, header) = self.dispatcher.request(hash.with(Level::Serializable), 0).await?;
+        let event::Response::Service(Answer::HashKv { revision, hash, at, compacted }) = answer
+        else {
+            return Err(mismatch());
+        };
+        let hash = hash.map_err(|why| refusal(why.into()))?;
+        Ok((HashOfKv { hash: short(hash), compacted, revision: at }, header.at(revision)))
+    }
+}
+
+/// Folds a 64-bit hash into 32 bits.
+const fn short(hash: u64) -> u32 {
+    (hash >> 32) as u32 ^ hash as u32
+}
+
+/// The state is in memory: all of it is in use.
+fn to_api(status: &event::Status) -> NodeStatus {
+    NodeStatus {
+        learner: status.learner,
+        non_voting: status.non_voting,
+        leader: status.leader,
+        term: status.term,
+        commit: status.commit,
+        applied: status.applied,
+        bytes: status.state.bytes,
+        bytes_in_use: status.state.bytes,
+        bytes_quota: status.quota.unwrap_or(0),
+        alarms: status.state.alarms_with_disks(&status.full_disks),
+        disk_full: status.disk_full,
+        disk_stalled: status.disk_stalled,
+        healing: status.healing.as_deref().map(String::from),
+        diverged: status.diverged.as_deref().map(String::from),
+    }
+}

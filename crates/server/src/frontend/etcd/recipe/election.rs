@@ -1,0 +1,106 @@
+//! The Election service.
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::status::{refusal, refused};
+use super::{RecipeRunner, ask, claim};
+use api::etcd::recipe::election as etcd_api;
+use api::etcd::recipe::observer::Observer;
+use node::event::RequestError;
+use proto::server::election_server::Election;
+use proto::v3electionpb as wire;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+/// Responses buffered per stream.
+const RESPONSES_WAITING: usize = 16;
+
+pub(super) struct ElectionService {
+    pub(super) dispatcher: Dispatcher,
+}
+
+type Observed = Result<wire::LeaderResponse, Status>;
+
+#[tonic::async_trait]
+impl Election for ElectionService {
+    type ObserveStream = ReceiverStream<Observed>;
+
+    async fn campaign(
+        &self,
+        request: Request<wire::CampaignRequest>,
+    ) -> Result<Response<wire::CampaignResponse>, Status> {
+        let queues = etcd_api::campaign(request.get_ref()).map_err(refusal)?;
+        let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request), queues).await?;
+        Ok(Response::new(etcd_api::elected(won, header)))
+    }
+
+    async fn proclaim(
+        &self,
+        request: Request<wire::ProclaimRequest>,
+    ) -> Result<Response<wire::ProclaimResponse>, Status> {
+        let puts = etcd_api::proclaim(request.get_ref()).map_err(refusal)?;
+        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request), puts).await?;
+        etcd_api::proclaimed(reply, header).map(Response::new).map_err(refusal)
+    }
+
+    async fn leader(
+        &self,
+        request: Request<wire::LeaderRequest>,
+    ) -> Result<Response<wire::LeaderResponse>, Status> {
+        let looks = etcd_api::leader(request.get_ref());
+        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request), looks).await?;
+        etcd_api::leads(reply, header).map(Response::new).map_err(refusal)
+    }
+
+    async fn observe(
+        &self,
+        request: Request<wire::LeaderRequest>,
+    ) -> Result<Response<Self::ObserveStream>, Status> {
+        let (responses, receiver) = mpsc::channel(RESPONSES_WAITING);
+        let runner = RecipeRunner::of(&self.dispatcher, &request);
+        let observer = Observer::new(&request.get_ref().name);
+        let closing = self.dispatcher.closing();
+        tokio::spawn(async move {
+            let end = tokio::select! {
+                end = observe(runner, observer, &responses) => end,
+                () = responses.closed() => return,
+                () = closing => refused(RequestError::Stopped),
+            };
+            // If the channel is full, the client still sees the stream end.
+            let _ = responses.try_send(Err(end));
+        });
+        Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn resign(
+        &self,
+        request: Request<wire::ResignRequest>,
+    ) -> Result<Response<wire::ResignResponse>, Status> {
+        let deletes = etcd_api::resign(request.get_ref()).map_err(refusal)?;
+        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request), deletes).await?;
+        etcd_api::resigned(reply, header).map(Response::new).map_err(refusal)
+    }
+}
+
+/// Streams leader changes until an error occurs, and returns it. A slow client applies backpressure to the recipe and
+/// its watch.
+async fn observe(
+    mut runner: RecipeRunner,
+    mut observer: Observer,
+    responses: &mpsc::Sender<Observed>,
+) -> Status {
+    let (mut next, mut seen) = (observer.begin(), Vec::new());
+    loop {
+        let result = match runner.perform(next).await {
+            Ok(result) => result,
+            Err(Err(why)) => return refusal(why),
+        };
+        next = observer.step(result, &mut seen);
+        for leader in seen.drain(..) {
+            let response = etcd_api::seen(leader, runner.header);
+            if responses.send(Ok(response)).await.is_err() {
+                return refused(RequestError::Stopped);
+            }
+        }
+    }
+}

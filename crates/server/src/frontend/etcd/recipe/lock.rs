@@ -1,0 +1,35 @@
+//! The Lock service.
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::status::refusal;
+use super::{RecipeRunner, ask, claim};
+use api::etcd::recipe::lock as etcd_api;
+use proto::server::lock_server::Lock;
+use proto::v3lockpb as wire;
+use tonic::{Request, Response, Status};
+
+pub(super) struct LockService {
+    pub(super) dispatcher: Dispatcher,
+}
+
+#[tonic::async_trait]
+impl Lock for LockService {
+    async fn lock(
+        &self,
+        request: Request<wire::LockRequest>,
+    ) -> Result<Response<wire::LockResponse>, Status> {
+        let queues = etcd_api::lock(request.get_ref()).map_err(refusal)?;
+        let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request), queues).await?;
+        Ok(Response::new(etcd_api::locked(won, header)))
+    }
+
+    async fn unlock(
+        &self,
+        request: Request<wire::UnlockRequest>,
+    ) -> Result<Response<wire::UnlockResponse>, Status> {
+        let runner = RecipeRunner::of(&self.dispatcher, &request);
+        let deletes = etcd_api::unlock(request.into_inner()).map_err(refusal)?;
+        let (reply, header) = ask(runner, deletes).await?;
+        etcd_api::unlocked(reply, header).map(Response::new).map_err(refusal)
+    }
+}

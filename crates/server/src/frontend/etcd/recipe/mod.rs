@@ -1,0 +1,209 @@
+//! Runs a lock or election recipe: sends its requests and watches to the lane and feeds it the results, for as long
+//! as its caller waits.
+
+pub(crate) mod election;
+pub(crate) mod lock;
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::status::{mismatch, refusal};
+use crate::auth::call::CallMetadata;
+use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
+use api::etcd::recipe::claim::{Claim, Won};
+use api::etcd::error::Status;
+use api::etcd::header::Header;
+use api::etcd::kv as etcd_api;
+use api::etcd::recipe::{Next, Outcome, Watch, refused};
+use base::WatchKey;
+use futures_util::FutureExt;
+use kv::command::Reply;
+use kv::watch::WatchFilter;
+use node::event::{Answer, Filter, RequestError, Response, WatchChanges, WatchEvent, WatchOpen};
+use prost::Message;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep;
+use tonic::Request;
+
+/// Event batches that may be in flight to a recipe.
+const CREDIT: u32 = 1;
+
+/// How long a recipe pauses when this node cannot serve its watch.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Performs the steps of one recipe.
+#[derive(Debug)]
+pub(super) struct RecipeRunner {
+    dispatcher: Dispatcher,
+    metadata: CallMetadata,
+    /// The size of the caller's request, charged to each request of the recipe.
+    bytes: usize,
+    /// The header of the last response.
+    pub(super) header: Header,
+    open: Vec<WatchKey>,
+    /// The watch whose last batch was consumed, and which is due new credit.
+    taken: Option<WatchKey>,
+    events: Arc<WatchQueue>,
+    updates: mpsc::UnboundedReceiver<WatchUpdate>,
+}
+
+impl RecipeRunner {
+    /// Creates a runner for this call.
+    pub(super) fn of<M: Message>(dispatcher: &Dispatcher, request: &Request<M>) -> Self {
+        Self::new(dispatcher, CallMetadata::of_call(request), request.get_ref().encoded_len())
+    }
+
+    fn new(dispatcher: &Dispatcher, metadata: CallMetadata, bytes: usize) -> Self {
+        let (events, updates) = WatchQueue::new(None);
+        let (dispatcher, header) = (dispatcher.clone(), dispatcher.header());
+        let (open, taken) = (Vec::new(), None);
+        Self { dispatcher, metadata, bytes, header, open, taken, events, updates }
+    }
+
+    /// Performs the next step and returns its outcome, or `Err` with the final result. A cancelled step may still
+    /// take effect.
+    pub(super) async fn perform<T>(&mut self, next: Next<T>) -> Result<Outcome, Result<T, Status>> {
+        if !matches!(next, Next::Listen) {
+            self.close();
+        }
+        match next {
+            Next::Send(ask) => Ok(self.ask(ask).await),
+            Next::Watch(watch) => {
+                self.watch(watch);
+                Ok(self.listen().await)
+            }
+            Next::Listen => Ok(self.listen().await),
+            Next::Pause => {
+                sleep(PAUSE).await;
+                Ok(Outcome::Lost)
+            }
+            Next::End(end) => Err(end),
+        }
+    }
+
+    async fn ask(&mut self, ask: etcd_api::KvRequest) -> Outcome {
+        match self.dispatcher.try_request(self.metadata.kv(ask), self.bytes).await {
+            Ok((Response::Service(Answer::Kv(reply)), header)) => {
+                self.header = header;
+                Outcome::Reply(reply)
+            }
+            Ok(_) => Outcome::Error(RequestError::Stopped),
+            Err(why) => Outcome::Error(why),
+        }
+    }
+
+    fn watch(&mut self, watch: Watch) {
+        for range in watch.ranges {
+            let key = self.dispatcher.watch_key();
+            let open = WatchOpen {
+                caller: self.metadata.caller.clone(),
+                keyspace: self.metadata.keyspace,
+                filter: Filter::Etcd(WatchFilter {
+                    range,
+                    no_put: watch.no_put,
+                    no_delete: false,
+                    want_previous: false,
+                }),
+                from: Some(watch.from),
+                credit: CREDIT,
+            };
+            self.open.push(key);
+            self.dispatcher.open(key, open, self.events.clone());
+        }
+    }
+
+    async fn listen(&mut self) -> Outcome {
+        self.dispatcher.credit(self.taken.take().into_iter().collect());
+        loop {
+            // Cannot fail: `self` holds a sender.
+            let Some(WatchUpdate { key, term, payload, .. }) = self.updates.recv().await else {
+                return Outcome::Lost;
+            };
+            // Skip updates that were in flight for a closed watch.
+            if !self.open.contains(&key) {
+                continue;
+            }
+            self.header = self.dispatcher.header_in(term);
+            self.taken = Some(key);
+            match payload {
+                WatchPayload::Changes(_, event_batch) => {
+                    return Outcome::Changes(event_batch.changes());
+                }
+                WatchPayload::Event(WatchEvent::Changes {
+                    changes: WatchChanges::Etcd(batches),
+                    ..
+                }) => {
+                    return Outcome::Changes(batches);
+                }
+                WatchPayload::Overflow
+                | WatchPayload::Event(WatchEvent::Compacted { .. } | WatchEvent::Changes { .. }) => {
+                    return Outcome::Lost;
+                }
+                WatchPayload::Event(WatchEvent::Error(why)) => return Outcome::Error(why),
+                WatchPayload::Event(WatchEvent::Opened { .. } | WatchEvent::Progress { .. }) => {}
+            }
+        }
+    }
+
+    fn close(&mut self) {
+        self.taken = None;
+        self.open.drain(..).for_each(|key| self.dispatcher.close(key));
+    }
+}
+
+impl Drop for RecipeRunner {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+/// Waits until the claim is first in its queue. If the caller cancels, the task continues only to leave the queue.
+pub(super) async fn claim(
+    runner: RecipeRunner,
+    claim: Claim,
+) -> Result<(Won, Header), tonic::Status> {
+    let (outcome, receiver) = oneshot::channel();
+    let mut task = Box::pin(queue(runner, claim, outcome));
+    // Spawned tasks start in any order, so the first write is submitted here. A cancelled claim that ran after
+    // the client's next one with the same lease would take over its key and delete it.
+    if task.as_mut().now_or_never().is_none() {
+        tokio::spawn(task);
+    }
+    let stopped = || Err(refused(RequestError::Stopped));
+    receiver.await.unwrap_or_else(|_| stopped()).map_err(refusal)
+}
+
+type Claimed = Result<(Won, Header), Status>;
+
+async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot::Sender<Claimed>) {
+    let (dispatcher, mut next) = (runner.dispatcher.clone(), claim.begin());
+    loop {
+        // Never cancel a request: its response determines what must be undone.
+        let must_finish = matches!(next, Next::Send(_) | Next::End(_));
+        let result = tokio::select! {
+            result = runner.perform(next) => result,
+            () = outcome.closed(), if !must_finish => Ok(Outcome::Lost),
+            () = dispatcher.closing(), if !must_finish => Ok(Outcome::Error(RequestError::Stopped)),
+        };
+        match result {
+            Ok(result) => next = claim.step(result, !outcome.is_closed()),
+            Err(end) => {
+                // The caller may have been cancelled.
+                let _ = outcome.send(end.map(|won| (won, runner.header)));
+                return;
+            }
+        }
+    }
+}
+
+/// Sends a single request.
+pub(super) async fn ask(
+    mut runner: RecipeRunner,
+    ask: etcd_api::KvRequest,
+) -> Result<(Reply, Header), tonic::Status> {
+    match runner.ask(ask).await {
+        Outcome::Reply(reply) => Ok((reply, runner.header)),
+        Outcome::Error(why) => Err(refusal(refused(why))),
+        Outcome::Changes(_) | Outcome::Lost => Err(mismatch()),
+    }
+}

@@ -1,0 +1,283 @@
+//! The Watch service. Each stream is implemented as a response body that connects its client to the lane.
+
+use crate::frontend::grpc::body::MessageStream;
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::frame::decoded;
+use crate::auth::keyspace;
+use super::watch_output::WatchOutput;
+use crate::transport::budget::pool::{Charge, Pool};
+use crate::frontend::grpc::trailers;
+use crate::auth::audit::PendingAudit;
+use crate::os::clock;
+use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
+use api::etcd::watch::encoded_events::{EncodedEvents, Response};
+use api::etcd::error::{Code, Status};
+use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
+use base::{KeyspaceId, WatchKey};
+use bytes::Bytes;
+use http::Request;
+use http_body::{Body as HttpBody, Frame};
+use kv::watch::WatchFilter;
+use node::event::{self, Caller, Filter, WatchChanges, WatchOpen};
+use proto::etcdserverpb::WatchRequest;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::mem;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tonic::body::Body;
+
+/// Event batches that may be in flight per watch.
+const CREDIT: u32 = 2;
+
+/// No requests are read while this many responses are queued.
+const RESPONSES_WAITING: usize = 16;
+
+/// The minimum interval between progress requests of one stream.
+const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
+
+/// Builds the response to a Watch call. Its body lives as long as the stream.
+pub(super) fn serve(
+    dispatcher: &Dispatcher,
+    pool: &Arc<Pool>,
+    request: Request<MessageStream>,
+) -> http::Response<Body> {
+    let (events, updates) = WatchQueue::new(Some(Arc::clone(pool)));
+    let caller = request.extensions().get().cloned().unwrap_or(Caller::Anonymous);
+    let from = request.extensions().get().copied();
+    let keyspace = keyspace::of(request.headers());
+    let requests = request.into_body();
+    dispatcher.metrics().counted.streams.inc();
+    let watch_body = WatchBody {
+        dispatcher: dispatcher.clone(),
+        caller,
+        from,
+        opening: BTreeMap::new(),
+        keyspace,
+        stream: WatchStream::new(),
+        requests: Some(requests),
+        charge: pool.nothing(),
+        events,
+        updates,
+        ticks: ticks(dispatcher.notice_interval()),
+        responses: VecDeque::new(),
+        outgoing: WatchOutput::default(),
+        taken: Vec::new(),
+        progress_requested_at: None,
+    };
+    trailers::head().map(|()| Body::new(watch_body))
+}
+
+/// One watch stream. It has no task of its own: the connection's task handles its requests before anything that the
+/// client sent later.
+struct WatchBody {
+    dispatcher: Dispatcher,
+    caller: Caller,
+    from: Option<IpAddr>,
+    /// Audit records of watches that are being opened.
+    opening: BTreeMap<WatchKey, PendingAudit>,
+    keyspace: KeyspaceId,
+    stream: WatchStream,
+    /// `None` once the client has closed its side. It may still receive events.
+    requests: Option<MessageStream>,
+    /// For the watches of the stream.
+    charge: Charge,
+    events: Arc<WatchQueue>,
+    updates: mpsc::UnboundedReceiver<WatchUpdate>,
+    ticks: Interval,
+    /// Responses that do not fit in `outgoing` yet.
+    responses: VecDeque<Response>,
+    outgoing: WatchOutput,
+    /// Watches that are each due credit for one batch.
+    taken: Vec<WatchKey>,
+    progress_requested_at: Option<Instant>,
+}
+
+impl HttpBody for WatchBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let this = self.get_mut();
+        this.poll_requests(context);
+        while this.ticks.poll_tick(context).is_ready() {
+            let due = this.stream.notify_due();
+            due.into_iter().for_each(|key| this.dispatcher.progress(vec![key]));
+        }
+        this.poll_updates(context);
+        this.charge.resize(this.stream.bytes());
+        this.outgoing.next_frame()
+    }
+}
+
+impl WatchBody {
+    fn poll_requests(&mut self, context: &mut Context<'_>) {
+        while self.responses.len() < RESPONSES_WAITING
+            && let Some(requests) = &self.requests
+            && let Poll::Ready(request) = requests.poll_message(context)
+        {
+            match request.map(|message| message.and_then(decoded)) {
+                Some(Ok(request)) => self.on_request(request),
+                None => self.requests = None,
+                Some(Err(why)) => {
+                    self.requests = None;
+                    self.outgoing.end(trailers::failed(&why));
+                }
+            }
+        }
+    }
+
+    fn on_request(&mut self, request: WatchRequest) {
+        let dispatcher = &self.dispatcher;
+        let header = keyspace::header(self.keyspace, dispatcher.header());
+        let outs = match &request.request_union {
+            Some(RequestUnion::CreateRequest(create))
+                if self.charge.try_resize(self.stream.bytes() + watch_bytes(create)).is_err() =>
+            {
+                self.stream.refuse(&Status::TOO_MANY_REQUESTS.text, header)
+            }
+            // Each costs time for every watch of the stream. Clients retry if they get no response.
+            Some(RequestUnion::ProgressRequest(_))
+                if self.progress_requested_at.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) =>
+            {
+                return;
+            }
+            _ => self.stream.on_request(request, header, || dispatcher.watch_key()),
+        };
+        for out in outs {
+            match out {
+                StreamOut::Open { key, range, no_put, no_delete, want_previous, from } => {
+                    let (keyspace, credit) = (self.keyspace, CREDIT);
+                    let open = WatchOpen {
+                        caller: self.caller.clone(),
+                        keyspace,
+                        filter: Filter::Etcd(WatchFilter {
+                            range,
+                            no_put,
+                            no_delete,
+                            want_previous,
+                        }),
+                        from,
+                        credit,
+                    };
+                    let audit = self.dispatcher.audit();
+                    let record = audit.and_then(|audit| audit.record_watch(&open, self.from));
+                    self.opening.extend(record.map(|record| (key, record)));
+                    self.dispatcher.open(key, open, self.events.clone());
+                }
+                StreamOut::Close { key } => self.dispatcher.close(key),
+                StreamOut::Progress { keys } => self.request_progress(keys),
+                StreamOut::Send(response) => self.responses.push_back(response.into()),
+            }
+        }
+    }
+
+    fn request_progress(&mut self, keys: Vec<WatchKey>) {
+        self.progress_requested_at = Some(Instant::now());
+        self.dispatcher.progress(keys);
+    }
+
+    /// Takes updates from the lane until the output is full. Credit is returned for all watches together, once every
+    /// update has been consumed. A slow client therefore blocks nothing and buffers little, and its watches stay in
+    /// step and keep sharing batches.
+    fn poll_updates(&mut self, context: &mut Context<'_>) {
+        loop {
+            while self.outgoing.has_capacity()
+                && let Some(response) = self.responses.pop_front()
+            {
+                self.outgoing.put(response);
+            }
+            if !self.outgoing.has_capacity() {
+                return;
+            }
+            match self.updates.poll_recv(context) {
+                Poll::Ready(Some(update)) => self.on_update(update),
+                // The channel cannot close: `self` holds a sender.
+                Poll::Ready(None) | Poll::Pending => break,
+            }
+        }
+        self.dispatcher.credit(mem::take(&mut self.taken));
+    }
+
+    fn on_update(&mut self, WatchUpdate { key, term, payload, .. }: WatchUpdate) {
+        if let Some(mut record) = self.opening.remove(&key) {
+            let refused = match &payload {
+                WatchPayload::Event(event::WatchEvent::Error(why)) => Some(Status::from(*why).text),
+                _ => None,
+            };
+            record.end(refused.as_deref().map_or(Ok(()), Err));
+        }
+        let event = match payload {
+            WatchPayload::Changes(revision, event_batch) => {
+                self.taken.push(key);
+                WatchEvent::Changes { revision, encoded: event_batch.encoded() }
+            }
+            WatchPayload::Overflow => {
+                return self.outgoing.end(trailers::failed(&Status::WATCH_OVERFLOW));
+            }
+            WatchPayload::Event(event) => match to_api(event) {
+                Ok(event) => event,
+                Err(why) => return self.outgoing.end(trailers::failed(&why)),
+            },
+        };
+        let header = keyspace::header(self.keyspace, self.dispatcher.header_in(term));
+        self.responses.extend(self.stream.on_event(key, event, header));
+    }
+}
+
+impl Drop for WatchBody {
+    fn drop(&mut self) {
+        self.dispatcher.metrics().counted.streams.dec();
+        self.stream.keys().for_each(|key| self.dispatcher.close(key));
+    }
+}
+
+/// The timer for progress notifications. Jitter keeps streams that were opened together from firing together.
+fn ticks(interval: Duration) -> Interval {
+    let tenth = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX) / 10;
+    let period = interval + Duration::from_millis(clock::random().checked_rem(tenth).unwrap_or(0));
+    let mut ticks = interval_at(Instant::now() + period, period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+/// Formats a watch's cancel reason. Clients match the full gRPC error text to decide whether to get a new token.
+fn ended(why: Status) -> Status {
+    let code = match why.code {
+        Code::PermissionDenied => "PermissionDenied",
+        Code::Unauthenticated => "Unauthenticated",
+        Code::InvalidArgument => "InvalidArgument",
+        _ => return why,
+    };
+    Status { code: why.code, text: format!("rpc error: code = {code} desc = {}", why.text).into() }
+}
+
+/// Converts the lane's watch event to the etcd API's.
+fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
+    Ok(match event {
+        event::WatchEvent::Opened { revision } => WatchEvent::Opened { revision },
+        event::WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
+            let encoded = Arc::new(EncodedEvents::new(&batches));
+            WatchEvent::Changes { revision, encoded }
+        }
+        // This API opens no watch on another service.
+        event::WatchEvent::Changes { changes: WatchChanges::Counter(_), .. } => {
+            return Err(Status::WRONG_ANSWER);
+        }
+        event::WatchEvent::Compacted { oldest } => WatchEvent::Compacted { oldest },
+        event::WatchEvent::Error(why) => match end_of_stream(why) {
+            Some(why) => return Err(why),
+            None => WatchEvent::Ended(ended(why.into())),
+        },
+        event::WatchEvent::Progress { revision, all } => WatchEvent::Progress { revision, all },
+    })
+}

@@ -1,0 +1,145 @@
+//! Reads the request messages of a streaming call.
+//!
+//! Data is moved out of the HTTP/2 library as soon as it arrives, so that all of it is charged to the caller. The
+//! flow-control window is reopened only when the service has taken every whole message.
+
+use super::frame::{self, MessageRules};
+use super::status::refusal;
+use crate::transport::budget::pool::Charge;
+use api::etcd::error::Status;
+use bytes::Bytes;
+use h2::RecvStream;
+use http_body::{Body, Frame};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+
+/// The request messages of one call. The call's task fills it, and its service takes from a clone.
+#[derive(Clone, Debug)]
+pub(super) struct MessageStream(Arc<Mutex<Input>>);
+
+#[derive(Debug)]
+struct Input {
+    /// `None` after the end or an error.
+    source: Option<RecvStream>,
+    rules: MessageRules,
+    buffer: Vec<u8>,
+    /// Bytes at the start of `buffer` that were taken.
+    taken: usize,
+    charge: Charge,
+    error: Option<Status>,
+    service: Option<Waker>,
+}
+
+impl MessageStream {
+    /// `charge` follows the size of the buffer.
+    pub(super) fn new(source: RecvStream, rules: MessageRules, charge: Charge) -> Self {
+        let (source, buffer) = (Some(source), Vec::new());
+        let input = Input { source, rules, buffer, taken: 0, charge, error: None, service: None };
+        Self(Arc::new(Mutex::new(input)))
+    }
+
+    /// Buffers what arrives while `call` runs.
+    pub(super) async fn fill_during<T>(&self, call: impl Future<Output = T>) -> T {
+        let mut call = std::pin::pin!(call);
+        poll_fn(|context| {
+            self.lock().fill(context);
+            call.as_mut().poll(context)
+        })
+        .await
+    }
+
+    /// The next message, decompressed.
+    pub(super) fn poll_message(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Bytes, Status>>> {
+        let mut input = self.lock();
+        match input.take() {
+            Ok(Some(message)) => Poll::Ready(Some(Ok(message))),
+            Ok(None) if input.source.is_none() => Poll::Ready(input.error.take().map(Err)),
+            Ok(None) => {
+                input.release_window();
+                if !input.service.as_ref().is_some_and(|it| it.will_wake(context.waker())) {
+                    input.service = Some(context.waker().clone());
+                }
+                Poll::Pending
+            }
+            Err(why) => {
+                input.close();
+                Poll::Ready(Some(Err(why)))
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Input> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Input {
+    fn fill(&mut self, context: &mut Context<'_>) {
+        while let Some(source) = &mut self.source
+            && let Poll::Ready(piece) = source.poll_data(context)
+        {
+            match piece {
+                Some(Ok(piece)) => match self.charge.try_resize(self.buffer.len() + piece.len()) {
+                    Ok(()) => self.buffer.extend_from_slice(&piece),
+                    Err(why) => {
+                        self.close();
+                        self.error = Some(why);
+                    }
+                },
+                Some(Err(_)) | None => self.source = None,
+            }
+            if let Some(service) = self.service.take()
+                && !service.will_wake(context.waker())
+            {
+                service.wake();
+            }
+        }
+    }
+
+    /// Takes the first message, if it is whole.
+    fn take(&mut self) -> Result<Option<Bytes>, Status> {
+        let rest = self.buffer.get(self.taken..).unwrap_or_default();
+        let Some(end) = self.rules.end(rest)? else { return Ok(None) };
+        let Some(whole) = rest.get(..end) else { return Ok(None) };
+        let message = self.rules.message(Bytes::copy_from_slice(whole))?;
+        self.taken += end;
+        if self.taken >= self.buffer.len() / 2 {
+            self.buffer = self.buffer.get(self.taken..).unwrap_or_default().to_vec();
+            self.taken = 0;
+            self.charge.resize(self.buffer.len());
+        }
+        Ok(Some(message))
+    }
+
+    fn release_window(&mut self) {
+        if let Some(window) = self.source.as_mut().map(RecvStream::flow_control)
+            && let used @ 1.. = window.used_capacity()
+        {
+            let _ = window.release_capacity(used);
+        }
+    }
+
+    fn close(&mut self) {
+        (self.source, self.buffer, self.taken) = (None, Vec::new(), 0);
+        self.charge.resize(0);
+    }
+}
+
+/// tonic reads the messages without compression.
+impl Body for MessageStream {
+    type Data = Bytes;
+    type Error = tonic::Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, tonic::Status>>> {
+        let framed = |message: Result<Bytes, Status>| frame::framed(&message?).map(Frame::data);
+        self.poll_message(context).map(|next| next.map(|it| framed(it).map_err(refusal)))
+    }
+}

@@ -1,0 +1,40 @@
+//! Detects calls that require a leader. They are rejected when there has been none for longer than an election takes.
+
+use super::deadline;
+use crate::auth::dispatcher::Dispatcher;
+use api::etcd::error::Status;
+use http::{HeaderMap, HeaderName};
+use tokio::time::Instant;
+
+/// etcd's name of that header.
+const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+
+/// Whether the call requires a leader.
+pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+    headers.get(&HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true")
+}
+
+/// Waits until a leader is known, for as long as the call and the leaderless timeout allow.
+pub(super) async fn wait(dispatcher: &Dispatcher, deadline: Option<Instant>) -> Result<(), Status> {
+    tokio::select! {
+        () = dispatcher.leader_known() => Ok(()),
+        () = dispatcher.leader_lost(None) => Err(Status::NO_LEADER),
+        () = deadline::until(deadline) => Err(deadline::exceeded()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::HeaderValue;
+
+    #[test]
+    fn only_true_wants_a_leader() {
+        let wanted = |value| {
+            let value = HeaderValue::from_static(value);
+            is_wanted(&HeaderMap::from_iter([(HAS_LEADER, value)]))
+        };
+        assert!(wanted("true"));
+        assert!(!wanted("false") && !wanted("") && !is_wanted(&HeaderMap::new()));
+    }
+}

@@ -1,0 +1,557 @@
+//! Serves one HTTP/2 connection in one task: accepts calls, submits the hot ones to the lane in batches and sends the
+//! responses.
+
+use crate::transport::identity::ClientIdentity;
+use crate::transport::client_socket::ClientSocket;
+use crate::frontend::grpc::content;
+use super::count::{CallCounter, KV, WATCH};
+use crate::frontend::grpc::deadline;
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::frame::MessageRules;
+use crate::transport::http2::keepalives::Keepalives;
+use crate::frontend::etcd::kv::leases;
+use crate::frontend::grpc::leader;
+use crate::frontend::etcd::lease::{LeaseScope, wrong_keyspace_error};
+use crate::auth::call::CallMetadata;
+use super::relay::Relay;
+use super::response::{UnaryReply, take_in_time};
+use crate::transport::budget::share::{Budgets, Share, Shares};
+use crate::transport::traffic::Traffic;
+use crate::frontend::grpc::trailers;
+use super::unary::{MessageReader, Method, Read, UnaryCall};
+use crate::transport::http2::watchdog::Watchdog;
+use crate::config::bounds::CALL_BYTES;
+use crate::config::Keepalive;
+use crate::lane::event_loop::Execution;
+use crate::lane::item::InboxItem;
+use crate::lane::responses::{LaneResponse, Replies};
+use api::etcd::error::{Code, Status};
+use base::RequestId;
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
+use futures_util::stream::{FuturesUnordered, Stream};
+use h2::server::SendResponse;
+use h2::{Reason, RecvStream};
+use http::Request;
+use node::event::Caller;
+use std::collections::HashMap;
+use std::future::{poll_fn, ready};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::task::unconstrained;
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
+use tonic::service::Routes;
+use tracing::debug;
+
+/// How often to check for cancelled calls. Deadlines are timed separately.
+const SWEEP: Duration = Duration::from_millis(100);
+
+/// Size of the buffer from which small responses are split off.
+const BUFFER_BYTES: usize = 16 << 10;
+
+/// Larger responses are sent with flow control.
+const SMALL_BYTES: usize = CALL_BYTES;
+
+/// How long a connection stays open without a known caller, and how long its calls may take after that.
+const STRANGER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Calls that need no authentication.
+const UNAUTHENTICATED_PATHS: [&str; 2] =
+    ["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/"];
+
+/// State shared by all connections.
+#[derive(Clone, Debug)]
+pub(super) struct ServiceContext {
+    pub(super) dispatcher: Dispatcher,
+    pub(super) routes: Routes,
+    pub(super) count: CallCounter,
+    pub(super) budgets: Arc<Budgets>,
+    /// The runtime for connections with watches.
+    pub(super) watch_runtime: Handle,
+    pub(super) keepalive: Keepalive,
+}
+
+/// The result of work that spans several turns of the connection.
+enum Slow {
+    /// A call was read, or its client has gone.
+    Read(UnaryCall, Read),
+    /// A call that waited for a leader or a slot was admitted or rejected.
+    Admitted(UnaryCall, Result<(Box<node::event::Request>, usize), Status>),
+    /// A response that took several turns was sent or cancelled.
+    Answered(Method, Code),
+    /// A call was served by the routes.
+    Relayed,
+    /// These requests may be submitted, because all earlier calls have started.
+    Next(Vec<InboxItem>),
+}
+
+type SlowFuture = Pin<Box<dyn Future<Output = Slow> + Send>>;
+
+/// One HTTP/2 client connection.
+pub(super) struct Connection {
+    shared: ServiceContext,
+    client: ClientIdentity,
+    http2: h2::server::Connection<ClientSocket, Bytes>,
+    keepalives: Keepalives,
+    traffic: Arc<Traffic>,
+    shares: Shares,
+    watchdog: Watchdog,
+    /// The first gRPC call closes the connection.
+    pages_only: bool,
+    /// Whether any calls are under way.
+    calls: Arc<AtomicBool>,
+    slow: FuturesUnordered<SlowFuture>,
+    /// Requests of this turn, submitted to the lane as one batch.
+    requests: Vec<InboxItem>,
+    waiting: HashMap<RequestId, UnaryCall>,
+    replies: Arc<Replies>,
+    /// Responses of this turn; kept to reuse the allocation.
+    answered: Vec<(RequestId, LaneResponse)>,
+    buffer: BytesMut,
+    sweep: Pin<Box<Sleep>>,
+    swept: bool,
+    watches: WatchPresence,
+}
+
+/// Whether there are watches on a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum WatchPresence {
+    /// None so far.
+    None,
+    /// The first watch has arrived: the connection must move to the watch runtime.
+    Arrived,
+    /// The connection runs on the watch runtime.
+    Served,
+}
+
+/// Why serving on the current runtime ended.
+enum ServeOutcome {
+    Over,
+    Moves,
+}
+
+impl Connection {
+    /// The connection records in `calls` whether any call is active.
+    pub(super) fn new(
+        shared: ServiceContext,
+        client: ClientIdentity,
+        mut http2: h2::server::Connection<ClientSocket, Bytes>,
+        (calls, traffic): (Arc<AtomicBool>, Arc<Traffic>),
+        pages_only: bool,
+    ) -> Self {
+        let waiting = shared.dispatcher.metrics().counted.replies.clone();
+        if !pages_only && !shared.dispatcher.authenticator().is_enabled() {
+            traffic.identify();
+        }
+        Self {
+            keepalives: Keepalives::new(http2.ping_pong(), shared.keepalive),
+            shares: Shares::new(Arc::clone(&shared.budgets), client.from, Arc::clone(&traffic)),
+            traffic,
+            watchdog: Watchdog::new(),
+            pages_only,
+            shared,
+            client,
+            calls,
+            http2,
+            slow: FuturesUnordered::new(),
+            requests: Vec::new(),
+            waiting: HashMap::new(),
+            replies: Arc::new(Replies::counted(waiting)),
+            answered: Vec::new(),
+            buffer: BytesMut::new(),
+            sweep: Box::pin(sleep_until(Instant::now())),
+            swept: true,
+            watches: WatchPresence::None,
+        }
+    }
+
+    /// Serves until the connection closes or, after `closing`, until active calls finish. Returns the connection when
+    /// its first watch arrives, so that it can move to the watch runtime.
+    pub(super) async fn serve(mut self, closing: impl Future<Output = ()>) -> Option<Self> {
+        let revoked = self.client.revoked();
+        let traffic = Arc::clone(&self.traffic);
+        let unidentified = async {
+            sleep(STRANGER_TIMEOUT).await;
+            !traffic.is_identified()
+        };
+        let ending = tokio::select! {
+            biased;
+            ending = poll_fn(|context| self.poll(context)) => ending,
+            () = revoked => ServeOutcome::Over,
+            () = closing => {
+                self.http2.graceful_shutdown();
+                poll_fn(|context| self.poll(context)).await
+            }
+            true = unidentified => {
+                self.http2.graceful_shutdown();
+                let drained = timeout(STRANGER_TIMEOUT, poll_fn(|context| self.poll(context)));
+                drained.await.unwrap_or(ServeOutcome::Over)
+            }
+        };
+        match ending {
+            ServeOutcome::Over => None,
+            ServeOutcome::Moves => {
+                self.watches = WatchPresence::Served;
+                Some(self)
+            }
+        }
+    }
+
+    /// Does all work that is ready. Sending after the library was polled wakes this task again, so no output is
+    /// stranded.
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<ServeOutcome> {
+        self.take_answers(context);
+        loop {
+            match self.http2.poll_accept(context) {
+                Poll::Ready(Some(Ok((request, respond)))) => self.begin(request, respond, context),
+                Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(ServeOutcome::Over),
+                Poll::Pending => break,
+            }
+        }
+        self.calls.store(self.http2.has_streams(), Ordering::Relaxed);
+        if self.traffic.maybe_resume() {
+            context.waker().wake_by_ref();
+        }
+        self.queue();
+        if self.watches == WatchPresence::Arrived {
+            return Poll::Ready(ServeOutcome::Moves);
+        }
+        while let Poll::Ready(Some(done)) = Pin::new(&mut self.slow).poll_next(context) {
+            match done {
+                Slow::Read(call, read) => self.on_read(call, read),
+                Slow::Admitted(call, Ok((request, bytes))) => self.enqueue(call, *request, bytes),
+                Slow::Admitted(call, Err(why)) => self.refuse(call, &why),
+                Slow::Answered(method, code) => self.shared.count.hot(method, code),
+                Slow::Relayed => {}
+                Slow::Next(requests) => {
+                    self.requests.extend(requests);
+                    self.submit();
+                }
+            }
+        }
+        self.submit();
+        self.poll_sweep(context);
+        if self.watchdog.poll_stalled(context, &self.traffic, &self.shares).is_ready() {
+            debug!(from = %self.client.from, "closed the connection of a client that does not read");
+            return Poll::Ready(ServeOutcome::Over);
+        }
+        self.keepalives.poll_gone(context).map(|()| ServeOutcome::Over)
+    }
+
+    fn begin(
+        &mut self,
+        request: Request<RecvStream>,
+        mut respond: SendResponse<Bytes>,
+        context: &mut Context<'_>,
+    ) {
+        let (parts, body) = request.into_parts();
+        if content::is_page(&parts) {
+            let share = self.shares.of_stranger();
+            let page = self.relay_for(share, respond).page(parts);
+            return self.slow.push(Box::pin(page.map(|()| Slow::Relayed)));
+        }
+        if self.pages_only {
+            return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
+        }
+        if let Err((http, why)) = content::check(&parts) {
+            let _ = respond.send_response(trailers::not_grpc(http, &why), true);
+            return self.shared.count.other("", why.code as i32);
+        }
+        let common_name = self.client.common_name.as_deref();
+        let caller = self.shared.dispatcher.authenticator().caller(&parts.headers, common_name);
+        let (path, headers) = (parts.uri.path(), &parts.headers);
+        let caller = match caller {
+            Ok(caller) => caller,
+            // An invalid token must not prevent a client from getting a new one.
+            Err(_) if UNAUTHENTICATED_PATHS.iter().any(|open| path.starts_with(open)) => {
+                Caller::Anonymous
+            }
+            Err(why) => {
+                self.shared.dispatcher.audit_stranger(path, self.client.from, &why);
+                return self.refuse_unread(path, respond, &why);
+            }
+        };
+        let share = self.share_of(&caller);
+        let Some(method) = Method::of(path) else {
+            return self.relay(caller, share, Request::from_parts(parts, body), respond);
+        };
+        let parsed = CallMetadata::of((caller, Some(self.client.from)), headers).and_then(|it| {
+            let rules = MessageRules::of(headers, share.message_bytes_max)?;
+            Ok((it, deadline::deadline(headers)?, rules))
+        });
+        let (metadata, deadline, rules) = match parsed {
+            Ok(parsed) => parsed,
+            Err(why) => return self.refuse_unread(path, respond, &why),
+        };
+        let call = UnaryCall {
+            method,
+            metadata,
+            deadline,
+            respond,
+            leases: Vec::new(),
+            wants_leader: leader::is_wanted(headers),
+            charge: share.calls.nothing(),
+            share,
+            large: None,
+            record: None,
+        };
+        self.read(call, MessageReader::new(body, rules, CALL_BYTES), context);
+    }
+
+    fn share_of(&mut self, caller: &Caller) -> Arc<Share> {
+        let user = match caller {
+            Caller::User { name, .. } => Some(name.clone()),
+            _ if self.shared.dispatcher.authenticator().is_enabled() => {
+                return self.shares.of_stranger();
+            }
+            _ => None,
+        };
+        self.traffic.identify();
+        self.shares.of_user(user)
+    }
+
+    /// Refuses a call by its headers.
+    fn refuse_unread(&self, path: &str, mut respond: SendResponse<Bytes>, why: &Status) {
+        let _ = respond.send_response(trailers::refusal(why), true);
+        self.shared.count.other(path, why.code as i32);
+    }
+
+    fn relay_for(&self, share: Arc<Share>, respond: SendResponse<Bytes>) -> Relay {
+        let (routes, dispatcher) = (self.shared.routes.clone(), self.shared.dispatcher.clone());
+        Relay { routes, dispatcher, share, respond }
+    }
+
+    fn relay(
+        &mut self,
+        caller: Caller,
+        share: Arc<Share>,
+        mut request: Request<RecvStream>,
+        respond: SendResponse<Bytes>,
+    ) {
+        request.extensions_mut().insert(caller);
+        request.extensions_mut().insert(self.client.from);
+        if self.watches == WatchPresence::None && request.uri().path() == WATCH {
+            self.watches = WatchPresence::Arrived;
+        }
+        self.queue();
+        let (relay, count) = (self.relay_for(share, respond), self.shared.count.clone());
+        self.slow.push(Box::pin(unconstrained(async move {
+            let path = request.uri().path().to_owned();
+            count.other(&path, relay.call(request).await);
+            Slow::Relayed
+        })));
+    }
+
+    /// Reads the request message, which nearly always arrives with the headers.
+    fn read(&mut self, mut call: UnaryCall, mut reader: MessageReader, context: &mut Context<'_>) {
+        match reader.poll(context, &mut call.charge) {
+            Poll::Ready(read) => self.on_read(call, read),
+            Poll::Pending => self.slow.push(Box::pin(async move {
+                let read = reader.read(&mut call.charge, &call.share, call.deadline).await;
+                Slow::Read(call, read)
+            })),
+        }
+    }
+
+    fn on_read(&mut self, mut call: UnaryCall, read: Read) {
+        let Some(message) = read else {
+            return self.shared.count.hot(call.method, Code::Canceled);
+        };
+        let request = message.and_then(|message| {
+            let bytes = message.len();
+            Ok((call.method.decode_request(&call.metadata, message, &mut call.charge)?, bytes))
+        });
+        match request {
+            Err(why) => {
+                let path = format!("{KV}{}", call.method.name());
+                self.shared.dispatcher.audit_stranger(&path, self.client.from, &why);
+                self.refuse(call, &why);
+            }
+            Ok((request, bytes)) => self.admit(call, request, bytes),
+        }
+    }
+
+    /// Lets a call wait if it requires a leader, or a slot for a response that may be as large as a keyspace.
+    fn admit(&mut self, mut call: UnaryCall, request: node::event::Request, bytes: usize) {
+        let lacks_leader = call.wants_leader && !self.shared.dispatcher.has_leader();
+        let is_large = request.has_large_response();
+        if is_large && !lacks_leader {
+            call.large = call.share.large.try_take(1);
+        }
+        if !lacks_leader && is_large == call.large.is_some() {
+            return self.enqueue(call, request, bytes);
+        }
+        let dispatcher = self.shared.dispatcher.clone();
+        self.slow.push(Box::pin(async move {
+            let wait = async {
+                if lacks_leader {
+                    leader::wait(&dispatcher, call.deadline).await?;
+                }
+                if is_large {
+                    call.large = Some(take_in_time(&call.share.large, 1, call.deadline).await?);
+                }
+                Ok((Box::new(request), bytes))
+            };
+            let admitted = tokio::select! {
+                admitted = wait => admitted,
+                _ = poll_fn(|context| call.respond.poll_reset(context)) => {
+                    return Slow::Answered(call.method, Code::Canceled);
+                }
+            };
+            Slow::Admitted(call, admitted)
+        }));
+    }
+
+    fn enqueue(&mut self, mut call: UnaryCall, request: node::event::Request, bytes: usize) {
+        call.leases = leases(&request);
+        call.record = self.shared.dispatcher.audit().and_then(|audit| audit.record(&request));
+        let (id, item) = self.shared.dispatcher.prepare(request, bytes, &self.replies);
+        self.requests.push(item);
+        self.wait(id, call);
+    }
+
+    /// Starts calls in the order in which the client sent them, so that a watch sees a put that was sent after it.
+    /// Slow futures are polled in wake order, so requests queue behind them.
+    fn queue(&mut self) {
+        if self.slow.is_empty() {
+            self.submit();
+        } else if !self.requests.is_empty() {
+            let requests = std::mem::take(&mut self.requests);
+            self.slow.push(Box::pin(ready(Slow::Next(requests))));
+        }
+    }
+
+    /// Submits all requests of the turn at once, so that the lane wakes once.
+    fn submit(&mut self) {
+        if self.requests.is_empty() {
+            return;
+        }
+        // Threads of the watch runtime have a lower priority than the lane.
+        let execution = if self.watches == WatchPresence::Served {
+            Execution::Deferred
+        } else {
+            Execution::Inline
+        };
+        self.shared.dispatcher.submit(execution, &mut self.requests);
+        for refused in std::mem::take(&mut self.requests) {
+            if let InboxItem::Request { id, .. } = refused
+                && let Some(call) = self.waiting.remove(&id)
+            {
+                self.refuse(call, &Status::TOO_MANY_REQUESTS);
+            }
+        }
+    }
+
+    fn take_answers(&mut self, context: &mut Context<'_>) {
+        let mut answered = std::mem::take(&mut self.answered);
+        self.replies.take(&mut answered, context.waker());
+        for (id, answered) in answered.drain(..) {
+            // The call may have been cancelled.
+            if let Some(call) = self.waiting.remove(&id) {
+                self.answer(call, answered);
+            }
+        }
+        self.answered = answered;
+    }
+
+    fn answer(&mut self, mut call: UnaryCall, answered: LaneResponse) {
+        let LaneResponse { term, answer } = answered;
+        let header = self.shared.dispatcher.header_in(term);
+        if self.buffer.capacity() == 0 {
+            self.buffer.reserve(BUFFER_BYTES);
+        }
+        let reply = UnaryReply::new(call.method, answer, header);
+        if let Some(record) = &mut call.record {
+            record.end(reply.as_ref().map(drop).map_err(|why| &*why.text));
+        }
+        let reply = match reply {
+            Ok(reply) if reply.bytes() > SMALL_BYTES => {
+                let method = call.method;
+                let sent = async move { Slow::Answered(method, reply.deliver(call).await) };
+                return self.slow.push(Box::pin(sent));
+            }
+            reply => reply,
+        };
+        match reply.and_then(|reply| reply.frame(&mut self.buffer)) {
+            Ok(frame) => {
+                self.shared.count.hot(call.method, Code::Ok);
+                call.reply(frame, self.watchdog.token());
+            }
+            Err(why) if why == Status::LEASE_NOT_FOUND => self.look_for_leases(call),
+            Err(why) => self.refuse(call, &why),
+        }
+    }
+
+    /// Rejects a write with an unknown lease, after checking whether another keyspace has it.
+    fn look_for_leases(&mut self, call: UnaryCall) {
+        let scope = LeaseScope {
+            dispatcher: self.shared.dispatcher.clone(),
+            metadata: call.metadata.clone(),
+        };
+        self.slow.push(Box::pin(async move {
+            let why =
+                wrong_keyspace_error(&scope, &call.leases).await.unwrap_or(Status::LEASE_NOT_FOUND);
+            let answered = Slow::Answered(call.method, why.code);
+            call.refuse(&why);
+            answered
+        }));
+    }
+
+    fn refuse(&self, call: UnaryCall, why: &Status) {
+        self.shared.count.hot(call.method, why.code);
+        call.refuse(why);
+    }
+
+    fn wait(&mut self, id: RequestId, call: UnaryCall) {
+        let now = self.swept.then(Instant::now);
+        let due = now.map_or_else(|| self.sweep.deadline(), |now| now + SWEEP);
+        let earlier = call.deadline.filter(|deadline| *deadline < due);
+        if now.is_some() || earlier.is_some() {
+            self.sweep.as_mut().reset(earlier.unwrap_or(due));
+            self.swept = false;
+        }
+        self.waiting.insert(id, call);
+    }
+
+    /// Periodically removes cancelled and expired calls while any are pending.
+    fn poll_sweep(&mut self, context: &mut Context<'_>) {
+        while !self.swept && self.sweep.as_mut().poll(context).is_ready() {
+            self.swept = true;
+            let now = Instant::now();
+            let ended = self.waiting.extract_if(|_, call| call.ended(now, context));
+            let ended: Vec<_> = ended.collect();
+            for (id, call) in ended {
+                self.shared.dispatcher.forget(id);
+                self.give_up(call, now);
+            }
+            self.rearm(now);
+        }
+    }
+
+    fn give_up(&self, call: UnaryCall, now: Instant) {
+        if call.deadline.is_some_and(|deadline| deadline <= now) {
+            self.refuse(call, &deadline::exceeded());
+        } else {
+            self.shared.count.hot(call.method, Code::Canceled);
+        }
+    }
+
+    fn rearm(&mut self, now: Instant) {
+        if !self.waiting.is_empty() {
+            let deadlines = self.waiting.values().filter_map(|call| call.deadline);
+            let next = deadlines.min().unwrap_or(now + SWEEP).min(now + SWEEP);
+            self.sweep.as_mut().reset(next);
+            self.swept = false;
+        }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.waiting.keys().for_each(|id| self.shared.dispatcher.forget(*id));
+    }
+}

@@ -1,0 +1,328 @@
+//! Serves all calls except the hot ones, by connecting their HTTP/2 streams to tonic's routes or to the Watch
+//! service, and serves pages over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
+
+use crate::frontend::grpc::body::MessageStream;
+use crate::frontend::grpc::content::ENCODING;
+use super::count::{self, KV, WATCH};
+use crate::frontend::grpc::deadline;
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::frame;
+use crate::frontend::grpc::frame::MessageRules;
+use crate::frontend::grpc::status::refusal;
+use crate::frontend::http::http1;
+use crate::frontend::grpc::leader;
+use super::response::take_in_time;
+use crate::transport::http2::send;
+use crate::transport::http2::send::{Patience, guarded};
+use crate::transport::budget::share::Share;
+use crate::frontend::grpc::trailers;
+use super::unary::MessageReader;
+use crate::frontend::etcd::watch;
+use crate::config::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
+use api::etcd::error::{Code, Status};
+use bytes::Bytes;
+use h2::server::SendResponse;
+use h2::{Reason, RecvStream};
+use http::request::Parts;
+use http::{Request, Response};
+use http_body::{Body as _, Frame};
+use http_body_util::Full;
+use node::event::RequestError;
+use std::future::{pending, poll_fn};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::Poll;
+use tokio::time::{Instant, timeout};
+use tonic::body::Body;
+use tonic::service::Routes;
+use tower_service::Service;
+
+/// Unary calls whose responses are large or grow with the data.
+const LARGE: [&str; 7] = [
+    "/etcdserverpb.Lease/LeaseTimeToLive",
+    "/etcdserverpb.Lease/LeaseLeases",
+    "/etcdserverpb.Auth/RoleGet",
+    "/v3electionpb.Election/Leader",
+    "/trimaranpb.Keyspaces/List",
+    "/trimaranpb.Events/Recent",
+    "/metrics",
+];
+
+/// Unary calls that wait for other clients.
+const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
+
+/// Its messages are a few bytes each way. tonic never shrinks a stream's buffer, so larger ones are refused.
+const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+const KEEP_ALIVE_BYTES_MAX: usize = 1 << 10;
+
+/// The memory of a header, in addition to its name and value.
+const HEADER_BYTES: usize = 96;
+
+/// One call or page request, and what is needed to serve it.
+pub(super) struct Relay {
+    pub(super) routes: Routes,
+    pub(super) dispatcher: Dispatcher,
+    pub(super) share: Arc<Share>,
+    pub(super) respond: SendResponse<Bytes>,
+}
+
+/// How the response to a call is charged and sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Shape {
+    /// Small messages, which the charge for the call covers until they have their own.
+    Small,
+    /// One message that needs a slot until its size is known.
+    Large,
+    /// Any number of messages of any size.
+    Stream,
+}
+
+impl Relay {
+    /// Serves a gRPC call until it completes or is cancelled. Returns its gRPC code.
+    pub(super) async fn call(mut self, request: Request<RecvStream>) -> i32 {
+        let outcome = self.read_and_serve(request).await;
+        outcome.unwrap_or_else(|why| {
+            // The client may have disconnected.
+            let _ = self.respond.send_response(trailers::refusal(&why), true);
+            why.code as i32
+        })
+    }
+
+    /// Serves a page, such as health or metrics.
+    pub(super) async fn page(mut self, parts: Parts) {
+        let (dispatcher, shape) = (self.dispatcher.clone(), shape(parts.uri.path(), "unary"));
+        let outcome = async {
+            let _charge = self.share.calls.try_charge(CALL_BYTES + head_bytes(&parts))?;
+            let page = async { http1::page(&parts, &dispatcher).await.map(Body::new) };
+            self.respond(page, shape, None, pending()).await
+        };
+        let outcome = outcome.await;
+        if let Err(why) = outcome {
+            let refusal = trailers::not_grpc(http::StatusCode::TOO_MANY_REQUESTS, &why);
+            let _ = self.respond.send_response(refusal, true);
+        }
+    }
+
+    /// An error has not been sent yet.
+    async fn read_and_serve(&mut self, request: Request<RecvStream>) -> Result<i32, Status> {
+        let (mut parts, body) = request.into_parts();
+        let path = parts.uri.path();
+        let deadline = deadline::deadline(&parts.headers)?;
+        let kind = count::kind(path).ok_or_else(|| unknown(path))?;
+        let mut rules = MessageRules::of(&parts.headers, self.share.message_bytes_max)?;
+        if path == KEEP_ALIVE {
+            rules.bytes_max = KEEP_ALIVE_BYTES_MAX;
+        }
+        let shape = shape(path, kind);
+        let (pool, bytes) = match kind == "unary" && !WAITING.contains(&path) {
+            true => (&self.share.calls, CALL_BYTES),
+            false => (&self.share.streams, STREAM_BYTES),
+        };
+        let _charge = pool.try_charge(bytes + head_bytes(&parts))?;
+        let mut input = pool.nothing();
+        parts.headers.remove(ENCODING);
+        parts.extensions.insert(Arc::clone(&self.share));
+        let (dispatcher, mut routes) = (self.dispatcher.clone(), self.routes.clone());
+        let route = move |request: Request<Body>| async move {
+            let Ok(response) = routes.call(request).await;
+            response
+        };
+        let demands = Demands::of(&parts, deadline);
+        if kind == "bidi_stream" {
+            let messages = MessageStream::new(body, rules, input);
+            let request = Request::from_parts(parts, messages.clone());
+            let watches = Arc::clone(&self.share.watches);
+            let answer = async {
+                match demands.watches {
+                    true => watch::serve(&dispatcher, &watches, request),
+                    false => route(request.map(Body::new)).await,
+                }
+            };
+            return messages.fill_during(self.serve(answer, shape, demands)).await;
+        }
+        let reader = MessageReader::new(body, rules, 0);
+        let Some(message) = reader.read(&mut input, &self.share, deadline).await else {
+            return Ok(Code::Canceled as i32);
+        };
+        if let (Err(why), Some(from)) = (&message, parts.extensions.get()) {
+            dispatcher.audit_stranger(parts.uri.path(), *from, why);
+        }
+        let body = Body::new(Full::new(frame::framed(&message?)?));
+        self.serve(route(Request::from_parts(parts, body)), shape, demands).await
+    }
+
+    /// Waits for a leader if the call requires one, and responds with `answer`.
+    async fn serve(
+        &mut self,
+        answer: impl Future<Output = Response<Body>>,
+        shape: Shape,
+        Demands { deadline, wants_leader, watches, goes_on }: Demands,
+    ) -> Result<i32, Status> {
+        let dispatcher = self.dispatcher.clone();
+        // A watch begins without a leader, so that it misses nothing that is written once there is one.
+        if wants_leader && !watches {
+            tokio::select! {
+                known = leader::wait(&dispatcher, deadline) => known?,
+                _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
+            }
+        }
+        let cut_off = cut_off(&dispatcher, wants_leader && !goes_on, watches);
+        self.respond(answer, shape, deadline, cut_off).await
+    }
+
+    /// Sends the response with flow control until it ends or `cut_off` completes.
+    async fn respond(
+        &mut self,
+        answer: impl Future<Output = Response<Body>>,
+        mut shape: Shape,
+        deadline: Option<Instant>,
+        cut_off: impl Future<Output = Status>,
+    ) -> Result<i32, Status> {
+        let (share, mut cut_off) = (&*self.share, pin!(cut_off));
+        let answer = async {
+            let slot = match shape {
+                Shape::Large => Some(take_in_time(&share.large, 1, deadline).await?),
+                Shape::Small | Shape::Stream => None,
+            };
+            Ok::<_, Status>((answer.await, slot))
+        };
+        let (response, mut slot) = tokio::select! {
+            answer = answer => answer?,
+            _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
+            () = deadline::until(deadline) => return Err(deadline::exceeded()),
+            why = &mut cut_off => return Err(why),
+        };
+        let patience =
+            if shape == Shape::Stream { Patience::UntilScarce } else { Patience::Limited };
+        let sent = async {
+            // tonic reports its errors in a trailers-only response.
+            let (parts, mut body) = response.into_parts();
+            let (ends, code) = (body.is_end_stream(), trailers::code(&parts.headers));
+            let mut stream = self.respond.send_response(Response::from_parts(parts, ()), ends)?;
+            if ends {
+                return Ok(code);
+            }
+            loop {
+                let frame = tokio::select! {
+                    frame = next_frame(&mut body, share, shape) => frame,
+                    reset = poll_fn(|context| stream.poll_reset(context)) => return Err(reset?.into()),
+                    why = &mut cut_off => {
+                        return stream.send_trailers(trailers::failed(&why)).map(|()| why.code as i32);
+                    }
+                };
+                match frame.map(|frame| frame.map(Frame::into_data)) {
+                    Some(Ok(Ok(data))) => {
+                        // Only the end of the response follows a large message.
+                        if slot.take().is_some() {
+                            shape = Shape::Small;
+                        }
+                        send::send(&mut stream, data, share, patience).await?;
+                    }
+                    Some(Ok(Err(other))) => {
+                        let trailers = other.into_trailers().unwrap_or_default();
+                        let code = trailers::code(&trailers);
+                        return stream.send_trailers(trailers).map(|()| code);
+                    }
+                    Some(Err(_)) => {
+                        stream.send_reset(Reason::INTERNAL_ERROR);
+                        return Ok(Code::Internal as i32);
+                    }
+                    None => return stream.send_data(Bytes::new(), true).map(|()| code),
+                }
+            }
+        };
+        Ok(sent.await.unwrap_or(Code::Canceled as i32))
+    }
+}
+
+/// What a call's path and headers ask for.
+#[derive(Clone, Copy, Debug)]
+struct Demands {
+    deadline: Option<Instant>,
+    wants_leader: bool,
+    watches: bool,
+    /// A write that has started must not be reported as having had no effect.
+    goes_on: bool,
+}
+
+impl Demands {
+    fn of(parts: &Parts, deadline: Option<Instant>) -> Self {
+        let (path, wants_leader) = (parts.uri.path(), leader::is_wanted(&parts.headers));
+        Self { deadline, wants_leader, watches: path == WATCH, goes_on: path.starts_with(KV) }
+    }
+}
+
+fn shape(path: &str, kind: &str) -> Shape {
+    match kind {
+        "unary" if LARGE.contains(&path) => Shape::Large,
+        "unary" => Shape::Small,
+        _ if path == KEEP_ALIVE => Shape::Small,
+        _ => Shape::Stream,
+    }
+}
+
+/// The memory of a request's path and headers, which header compression can make much larger than on the wire.
+fn head_bytes(parts: &Parts) -> usize {
+    let headers = parts.headers.iter();
+    let headers = headers.map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len());
+    headers.sum::<usize>() + parts.uri.path_and_query().map_or(0, |path| path.as_str().len())
+}
+
+/// The next frame of a response, with its memory charged. Its size is unknown until it exists, so one that may be large
+/// is only built while the caller has memory left.
+async fn next_frame(
+    body: &mut Body,
+    share: &Share,
+    shape: Shape,
+) -> Option<Result<Frame<Bytes>, tonic::Status>> {
+    let memory = &share.output.account;
+    let late = || Some(Err(refusal(Status::TIMED_OUT)));
+    let wait_for = |bytes: usize| async move {
+        match shape {
+            Shape::Stream => memory.take(bytes).await.is_some(),
+            Shape::Small | Shape::Large => {
+                timeout(TRANSFER_TIMEOUT, memory.take(bytes)).await.is_ok()
+            }
+        }
+    };
+    let frame = loop {
+        let polled = poll_fn(|context| match shape != Shape::Small && memory.is_full() {
+            true => Poll::Ready(None),
+            false => Pin::new(&mut *body).poll_frame(context).map(Some),
+        });
+        match polled.await {
+            Some(Some(Ok(frame))) => break frame,
+            Some(end) => return end,
+            None if wait_for(1).await => {}
+            None => return late(),
+        }
+    };
+    let bytes = frame.data_ref().map_or(0, Bytes::len).min(memory.item_max());
+    let mut charge = share.output.nothing();
+    if shape != Shape::Small {
+        charge.resize(bytes);
+    }
+    while charge.try_resize(bytes).is_err() {
+        if !wait_for(bytes).await {
+            return late();
+        }
+    }
+    Some(Ok(frame.map_data(|data| guarded(data, charge))))
+}
+
+/// Completes when a call must be aborted: it requires a leader and the leaderless timeout has passed, or it is a
+/// watch and the server is stopping.
+async fn cut_off(dispatcher: &Dispatcher, wants_leader: bool, watches: bool) -> Status {
+    tokio::select! {
+        () = dispatcher.leader_lost(watches.then(Instant::now)), if wants_leader => Status::NO_LEADER,
+        () = dispatcher.closing(), if watches => RequestError::Stopped.into(),
+        else => pending().await,
+    }
+}
+
+/// etcd's error for an unknown method.
+fn unknown(path: &str) -> Status {
+    let (service, method) = path.trim_start_matches('/').rsplit_once('/').unwrap_or((path, ""));
+    let why = format!("unknown method {method} for service {service}");
+    Status { code: Code::Unimplemented, text: why.into() }
+}

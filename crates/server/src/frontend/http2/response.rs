@@ -1,0 +1,268 @@
+//! Builds and sends the responses to hot calls. Large ones are encoded only once budget is available, and sent with
+//! flow control. Until then they share keys and values with the store.
+
+use crate::transport::budget::{Account, Reservation};
+use crate::frontend::grpc::deadline;
+use crate::frontend::grpc::frame::{HEAD_BYTES, head, outgoing};
+use super::pieces::{self, Pieces};
+use crate::transport::http2::send::{Patience, guarded, send};
+use crate::frontend::grpc::trailers;
+use super::unary::{Method, UnaryCall};
+use crate::config::bounds::TRANSFER_TIMEOUT;
+use api::etcd::kv::response as answer;
+use api::etcd::error::{Code, Status};
+use api::etcd::header::{Header, pair, signed};
+use base::limits::RANGE_PAIRS_AT_ONCE;
+use bytes::{Bytes, BytesMut};
+use kv::scan::Scan;
+use node::event::{Answer, Response};
+use prost::Message;
+use proto::etcdserverpb as wire;
+use proto::mvccpb::KeyValue;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep};
+
+/// The size of the parts in which a streamed range is read.
+const PART_BYTES: u64 = 256 << 10;
+
+/// How long a call that has changed nothing waits for budget.
+const BUDGET_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The response to a hot call.
+pub(super) enum UnaryReply {
+    Range(wire::RangeResponse),
+    Put(wire::PutResponse),
+    DeleteRange(wire::DeleteRangeResponse),
+    Txn(wire::TxnResponse),
+    /// A range that is read while it is sent.
+    Scan(Box<Scan>, Header),
+}
+
+impl UnaryReply {
+    /// Converts the lane's response to the method's wire type.
+    pub(super) fn new(method: Method, answer: Response, header: Header) -> Result<Self, Status> {
+        let reply = match answer {
+            Response::Service(Answer::Kv(reply)) => reply,
+            Response::Service(Answer::Scan(scan)) => return Ok(Self::Scan(scan, header)),
+            Response::Error(why) => return Err(why.into()),
+            _ => return Err(Status::WRONG_ANSWER),
+        };
+        match method {
+            Method::Range => answer::range(reply, header).map(Self::Range),
+            Method::Put => answer::put(reply, header).map(Self::Put),
+            Method::DeleteRange => answer::delete_range(reply, header).map(Self::DeleteRange),
+            Method::Txn => answer::txn(reply, header).map(Self::Txn),
+        }
+    }
+
+    /// The memory that it occupies while being sent.
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Range(message) => message.encoded_len(),
+            Self::Put(message) => message.encoded_len(),
+            Self::DeleteRange(message) => message.encoded_len(),
+            Self::Txn(message) => message.encoded_len(),
+            Self::Scan(..) => PART_BYTES as usize,
+        }
+    }
+
+    /// Its memory until it is encoded, without the keys and values, which it shares with the store.
+    fn unencoded_bytes(&self) -> usize {
+        let pairs = match self {
+            Self::Range(message) => message.kvs.len(),
+            // Larger ones hold a slot instead.
+            Self::Txn(_) => 2 * RANGE_PAIRS_AT_ONCE,
+            Self::Put(_) | Self::DeleteRange(_) | Self::Scan(..) => 0,
+        };
+        pairs.min(2 * RANGE_PAIRS_AT_ONCE) * size_of::<KeyValue>()
+    }
+
+    /// Encodes the response into `buffer`. Fails for a streamed range.
+    pub(super) fn frame(&self, buffer: &mut BytesMut) -> Result<Bytes, Status> {
+        match self {
+            Self::Range(message) => outgoing(message, buffer),
+            Self::Put(message) => outgoing(message, buffer),
+            Self::DeleteRange(message) => outgoing(message, buffer),
+            Self::Txn(message) => outgoing(message, buffer),
+            Self::Scan(..) => Err(Status::WRONG_ANSWER),
+        }
+    }
+
+    /// Its encoding in pieces; none for a streamed range.
+    fn into_pieces(self) -> Pieces {
+        match self {
+            Self::Range(message) => pieces::of_range(message),
+            Self::Put(message) => pieces::whole(&message),
+            Self::DeleteRange(message) => pieces::of_deletion(message),
+            Self::Txn(message) => pieces::of_txn(message),
+            Self::Scan(..) => Box::new(std::iter::empty()),
+        }
+    }
+
+    /// Sends the response until it is complete or cancelled. Returns the gRPC code.
+    pub(super) async fn deliver(self, mut call: UnaryCall) -> Code {
+        let share = Arc::clone(&call.share);
+        let (bytes, deadline, method) = (self.bytes(), call.deadline, call.method);
+        let unencoded = self.unencoded_bytes();
+        let reserve = async {
+            if let Some(reserved) = share.responses.try_take(bytes) {
+                return Ok(reserved);
+            }
+            let (timeout, why) = match method {
+                Method::Range => (BUDGET_TIMEOUT, budget_exhausted()),
+                // A write has already taken effect and must not appear rejected.
+                _ => (TRANSFER_TIMEOUT, Status::TIMED_OUT),
+            };
+            if call.charge.try_resize(call.charge.bytes() + unencoded).is_err() {
+                return Err(why);
+            }
+            take(&share.responses, bytes, deadline, (timeout, why)).await
+        };
+        let reserved = tokio::select! {
+            biased;
+            reserved = reserve => reserved,
+            _ = poll_fn(|context| call.respond.poll_reset(context)) => return Code::Canceled,
+        };
+        let reserved = match reserved {
+            Ok(reserved) => reserved,
+            Err(why) => {
+                call.refuse(&why);
+                return why.code;
+            }
+        };
+        call.large = None;
+        let outcome = match self {
+            Self::Scan(scan, header) => send_scan(call, *scan, header, reserved.into()).await,
+            // The budget counts only a part of it, so it must not be copied as a whole.
+            huge if bytes > reserved.amount() => {
+                send_pieces(call, bytes, huge.into_pieces(), reserved.into()).await
+            }
+            whole => {
+                let frame = whole.frame(&mut BytesMut::new());
+                drop(whole);
+                match frame {
+                    Ok(frame) => send_whole(call, guarded(frame, reserved)).await,
+                    Err(why) => {
+                        call.refuse(&why);
+                        return why.code;
+                    }
+                }
+            }
+        };
+        outcome.map_or(Code::Canceled, |()| Code::Ok)
+    }
+}
+
+/// Reserves `amount` for a call that has changed nothing, within its deadline and [`BUDGET_TIMEOUT`].
+pub(super) async fn take_in_time(
+    account: &Arc<Account>,
+    amount: usize,
+    deadline: Option<Instant>,
+) -> Result<Reservation, Status> {
+    take(account, amount, deadline, (BUDGET_TIMEOUT, budget_exhausted())).await
+}
+
+async fn take(
+    account: &Arc<Account>,
+    amount: usize,
+    deadline: Option<Instant>,
+    (timeout, timed_out): (Duration, Status),
+) -> Result<Reservation, Status> {
+    let why = tokio::select! {
+        biased;
+        Some(reserved) = account.take(amount) => return Ok(reserved),
+        () = deadline::until(deadline) => deadline::exceeded(),
+        () = sleep(timeout) => timed_out,
+    };
+    account.count_refusal();
+    Err(why)
+}
+
+fn budget_exhausted() -> Status {
+    let text = "etcdserver: too many requests: large answers wait for clients that do not read \
+                them; nothing was changed, try again or ask for less at once";
+    Status { code: Code::ResourceExhausted, text: text.into() }
+}
+
+async fn send_whole(mut call: UnaryCall, frame: Bytes) -> Result<(), h2::Error> {
+    let mut stream = call.begin()?;
+    send(&mut stream, frame, &call.share, Patience::Limited).await?;
+    stream.send_trailers(trailers::ok())
+}
+
+/// Sends a message of `bytes` bytes, and encodes each part only when the client has taken the one before.
+async fn send_pieces(
+    mut call: UnaryCall,
+    bytes: usize,
+    pieces: Pieces,
+    reserved: Arc<Reservation>,
+) -> Result<(), h2::Error> {
+    let mut buffer = match head(bytes) {
+        Ok(head) => head.to_vec(),
+        Err(why) => {
+            call.refuse(&why);
+            return Ok(());
+        }
+    };
+    let mut stream = call.begin()?;
+    for piece in pieces {
+        buffer.extend_from_slice(&piece);
+        if buffer.len() >= PART_BYTES as usize {
+            let part = guarded(std::mem::take(&mut buffer).into(), Arc::clone(&reserved));
+            send(&mut stream, part, &call.share, Patience::Limited).await?;
+            yield_now().await;
+        }
+    }
+    send(&mut stream, guarded(buffer.into(), reserved), &call.share, Patience::Limited).await?;
+    stream.send_trailers(trailers::ok())
+}
+
+/// A message starts with its length, so the range is read twice: once to measure it.
+async fn send_scan(
+    mut call: UnaryCall,
+    mut scan: Scan,
+    header: Header,
+    reserved: Arc<Reservation>,
+) -> Result<(), h2::Error> {
+    // Protobuf allows a message to be encoded in parts; these are in field order.
+    let header = Some(header.at(scan.revision()).wire());
+    let first = wire::RangeResponse { header, ..Default::default() };
+    let (more, count) = (scan.more(), signed(scan.count()));
+    let last = wire::RangeResponse { more, count, ..Default::default() };
+    let mut bytes = first.encoded_len() + last.encoded_len();
+    let mut measured = scan.clone();
+    while let Some(part) = next_part(&mut measured) {
+        bytes += part.encoded_len();
+        yield_now().await;
+    }
+    drop(measured);
+    let head = match head(bytes) {
+        Ok(head) => head,
+        Err(why) => {
+            call.refuse(&why);
+            return Ok(());
+        }
+    };
+    let mut stream = call.begin()?;
+    let mut buffer = BytesMut::with_capacity(HEAD_BYTES + first.encoded_len());
+    buffer.extend_from_slice(&head);
+    first.encode_raw(&mut buffer);
+    while let Some(part) = next_part(&mut scan) {
+        buffer.reserve(part.encoded_len());
+        part.encode_raw(&mut buffer);
+        drop(part);
+        let part = guarded(buffer.split().freeze(), Arc::clone(&reserved));
+        send(&mut stream, part, &call.share, Patience::Limited).await?;
+    }
+    last.encode_raw(&mut buffer);
+    send(&mut stream, buffer.freeze(), &call.share, Patience::Limited).await?;
+    stream.send_trailers(trailers::ok())
+}
+
+fn next_part(scan: &mut Scan) -> Option<wire::RangeResponse> {
+    let kvs: Vec<_> = scan.next_part(PART_BYTES).into_iter().map(pair).collect();
+    (!kvs.is_empty()).then(|| wire::RangeResponse { kvs, ..Default::default() })
+}

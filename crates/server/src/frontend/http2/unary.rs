@@ -1,0 +1,216 @@
+//! The fast path for the four frequent ("hot") unary calls, which bypass tonic.
+
+use crate::transport::budget::Reservation;
+use crate::frontend::grpc::deadline;
+use crate::frontend::grpc::frame::{MessageBuffer, MessageRules, decoded};
+use crate::auth::call::CallMetadata;
+use crate::transport::budget::pool::Charge;
+use crate::transport::http2::send::guarded;
+use crate::transport::budget::share::Share;
+use crate::transport::traffic::Traffic;
+use crate::frontend::grpc::trailers;
+use crate::auth::audit::PendingAudit;
+use crate::config::bounds::TRANSFER_TIMEOUT;
+use api::etcd::error::Status;
+use api::etcd::kv as etcd_api;
+use bytes::Bytes;
+use h2::server::SendResponse;
+use h2::{RecvStream, SendStream};
+use kv::command::Query;
+use node::event::{Body, Request};
+use proto::etcdserverpb::{RequestOp, TxnRequest, request_op};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::time::{Instant, sleep};
+
+/// The memory of a comparison or operation of a transaction, which may be a few bytes on the wire. The charge for the
+/// call covers the first ones.
+const OPERATION_BYTES: usize = 192;
+const FREE_OPERATIONS: usize = 8;
+
+/// The hot calls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Method {
+    Range,
+    Put,
+    DeleteRange,
+    Txn,
+}
+
+impl Method {
+    pub(super) const ALL: [Self; 4] = [Self::Range, Self::Put, Self::DeleteRange, Self::Txn];
+
+    /// The hot call of this path, if it is one.
+    pub(super) fn of(path: &str) -> Option<Self> {
+        let name = path.strip_prefix("/etcdserverpb.KV/")?;
+        Self::ALL.into_iter().find(|method| method.name() == name)
+    }
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Range => "Range",
+            Self::Put => "Put",
+            Self::DeleteRange => "DeleteRange",
+            Self::Txn => "Txn",
+        }
+    }
+
+    /// Decodes the message into a request for the lane. `charge` grows if that costs much more than the message.
+    pub(super) fn decode_request(
+        self,
+        metadata: &CallMetadata,
+        message: Bytes,
+        charge: &mut Charge,
+    ) -> Result<Request, Status> {
+        let ask = match self {
+            Self::Range => etcd_api::range(decoded(message)?).map(in_parts),
+            Self::Put => etcd_api::put(decoded(message)?),
+            Self::DeleteRange => etcd_api::delete_range(decoded(message)?),
+            Self::Txn => {
+                let txn = decoded(message)?;
+                let operations = operations(&txn).saturating_sub(FREE_OPERATIONS);
+                charge.try_resize(charge.bytes() + operations * OPERATION_BYTES)?;
+                etcd_api::txn(txn)
+            }
+        };
+        let request = metadata.kv(ask?);
+        // The lane counts these bytes towards its own limit.
+        if let Body::Write(command) = &request.body {
+            charge.try_resize(charge.bytes() + command.copied_bytes())?;
+        }
+        Ok(request)
+    }
+}
+
+/// The comparisons and operations at all levels. The decoder has limited the depth.
+fn operations(txn: &TxnRequest) -> usize {
+    let count = |operation: &RequestOp| match &operation.request {
+        Some(request_op::Request::RequestTxn(nested)) => 1 + operations(nested),
+        _ => 1,
+    };
+    txn.compare.len() + txn.success.iter().chain(&txn.failure).map(count).sum::<usize>()
+}
+
+/// Allows a large range to be read and sent in parts.
+fn in_parts(mut ask: etcd_api::KvRequest) -> etcd_api::KvRequest {
+    if let etcd_api::KvRequest::Read { query: Query::Range(query), .. } = &mut ask {
+        query.in_parts = true;
+    }
+    ask
+}
+
+/// A hot call that awaits its response.
+#[derive(Debug)]
+pub(super) struct UnaryCall {
+    pub(super) method: Method,
+    pub(super) metadata: CallMetadata,
+    pub(super) deadline: Option<Instant>,
+    pub(super) respond: SendResponse<Bytes>,
+    /// The leases that its puts refer to.
+    pub(super) leases: Vec<i64>,
+    pub(super) wants_leader: bool,
+    pub(super) share: Arc<Share>,
+    /// For the call, its message and a small response.
+    pub(super) charge: Charge,
+    /// Held until the response has its memory, if it may be as large as a keyspace.
+    pub(super) large: Option<Reservation>,
+    /// Its pending audit record.
+    pub(super) record: Option<PendingAudit>,
+}
+
+impl UnaryCall {
+    /// Sends the response headers.
+    pub(super) fn begin(&mut self) -> Result<SendStream<Bytes>, h2::Error> {
+        let mut head = trailers::head();
+        self.metadata.answer(head.headers_mut());
+        self.respond.send_response(head, false)
+    }
+
+    /// Sends a small response, unless the client has disconnected. The library buffers what exceeds the flow-control
+    /// window, and with it the call's charge and the watchdog's `token`.
+    pub(super) fn reply(mut self, frame: Bytes, token: Arc<()>) {
+        if let Ok(mut stream) = self.begin()
+            && stream.send_data(guarded(frame, (self.charge, token)), false).is_ok()
+        {
+            let _ = stream.send_trailers(trailers::ok());
+        }
+    }
+
+    /// Whether the deadline has passed or the client has cancelled the call.
+    pub(super) fn ended(&mut self, now: Instant, context: &mut Context<'_>) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= now)
+            || self.respond.poll_reset(context).is_ready()
+    }
+
+    /// Responds with an error.
+    pub(super) fn refuse(mut self, why: &Status) {
+        if let Some(record) = &mut self.record {
+            record.end(Err(&why.text));
+        }
+        let _ = self.respond.send_response(trailers::refusal(why), true);
+    }
+}
+
+/// Reads the request message of a unary call.
+#[derive(Debug)]
+pub(super) struct MessageReader {
+    body: RecvStream,
+    rules: MessageRules,
+    incoming: MessageBuffer,
+    /// Bytes that are charged in addition to the message.
+    overhead: usize,
+}
+
+/// The message or an error; `None` if the client has disconnected.
+pub(super) type Read = Option<Result<Bytes, Status>>;
+
+impl MessageReader {
+    pub(super) fn new(body: RecvStream, rules: MessageRules, overhead: usize) -> Self {
+        Self { body, rules, incoming: MessageBuffer::default(), overhead }
+    }
+
+    /// Reads up to the end of the stream, releasing flow-control capacity as it goes. `charge` grows with the bytes
+    /// that arrive, never with the length that the client announces.
+    pub(super) fn poll(&mut self, context: &mut Context<'_>, charge: &mut Charge) -> Poll<Read> {
+        while !self.body.is_end_stream() {
+            let Poll::Ready(piece) = self.body.poll_data(context) else {
+                return match charge.try_resize(self.overhead + self.incoming.so_far().len()) {
+                    Ok(()) => Poll::Pending,
+                    Err(why) => Poll::Ready(Some(Err(why))),
+                };
+            };
+            let Some(piece) = piece else { break };
+            let Ok(piece) = piece else { return Poll::Ready(None) };
+            let _ = self.body.flow_control().release_capacity(piece.len());
+            if let Err(why) = self.incoming.push(piece, self.rules) {
+                return Poll::Ready(Some(Err(why)));
+            }
+        }
+        let message = std::mem::take(&mut self.incoming).finish(self.rules);
+        let charged =
+            |message: Bytes| charge.try_resize(self.overhead + message.len()).map(|()| message);
+        Poll::Ready(Some(message.and_then(charged)))
+    }
+
+    /// Reads the rest of the message, unless the client takes too long.
+    pub(super) async fn read(
+        mut self,
+        charge: &mut Charge,
+        share: &Share,
+        deadline: Option<Instant>,
+    ) -> Read {
+        let is_scarce = |it: &Share| it.calls.account.is_scarce() || it.streams.account.is_scarce();
+        let why = tokio::select! {
+            biased;
+            read = poll_fn(|context| self.poll(context, charge)) => return read,
+            () = deadline::until(deadline) => deadline::exceeded(),
+            () = sleep(TRANSFER_TIMEOUT) => deadline::exceeded(),
+            () = share.too_slow(Traffic::read, is_scarce) => {
+                share.calls.account.count_refusal();
+                Status::TOO_MANY_REQUESTS
+            }
+        };
+        Some(Err(why))
+    }
+}

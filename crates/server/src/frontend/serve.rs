@@ -1,0 +1,243 @@
+//! Serves clients: one port for HTTP/1 and HTTP/2, with every limit set here, and a task for each
+//! connection.
+
+use super::etcd::auth;
+use crate::transport::http2::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
+use crate::transport::identity::ClientIdentity;
+use crate::transport::client_socket::ClientSocket;
+use super::http2::connection::{Connection, ServiceContext};
+use super::http2::count::CallCounter;
+use crate::auth::dispatcher::Dispatcher;
+use super::http::http1;
+use crate::transport::http2::pings::Pings;
+use super::http2::routes::routes;
+use crate::transport::budget::share::Budgets;
+use crate::transport::slots::ConnectionSlots;
+use crate::transport::sniff::{SniffedPrefix, WireProtocol};
+use crate::config::Keepalive;
+use crate::transport::listen;
+use crate::os::process::files_max;
+use crate::os::socket::tune_client;
+use bytes::Bytes;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tls::{Security, Stream};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+/// Some small requests fit in a stream's window, and a few of the largest in a
+/// connection's. The library closes a connection whose small unread frames
+/// overrun half of the latter, so it is generous.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+
+/// Requests and watch streams at once on one connection.
+const STREAMS_MAX: u32 = 16_384;
+
+/// Twice the longest token.
+const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
+
+/// A client may give up many requests at once; only a flood closes the connection.
+const RESETS_PENDING_MAX: usize = 4096;
+
+/// The limit on streams reset because of client errors, and on reset streams that are remembered so that their late
+/// frames are not errors.
+const RESETS_OURS_MAX: usize = 1024;
+
+/// The time limit for a new connection's handshake and protocol detection.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The settings of one listening address.
+#[derive(Clone, Debug)]
+pub(crate) struct Endpoint {
+    /// The TLS settings; `None` for plain text.
+    pub(crate) security: Option<Arc<Security>>,
+    /// Only health, metrics and versions.
+    pub(crate) metrics_only: bool,
+}
+
+/// Settings for serving clients.
+#[derive(Debug)]
+pub(crate) struct ServeOptions {
+    /// The runtime for connections with watches.
+    pub(crate) watch_runtime: Handle,
+    pub(crate) keepalive: Keepalive,
+    /// The password of `root` for a cluster without users. No client is served until that user exists.
+    pub(crate) root_password: Option<String>,
+}
+
+/// Serves clients on all sockets until the dispatcher closes and the last one has gone.
+pub(crate) async fn serve(
+    listeners: Vec<(TcpListener, Endpoint)>,
+    dispatcher: Dispatcher,
+    options: ServeOptions,
+) {
+    let (slots, mut closed) = ConnectionSlots::new(files_max(), &dispatcher.metrics().counted);
+    if dispatcher.open_ports().plain_peers {
+        warn!("the peer port has no TLS: anyone who reaches it can act as a node");
+    }
+    let count = CallCounter::new(Arc::clone(dispatcher.metrics()));
+    let ServeOptions { watch_runtime, keepalive, root_password } = options;
+    if let Some(password) = root_password {
+        tokio::select! {
+            () = auth::begin(&dispatcher, password) => {}
+            () = dispatcher.closing() => return,
+        }
+    }
+    let budgets = Arc::new(Budgets::new(&dispatcher.metrics().counted));
+    let shared = ServiceContext {
+        routes: routes(&dispatcher),
+        dispatcher,
+        count,
+        budgets,
+        watch_runtime,
+        keepalive,
+    };
+    let closing = shared.dispatcher.closing();
+    let accepting = listeners.into_iter().map(|(listener, endpoint)| {
+        let (shared, slots) = (shared.clone(), slots.clone());
+        listen::accept(listener, move |socket, from| {
+            let (endpoint, shared, slots) = (endpoint.clone(), shared.clone(), slots.clone());
+            drop(tokio::spawn(serve_connection(socket, from, endpoint, shared, slots)));
+        })
+    });
+    let mut tasks: JoinSet<()> = accepting.collect();
+    if shared.dispatcher.open_ports().unverified_clients {
+        tasks.spawn(auth::warn_when_open(shared.dispatcher.clone()));
+    }
+    closing.await;
+    drop((tasks, slots));
+    let _ = closed.recv().await;
+}
+
+/// Serves one connection until it closes. Its errors affect no other connection.
+async fn serve_connection(
+    socket: TcpStream,
+    from: SocketAddr,
+    endpoint: Endpoint,
+    shared: ServiceContext,
+    slots: ConnectionSlots,
+) {
+    if tune_client(&socket).is_err() {
+        return;
+    }
+    let closing = shared.dispatcher.closing();
+    let sniffed = timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(&endpoint, socket));
+    let sniffed = slots.silent.run(from.ip(), sniffed);
+    let (socket, start, protocol) = tokio::select! {
+        sniffed = sniffed => match sniffed {
+            Some(Ok(Ok(sniffed))) => sniffed,
+            Some(Ok(Err(why))) => return log_tls_failure(&shared.dispatcher, from, &why),
+            // Silent for too long.
+            Some(Err(_)) => return,
+            None => {
+                debug!(%from, "too many pending handshakes: closed one connection");
+                return slots.refuse();
+            }
+        },
+        () = closing => return,
+    };
+    if protocol == WireProtocol::Tls {
+        return warn!(%from, "rejected a TLS client on an http:// listener");
+    }
+    let client = ClientIdentity::of(&socket, from.ip());
+    let metrics = Arc::clone(shared.dispatcher.metrics());
+    let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::new);
+    let pings = Pings::new(shared.keepalive.min_time);
+    let (traffic, is_secure) = (Arc::default(), socket.is_secure());
+    let mut stream = ClientSocket {
+        socket,
+        start,
+        authority,
+        pings,
+        goaway: None,
+        metrics,
+        traffic,
+        slot: None,
+    };
+    if protocol == WireProtocol::Http1 {
+        return tokio::select! {
+            _ = slots.pages.run(from.ip(), http1::serve(stream, shared.dispatcher)) => {}
+            () = client.revoked() => {}
+        };
+    }
+    if !endpoint.metrics_only {
+        stream.slot = slots.client(from.ip());
+        if stream.slot.is_some() {
+            return http2(stream, from, client, shared).await;
+        }
+        warn!(%from, "too many connections: refused a client; raise the limit of open files");
+    }
+    // With TLS, health checks negotiate HTTP/2 too. They must pass when gRPC clients have used up their slots.
+    if endpoint.metrics_only || is_secure {
+        slots.pages.run(from.ip(), http2(stream, from, client, shared)).await;
+    }
+}
+
+/// Performs the TLS handshake, if configured, and detects the protocol.
+async fn accept_and_sniff(
+    endpoint: &Endpoint,
+    socket: TcpStream,
+) -> io::Result<(Stream, SniffedPrefix, WireProtocol)> {
+    let mut socket = tls::accept(endpoint.security.as_deref(), socket).await?;
+    let mut start = SniffedPrefix::default();
+    let protocol = start.read(&mut socket).await?;
+    Ok((socket, start, protocol))
+}
+
+/// Logs certificate errors, but not closed connections.
+fn log_tls_failure(dispatcher: &Dispatcher, from: SocketAddr, why: &io::Error) {
+    if let Some(why) = tls::TlsFailure::of(why) {
+        warn!(%from, %why, "refused a client");
+        if let Some(audit) = dispatcher.audit() {
+            audit.refused_handshake(from.ip(), &why.to_string());
+        }
+    }
+}
+
+/// Serves a connection, and moves it to the watch runtime at its first watch.
+async fn serve_or_migrate(connection: Connection, shared: &ServiceContext) {
+    if let Some(watching) = connection.serve(shared.dispatcher.closing()).await {
+        let closing = shared.dispatcher.closing();
+        // The connection keeps its slot until it ends.
+        drop(shared.watch_runtime.spawn(async move { watching.serve(closing).await.is_some() }));
+    }
+}
+
+/// Serves HTTP/2. A connection without a slot gets only pages.
+async fn http2(
+    stream: ClientSocket,
+    from: SocketAddr,
+    client: ClientIdentity,
+    shared: ServiceContext,
+) {
+    let state = (stream.pings.calls(), Arc::clone(&stream.traffic));
+    let pages_only = stream.slot.is_none();
+    match timeout(HANDSHAKE_TIMEOUT, builder().handshake::<_, Bytes>(stream)).await {
+        Ok(Ok(stream)) => {
+            let connection = Connection::new(shared.clone(), client, stream, state, pages_only);
+            serve_or_migrate(connection, &shared).await
+        }
+        Ok(Err(why)) => debug!(%from, %why, "the HTTP/2 handshake failed"),
+        Err(_) => debug!(%from, "the client sent no HTTP/2 settings"),
+    }
+}
+
+fn builder() -> h2::server::Builder {
+    let mut builder = h2::server::Builder::new();
+    builder
+        .initial_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES_MAX)
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(HEADER_LIST_BYTES_MAX)
+        .max_pending_accept_reset_streams(RESETS_PENDING_MAX)
+        .max_local_error_reset_streams(Some(RESETS_OURS_MAX))
+        .max_concurrent_reset_streams(RESETS_OURS_MAX);
+    builder
+}

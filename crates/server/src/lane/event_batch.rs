@@ -1,0 +1,73 @@
+//! Shares a batch of changes among the watches that receive it. The first connection that needs it encodes it.
+
+use api::etcd::watch::encoded_events::EncodedEvents;
+use kv::command::Changes;
+use std::sync::{Arc, OnceLock};
+
+/// Changes and their lazily computed encoding.
+#[derive(Debug)]
+pub(crate) struct EventBatch {
+    batches: Arc<[Changes]>,
+    encoded: OnceLock<Arc<EncodedEvents>>,
+    /// The memory of `batches` that the history does not share.
+    pub(crate) own_bytes: usize,
+}
+
+impl EventBatch {
+    fn new(batches: Arc<[Changes]>) -> Self {
+        let own = batches.iter().filter(|it| Arc::strong_count(&it.changes) == 1);
+        let own_bytes = own.fold(size_of_val(&*batches), |sum, it| sum + size_of_val(&*it.changes));
+        Self { batches, encoded: OnceLock::new(), own_bytes }
+    }
+
+    pub(crate) fn changes(&self) -> Arc<[Changes]> {
+        Arc::clone(&self.batches)
+    }
+
+    /// The encoded events, computed on first use.
+    pub(crate) fn encoded(&self) -> Arc<EncodedEvents> {
+        let make = || Arc::new(EncodedEvents::new(&self.batches));
+        Arc::clone(self.encoded.get_or_init(make))
+    }
+}
+
+/// Caches the last batch sent. One entry suffices, because watches that share a batch are notified consecutively.
+#[derive(Debug, Default)]
+pub(crate) struct LastBatch(Option<Arc<EventBatch>>);
+
+impl LastBatch {
+    /// The shared batch for these changes.
+    pub(crate) fn of(&mut self, batches: Arc<[Changes]>) -> Arc<EventBatch> {
+        match &self.0 {
+            Some(event_batch) if Arc::ptr_eq(&event_batch.batches, &batches) => {
+                Arc::clone(event_batch)
+            }
+            _ => Arc::clone(self.0.insert(Arc::new(EventBatch::new(batches)))),
+        }
+    }
+
+    /// Clears the cache at the end of a turn.
+    pub(crate) fn end(&mut self) {
+        self.0 = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::Revision;
+
+    #[test]
+    fn those_that_are_told_the_same_share_one_page() {
+        let changes = |revision| -> Arc<[Changes]> {
+            vec![Changes { revision: Revision(revision), changes: Vec::new().into() }].into()
+        };
+        let (one, other) = (changes(7), changes(7));
+        let mut newest = LastBatch::default();
+        let pages = [&one, &one, &other].map(|it| newest.of(Arc::clone(it)));
+        assert!(Arc::ptr_eq(&pages[0], &pages[1]));
+        assert!(!Arc::ptr_eq(&pages[1], &pages[2]), "equal is not the same");
+        assert!(Arc::ptr_eq(&pages[0].encoded(), &pages[1].encoded()), "made once");
+        assert_eq!(pages[2].batches[0].revision, Revision(7));
+    }
+}

@@ -1,0 +1,251 @@
+//! The lane's bounded input queue, drained completely in each turn. A thread that submits little work to an idle lane
+//! runs the turn itself, which saves a wake-up. All other turns run on the lane's thread.
+
+pub(crate) mod turns;
+
+use crate::config::bounds::INBOX_FRAME_BYTES_MAX;
+use crate::error::ServerError;
+use crate::lane::event_loop::{EventLoop, Execution};
+use crate::lane::item::InboxItem;
+use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
+use base::{NodeId, Time};
+use bytes::Bytes;
+use node::event::{Class, Event};
+use std::collections::VecDeque;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Semaphore;
+
+/// Limits for an inline turn. Above them, or under load, the lane's thread is woken, and everything that arrives
+/// until it runs is written, synced and sent as one batch.
+const INLINE_ITEMS_MAX: usize = 4;
+const INLINE_BYTES_MAX: usize = 1 << 10;
+
+/// The request was rejected because the queue is full. It had no effect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Full;
+
+/// The current queue depth.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) struct InboxDepth {
+    pub(crate) requests: usize,
+    pub(crate) request_bytes: usize,
+    /// By [`Class`].
+    pub(crate) frame_bytes: [usize; Class::COUNT],
+}
+
+/// The lane's input queue, which also decides which thread runs the event loop.
+#[derive(Debug)]
+pub(crate) struct Inbox {
+    queue: Mutex<InboxState>,
+    waker: Condvar,
+    /// One byte budget per [`Class`], so that bulk traffic never blocks votes.
+    frame_capacity: [Semaphore; Class::COUNT],
+    /// Locked only by the thread that runs the turn, so never contended.
+    event_loop: Mutex<Option<Driven>>,
+}
+
+/// The event loop and its batch buffer, which is reused across turns.
+#[derive(Debug)]
+struct Driven {
+    event_loop: Box<dyn EventLoop>,
+    batch: VecDeque<InboxItem>,
+}
+
+#[derive(Debug, Default)]
+struct InboxState {
+    items: VecDeque<InboxItem>,
+    requests: usize,
+    request_bytes: usize,
+    frame_bytes: [usize; Class::COUNT],
+    /// A thread is running a turn and will check for new items afterwards.
+    running: bool,
+    /// Set if the lane's thread must be woken. Otherwise it checks the queue before it sleeps.
+    asleep: Option<Sleep>,
+    /// When the event loop is to run if nothing comes.
+    deadline: Option<Time>,
+    /// Whether the lane was under load in the last turn.
+    under_load: bool,
+    /// The event loop's result, until the lane's thread takes it.
+    exit: Option<Result<(), ServerError>>,
+    /// The lane has stopped. New items are dropped, which signals to their callers that no response will come.
+    closed: bool,
+}
+
+/// The lane's thread sleeps.
+#[derive(Clone, Copy, Debug)]
+struct Sleep {
+    /// When it wakes up by itself.
+    until: Option<Time>,
+}
+
+impl InboxState {
+    /// Counts a request against the limits, or rejects it.
+    fn admit(&mut self, item: &InboxItem) -> Result<(), Full> {
+        let bytes = if let InboxItem::Request { bytes, .. } = item { *bytes } else { 0 };
+        let bytes_after = self.request_bytes.saturating_add(bytes);
+        if self.requests >= REQUESTS_MAX || bytes_after > REQUEST_BYTES_IN_FLIGHT_MAX {
+            return Err(Full);
+        }
+        self.requests += 1;
+        self.request_bytes = bytes_after;
+        Ok(())
+    }
+
+    /// Whether a turn would take only microseconds and no further items are expected to batch with it.
+    fn can_run_inline(&self) -> bool {
+        let bytes = self.request_bytes + self.frame_bytes.iter().sum::<usize>();
+        self.items.len() <= INLINE_ITEMS_MAX && bytes <= INLINE_BYTES_MAX && !self.under_load
+    }
+}
+
+impl Inbox {
+    pub(crate) fn new() -> Self {
+        let frame_capacity = [(); Class::COUNT].map(|()| Semaphore::new(INBOX_FRAME_BYTES_MAX));
+        Self {
+            queue: Mutex::default(),
+            waker: Condvar::new(),
+            frame_capacity,
+            event_loop: Mutex::default(),
+        }
+    }
+
+    /// Queues an item that needs no limit because earlier work bounds it: the end of an operation, link, request or
+    /// watch.
+    pub(crate) fn push(&self, item: InboxItem) {
+        self.push_with(Execution::Deferred, item);
+    }
+
+    /// Like [`Self::push`], but may run the turn inline.
+    pub(crate) fn push_with(&self, execution: Execution, item: InboxItem) {
+        let mut queue = self.lock();
+        if !queue.closed {
+            queue.items.push_back(item);
+            self.added(queue, execution);
+        }
+    }
+
+    /// Queues a request unless the queue is full.
+    pub(crate) fn push_request(&self, item: InboxItem) -> Result<(), Full> {
+        let mut queue = self.lock();
+        queue.admit(&item)?;
+        if !queue.closed {
+            queue.items.push_back(item);
+            self.added(queue, Execution::Deferred);
+        }
+        Ok(())
+    }
+
+    /// Queues a batch of requests. Those that do not fit remain in `requests`.
+    pub(crate) fn push_requests(&self, execution: Execution, requests: &mut Vec<InboxItem>) {
+        let mut queue = self.lock();
+        let mut taken = 0;
+        while requests.get(taken).is_some_and(|request| queue.admit(request).is_ok()) {
+            taken += 1;
+        }
+        // Dropping a request responds to it. That is safe under the lock, because responding never takes it.
+        let taken = requests.drain(..taken);
+        if !queue.closed {
+            queue.items.extend(taken);
+            self.added(queue, execution);
+        }
+    }
+
+    /// Queues a frame. Waits for capacity, which applies backpressure to the socket.
+    pub(crate) async fn push_frame(&self, from: NodeId, class: Class, frame: Bytes) {
+        let bytes = u32::try_from(frame.len()).unwrap_or(u32::MAX);
+        if let Some(frame_capacity) = self.frame_capacity.get(class as usize)
+            && let Ok(permit) = frame_capacity.acquire_many(bytes).await
+        {
+            permit.forget();
+        }
+        let mut queue = self.lock();
+        if let Some(waiting) = queue.frame_bytes.get_mut(class as usize) {
+            *waiting += frame.len();
+        }
+        if !queue.closed {
+            queue.items.push_back(InboxItem::Event(Event::Frame { from, frame }));
+            self.added(queue, Execution::Inline);
+        }
+    }
+
+    /// The queue depth, for metrics.
+    pub(crate) fn waits(&self) -> InboxDepth {
+        let queue = self.lock();
+        let InboxState { requests, request_bytes, frame_bytes, .. } = *queue;
+        InboxDepth { requests, request_bytes, frame_bytes }
+    }
+
+    /// Moves everything that waits into `batch`.
+    pub(crate) fn take(&self, batch: &mut VecDeque<InboxItem>) {
+        let mut queue = self.lock();
+        std::mem::swap(&mut queue.items, batch);
+        (queue.requests, queue.request_bytes) = (0, 0);
+        let taken = std::mem::take(&mut queue.frame_bytes);
+        drop(queue);
+        for (frame_capacity, bytes) in self.frame_capacity.iter().zip(taken) {
+            frame_capacity.add_permits(bytes);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, InboxState> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::lane::responses::Responder;
+    use base::KeyspaceId;
+    use base::RequestId;
+    use base::limits::FRAME_BYTES_MAX;
+    use node::event::{Body, Caller, Request};
+    use tokio::sync::oneshot;
+
+    pub(super) fn request(bytes: usize) -> InboxItem {
+        let (answer, _) = oneshot::channel();
+        let request = Request::new(Caller::Node, KeyspaceId::DEFAULT, Body::Status).into();
+        InboxItem::Request { id: RequestId(1), request, bytes, answer: Responder::Caller(answer) }
+    }
+
+    #[test]
+    fn of_asks_that_come_together_those_that_find_no_room_stay() {
+        let inbox = Inbox::new();
+        let mut requests = vec![request(REQUEST_BYTES_IN_FLIGHT_MAX - 1), request(1), request(1)];
+        inbox.push_requests(Execution::Deferred, &mut requests);
+        let mut batch = VecDeque::new();
+        inbox.take(&mut batch);
+        assert_eq!((batch.len(), requests.len()), (2, 1));
+        inbox.push_requests(Execution::Deferred, &mut requests);
+        assert!(requests.is_empty());
+    }
+
+    #[test]
+    fn asks_beyond_the_bound_are_refused_until_the_lane_takes_them() {
+        let inbox = Inbox::new();
+        assert_eq!(inbox.push_request(request(REQUEST_BYTES_IN_FLIGHT_MAX)), Ok(()));
+        assert_eq!(inbox.push_request(request(1)), Err(Full));
+        inbox.push(InboxItem::Stop);
+        let mut batch = VecDeque::new();
+        inbox.take(&mut batch);
+        assert_eq!(batch.len(), 2);
+        assert_eq!(inbox.push_request(request(1)), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn bulk_that_waits_keeps_no_urgent_frame_out() {
+        let inbox = Inbox::new();
+        let large = Bytes::from(vec![0; FRAME_BYTES_MAX]);
+        for _ in 0..2 {
+            inbox.push_frame(NodeId(1), Class::Bulk, large.clone()).await;
+        }
+        let mut third = Box::pin(inbox.push_frame(NodeId(1), Class::Bulk, large));
+        let polled = tokio::select! { biased; () = &mut third => true, () = async {} => false };
+        assert!(!polled, "bulk beyond the bound waits");
+        inbox.push_frame(NodeId(1), Class::Urgent, Bytes::from_static(b"vote")).await;
+        let mut batch = VecDeque::new();
+        inbox.take(&mut batch);
+        assert_eq!(batch.len(), 3);
+        third.await;
+    }
+}

@@ -1,0 +1,334 @@
+//! Decides which thread runs the event loop: the calling thread if the loop is idle and the request is small,
+//! otherwise the lane's own thread.
+
+use super::{Driven, Inbox, InboxState, Sleep};
+use crate::os::clock;
+use crate::error::ServerError;
+use crate::lane::event_loop::{EventLoop, Execution, LoopControl};
+use base::Time;
+use std::collections::VecDeque;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::thread::panicking;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+impl Inbox {
+    /// Handles a new item: if the loop is idle, runs a turn inline or wakes the lane's thread. Only the first item of
+    /// a batch does either.
+    pub(super) fn added(&self, mut queue: MutexGuard<'_, InboxState>, execution: Execution) {
+        if queue.running || queue.asleep.is_none() || queue.items.is_empty() {
+            return;
+        }
+        if execution == Execution::Inline && queue.can_run_inline() {
+            queue.running = true;
+            drop(queue);
+            self.turn();
+        } else {
+            self.wake_lane_thread(queue);
+        }
+    }
+
+    fn wake_lane_thread(&self, mut queue: MutexGuard<'_, InboxState>) {
+        let sleeps = queue.asleep.take().is_some();
+        drop(queue);
+        if sleeps {
+            self.waker.notify_one();
+        }
+    }
+
+    /// Runs one turn. Items that arrive meanwhile are left to the lane's thread, so that no other thread runs the
+    /// loop for long.
+    fn turn(&self) {
+        let panic_guard = PanicGuard(self);
+        let mut driven = self.event_loop.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(Driven { event_loop, batch }) = &mut *driven else { return };
+        self.take(batch);
+        let outcome = event_loop.turn(batch);
+        let (deadline, under_load) = (event_loop.deadline(), event_loop.is_under_load());
+        drop(driven);
+        drop(panic_guard);
+        self.release_loop(outcome, deadline, under_load);
+    }
+
+    fn release_loop(
+        &self,
+        outcome: Result<LoopControl, ServerError>,
+        deadline: Option<Time>,
+        under_load: bool,
+    ) {
+        let mut queue = self.lock();
+        queue.running = false;
+        (queue.deadline, queue.under_load) = (deadline, under_load);
+        queue.exit = match outcome {
+            Ok(LoopControl::Turn) => None,
+            Ok(LoopControl::Stop) => Some(Ok(())),
+            Err(why) => Some(Err(why)),
+        };
+        let sooner =
+            |sleep: Sleep| deadline.is_some_and(|due| sleep.until.is_none_or(|it| due < it));
+        if !queue.items.is_empty() || queue.exit.is_some() || queue.asleep.is_some_and(sooner) {
+            self.wake_lane_thread(queue);
+        }
+    }
+
+    /// Blocks until an item is queued or the deadline passes, then claims the loop. Returns the loop's result if it
+    /// has ended.
+    fn wait(&self) -> Option<Result<(), ServerError>> {
+        let mut queue = self.lock();
+        loop {
+            if let Some(exit) = queue.exit.take() {
+                return Some(exit);
+            }
+            let until = queue.deadline.filter(|_| !queue.running);
+            let longest = until.map(|due| due.since(clock::now()));
+            if !queue.running && (!queue.items.is_empty() || longest == Some(Duration::ZERO)) {
+                queue.running = true;
+                return None;
+            }
+            queue.asleep = Some(Sleep { until });
+            queue = match longest {
+                None => self.waker.wait(queue).unwrap_or_else(PoisonError::into_inner),
+                Some(longest) => {
+                    let woken = self.waker.wait_timeout(queue, longest);
+                    woken.unwrap_or_else(PoisonError::into_inner).0
+                }
+            };
+            queue.asleep = None;
+        }
+    }
+
+    /// Closes the queue and drops the event loop.
+    fn close(&self) {
+        *self.lock() = InboxState { closed: true, ..InboxState::default() };
+        self.frame_capacity.iter().for_each(Semaphore::close);
+        // Dropping the event loop fails all pending requests.
+        let driven = self.event_loop.lock().unwrap_or_else(PoisonError::into_inner).take();
+        drop(driven);
+    }
+}
+
+/// Passes a panic during a turn to the lane's thread, which reports it.
+struct PanicGuard<'a>(&'a Inbox);
+
+impl Drop for PanicGuard<'_> {
+    fn drop(&mut self) {
+        if panicking() {
+            self.0.release_loop(Err(ServerError::BrokeDown("lane")), None, false);
+        }
+    }
+}
+
+/// The lane's end of the queue. Dropping it closes the queue, however the lane's thread ends, so that no caller waits
+/// for a stopped lane.
+#[derive(Debug)]
+pub(crate) struct LaneEnd(Arc<Inbox>);
+
+impl LaneEnd {
+    /// Installs the event loop in the inbox.
+    pub(crate) fn new(inbox: &Arc<Inbox>, event_loop: impl EventLoop + 'static) -> Self {
+        inbox.lock().deadline = event_loop.deadline();
+        let driven = Driven { event_loop: Box::new(event_loop), batch: VecDeque::new() };
+        *inbox.event_loop.lock().unwrap_or_else(PoisonError::into_inner) = Some(driven);
+        Self(Arc::clone(inbox))
+    }
+
+    /// The body of the lane's thread: runs all turns that are not run inline, until the loop ends.
+    pub(crate) fn serve(self) -> Result<(), ServerError> {
+        loop {
+            if let Some(exit) = self.0.wait() {
+                return exit;
+            }
+            self.0.turn();
+        }
+    }
+}
+
+impl Drop for LaneEnd {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lane::inbox::tests::request;
+    use crate::lane::inbox::{INLINE_BYTES_MAX, INLINE_ITEMS_MAX};
+    use crate::lane::item::InboxItem;
+    use crate::lane::responses::{LaneResponse, Responder};
+    use base::KeyspaceId;
+    use base::limits::FRAME_BYTES_MAX;
+    use base::{NodeId, RequestId};
+    use bytes::Bytes;
+    use node::event::{Body, Caller, Class, Request};
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+    use std::sync::mpsc::{Receiver, Sender, channel};
+    use std::thread::{JoinHandle, ThreadId, current, spawn};
+    use tokio::sync::oneshot;
+
+    #[tokio::test]
+    async fn nobody_waits_for_a_lane_that_is_gone() {
+        let inbox = Arc::new(Inbox::new());
+        let requests: Vec<_> = (0..2).map(|_| oneshot::channel::<LaneResponse>()).collect();
+        let mut end = Some(LaneEnd::new(&inbox, script([]).0));
+        for (answer, answered) in requests {
+            let answer = Responder::Caller(answer);
+            let request = Request::new(Caller::Node, KeyspaceId::DEFAULT, Body::Status).into();
+            let item = InboxItem::Request { id: RequestId(1), request, bytes: 1, answer };
+            assert_eq!(inbox.push_request(item), Ok(()));
+            drop(end.take());
+            assert!(answered.await.is_err());
+        }
+        let large = Bytes::from(vec![0; FRAME_BYTES_MAX]);
+        for _ in 0..4 {
+            inbox.push_frame(NodeId(1), Class::Bulk, large.clone()).await;
+        }
+    }
+
+    /// What a turn of [`Script`] does.
+    #[derive(Debug)]
+    enum Then {
+        Due(Time),
+        Crowd(bool),
+        Bring(Arc<Inbox>),
+        Stop,
+        Panic,
+    }
+
+    /// Reports the thread and batch size of each turn.
+    #[derive(Debug)]
+    struct Script {
+        then: VecDeque<Then>,
+        reports: Sender<(ThreadId, usize)>,
+        deadline: Option<Time>,
+        under_load: bool,
+    }
+
+    impl EventLoop for Script {
+        fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
+            let _ = self.reports.send((current().id(), batch.drain(..).count()));
+            self.deadline = None;
+            match self.then.pop_front() {
+                Some(Then::Due(due)) => self.deadline = Some(due),
+                Some(Then::Crowd(under_load)) => self.under_load = under_load,
+                Some(Then::Bring(inbox)) => {
+                    inbox.push_with(Execution::Inline, InboxItem::Forget(RequestId(2)))
+                }
+                Some(Then::Stop) => return Ok(LoopControl::Stop),
+                Some(Then::Panic) => panic!("as the script says"),
+                None => {}
+            }
+            Ok(LoopControl::Turn)
+        }
+
+        fn deadline(&self) -> Option<Time> {
+            self.deadline
+        }
+
+        fn is_under_load(&self) -> bool {
+            self.under_load
+        }
+    }
+
+    fn script(then: impl IntoIterator<Item = Then>) -> (Script, Receiver<(ThreadId, usize)>) {
+        let (reports, turns) = channel();
+        (
+            Script { then: then.into_iter().collect(), reports, deadline: None, under_load: false },
+            turns,
+        )
+    }
+
+    /// A lane whose thread sleeps, and the reports of its turns.
+    struct Sleeping {
+        inbox: Arc<Inbox>,
+        turns: Receiver<(ThreadId, usize)>,
+        lane: JoinHandle<Result<(), ServerError>>,
+    }
+
+    impl Sleeping {
+        fn with(then: impl FnOnce(&Arc<Inbox>) -> Vec<Then>) -> Self {
+            let inbox = Arc::new(Inbox::new());
+            let (event_loop, turns) = script(then(&inbox));
+            let end = LaneEnd::new(&inbox, event_loop);
+            let sleeping = Self { inbox, turns, lane: spawn(move || end.serve()) };
+            sleeping.settle();
+            sleeping
+        }
+
+        fn settle(&self) {
+            while self.inbox.lock().asleep.is_none() {
+                std::thread::yield_now();
+            }
+        }
+
+        /// The thread and batch size of the next turn.
+        fn next(&self) -> (bool, usize) {
+            let (who, count) = self.turns.recv().unwrap();
+            (who == self.lane.thread().id(), count)
+        }
+
+        fn bring(&self, execution: Execution) {
+            self.inbox.push_with(execution, InboxItem::Forget(RequestId(1)));
+        }
+    }
+
+    #[test]
+    fn who_brings_little_turns_and_who_brings_much_or_has_no_time_calls_the_lane() {
+        let lane = Sleeping::with(|_| Vec::new());
+        lane.bring(Execution::Inline);
+        assert_eq!(lane.turns.try_recv(), Ok((current().id(), 1)), "before it comes back");
+        lane.bring(Execution::Deferred);
+        assert_eq!(lane.next(), (true, 1));
+        lane.settle();
+        let mut requests: Vec<_> = (0..=INLINE_ITEMS_MAX).map(|_| request(1)).collect();
+        lane.inbox.push_requests(Execution::Inline, &mut requests);
+        assert_eq!(lane.next(), (true, INLINE_ITEMS_MAX + 1));
+        lane.settle();
+        lane.inbox.push_requests(Execution::Inline, &mut vec![request(INLINE_BYTES_MAX + 1)]);
+        assert_eq!(lane.next(), (true, 1));
+    }
+
+    #[test]
+    fn when_much_is_under_way_the_lane_is_called() {
+        let lane = Sleeping::with(|_| vec![Then::Crowd(true), Then::Crowd(false)]);
+        lane.bring(Execution::Inline);
+        lane.bring(Execution::Inline);
+        assert_eq!([lane.next(), lane.next()], [(false, 1), (true, 1)]);
+        lane.settle();
+        lane.bring(Execution::Inline);
+        assert_eq!(lane.next(), (false, 1));
+    }
+
+    #[test]
+    fn what_comes_while_somebody_turns_is_left_to_the_lane() {
+        let lane = Sleeping::with(|inbox| vec![Then::Bring(Arc::clone(inbox))]);
+        lane.bring(Execution::Inline);
+        assert_eq!([lane.next(), lane.next()], [(false, 1), (true, 1)]);
+    }
+
+    #[test]
+    fn a_deadline_that_comes_nearer_by_a_turn_is_kept_by_the_lane() {
+        let lane = Sleeping::with(|_| vec![Then::Due(Time::ZERO)]);
+        lane.bring(Execution::Inline);
+        assert_eq!([lane.next(), lane.next()], [(false, 1), (true, 0)]);
+        let (mut event_loop, turns) = script([]);
+        event_loop.deadline = Some(Time::ZERO);
+        let inbox = Arc::new(Inbox::new());
+        let end = LaneEnd::new(&inbox, event_loop);
+        let _serving = spawn(move || end.serve());
+        assert_eq!(turns.recv().map(|(_, count)| count), Ok(0), "the first one too");
+    }
+
+    #[test]
+    fn the_end_is_told_to_the_lane_whoever_turned() {
+        let lane = Sleeping::with(|_| vec![Then::Stop]);
+        lane.bring(Execution::Inline);
+        assert!(lane.lane.join().unwrap().is_ok());
+        assert!(lane.inbox.event_loop.lock().unwrap().is_none());
+        let lane = Sleeping::with(|_| vec![Then::Panic]);
+        let broken = catch_unwind(AssertUnwindSafe(|| lane.bring(Execution::Inline)));
+        assert!(broken.is_err());
+        let result = lane.lane.join().unwrap();
+        assert!(matches!(result, Err(ServerError::BrokeDown("lane"))), "{result:?}");
+    }
+}

@@ -1,0 +1,24 @@
+//! The items queued for the lane.
+
+use crate::lane::responses::Responder;
+use crate::lane::watch_queue::WatchQueue;
+use base::{RequestId, WatchKey};
+use node::event::{Event, Request, WatchOpen};
+use std::sync::Arc;
+
+/// An input for the lane.
+#[derive(Debug)]
+pub(crate) enum InboxItem {
+    /// An event that needs no response.
+    Event(Event),
+    /// A client request.
+    Request { id: RequestId, request: Box<Request>, bytes: usize, answer: Responder },
+    /// The client no longer waits for this request.
+    Forget(RequestId),
+    /// A stream opens a watch.
+    Watch { key: WatchKey, open: WatchOpen, events: Arc<WatchQueue> },
+    /// A stream closes a watch.
+    Unwatch(WatchKey),
+    /// The process ends.
+    Stop,
+}

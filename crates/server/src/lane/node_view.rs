@@ -1,0 +1,78 @@
+//! Tracks the data for response headers: cluster and member ids, and the latest term and revision.
+
+use crate::metrics::events::Events;
+use api::etcd::header::Header;
+use base::{ClusterId, NodeId, Revision};
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// This node as clients see it. Term and revision increase independently. The revision is that of `default`; a
+/// response with its own revision overrides it.
+#[derive(Debug)]
+pub(crate) struct NodeView {
+    cluster: ClusterId,
+    me: NodeId,
+    term: AtomicU64,
+    revision: AtomicU64,
+    /// Since when no leader has been known; `None` while there is one.
+    leaderless: watch::Sender<Option<Instant>>,
+    /// Recent events on this node.
+    pub(crate) events: Events,
+}
+
+impl NodeView {
+    pub(crate) fn new(cluster: ClusterId, me: NodeId) -> Self {
+        // Clients take term 0 to mean an uninitialized member.
+        let (term, revision) = (AtomicU64::new(1), AtomicU64::new(0));
+        Self {
+            cluster,
+            me,
+            term,
+            revision,
+            leaderless: watch::Sender::new(Some(Instant::now())),
+            events: Events::default(),
+        }
+    }
+
+    /// Records whether a leader is known.
+    pub(crate) fn leads(&self, known: bool) {
+        self.leaderless.send_if_modified(|since| {
+            let changes = since.is_none() != known;
+            if changes {
+                *since = (!known).then(Instant::now);
+            }
+            changes
+        });
+    }
+
+    /// Subscribes to the time since which no leader has been known.
+    pub(crate) fn leaderless(&self) -> watch::Receiver<Option<Instant>> {
+        self.leaderless.subscribe()
+    }
+
+    /// Records a term reported by the lane.
+    pub(crate) fn observe_term(&self, term: u64) {
+        self.term.fetch_max(term, Ordering::Relaxed);
+    }
+
+    /// Records the local revision of the keyspace `default`.
+    pub(crate) fn observe_revision(&self, revision: Revision) {
+        self.revision.fetch_max(revision.0, Ordering::Relaxed);
+    }
+
+    /// A header with the latest known term.
+    pub(crate) fn header(&self) -> Header {
+        self.header_in(self.term.load(Ordering::Relaxed))
+    }
+
+    /// A header with the given term.
+    pub(crate) fn header_in(&self, term: u64) -> Header {
+        Header {
+            cluster_id: self.cluster,
+            member_id: self.me,
+            revision: Revision(self.revision.load(Ordering::Relaxed)),
+            raft_term: term.max(1),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Keeps this node's recent events for operators. Each kind has a code that scripts can match.
+
+use crate::os::clock;
+use node::event::{Note, Reason};
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+
+/// How many events are kept; older ones are in the log.
+const KEPT: usize = 1024;
+
+/// One event. The text refers to nodes and groups by id.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct RecordedEvent {
+    pub(crate) at_ms: u64,
+    pub(crate) code: &'static str,
+    pub(crate) text: String,
+}
+
+/// The newest events, in their order.
+#[derive(Debug, Default)]
+pub(crate) struct Events(Mutex<VecDeque<RecordedEvent>>);
+
+impl Events {
+    /// Records a note if it is of interest to operators.
+    pub(crate) fn note(&self, note: &Note) {
+        let Some((code, text)) = describe(note) else { return };
+        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if kept.len() == KEPT {
+            kept.pop_front();
+        }
+        kept.push_back(RecordedEvent { at_ms: clock::wall_ms(), code, text });
+    }
+
+    /// All that are kept.
+    pub(crate) fn all(&self) -> Vec<RecordedEvent> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+}
+
+fn describe(note: &Note) -> Option<(&'static str, String)> {
+    Some(match note {
+        Note::Lead { group, term, leader: Some(leader) } => {
+            ("leader", format!("{leader} leads {group} in term {term}"))
+        }
+        Note::Lead { group, term, leader: None } => {
+            ("leaderless", format!("no leader of {group} is known since term {term}"))
+        }
+        Note::Link { peer, up: true } => ("connected", format!("connected to {peer}")),
+        Note::Link { peer, up: false } => {
+            ("disconnected", format!("the connections to {peer} are closed"))
+        }
+        Note::Members { group, members } => ("members", format!("{members} take part in {group}")),
+        Note::GivenUp { node } => (
+            "given-up",
+            format!("{node} is unreachable and is removed without moving its replicas first"),
+        ),
+        Note::Assigned { group, from, to, leader, why } => {
+            let text = if from == to {
+                format!("{group} is to be led by {leader}: {}", describe_reason(*why))
+            } else {
+                format!(
+                    "{group} goes from {} to {}: {}",
+                    list(from),
+                    list(to),
+                    describe_reason(*why)
+                )
+            };
+            ("assigned", text)
+        }
+        Note::Behind { group, from, bytes, .. } => (
+            "behind",
+            format!("behind in {group}: fetching a checkpoint from {from}, {bytes} bytes"),
+        ),
+        Note::Installed { group, .. } => {
+            ("caught-up", format!("installed the checkpoint of {group}"))
+        }
+        Note::Unreadable { group, why } => {
+            ("unreadable", format!("cannot install a checkpoint of {group}: {why}"))
+        }
+        Note::DiskFull { why } => ("no-room", format!("the disk is full: {why}")),
+        Note::DiskHasSpace => ("room", "the disk has free space again".into()),
+        Note::DiskStalled { silent_for } => (
+            "disk-stalled",
+            format!("the disk has not answered for {:.1} s", silent_for.as_secs_f64()),
+        ),
+        Note::DiskAnswers { lasted } => {
+            ("disk-answers", format!("the disk answers again, after {:.1} s", lasted.as_secs_f64()))
+        }
+        Note::Lagging { peer } => ("lagging", format!("follower {peer} lags by more than 5 s")),
+        Note::NonVoting => ("non-voting", "lost its previous disk, and does not vote".into()),
+        Note::RolledBack { why } => ("rolled-back", why.clone()),
+        Note::Contradicted { group, peer, index } => (
+            "contradicted",
+            format!("{peer} has committed other entries of {group} from {index} on"),
+        ),
+        Note::Diverged { why } => ("diverged", format!("stopped serving: {why}")),
+        Note::CheckpointDamaged { file } => ("damaged", format!("{file} cannot be read")),
+        Note::Healed => ("healed", "the log was repaired from peers".into()),
+        Note::Left => ("left", "no longer leads any group, and may stop".into()),
+        Note::Ready => ("ready", "ready to serve".into()),
+        Note::Dropped { .. } | Note::Checkpoint { .. } => return None,
+    })
+}
+
+pub(crate) fn describe_reason(why: Reason) -> String {
+    match why {
+        Reason::Away { node, silent_ms } => format!("{node} has been silent for {silent_ms} ms"),
+        Reason::Drained { node } => format!("{node} is drained"),
+        Reason::Missing => "it was on too few nodes".into(),
+        Reason::Balance => "others had less than their share".into(),
+    }
+}
+
+/// The ids of nodes, separated by spaces.
+pub(crate) fn list(nodes: &[base::NodeId]) -> String {
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::{GroupId, NodeId};
+
+    #[test]
+    fn the_newest_are_kept_with_their_reasons() {
+        let events = Events::default();
+        for term in 1..=KEPT as u64 + 1 {
+            let leader = Some(NodeId(3));
+            events.note(&Note::Lead { group: GroupId(1), term, leader });
+        }
+        events.note(&Note::Dropped { from: NodeId(2), why: "nobody asks about that" });
+        let why = Reason::Away { node: NodeId(2), silent_ms: 7000 };
+        let (from, to) = (vec![NodeId(2)], vec![NodeId(3)]);
+        events.note(&Note::Assigned { group: GroupId(5), from, to, leader: NodeId(3), why });
+        let all = events.all();
+        assert_eq!((all.len(), all[0].text.as_str()), (KEPT, "n3 leads g1 in term 3"));
+        let last = all.last().map(|it| (it.code, it.text.as_str()));
+        assert_eq!(
+            last,
+            Some(("assigned", "g5 goes from n2 to n3: n2 has been silent for 7000 ms"))
+        );
+    }
+}

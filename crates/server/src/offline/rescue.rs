@@ -1,0 +1,73 @@
+//! Inspects the data directories of a cluster that has lost its majority and builds a new cluster from them. Needs no
+//! running server.
+
+use crate::os::clock;
+use crate::os::directory::NewDirectory;
+use crate::os::disk::RealDisk;
+use crate::error::ServerError;
+use node::bootstrap::MemberSpec;
+use node::rescue::{self, RescueOptions};
+pub use node::rescue::{Chosen, CopySummary, RescueError, Rescued, Survivor};
+use std::path::{Path, PathBuf};
+
+/// Why an inspection or rescue failed. Existing data is unchanged.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RescueFault {
+    /// There is no such directory.
+    #[error("{} is not there", .0.display())]
+    Missing(PathBuf),
+    /// A directory cannot be opened, perhaps because its node runs.
+    #[error("{0}")]
+    Server(ServerError),
+    /// A directory is unusable.
+    #[error("{}: {why}", path.display())]
+    Unfit {
+        /// The path.
+        path: PathBuf,
+        /// The cause.
+        why: RescueError,
+    },
+    /// The directories cannot be combined into a new cluster.
+    #[error("{0}")]
+    Rescue(RescueError),
+}
+
+/// Inspects these data directories. Their nodes must be stopped.
+pub fn look(directories: &[PathBuf]) -> Result<Vec<Survivor>, RescueFault> {
+    let look = |path: &PathBuf| {
+        if !path.is_dir() {
+            return Err(RescueFault::Missing(path.clone()));
+        }
+        let mut disk = RealDisk::open(path).map_err(RescueFault::Server)?;
+        let looked = rescue::look(&mut disk, base::limits::SEGMENT_BYTES);
+        looked.map_err(|why| RescueFault::Unfit { path: path.clone(), why })
+    };
+    directories.iter().map(look).collect()
+}
+
+/// Selects the best surviving copy of each keyspace and shard.
+pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueFault> {
+    rescue::choose(survivors).map_err(RescueFault::Rescue)
+}
+
+/// Creates the data directory of a new single-member cluster from the best copies, with revisions raised by `raise`.
+/// No node starts in the directory before everything is durable.
+pub fn make(
+    survivors: &[Survivor],
+    into: &Path,
+    member: (String, Vec<String>),
+    raise: u64,
+) -> Result<Rescued, RescueFault> {
+    let directory = NewDirectory::begin(into).map_err(RescueFault::Server)?;
+    let (name, peer_urls) = member;
+    let options = RescueOptions {
+        member: MemberSpec { name, peer_urls },
+        raise,
+        segment_bytes: base::limits::SEGMENT_BYTES,
+        seed: clock::random(),
+    };
+    let rescued = rescue::make(&mut RealDisk::of(directory.directory()), survivors, &options);
+    let rescued = rescued.map_err(RescueFault::Rescue)?;
+    directory.finish().map(|()| rescued).map_err(RescueFault::Server)
+}

@@ -1,0 +1,187 @@
+//! Performs [`DiskOp`]s in a data directory.
+
+use crate::os::directory::Directory;
+use crate::error::ServerError;
+use base::limits::{DISK_FILE_BYTES_MAX, DISK_OP_BYTES_MAX};
+use bytes::Bytes;
+use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
+use rustix::io::{Errno, pwritev};
+use std::fs::File;
+use std::io::{self, IoSlice, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Linux's limit on the slices in one vectored write.
+const PARTS_MAX: usize = 1024;
+
+/// A data directory on a real disk, locked by this process.
+#[derive(Debug)]
+pub struct RealDisk {
+    directory: Arc<Directory>,
+    /// The last file written stays open, because the log appends to one file for a long time. No other does: a
+    /// removed file occupies space until it is closed.
+    written: Option<(String, File)>,
+    /// The first write failure, which fails all later operations: the kernel may have discarded the dirty pages, and
+    /// a second sync would report success. Read errors and a lack of space for a new file do not count, because they
+    /// change nothing.
+    failed: Option<DiskError>,
+}
+
+impl RealDisk {
+    /// The data directory at `path`; it is made if it is not there.
+    pub fn open(path: &Path) -> Result<Self, ServerError> {
+        Directory::open(path).map(Arc::new).map(Self::of)
+    }
+
+    pub(crate) const fn of(directory: Arc<Directory>) -> Self {
+        Self { directory, written: None, failed: None }
+    }
+
+    /// Another handle to the same data directory, for another thread.
+    pub(crate) fn new_handle(&self) -> Self {
+        Self::of(Arc::clone(&self.directory))
+    }
+
+    fn attempt(&mut self, op: &DiskOp) -> io::Result<DiskDone> {
+        match op {
+            DiskOp::List { begins } => self.directory.list(begins).map(DiskDone::Listed),
+            DiskOp::Read { file, offset, length } => match self.directory.open_file(file) {
+                Ok(file) => read(&file, *offset, *length).map(DiskDone::Read),
+                Err(why) if why.kind() == io::ErrorKind::NotFound => {
+                    Ok(DiskDone::Read(Bytes::new()))
+                }
+                Err(why) => Err(why),
+            },
+            DiskOp::Create { file, size } => {
+                self.create_atomically(file, |new| write_zeros(new, *size))
+            }
+            DiskOp::Write { file, offset, parts } => self.write(file, *offset, parts),
+            DiskOp::Replace { file, content } => {
+                self.create_atomically(file, |mut new| new.write_all(content))
+            }
+            DiskOp::Remove { files } => {
+                files.iter().for_each(|file| self.close(file));
+                self.directory.remove(files).map(|()| DiskDone::Synced)
+            }
+            DiskOp::Rename { from, to } => {
+                self.close(from);
+                self.close(to);
+                self.directory.rename(from, to).map(|()| DiskDone::Synced)
+            }
+        }
+    }
+
+    /// Closes the cached file if it has this name, which is about to be replaced or removed.
+    fn close(&mut self, name: &str) {
+        self.written.take_if(|(written, _)| written == name);
+    }
+
+    fn write(&mut self, name: &str, offset: u64, parts: &[Bytes]) -> io::Result<DiskDone> {
+        let file = match &self.written {
+            Some((written, file)) if written == name => file,
+            _ => {
+                let file = self.directory.open_file(name)?;
+                &self.written.insert((name.into(), file)).1
+            }
+        };
+        let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
+        write_all_at(file, offset, &mut slices)?;
+        file.sync_data()?;
+        Ok(DiskDone::Synced)
+    }
+
+    fn create_atomically(
+        &mut self,
+        name: &str,
+        fill: impl FnOnce(&File) -> io::Result<()>,
+    ) -> io::Result<DiskDone> {
+        self.close(name);
+        self.directory.create_atomically(name, fill)?;
+        Ok(DiskDone::Synced)
+    }
+}
+
+impl Disk for RealDisk {
+    fn perform(&mut self, op: DiskOp) -> DiskDone {
+        if let Some(error) = &self.failed {
+            return DiskDone::Failed(error.clone());
+        }
+        self.attempt(&op).unwrap_or_else(|why| {
+            let full = makes_names(&op) && is_full(&why);
+            let error = DiskError { what: describe(&op), why: why.to_string(), full };
+            if !full && !matches!(op, DiskOp::List { .. } | DiskOp::Read { .. }) {
+                self.failed = Some(error.clone());
+            }
+            DiskDone::Failed(error)
+        })
+    }
+}
+
+/// Whether the operation has no effect if it fails before its final sync. An error from that sync is never reported
+/// as a full disk.
+const fn makes_names(op: &DiskOp) -> bool {
+    matches!(op, DiskOp::Create { .. } | DiskOp::Replace { .. } | DiskOp::Rename { .. })
+}
+
+fn is_full(why: &io::Error) -> bool {
+    matches!(Errno::from_io_error(why), Some(Errno::NOSPC | Errno::DQUOT))
+}
+
+fn read(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
+    let mut bytes = vec![0; length.min(DISK_FILE_BYTES_MAX)];
+    let mut filled = 0;
+    while let Some(rest) = bytes.get_mut(filled..).filter(|rest| !rest.is_empty()) {
+        match file.read_at(rest, offset + filled as u64) {
+            Ok(0) => break,
+            Ok(count) => filled += count,
+            Err(why) if why.kind() == io::ErrorKind::Interrupted => {}
+            Err(why) => return Err(why),
+        }
+    }
+    bytes.truncate(filled);
+    Ok(bytes.into())
+}
+
+/// Writes all parts in order, continuing after short writes.
+fn write_all_at(file: &File, mut at: u64, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
+    IoSlice::advance_slices(&mut parts, 0);
+    while !parts.is_empty() {
+        let some = parts.get(..PARTS_MAX).unwrap_or(parts);
+        match pwritev(file, some, at) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(count) => {
+                at += count as u64;
+                IoSlice::advance_slices(&mut parts, count);
+            }
+            Err(Errno::INTR) => {}
+            Err(why) => return Err(why.into()),
+        }
+    }
+    Ok(())
+}
+
+/// Zeros that are really written: space that is only reserved would make every
+/// later sync write metadata too.
+fn write_zeros(mut file: &File, size: u64) -> io::Result<()> {
+    let zeros = vec![0; DISK_OP_BYTES_MAX];
+    let mut left = size;
+    while left > 0 {
+        let count = left.min(zeros.len() as u64);
+        file.write_all(zeros.get(..count as usize).unwrap_or(&zeros))?;
+        left -= count;
+    }
+    Ok(())
+}
+
+fn describe(op: &DiskOp) -> String {
+    match op {
+        DiskOp::List { .. } => "list the data directory".into(),
+        DiskOp::Read { file, offset, .. } => format!("read {file} at {offset}"),
+        DiskOp::Create { file, size } => format!("create {file} of {size} bytes"),
+        DiskOp::Write { file, offset, .. } => format!("write {file} at {offset}"),
+        DiskOp::Replace { file, .. } => format!("replace {file}"),
+        DiskOp::Remove { files } => format!("remove {}", files.join(", ")),
+        DiskOp::Rename { from, to } => format!("rename {from} to {to}"),
+    }
+}

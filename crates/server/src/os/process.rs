@@ -1,0 +1,161 @@
+//! Reads process statistics from the operating system. Unavailable values are 0.
+
+use crate::os::clock;
+use rustix::fs::statvfs;
+use rustix::param::{clock_ticks_per_second, page_size};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+use tokio::sync::{Mutex, watch};
+use tokio::time::timeout;
+
+/// How long a scrape waits for the file system before it reports the previous sample.
+const DISK_USAGE_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Field positions: the start time in `/proc/self/stat`, counted after the name, and the resident pages in
+/// `/proc/self/statm`.
+const STARTED: usize = 19;
+const RESIDENT: usize = 1;
+
+/// Resource usage of this process.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct ProcessStats {
+    pub(crate) memory: u64,
+    pub(crate) memory_limit: u64,
+    pub(crate) descriptors: u64,
+    pub(crate) descriptors_max: u64,
+    pub(crate) started: f64,
+    pub(crate) clock: f64,
+}
+
+/// The size of a file system and its free space, in bytes.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct DiskUsage {
+    pub(crate) size: u64,
+    pub(crate) free: u64,
+}
+
+/// Samples the disk of the data directory. A hung file system can block `statvfs` for ever, so the call has a thread
+/// of its own, and only one runs at a time.
+#[derive(Debug)]
+pub(crate) struct DiskSampler {
+    data_dir: PathBuf,
+    running: Arc<Mutex<()>>,
+    last: watch::Sender<DiskUsage>,
+}
+
+impl DiskSampler {
+    pub(crate) fn new(data_dir: &Path) -> Self {
+        Self {
+            data_dir: data_dir.to_owned(),
+            running: Arc::default(),
+            last: watch::Sender::default(),
+        }
+    }
+
+    /// The current usage, or the last one known if the file system does not answer.
+    pub(crate) async fn sample(&self) -> DiskUsage {
+        self.sample_with(disk_usage).await
+    }
+
+    async fn sample_with(
+        &self,
+        read: impl FnOnce(&Path) -> DiskUsage + Send + 'static,
+    ) -> DiskUsage {
+        let mut sampled = self.last.subscribe();
+        if let Ok(running) = Arc::clone(&self.running).try_lock_owned() {
+            let (data_dir, last) = (self.data_dir.clone(), self.last.clone());
+            // If no thread can be started, the previous sample is reported.
+            let _ = thread::Builder::new().name("disk-usage".into()).spawn(move || {
+                let usage = read(&data_dir);
+                drop(running);
+                last.send_replace(usage);
+            });
+        }
+        let _ = timeout(DISK_USAGE_TIMEOUT, sampled.changed()).await;
+        *sampled.borrow()
+    }
+}
+
+fn disk_usage(path: &Path) -> DiskUsage {
+    statvfs(path).map_or_else(
+        |_| DiskUsage::default(),
+        |it| DiskUsage {
+            size: it.f_blocks.saturating_mul(it.f_frsize),
+            free: it.f_bavail.saturating_mul(it.f_frsize),
+        },
+    )
+}
+
+/// Collects the statistics.
+pub(crate) fn process() -> ProcessStats {
+    ProcessStats {
+        memory: memory().unwrap_or(0),
+        memory_limit: crate::os::memory::limit().unwrap_or(0),
+        descriptors: fs::read_dir("/proc/self/fd").map_or(0, |all| all.count() as u64),
+        descriptors_max: files_max(),
+        started: started().unwrap_or(0.0),
+        clock: clock::wall_ms() as f64 / 1000.0,
+    }
+}
+
+/// How many files the process may have open.
+pub(crate) fn files_max() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// Raises the soft limit on open files to the hard limit. Each connection needs a descriptor, and the default is low
+/// for compatibility with old programs.
+pub(crate) fn raise_file_limit() {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    // On failure the current limit remains.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+}
+
+fn memory() -> Option<u64> {
+    let pages = fs::read_to_string("/proc/self/statm").ok()?;
+    let pages: u64 = pages.split(' ').nth(RESIDENT)?.parse().ok()?;
+    Some(pages.saturating_mul(page_size() as u64))
+}
+
+/// The process start time, in seconds since 1970.
+fn started() -> Option<f64> {
+    let stat = fs::read_to_string("/proc/stat").ok()?;
+    let booted: f64 = stat.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
+    let own = fs::read_to_string("/proc/self/stat").ok()?;
+    // The name is in parentheses and may contain any character.
+    let (_, behind) = own.rsplit_once(") ")?;
+    let ticks: f64 = behind.split(' ').nth(STARTED)?.parse().ok()?;
+    Some(booted + ticks / clock_ticks_per_second() as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::{SystemTime, UNIX_EPOCH};
+
+    /// Two scrapes blocked both socket threads in `statvfs`, and the node answered nothing any more.
+    #[tokio::test]
+    async fn a_hung_file_system_blocks_one_thread_and_no_scrape() {
+        let sampler = DiskSampler::new(".".as_ref());
+        let (resume, hung) = std::sync::mpsc::channel();
+        assert_eq!(sampler.sample_with(move |_| hung.recv().unwrap()).await.size, 0);
+        assert_eq!(sampler.sample_with(|_| DiskUsage { size: 1, free: 1 }).await.size, 0);
+        let mut last = sampler.last.subscribe();
+        resume.send(DiskUsage { size: 7, free: 3 }).unwrap();
+        last.wait_for(|usage| usage.size == 7).await.unwrap();
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_process_knows_itself() {
+        let (process, disk) = (process(), disk_usage(".".as_ref()));
+        assert!((1..disk.size).contains(&disk.free), "{disk:?}");
+        assert!(process.memory > 0 && process.descriptors >= 3, "{process:?}");
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+        assert!(process.started > 0.0 && process.started <= now + 60.0, "{process:?} at {now}");
+    }
+}

@@ -1,0 +1,287 @@
+//! Runs one turn of a lane: feeds it all queued events, ends the turn and performs the resulting actions. Makes no
+//! decisions of its own.
+
+use crate::auth::authenticator::Authenticator;
+use crate::os::clock;
+use crate::error::ServerError;
+use crate::lane::event_batch::LastBatch;
+use crate::lane::event_loop::{EventLoop, Execution, LoopControl};
+use crate::metrics::events::{describe_reason, list};
+use crate::lane::item::InboxItem;
+use crate::metrics::Metrics;
+use crate::lane::node_view::NodeView;
+use crate::peer::PeerConnections;
+use crate::lane::responses::{LaneResponse, Replies, Responder};
+use crate::lane::watch_queue::{WatchPayload, WatchQueue};
+use base::{GroupId, RequestId, Time, WatchKey};
+use journal::disk::DiskOp;
+use node::event::{Action, Event, Note, Response, WatchChanges, WatchEvent};
+use node::job::Job;
+use node::lane::Lane;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, SyncSender};
+use std::time::Duration;
+use tokio::sync::watch;
+use tracing::{debug, error, info, warn};
+
+/// What a node logs when a quorum contradicts its committed entries, and at every later start.
+pub(crate) const DIVERGED: &str = "this node has stopped serving: it has committed writes that the \
+    others lack. Keep its data directory, and run `trimaran doctor`";
+
+/// With more than this in flight, the lane counts as under load.
+const IDLE_REQUESTS_MAX: usize = 4;
+const IDLE_WRITE_BYTES_MAX: usize = 1 << 10;
+/// How long the lane still counts as under load afterwards. Load has brief lulls, and an inline turn during one makes
+/// all following writes smaller and more expensive per put.
+const LOAD_HOLD_TIME: Duration = Duration::from_millis(10);
+
+/// A lane and everything that its actions need.
+#[derive(Debug)]
+pub(crate) struct Driver {
+    pub(crate) lane: Lane,
+    pub(crate) log: SyncSender<DiskOp>,
+    pub(crate) work: Sender<Job>,
+    pub(crate) peers: Arc<PeerConnections>,
+    pub(crate) node_view: Arc<NodeView>,
+    pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) ready: watch::Sender<bool>,
+    pub(crate) left: watch::Sender<bool>,
+    pub(crate) waiting: Waiters,
+    /// Bytes of the write that is under way.
+    pub(crate) writing: usize,
+    pub(crate) under_load_until: Time,
+    pub(crate) last_turn: Time,
+    /// The actions of a turn; kept to reuse the allocation.
+    pub(crate) out: Vec<Action>,
+}
+
+/// The requests and watches that await output from the lane.
+#[derive(Debug, Default)]
+pub(crate) struct Waiters {
+    requests: HashMap<RequestId, Responder>,
+    /// Queues that received a response in this turn and have not been woken yet.
+    to_wake: Vec<Arc<Replies>>,
+    watches: HashMap<WatchKey, Arc<WatchQueue>>,
+    /// The last batch sent to a watch in this turn.
+    event_batch: LastBatch,
+}
+
+impl EventLoop for Driver {
+    fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
+        let now = clock::now();
+        for item in batch.drain(..) {
+            let Some(event) = self.waiting.register(item) else {
+                // The log thread finishes what it was given before it exits.
+                self.lane.close().into_iter().for_each(|op| drop(self.log.send(op)));
+                return Ok(LoopControl::Stop);
+            };
+            if let Event::Disk(_) = event {
+                self.writing = 0;
+            }
+            self.lane.step(now, event, &mut self.out);
+        }
+        if self.lane.deadline().is_some_and(|deadline| deadline <= now) {
+            self.lane.step(now, Event::Timeout, &mut self.out);
+        }
+        self.lane.step(now, Event::TurnEnd, &mut self.out);
+        self.perform()?;
+        for (peer, took) in self.lane.take_round_trips() {
+            self.metrics.counted.round_trip(peer, took);
+        }
+        self.last_turn = now;
+        if self.waiting.requests.len() > IDLE_REQUESTS_MAX || self.writing > IDLE_WRITE_BYTES_MAX {
+            self.under_load_until = now + LOAD_HOLD_TIME;
+        }
+        Ok(LoopControl::Turn)
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.lane.deadline()
+    }
+
+    fn is_under_load(&self) -> bool {
+        self.under_load_until > self.last_turn
+    }
+}
+
+impl Driver {
+    /// Performs all actions of the turn, then returns an error if the lane has halted.
+    fn perform(&mut self) -> Result<(), ServerError> {
+        let mut halted = Ok(());
+        self.node_view.observe_revision(self.lane.revision());
+        // Under load, socket writes are left to other threads.
+        let execution = if self.is_under_load() { Execution::Deferred } else { Execution::Inline };
+        let mut out = std::mem::take(&mut self.out);
+        for action in out.drain(..) {
+            match action {
+                // Only one operation is in flight, so this never blocks. It fails only if the log thread panicked,
+                // which that thread reports.
+                Action::Disk(op) => {
+                    self.writing = written_by(&op);
+                    drop(self.log.send(op));
+                }
+                Action::Job(work) => drop(self.work.send(work)),
+                Action::Send { to, class, frame } => self.peers.send(execution, to, class, frame),
+                Action::Identity(identity) => self.authenticator.set(identity),
+                Action::Peers(peers) => self.peers.replace(peers),
+                Action::Connect { peer, connections } => self.peers.connect(peer, connections),
+                Action::Reply { id, term, answer } => {
+                    self.node_view.observe_term(term);
+                    if let Response::Error(why) = answer {
+                        self.metrics.counted.refused(why);
+                    }
+                    self.waiting.answer(id, LaneResponse { term, answer });
+                }
+                Action::Watch { key, term, event } => {
+                    // Wake first, so that responses do not wait behind many watch events.
+                    self.waiting.wake();
+                    self.node_view.observe_term(term);
+                    self.waiting.notify_watch(key, term, event);
+                }
+                Action::Note(note) => self.note(&note),
+                Action::Halt(halt) => halted = Err(halt.into()),
+            }
+        }
+        self.out = out;
+        self.waiting.wake();
+        self.waiting.event_batch.end();
+        halted
+    }
+
+    fn note(&self, note: &Note) {
+        if let Note::Lead { group: GroupId::DEFAULT, leader, .. } = note {
+            self.node_view.leads(leader.is_some());
+        }
+        self.node_view.events.note(note);
+        Self::log_note(note);
+        match note {
+            Note::Lead { group: GroupId::DEFAULT, leader: Some(leader), .. } => {
+                self.metrics.leads(*leader)
+            }
+            Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
+            Note::Left => self.left.send_modify(|left| *left = true),
+            Note::Ready => self.ready.send_modify(|ready| *ready = true),
+            _ => {}
+        }
+    }
+
+    fn log_note(note: &Note) {
+        match note {
+            Note::Lead { group, term, leader: Some(leader) } => {
+                info!(%group, term, %leader, "leader changed");
+            }
+            Note::Lead { group, term, leader: None } => info!(%group, term, "no leader is known"),
+            Note::GivenUp { node } => {
+                warn!(%node, "removing an unreachable member without moving its replicas first");
+            }
+            Note::Members { group, members } => info!(%group, %members, "membership changed"),
+            Note::Link { peer, up } => debug!(%peer, up, "peer link changed"),
+            Note::Assigned { group, from, to, leader, why } => {
+                let (from, to, why) = (list(from), list(to), describe_reason(*why));
+                info!(%group, from, to, %leader, why, "reassigned a shard");
+            }
+            Note::Dropped { from, why } => debug!(%from, why, "dropped a message"),
+            Note::Checkpoint { group, index, chunks, bytes } => {
+                info!(%group, %index, chunks, bytes, "wrote a checkpoint");
+            }
+            Note::Behind { group, index, bytes, from } => {
+                info!(%group, %index, bytes, %from, "too far behind for the log: fetching a checkpoint");
+            }
+            Note::Installed { group, index, bytes } => {
+                info!(%group, %index, bytes, "installed a checkpoint");
+            }
+            Note::Unreadable { group, why } => warn!(%group, why, "cannot install a checkpoint"),
+            Note::DiskFull { why } => {
+                warn!(%why, "the disk is full: this node stores no new entries until space is freed");
+            }
+            Note::DiskHasSpace => info!("the disk has free space again"),
+            Note::DiskStalled { silent_for } => {
+                warn!(
+                    ?silent_for,
+                    "the disk does not answer: nothing becomes durable here until it does"
+                );
+            }
+            Note::DiskAnswers { lasted } => info!(?lasted, "the disk answers again"),
+            Note::Lagging { peer } => {
+                warn!(%peer, "a follower lags by more than 5 s: check its link and disk")
+            }
+            Note::NonVoting => warn!(
+                "this node lost its previous disk: it replicates and serves, but does not vote, \
+                 because its earlier votes are unknown"
+            ),
+            Note::RolledBack { why } => warn!(
+                why,
+                "this node lost part of its log: it does not vote or count towards a quorum until \
+                 the log is repaired from peers"
+            ),
+            Note::Contradicted { group, peer, index } => {
+                warn!(%group, %peer, %index, "a peer has committed other entries than this node");
+            }
+            Note::Diverged { why } => error!(why, "{DIVERGED}"),
+            Note::CheckpointDamaged { file } => {
+                warn!(file, "a checkpoint is damaged: writing a new one")
+            }
+            Note::Healed => info!("the log was repaired from peers, and this node votes again"),
+            Note::Left => info!("no longer leads any group"),
+            Note::Ready => info!("ready to serve client requests"),
+        }
+    }
+}
+
+impl Waiters {
+    /// Converts an item to an event and registers the receiver of its response.
+    pub(crate) fn register(&mut self, item: InboxItem) -> Option<Event> {
+        Some(match item {
+            InboxItem::Event(event) => event,
+            InboxItem::Request { id, request, answer, .. } => {
+                self.requests.insert(id, answer);
+                Event::Request { id, request }
+            }
+            InboxItem::Forget(id) => {
+                self.requests.remove(&id);
+                Event::Forget { id }
+            }
+            InboxItem::Watch { key, open, events } => {
+                self.watches.insert(key, events);
+                Event::Watch { key, open }
+            }
+            InboxItem::Unwatch(key) => {
+                self.watches.remove(&key);
+                Event::Unwatch { key }
+            }
+            InboxItem::Stop => return None,
+        })
+    }
+
+    /// Queues a response. The connection is woken later, once per turn.
+    pub(crate) fn answer(&mut self, id: RequestId, answered: LaneResponse) {
+        let responder = self.requests.remove(&id);
+        self.to_wake.extend(responder.and_then(|responder| responder.respond(answered)));
+    }
+
+    pub(crate) fn wake(&mut self) {
+        self.to_wake.drain(..).for_each(|waker| waker.wake());
+    }
+
+    fn notify_watch(&mut self, key: WatchKey, term: u64, event: WatchEvent) {
+        let Some(queue) = self.watches.get(&key) else { return };
+        let payload = match event {
+            WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
+                WatchPayload::Changes(revision, self.event_batch.of(batches))
+            }
+            event => WatchPayload::Event(event),
+        };
+        if !queue.send(key, term, payload) {
+            self.watches.remove(&key);
+        }
+    }
+}
+
+fn written_by(op: &DiskOp) -> usize {
+    match op {
+        DiskOp::Write { parts, .. } => parts.iter().map(|part| part.len()).sum(),
+        _ => 0,
+    }
+}

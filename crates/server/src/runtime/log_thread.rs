@@ -1,0 +1,41 @@
+//! The thread that writes the log concurrently with the lane, one operation and one sync at a time.
+
+use crate::os::disk::RealDisk;
+use crate::lane::event_loop::Execution;
+use crate::lane::inbox::Inbox;
+use crate::lane::item::InboxItem;
+use crate::metrics::Metrics;
+use crate::os::threads;
+use crate::os::threads::{Breakdown, Handle};
+use journal::disk::{Disk, DiskOp};
+use node::event::Event;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Instant;
+
+/// Starts the thread. When the sender is dropped, it finishes the operations that it was given and exits.
+pub(crate) fn start(
+    disk: RealDisk,
+    inbox: Arc<Inbox>,
+    metrics: Arc<Metrics>,
+    breakdown: Breakdown,
+) -> io::Result<(SyncSender<DiskOp>, Handle)> {
+    // The operation in flight, and the last one of a lane that stops.
+    let (ops, waiting) = sync_channel(2);
+    let handle = threads::spawn("log", breakdown, move || serve(disk, &waiting, &inbox, &metrics))?;
+    Ok((ops, handle))
+}
+
+fn serve(mut disk: RealDisk, waiting: &Receiver<DiskOp>, inbox: &Inbox, metrics: &Metrics) {
+    while let Ok(op) = waiting.recv() {
+        let appends = matches!(op, DiskOp::Write { .. });
+        let begun = Instant::now();
+        let done = disk.perform(op);
+        if appends {
+            metrics.appended(begun.elapsed());
+        }
+        // This thread is idle until the turn issues the next operation, so it can run the turn.
+        inbox.push_with(Execution::Inline, InboxItem::Event(Event::Disk(done)));
+    }
+}

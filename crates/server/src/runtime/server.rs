@@ -1,0 +1,346 @@
+//! Starts and stops the components of a server in the right order.
+
+use crate::auth::audit::Audit;
+use crate::auth::authenticator::Authenticator;
+use crate::os::clock;
+use crate::config::ServerConfig;
+use crate::os::disk::RealDisk;
+use crate::runtime::driver::{DIVERGED, Driver, Waiters};
+use crate::error::ServerError;
+use crate::frontend as handlers;
+use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::{Endpoint, ServeOptions};
+use crate::lane::inbox::Inbox;
+use crate::lane::inbox::turns::LaneEnd;
+use crate::lane::item::InboxItem;
+use crate::transport::listen;
+use crate::transport::listen::{Bound, Listeners};
+use crate::runtime::log_thread;
+use crate::auth::logins::Logins;
+use crate::os::memory;
+use crate::metrics::Metrics;
+use crate::lane::node_view::NodeView;
+use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
+use crate::os::process::raise_file_limit;
+use crate::os::socket;
+use crate::os::threads;
+use crate::os::threads::{Breakdown, Handle};
+use crate::transport::certificates::TlsContexts;
+use crate::os::watch_runtime::watch_runtime;
+use crate::runtime::work_thread;
+use base::Time;
+use base::limits::STATE_BYTES_MAX;
+use node::boot::{BootOptions, Booted, Timing, boot};
+use node::bootstrap::MemberSpec;
+use node::event::Event;
+use node::lane::Lane;
+use std::future::Future;
+use std::io;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tracing::{error, info, warn};
+
+/// Election timeouts after which a stream that requires a leader fails without one, as in etcd.
+const ELECTIONS_WITHOUT_LEADER: u32 = 3;
+
+/// How long requests that are under way may take to end when the server stops.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// How long the sockets may take to close.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A running node with its threads and sockets. Dropping it stops it like a crash, except that the current disk
+/// operation finishes and the durable position is stored.
+#[derive(Debug)]
+pub struct Server {
+    inbox: Arc<Inbox>,
+    closing: watch::Sender<bool>,
+    ready: watch::Receiver<bool>,
+    left: watch::Receiver<bool>,
+    ended: mpsc::UnboundedReceiver<ServerError>,
+    /// The lane's thread comes first: the others exit when it drops their queues.
+    threads: Vec<Handle>,
+    services: Option<JoinHandle<()>>,
+    runtime: Option<Runtime>,
+    watch_runtime: Option<Runtime>,
+}
+
+/// What the lane's thread and the sockets share.
+type Shared<'a> =
+    (&'a Arc<PeerConnections>, &'a Arc<NodeView>, &'a Arc<Authenticator>, &'a Arc<Metrics>);
+
+/// Runs a node until `stop`, then shuts it down gracefully: transfers leadership, stops accepting, drains requests
+/// and finishes the last disk operation.
+pub async fn run(config: ServerConfig, stop: impl Future<Output = ()>) -> Result<(), ServerError> {
+    raise_file_limit();
+    let starting = tokio::task::spawn_blocking(move || Server::start(&config));
+    let mut server = starting.await.map_err(|_| ServerError::BrokeDown("starting"))??;
+    let outcome = tokio::select! {
+        () = stop => Ok(()),
+        error = server.ended() => Err(error),
+    };
+    let stopping = tokio::task::spawn_blocking(move || server.stop());
+    stopping.await.map_err(|_| ServerError::BrokeDown("stopping"))?;
+    outcome
+}
+
+impl Server {
+    /// Starts a node on the addresses of its configuration.
+    pub fn start(config: &ServerConfig) -> Result<Self, ServerError> {
+        let listeners = Listeners::bind(config)?;
+        Self::start_on(config, listeners)
+    }
+
+    /// Starts a node on sockets that are bound already.
+    pub fn start_on(config: &ServerConfig, listeners: Listeners) -> Result<Self, ServerError> {
+        let transport = TlsContexts::load(config)?;
+        let root_password = config.root_password()?;
+        let (disk, booted) = open(config)?;
+        let Booted { lane, cluster, me, incarnation, peers, .. } = booted;
+        let inbox = Arc::new(Inbox::new());
+        let node_view = Arc::new(NodeView::new(cluster, me));
+        let identity = LocalIdentity { cluster, me, incarnation };
+        let metrics = Arc::new(Metrics::new(me, &config.data_dir, transport.shown()));
+        metrics.keeps(config.keep_history);
+        let silence = socket::peer_silence(config.election);
+        let options = PeerOptions { silence, tls: transport.peer.clone() };
+        let (peers, new_peers) =
+            PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
+        let peers = Arc::new(peers);
+
+        let authenticator = Authenticator::new(cluster, &config.token_kind)?
+            .with_clocks(me, Arc::clone(&peers.clocks))
+            .with_certificate_users(config.client_cert_auth);
+        let authenticator = Arc::new(authenticator);
+        let shared = (&peers, &node_view, &authenticator, &metrics);
+        let mut server = Self::start_threads(disk, lane, &inbox, shared)?;
+        let watch_runtime = watch_runtime().map_err(ServerError::Threads)?;
+        let logins = Logins::new(config.password_cost, watch_runtime.handle().clone());
+        let lost = metrics.counted.audit_lost.clone();
+        let open_audit = |policy| Audit::open(policy, Arc::clone(&authenticator), lost);
+        let audit = config.audit.clone().map(open_audit).transpose()?;
+        let users = (authenticator, Arc::new(logins));
+        let dispatcher =
+            Dispatcher::new(inbox, node_view, metrics, server.closing.subscribe(), users)
+                .with_notice_interval(config.progress_notices)
+                .with_leaderless_timeout(config.election * ELECTIONS_WITHOUT_LEADER)
+                .with_open_ports(config.open_ports())
+                .with_audit(audit);
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .thread_name("sockets")
+            .enable_all()
+            .build()
+            .map_err(ServerError::Threads)?;
+        let (watch_handle, keepalive) = (watch_runtime.handle().clone(), config.keepalive);
+        let options = ServeOptions { watch_runtime: watch_handle, keepalive, root_password };
+        let inside = runtime.enter();
+        transport.keep_fresh();
+        let services =
+            open_sockets(listeners, &transport, (&peers, new_peers), dispatcher, options);
+        drop(inside);
+        server.watch_runtime = Some(watch_runtime);
+        server.runtime = Some(runtime);
+        server.services = Some(services.map_err(ServerError::Threads)?);
+        Ok(server)
+    }
+
+    /// Starts the log, worker and lane threads, before any socket is served.
+    fn start_threads(
+        disk: RealDisk,
+        lane: Lane,
+        inbox: &Arc<Inbox>,
+        (peers, node_view, authenticator, metrics): Shared<'_>,
+    ) -> Result<Self, ServerError> {
+        let (ready, is_ready) = watch::channel(false);
+        let (left, has_left) = watch::channel(false);
+        let (breakdown, ended) = mpsc::unbounded_channel();
+        let (inbox, peers, node_view) =
+            (Arc::clone(inbox), Arc::clone(peers), Arc::clone(node_view));
+        let metrics = Arc::clone(metrics);
+        let (work, work_thread) =
+            work_thread::start(disk.new_handle(), Arc::clone(&inbox), breakdown.clone())
+                .map_err(ServerError::Threads)?;
+        let (log, log_thread) =
+            log_thread::start(disk, Arc::clone(&inbox), Arc::clone(&metrics), breakdown.clone())
+                .map_err(ServerError::Threads)?;
+        let driver = Driver {
+            lane,
+            log,
+            work,
+            peers,
+            node_view,
+            authenticator: Arc::clone(authenticator),
+            metrics,
+            ready,
+            left,
+            waiting: Waiters::default(),
+            writing: 0,
+            under_load_until: Time::ZERO,
+            last_turn: Time::ZERO,
+            out: Vec::new(),
+        };
+        let end = LaneEnd::new(&inbox, driver);
+        let lane_thread = start_lane(end, breakdown).map_err(ServerError::Threads)?;
+        Ok(Self {
+            inbox,
+            closing: watch::Sender::new(false),
+            ready: is_ready,
+            left: has_left,
+            ended,
+            threads: vec![lane_thread, log_thread, work_thread],
+            services: None,
+            runtime: None,
+            watch_runtime: None,
+        })
+    }
+
+    /// Waits until every group of the node knows a leader. False if it has
+    /// ended before.
+    pub async fn ready(&self) -> bool {
+        self.ready.clone().wait_for(|ready| *ready).await.is_ok()
+    }
+
+    /// Waits for a fatal error and returns it.
+    pub async fn ended(&mut self) -> ServerError {
+        self.ended.recv().await.unwrap_or(ServerError::BrokeDown("lane"))
+    }
+
+    /// Shuts down gracefully: transfers leadership and drains requests. Blocks until the node has stopped.
+    pub fn stop(mut self) {
+        self.inbox.push(InboxItem::Event(Event::Leave));
+        if let Some(runtime) = &self.runtime {
+            // The lane applies its own timeout. This fails if the lane has already stopped.
+            let _ = runtime.block_on(self.left.clone().wait_for(|left| *left));
+        }
+        self.closing.send_replace(true);
+        if let (Some(runtime), Some(services)) = (&self.runtime, self.services.take()) {
+            // Clients that remain after the grace period are disconnected.
+            let _ = runtime.block_on(async { tokio::time::timeout(GRACE, services).await });
+        }
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.closing.send_replace(true);
+        self.inbox.push(InboxItem::Stop);
+        for handle in self.threads.drain(..) {
+            // The thread's sentinel has already reported any panic.
+            let _ = handle.join();
+        }
+        // Connections with watches still use the timers and sockets of the other runtime.
+        for runtime in self.watch_runtime.take().into_iter().chain(self.runtime.take()) {
+            // Use a separate thread, because `drop` may run inside an async task.
+            let close = move || runtime.shutdown_timeout(CLOSE_TIMEOUT);
+            let _ = thread::spawn(close).join();
+        }
+    }
+}
+
+/// Opens the data directory and boots the node from it.
+fn open(config: &ServerConfig) -> Result<(RealDisk, Booted), ServerError> {
+    let mut disk = RealDisk::open(&config.data_dir)?;
+    // Before the data is loaded, which may be what ends the process.
+    warn_of_little_memory(config);
+    let booted = boot(&mut disk, &boot_options(config), clock::now());
+    let booted = booted.map_err(ServerError::Boot)?;
+    info!(
+        name = config.name, cluster = %booted.cluster, node = %booted.me,
+        protocol = booted.protocol.name(),
+        found = booted.report, "opened the data directory"
+    );
+    if booted.lane.is_healing() {
+        warn!(
+            "this node lost part of its log: it does not vote or count towards a quorum until \
+             the log is repaired from peers"
+        );
+    }
+    if booted.lane.has_diverged() {
+        error!("{DIVERGED}");
+    }
+    Ok((disk, booted))
+}
+
+fn warn_of_little_memory(config: &ServerConfig) {
+    let quota = config.quota.map_or(STATE_BYTES_MAX, |quota| quota.min(STATE_BYTES_MAX));
+    let needed_bytes = diagnosis::memory::needed_for(quota);
+    if let Some(memory_bytes) = memory::limit().filter(|limit| *limit < needed_bytes) {
+        warn!(
+            memory_bytes,
+            needed_bytes,
+            quota_that_fits = diagnosis::memory::quota_for(memory_bytes),
+            "the machine or the control group has too little memory for the quota: the node may \
+             be killed before writes are refused; add memory or lower --quota-backend-bytes"
+        );
+    }
+}
+
+fn boot_options(config: &ServerConfig) -> BootOptions {
+    let member = |(name, peer_urls): &(String, Vec<String>)| MemberSpec {
+        name: name.clone(),
+        peer_urls: peer_urls.clone(),
+    };
+    BootOptions {
+        name: config.name.clone(),
+        token: config.token.clone(),
+        members: config.initial_cluster.iter().map(member).collect(),
+        protocol: config.protocol,
+        quorums: config.quorums.clone(),
+        joining: config.joining.clone(),
+        client_urls: config.advertise_client_urls.clone(),
+        timing: Timing { heartbeat: config.heartbeat, election: config.election },
+        request_timeout: config.request_timeout + config.election * 2,
+        quota: config.quota,
+        keep_history: config.keep_history,
+        replace_after: config.replace_after,
+        segment_bytes: config.segment_bytes,
+        checkpoint_bytes: config.checkpoint_bytes,
+        held_bytes: base::limits::HELD_BYTES,
+        sweep_per_turn: base::limits::SWEEP_PER_TURN,
+        pending_bytes: base::limits::LOG_PENDING_BYTES_MAX,
+        seed: clock::random(),
+        incarnation: clock::random(),
+    }
+}
+
+fn start_lane(lane: LaneEnd, breakdown: Breakdown) -> io::Result<Handle> {
+    let end = breakdown.clone();
+    threads::spawn("lane", breakdown, move || {
+        if let Err(error) = lane.serve() {
+            let _ = end.send(error);
+        }
+    })
+}
+
+/// Peers first: a cluster that has no leader cannot serve its clients.
+fn open_sockets(
+    listeners: Listeners,
+    transport: &TlsContexts,
+    (peers, new_peers): (&Arc<PeerConnections>, NewPeers),
+    dispatcher: Dispatcher,
+    options: ServeOptions,
+) -> io::Result<JoinHandle<()>> {
+    let calls = Arc::new(PeerAcceptor::new(Arc::clone(peers)));
+    for Bound { socket, secure } in listeners.peer {
+        let calls = Arc::clone(&calls);
+        tokio::spawn(listen::accept(TcpListener::from_std(socket)?, move |connection, from| {
+            let calls = Arc::clone(&calls);
+            tokio::spawn(async move { calls.serve(connection, secure, from).await });
+        }));
+    }
+    tokio::spawn(dial(Arc::clone(peers), new_peers, clock::random()));
+    let clients = listeners.client.into_iter().map(|bound| (bound, &transport.client, false));
+    let metrics = listeners.metrics.into_iter().map(|bound| (bound, &transport.metrics, true));
+    let endpoint =
+        |(Bound { socket, secure }, security, metrics_only): (Bound, &Option<_>, bool)| {
+            let security = security.clone().filter(|_| secure);
+            Ok((TcpListener::from_std(socket)?, Endpoint { security, metrics_only }))
+        };
+    let endpoints = clients.chain(metrics).map(endpoint).collect::<io::Result<Vec<_>>>()?;
+    Ok(tokio::spawn(handlers::serve(endpoints, dispatcher, options)))
+}

@@ -1,0 +1,49 @@
+//! The thread that runs the lane's background jobs round-robin, one disk operation at a time.
+
+use crate::os::disk::RealDisk;
+use crate::lane::inbox::Inbox;
+use crate::lane::item::InboxItem;
+use crate::os::threads;
+use crate::os::threads::{Breakdown, Handle};
+use journal::disk::Disk;
+use node::event::Event;
+use node::job::Job;
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+/// Starts the thread. When the sender is dropped, it finishes the current operation and exits. The lane bounds the
+/// number of queued jobs.
+pub(crate) fn start(
+    disk: RealDisk,
+    inbox: Arc<Inbox>,
+    breakdown: Breakdown,
+) -> io::Result<(Sender<Job>, Handle)> {
+    let (works, waiting) = channel();
+    let handle = threads::spawn("work", breakdown, move || serve(disk, &waiting, &inbox))?;
+    Ok((works, handle))
+}
+
+fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox) {
+    while let Ok(first) = waiting.recv() {
+        let mut jobs = VecDeque::from([first]);
+        while let Some(mut job) = jobs.pop_front() {
+            match job.next_op() {
+                Some(op) => {
+                    job.on_done(disk.perform(op));
+                    jobs.push_back(job);
+                }
+                None => inbox.push(InboxItem::Event(Event::JobDone(job.finish()))),
+            }
+            loop {
+                match waiting.try_recv() {
+                    Ok(next) => jobs.push_back(next),
+                    Err(std::sync::mpsc::TryRecvError::Empty) => break,
+                    // The lane has stopped, so unfinished jobs are abandoned.
+                    Err(std::sync::mpsc::TryRecvError::Disconnected) => return,
+                }
+            }
+        }
+    }
+}

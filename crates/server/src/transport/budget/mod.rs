@@ -1,0 +1,314 @@
+//! Divides a resource among clients so that no connection, user or address can take all of it.
+//!
+//! The limits are dynamic thresholds (Choudhury and Hahne, 1998): a party may hold a multiple of what is still free.
+//! One busy client therefore gets most of an idle node, and each further one finds something left.
+
+pub(crate) mod pool;
+pub(crate) mod share;
+
+use bytes::Bytes;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use std::collections::{HashMap, VecDeque};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::oneshot;
+
+/// A user may hold twice what is free, which is two thirds of an idle budget. An address may hold seven eighths, so
+/// that one user leaves room for the others behind the same proxy.
+const USER_FACTOR: usize = 2;
+const ADDRESS_FACTOR: usize = 7;
+
+/// The size of a budget, in bytes or slots.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limit {
+    pub(super) total: usize,
+    /// What one connection may hold, unless it is a single reservation.
+    pub(super) connection: usize,
+}
+
+/// The metrics of one budget.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BudgetMeter {
+    pub(crate) used: Gauge<u64, AtomicU64>,
+    pub(crate) refused: Counter,
+}
+
+/// One resource of a node.
+#[derive(Debug)]
+pub(super) struct Budget {
+    limit: Limit,
+    /// Changed only while `ledger` is locked.
+    used: AtomicUsize,
+    ledger: Mutex<Ledger>,
+    meter: BudgetMeter,
+}
+
+#[derive(Debug, Default)]
+struct Ledger {
+    /// Has no entry for a party that holds nothing.
+    held: HashMap<Party, usize>,
+    /// Oldest first, and one for each account.
+    waiting: VecDeque<Waiter>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum Party {
+    User(Bytes),
+    /// The callers of one address that have no name count as one user.
+    Anonymous(IpAddr),
+    Address(IpAddr),
+}
+
+#[derive(Debug)]
+struct Waiter {
+    account: Arc<Account>,
+    amount: usize,
+    granted: oneshot::Sender<Reservation>,
+}
+
+/// What one user holds of a budget on one connection.
+#[derive(Debug)]
+pub(super) struct Account {
+    budget: Arc<Budget>,
+    user: Party,
+    address: Party,
+    /// Changed only while the ledger is locked.
+    held: AtomicUsize,
+    /// Held by the reservation that waits in the ledger. The account's others wait here, in order.
+    turn: tokio::sync::Mutex<()>,
+}
+
+/// A part of a budget, released on drop.
+#[derive(Debug)]
+pub(super) struct Reservation {
+    account: Arc<Account>,
+    amount: usize,
+}
+
+impl Budget {
+    pub(super) fn new(limit: Limit, meter: BudgetMeter) -> Arc<Self> {
+        Arc::new(Self { limit, used: AtomicUsize::new(0), ledger: Mutex::default(), meter })
+    }
+
+    /// Opens an account for a connection from `address`.
+    pub(super) fn account(self: &Arc<Self>, user: Option<&Bytes>, address: IpAddr) -> Arc<Account> {
+        Arc::new(Account {
+            budget: Arc::clone(self),
+            user: user.cloned().map_or(Party::Anonymous(address), Party::User),
+            address: Party::Address(address),
+            held: AtomicUsize::new(0),
+            turn: tokio::sync::Mutex::new(()),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Account {
+    /// The most that one item counts. A larger one must not wait for ever, nor close the budget to others.
+    pub(super) fn item_max(&self) -> usize {
+        self.budget.limit.total / 8
+    }
+
+    /// A reservation of nothing, to be resized.
+    pub(super) fn nothing(self: &Arc<Self>) -> Reservation {
+        Reservation { account: Arc::clone(self), amount: 0 }
+    }
+
+    /// Reserves `amount` if it fits now and no earlier reservation of this account waits.
+    pub(super) fn try_take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
+        let _turn = self.turn.try_lock().ok()?;
+        let mut reservation = self.nothing();
+        reservation.try_resize(amount.min(self.item_max())).then_some(reservation)
+    }
+
+    /// Reserves `amount`, waiting if necessary. The caller sets the deadline.
+    pub(super) async fn take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
+        let amount = amount.min(self.item_max());
+        let _turn = self.turn.lock().await;
+        let (granted, reservation) = oneshot::channel();
+        {
+            let mut ledger = self.budget.lock();
+            if self.fits(&ledger, amount) {
+                self.book(&mut ledger, 0, amount);
+                return Some(Reservation { account: Arc::clone(self), amount });
+            }
+            ledger.waiting.retain(|waiter| !waiter.granted.is_closed());
+            ledger.waiting.push_back(Waiter { account: Arc::clone(self), amount, granted });
+        }
+        reservation.await.ok()
+    }
+
+    /// Whether nothing more can be reserved.
+    pub(super) fn is_full(&self) -> bool {
+        let Limit { total, connection } = self.budget.limit;
+        let is_idle = self.budget.used.load(Relaxed) < connection.min(total / 4);
+        !is_idle && !self.fits(&self.budget.lock(), 1)
+    }
+
+    /// Whether this account holds something that others of its user or address may be waiting for.
+    pub(super) fn is_scarce(&self) -> bool {
+        self.held.load(Relaxed) > 0 && self.headroom(&self.budget.lock()) < self.item_max()
+    }
+
+    /// Counts a call that was refused or aborted because of this budget.
+    pub(super) fn count_refusal(&self) {
+        self.budget.meter.refused.inc();
+    }
+
+    /// How much more its user and address may take.
+    fn headroom(&self, ledger: &Ledger) -> usize {
+        let free = self.budget.limit.total.saturating_sub(self.budget.used.load(Relaxed));
+        let of = |party, factor: usize| {
+            let held = ledger.held.get(party).copied().unwrap_or_default();
+            (factor * free).saturating_sub(held) / (factor + 1)
+        };
+        of(&self.user, USER_FACTOR).min(of(&self.address, ADDRESS_FACTOR))
+    }
+
+    /// A connection leaves the other connections of its user as much as it holds itself.
+    fn fits(&self, ledger: &Ledger, amount: usize) -> bool {
+        let Some(left) = self.headroom(ledger).checked_sub(amount) else { return false };
+        let held = self.held.load(Relaxed);
+        held == 0 || held + amount <= left.min(self.budget.limit.connection)
+    }
+
+    /// Records that a reservation changes its size.
+    fn book(&self, ledger: &mut Ledger, from: usize, to: usize) {
+        let change = |count: &AtomicUsize| count.store(count.load(Relaxed) + to - from, Relaxed);
+        change(&self.held);
+        change(&self.budget.used);
+        self.budget.meter.used.set(self.budget.used.load(Relaxed) as u64);
+        for party in [&self.user, &self.address] {
+            let held = ledger.held.entry(party.clone()).or_default();
+            *held = *held + to - from;
+            if *held == 0 {
+                ledger.held.remove(party);
+            }
+        }
+    }
+}
+
+impl Reservation {
+    pub(super) const fn amount(&self) -> usize {
+        self.amount
+    }
+
+    /// Changes its size, unless it would grow beyond the limits.
+    pub(super) fn try_resize(&mut self, amount: usize) -> bool {
+        if amount <= self.amount {
+            self.resize(amount);
+            return true;
+        }
+        let mut ledger = self.account.budget.lock();
+        let fits = self.account.fits(&ledger, amount - self.amount);
+        if fits {
+            self.account.book(&mut ledger, self.amount, amount);
+            self.amount = amount;
+        }
+        fits
+    }
+
+    /// Changes its size regardless of the limits, and passes on what it releases.
+    pub(super) fn resize(&mut self, amount: usize) {
+        let before = std::mem::replace(&mut self.amount, amount);
+        if before == amount {
+            return;
+        }
+        let mut ledger = self.account.budget.lock();
+        self.account.book(&mut ledger, before, amount);
+        let granted = if amount < before { ledger.grant() } else { Vec::new() };
+        drop(ledger);
+        for Waiter { account, amount, granted } in granted {
+            // If its caller has just left, this releases it again.
+            let _ = granted.send(Reservation { account, amount });
+        }
+    }
+}
+
+impl Ledger {
+    /// Books every waiting reservation that fits. One that does not fit holds up no other account.
+    fn grant(&mut self) -> Vec<Waiter> {
+        let mut granted = Vec::new();
+        for waiter in std::mem::take(&mut self.waiting) {
+            if waiter.granted.is_closed() {
+                continue;
+            }
+            if waiter.account.fits(self, waiter.amount) {
+                waiter.account.book(self, 0, waiter.amount);
+                granted.push(waiter);
+            } else {
+                self.waiting.push_back(waiter);
+            }
+        }
+        granted
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    const TOTAL: usize = 2400;
+
+    fn budget() -> Arc<Budget> {
+        Budget::new(Limit { total: TOTAL, connection: TOTAL }, BudgetMeter::default())
+    }
+
+    fn account(budget: &Arc<Budget>, user: &str, address: u8) -> Arc<Account> {
+        let user = (!user.is_empty()).then(|| Bytes::from(user.to_owned()));
+        budget.account(user.as_ref(), [10, 0, 0, address].into())
+    }
+
+    /// Reserves one unit from each account until one is refused.
+    fn take_all(mut account: impl FnMut(usize) -> Arc<Account>) -> Vec<Reservation> {
+        (0..).map_while(|n| account(n).try_take(1)).collect()
+    }
+
+    #[test]
+    fn a_connection_gets_a_third_a_user_two_thirds_and_an_address_seven_eighths() {
+        let budget = budget();
+        let connection = account(&budget, "ann", 1);
+        assert_eq!(take_all(|_| Arc::clone(&connection)).len(), TOTAL / 3);
+        assert_eq!(take_all(|n| account(&budget, "ann", n as u8)).len(), TOTAL / 3 * 2);
+        assert_eq!(take_all(|_| account(&budget, "", 1)).len(), TOTAL / 3 * 2);
+        assert_eq!(take_all(|n| account(&budget, &n.to_string(), 1)).len(), TOTAL / 8 * 7);
+        assert!(budget.lock().held.is_empty() && budget.meter.used.get() == 0);
+    }
+
+    #[test]
+    fn a_user_at_its_limit_leaves_room_for_the_largest_item_of_another_one() {
+        let budget = budget();
+        let held = take_all(|_| account(&budget, "ann", 1));
+        assert!(held[0].account.is_scarce() && held[0].account.is_full());
+        let other = account(&budget, "bob", 1).try_take(usize::MAX);
+        assert_eq!(other.map(|it| it.amount()), Some(TOTAL / 8));
+    }
+
+    #[test]
+    fn a_reservation_that_waits_holds_up_only_its_own_account() {
+        let budget = budget();
+        let mut held = take_all(|_| account(&budget, "ann", 1));
+        let [large, small] = [(); 2].map(|()| account(&budget, "ann", 1));
+        let (mut first, mut second) = (Box::pin(large.take(100)), Box::pin(small.take(1)));
+        assert!(first.as_mut().now_or_never().is_none());
+        assert!(second.as_mut().now_or_never().is_none());
+        held.truncate(held.len() - 10);
+        assert!(second.now_or_never().is_some());
+        assert!(large.try_take(1).is_none(), "it must not overtake the one that waits");
+        held.clear();
+        drop(first);
+        assert_eq!(budget.meter.used.get(), 0, "a grant that nobody takes is released");
+    }
+}

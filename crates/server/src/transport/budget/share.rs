@@ -1,0 +1,178 @@
+//! Lists the budgets of a node, and gives each caller of a connection its share of them.
+//!
+//! A *stranger* is a caller without a user while authentication is enabled. Strangers have small budgets of their own,
+//! so nothing that they do takes anything from a user.
+
+use super::{Account, Budget, Limit};
+use crate::frontend::grpc::frame::MESSAGE_BYTES_MAX;
+use super::pool::Pool;
+use crate::transport::traffic::Traffic;
+use crate::config::bounds::{CALL_BYTES, CONNECTION_RESPONSE_BYTES_MAX, LARGE_RESPONSES_MAX, RESPONSE_BYTES_MAX, STRANGER_BYTES_MAX, STRANGER_CONNECTION_BYTES_MAX, STRANGER_MESSAGE_BYTES_MAX, STREAM_BYTES, STREAM_BYTES_MAX};
+use crate::metrics::LiveMetrics;
+use api::etcd::watch::WATCH_BYTES;
+use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, WATCHES_MAX};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// A connection is slow if it moves fewer bytes than this in one period. It then loses what others are waiting for.
+pub(super) const PACE_PERIOD: Duration = Duration::from_secs(2);
+pub(super) const PACE_BYTES_MIN: usize = 256 << 10;
+
+/// The budgets of a node.
+#[derive(Debug)]
+pub(super) struct Budgets {
+    users: BudgetSet,
+    strangers: BudgetSet,
+}
+
+/// The fields are described in [`Share`].
+#[derive(Debug)]
+struct BudgetSet {
+    calls: Arc<Budget>,
+    streams: Arc<Budget>,
+    watches: Arc<Budget>,
+    output: Arc<Budget>,
+    responses: Arc<Budget>,
+    large: Arc<Budget>,
+    message_bytes_max: usize,
+}
+
+/// What one caller may use on one connection.
+#[derive(Debug)]
+pub(super) struct Share {
+    /// Short calls, from their headers until a small response is written.
+    pub(super) calls: Arc<Pool>,
+    /// Calls that last as long as the client wants, with their unread input.
+    pub(super) streams: Arc<Pool>,
+    /// Open watches, and the events that wait for their client.
+    pub(super) watches: Arc<Pool>,
+    /// Unsent messages of all calls except the hot ones.
+    pub(super) output: Arc<Pool>,
+    /// Unsent large responses of the hot calls.
+    pub(super) responses: Arc<Account>,
+    /// Slots for responses that may be as large as a keyspace, held until their size is known and reserved.
+    pub(super) large: Arc<Account>,
+    /// The limit on a request message, before and after decompression.
+    pub(super) message_bytes_max: usize,
+    pub(super) traffic: Arc<Traffic>,
+}
+
+/// The shares of one connection. Nearly always it has one caller; a proxy has many.
+#[derive(Debug)]
+pub(super) struct Shares {
+    budgets: Arc<Budgets>,
+    from: IpAddr,
+    traffic: Arc<Traffic>,
+    stranger: Option<Arc<Share>>,
+    /// `None` is the caller while authentication is disabled.
+    users: BTreeMap<Option<Bytes>, Arc<Share>>,
+}
+
+impl Budgets {
+    pub(super) fn new(metrics: &LiveMetrics) -> Self {
+        let set = |callers, message_bytes_max, cap: Limit| {
+            let budget = |name, total: usize, connection: usize| {
+                let (total, connection) = (total.min(cap.total), connection.min(cap.connection));
+                Budget::new(Limit { total, connection }, metrics.budget(name, callers, total))
+            };
+            BudgetSet {
+                calls: budget("calls", REQUEST_BYTES_IN_FLIGHT_MAX, usize::MAX),
+                streams: budget("streams", STREAM_BYTES_MAX, usize::MAX),
+                watches: budget("watches", WATCHES_MAX * WATCH_BYTES, usize::MAX),
+                output: budget("output", RESPONSE_BYTES_MAX, usize::MAX),
+                responses: budget("responses", RESPONSE_BYTES_MAX, CONNECTION_RESPONSE_BYTES_MAX),
+                large: budget("large", LARGE_RESPONSES_MAX, usize::MAX),
+                message_bytes_max,
+            }
+        };
+        let unlimited = Limit { total: usize::MAX, connection: usize::MAX };
+        let small = Limit { total: STRANGER_BYTES_MAX, connection: STRANGER_CONNECTION_BYTES_MAX };
+        Self {
+            users: set("users", MESSAGE_BYTES_MAX, unlimited),
+            strangers: set("strangers", STRANGER_MESSAGE_BYTES_MAX, small),
+        }
+    }
+}
+
+impl BudgetSet {
+    fn share(&self, user: Option<&Bytes>, from: IpAddr, traffic: &Arc<Traffic>) -> Arc<Share> {
+        let pool =
+            |budget: &Arc<Budget>, allowance| Pool::new(budget.account(user, from), allowance);
+        // The allowances are for one small call, one stream with its headers, and a few small messages.
+        Arc::new(Share {
+            calls: pool(&self.calls, 2 * CALL_BYTES - 1),
+            streams: pool(&self.streams, STREAM_BYTES + CALL_BYTES),
+            watches: pool(&self.watches, 0),
+            output: pool(&self.output, STREAM_BYTES),
+            responses: self.responses.account(user, from),
+            large: self.large.account(user, from),
+            message_bytes_max: self.message_bytes_max,
+            traffic: Arc::clone(traffic),
+        })
+    }
+}
+
+impl Shares {
+    pub(super) const fn new(budgets: Arc<Budgets>, from: IpAddr, traffic: Arc<Traffic>) -> Self {
+        Self { budgets, from, traffic, stranger: None, users: BTreeMap::new() }
+    }
+
+    /// The share of the connection's callers that are not known.
+    pub(super) fn of_stranger(&mut self) -> Arc<Share> {
+        let new = || self.budgets.strangers.share(None, self.from, &self.traffic);
+        Arc::clone(self.stranger.get_or_insert_with(new))
+    }
+
+    /// The share of a user, or of everybody while authentication is disabled.
+    pub(super) fn of_user(&mut self, user: Option<Bytes>) -> Arc<Share> {
+        if let Some(share) = self.users.get(&user) {
+            return Arc::clone(share);
+        }
+        self.users.retain(|_, share| share.is_in_use());
+        let share = self.budgets.users.share(user.as_ref(), self.from, &self.traffic);
+        self.users.insert(user, Arc::clone(&share));
+        share
+    }
+
+    /// Whether the connection holds memory for responses that others may be waiting for.
+    pub(super) fn hold_scarce_memory(&self) -> bool {
+        let mut all = self.stranger.iter().chain(self.users.values());
+        all.any(|share| share.calls.account.is_scarce() || share.holds_scarce_output())
+    }
+}
+
+impl Share {
+    /// Whether a call or an unsent message refers to it.
+    fn is_in_use(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) > 1
+            || [&self.calls, &self.output].iter().any(|pool| Arc::strong_count(pool) > 1)
+            || Arc::strong_count(&self.responses) > 1
+    }
+
+    /// Whether others may be waiting for what its unsent messages hold.
+    pub(super) fn holds_scarce_output(&self) -> bool {
+        self.responses.is_scarce()
+            || self.large.is_scarce()
+            || self.output.account.is_scarce()
+            || self.output.account.is_full()
+    }
+
+    /// Completes after a period in which the connection was slow, by the count of `moved`, and `is_scarce` holds.
+    pub(super) async fn too_slow(
+        &self,
+        moved: fn(&Traffic) -> usize,
+        is_scarce: fn(&Self) -> bool,
+    ) {
+        loop {
+            let before = moved(&self.traffic);
+            sleep(PACE_PERIOD).await;
+            if moved(&self.traffic).wrapping_sub(before) < PACE_BYTES_MIN && is_scarce(self) {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Wraps a client's socket to count traffic, rewrite `:authority`, and limit pings and unanswered calls.
+
+use super::http2::authority::{AuthorityRewriter, Seen};
+use super::http2::pings::{GOAWAY_FRAME, Pings};
+use super::slots::ConnectionSlot;
+use super::sniff::SniffedPrefix;
+use super::traffic::Traffic;
+use crate::metrics::Metrics;
+use crate::os::watch_runtime;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tls::Stream;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Instant;
+
+/// The size of a read until the caller is known. Every few bytes may begin a call.
+const STRANGER_READ_BYTES: usize = 1 << 10;
+
+/// A socket, the bytes read to detect its protocol, and its connection slot.
+#[derive(Debug)]
+pub(super) struct ClientSocket {
+    pub(super) socket: Stream,
+    pub(super) start: SniffedPrefix,
+    /// Set for HTTP/2.
+    pub(super) authority: Option<AuthorityRewriter>,
+    pub(super) pings: Pings,
+    /// The unsent part of the GOAWAY frame that closes the connection after too many pings.
+    pub(super) goaway: Option<&'static [u8]>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) traffic: Arc<Traffic>,
+    /// Set for gRPC clients.
+    pub(super) slot: Option<ConnectionSlot>,
+}
+
+impl ClientSocket {
+    /// Reads unmodified bytes, starting with the sniffed prefix.
+    fn poll_raw(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.start.give(buffer) {
+            return Poll::Ready(Ok(()));
+        }
+        if self.traffic.is_identified() || buffer.remaining() <= STRANGER_READ_BYTES {
+            return Pin::new(&mut self.socket).poll_read(context, buffer);
+        }
+        let mut small = [0; STRANGER_READ_BYTES];
+        let mut small = ReadBuf::new(&mut small);
+        ready!(Pin::new(&mut self.socket).poll_read(context, &mut small))?;
+        buffer.put_slice(small.filled());
+        Poll::Ready(Ok(()))
+    }
+
+    fn sent(&mut self, outcome: &Poll<io::Result<usize>>) {
+        if outcome.is_pending() {
+            self.traffic.on_write(None);
+        }
+        if let Poll::Ready(Ok(bytes)) = outcome {
+            self.traffic.on_write(Some(*bytes));
+            self.metrics.sent(*bytes);
+            self.pings.sent(*bytes);
+            watch_runtime::yield_if_low_priority();
+        }
+    }
+}
+
+impl AsyncRead for ClientSocket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (this, before) = (&mut *self, buffer.filled().len());
+        // The rewriter may hold back all that was read, and an empty read would mean the end.
+        while buffer.filled().len() == before {
+            if this.authority.as_mut().is_some_and(|authority| authority.give(buffer)) {
+                break;
+            }
+            // The connection wakes itself when reading can resume.
+            if this.traffic.maybe_pause() {
+                return Poll::Pending;
+            }
+            ready!(this.poll_raw(context, buffer))?;
+            let (_, read) = buffer.filled_mut().split_at_mut(before);
+            let bytes = read.len();
+            this.metrics.received(bytes);
+            let Some(authority) = this.authority.as_mut().filter(|_| bytes > 0) else { break };
+            let ready = authority.rewrite(read);
+            buffer.set_filled(before + ready);
+            let Seen { calls, pings } = authority.take_seen();
+            this.traffic.on_read(bytes, calls);
+            if (0..pings).any(|_| this.pings.is_too_many(Instant::now())) {
+                this.goaway.get_or_insert(GOAWAY_FRAME);
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for ClientSocket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let outcome = Pin::new(&mut self.socket).poll_write(context, bytes);
+        self.sent(&outcome);
+        outcome
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let outcome = Pin::new(&mut self.socket).poll_write_vectored(context, parts);
+        self.sent(&outcome);
+        outcome
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    /// The library flushes only at frame boundaries, so a frame can be inserted here.
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while let Some(left) = self.goaway {
+            let written = ready!(Pin::new(&mut self.socket).poll_write(context, left))?;
+            match left.get(written..) {
+                Some(left) if written > 0 && !left.is_empty() => self.goaway = Some(left),
+                _ => return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into())),
+            }
+        }
+        let flushed = Pin::new(&mut self.socket).poll_flush(context);
+        self.traffic.on_write(flushed.is_ready().then_some(0));
+        flushed
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}

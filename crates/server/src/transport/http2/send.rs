@@ -1,0 +1,74 @@
+//! Sends response data with flow control, and gives up on a client that does not take it.
+
+use crate::transport::budget::share::Share;
+use crate::transport::traffic::Traffic;
+use crate::config::bounds::TRANSFER_TIMEOUT;
+use bytes::Bytes;
+use h2::{Reason, SendStream};
+use std::future::poll_fn;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The rate that a response must reach on average, after [`TRANSFER_TIMEOUT`].
+const BYTES_PER_SECOND_MIN: usize = 16 << 10;
+
+/// How long a client may take to read a message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Patience {
+    /// Until a deadline that follows from its size.
+    Limited,
+    /// For as long as others do not need the memory. A stream's client may apply backpressure.
+    UntilScarce,
+}
+
+/// Attaches `guard` to the data, so that it is dropped when the library has written or discarded the last byte.
+pub(super) fn guarded(data: Bytes, guard: impl Send + 'static) -> Bytes {
+    struct Guarded<T> {
+        data: Bytes,
+        _guard: T,
+    }
+    impl<T> AsRef<[u8]> for Guarded<T> {
+        fn as_ref(&self) -> &[u8] {
+            &self.data
+        }
+    }
+    Bytes::from_owner(Guarded { data, _guard: guard })
+}
+
+/// Sends `data` as the flow-control window allows. Resets the stream if the client is too slow.
+pub(super) async fn send(
+    stream: &mut SendStream<Bytes>,
+    data: Bytes,
+    share: &Share,
+    patience: Patience,
+) -> Result<(), h2::Error> {
+    let time = TRANSFER_TIMEOUT + Duration::from_secs((data.len() / BYTES_PER_SECOND_MIN) as u64);
+    let late = async {
+        sleep(time).await;
+        while patience == Patience::UntilScarce && !share.holds_scarce_output() {
+            sleep(TRANSFER_TIMEOUT).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        sent = send_all(stream, data) => return sent,
+        () = share.too_slow(Traffic::written, Share::holds_scarce_output) => {}
+        () = late => {}
+    }
+    share.output.account.count_refusal();
+    // With this code clients resume their watches, and do not conclude that a write had no effect.
+    stream.send_reset(Reason::INTERNAL_ERROR);
+    Err(Reason::INTERNAL_ERROR.into())
+}
+
+async fn send_all(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), h2::Error> {
+    while !data.is_empty() {
+        stream.reserve_capacity(data.len());
+        let Some(capacity) = poll_fn(|context| stream.poll_capacity(context)).await else {
+            return Err(Reason::CANCEL.into());
+        };
+        let capacity = capacity?.min(data.len());
+        stream.send_data(data.split_to(capacity), false)?;
+    }
+    Ok(())
+}

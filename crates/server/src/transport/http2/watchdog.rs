@@ -1,0 +1,95 @@
+//! Closes a connection whose client does not take what the HTTP/2 library has buffered for it. No task waits for such
+//! data, so no call's deadline covers it.
+
+use crate::transport::budget::share::{PACE_BYTES_MIN, PACE_PERIOD, Shares};
+use crate::transport::traffic::Traffic;
+use crate::config::bounds::TRANSFER_TIMEOUT;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::time::{Instant, Sleep, sleep};
+
+/// Watches the unsent output of one connection. Its timer runs only while there is some.
+#[derive(Debug)]
+pub(super) struct Watchdog {
+    /// Every unsent small response holds a clone of one of these: it was queued after `since`, or before.
+    newer: Arc<()>,
+    older: Arc<()>,
+    since: Instant,
+    timer: Pin<Box<Sleep>>,
+    /// Set while the timer runs: the bytes written before, and whether the socket was blocked then.
+    period: Option<(usize, bool)>,
+}
+
+impl Watchdog {
+    pub(super) fn new() -> Self {
+        let (newer, older) = Default::default();
+        let timer = Box::pin(sleep(PACE_PERIOD));
+        Self { newer, older, since: Instant::now(), timer, period: None }
+    }
+
+    /// The token that a small response holds until it is written.
+    pub(super) fn token(&self) -> Arc<()> {
+        Arc::clone(&self.newer)
+    }
+
+    /// Ready when the connection must be closed.
+    pub(super) fn poll_stalled(
+        &mut self,
+        context: &mut Context<'_>,
+        traffic: &Traffic,
+        shares: &Shares,
+    ) -> Poll<()> {
+        let is_held = |token: &Arc<()>| Arc::strong_count(token) > 1;
+        loop {
+            let Some((written, was_blocked)) = self.period else {
+                if !is_held(&self.newer) && !is_held(&self.older) && !traffic.is_blocked() {
+                    return Poll::Pending;
+                }
+                self.period = Some((traffic.written(), traffic.is_blocked()));
+                self.timer.as_mut().reset(Instant::now() + PACE_PERIOD);
+                continue;
+            };
+            ready!(self.timer.as_mut().poll(context));
+            self.period = None;
+            let is_late = is_held(&self.older);
+            let is_stuck = is_late || (was_blocked && traffic.is_blocked());
+            let is_slow = traffic.written().wrapping_sub(written) < PACE_BYTES_MIN;
+            if (is_late && self.since.elapsed() >= TRANSFER_TIMEOUT)
+                || (is_stuck && is_slow && shares.hold_scarce_memory())
+            {
+                return Poll::Ready(());
+            }
+            if !is_late {
+                std::mem::swap(&mut self.newer, &mut self.older);
+                self.since = Instant::now();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::share::Budgets;
+    use super::*;
+    use crate::metrics::LiveMetrics;
+    use std::future::poll_fn;
+    use tokio::time::timeout;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_response_that_is_never_taken_ends_its_connection() {
+        let (budgets, traffic) = (Budgets::new(&LiveMetrics::default()), Arc::default());
+        let shares = Shares::new(budgets.into(), [10, 0, 0, 1].into(), Arc::clone(&traffic));
+        let mut watchdog = Watchdog::new();
+        let [taken, unread] = [(); 2].map(|()| watchdog.token());
+        let mut stalled = async |time| {
+            let stalled = poll_fn(|context| watchdog.poll_stalled(context, &traffic, &shares));
+            timeout(time, stalled).await.is_ok()
+        };
+        assert!(!stalled(TRANSFER_TIMEOUT / 2).await);
+        drop(taken);
+        assert!(stalled(TRANSFER_TIMEOUT).await);
+        drop(unread);
+        assert!(!stalled(2 * TRANSFER_TIMEOUT).await);
+    }
+}

@@ -1,0 +1,144 @@
+//! Divides the process's file descriptors so that no kind of connection can starve the others: gRPC clients, clients of
+//! pages, connections whose protocol is not known yet, and the rest, mainly peers.
+
+use crate::transport::evict::EvictOldest;
+use crate::metrics::LiveMetrics;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// The limit on client connections, regardless of the file limit.
+const CLIENTS_MAX: usize = 65_536;
+
+/// Files of the log, the listeners, and the connections of a few peers.
+const OWN_FILES: usize = 128;
+
+/// How long a handshake is protected from eviction.
+const SILENT_GRACE: Duration = Duration::from_secs(1);
+
+/// The last eighth of the client slots is only for addresses with fewer connections than this, so that one machine
+/// cannot lock out the others.
+const RESERVE_PER_ADDRESS: usize = 8;
+
+/// The connection limits of the client port.
+#[derive(Clone, Debug)]
+pub(super) struct ConnectionSlots {
+    /// Connections whose protocol is not known yet.
+    pub(super) silent: Arc<EvictOldest>,
+    /// Connections that get only pages: health, metrics, versions.
+    pub(super) pages: Arc<EvictOldest>,
+    clients: Arc<ClientSlots>,
+    counted: LiveMetrics,
+    /// Every connection holds one until it ends.
+    open: mpsc::Sender<()>,
+}
+
+/// One client's slot, released on drop.
+#[derive(Debug)]
+pub(super) struct ConnectionSlot {
+    counted: LiveMetrics,
+    from: IpAddr,
+    of: Arc<ClientSlots>,
+    _open: mpsc::Sender<()>,
+}
+
+/// The slots of gRPC clients.
+#[derive(Debug)]
+struct ClientSlots {
+    max: usize,
+    taken: Mutex<TakenSlots>,
+}
+
+#[derive(Debug, Default)]
+struct TakenSlots {
+    all: usize,
+    by_address: HashMap<IpAddr, usize>,
+}
+
+impl ClientSlots {
+    /// Takes a slot if this address may have another one.
+    fn take(&self, from: IpAddr) -> bool {
+        let mut taken = self.lock();
+        let own = taken.by_address.get(&from).copied().unwrap_or_default();
+        let may_use_reserve = own < RESERVE_PER_ADDRESS;
+        if taken.all >= if may_use_reserve { self.max } else { self.max - self.max / 8 } {
+            return false;
+        }
+        taken.all += 1;
+        taken.by_address.insert(from, own + 1);
+        true
+    }
+
+    fn release(&self, from: IpAddr) {
+        let mut taken = self.lock();
+        taken.all -= 1;
+        if let Some(own @ 2..) = taken.by_address.remove(&from) {
+            taken.by_address.insert(from, own - 1);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, TakenSlots> {
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ConnectionSlots {
+    /// Divides `files` descriptors. The returned channel closes when all connections have ended.
+    pub(super) fn new(files: u64, counted: &LiveMetrics) -> (Self, mpsc::Receiver<()>) {
+        let files = usize::try_from(files).unwrap_or(usize::MAX);
+        let few = (files / 16).clamp(4, 1024);
+        // Includes connections that wait for a slot and unfinished peer handshakes.
+        let others = OWN_FILES + files / 8 + files / 16 + 2 * few;
+        let clients = files.saturating_sub(others).clamp(1, CLIENTS_MAX);
+        counted.connections_max.set(clients as u64);
+        let (open, closed) = mpsc::channel(1);
+        let slots = Self {
+            silent: Arc::new(EvictOldest::new(few).with_grace(SILENT_GRACE, files / 8)),
+            pages: Arc::new(EvictOldest::new(few)),
+            clients: Arc::new(ClientSlots { max: clients, taken: Mutex::default() }),
+            counted: counted.clone(),
+            open,
+        };
+        (slots, closed)
+    }
+
+    /// Counts a connection that was closed for lack of a slot.
+    pub(super) fn refuse(&self) {
+        self.counted.connections_refused.inc();
+    }
+
+    /// Acquires a client slot, if one is free for this address.
+    pub(super) fn client(&self, from: IpAddr) -> Option<ConnectionSlot> {
+        if !self.clients.take(from) {
+            self.refuse();
+            return None;
+        }
+        let (counted, _open) = (self.counted.clone(), self.open.clone());
+        counted.connections.inc();
+        Some(ConnectionSlot { counted, from, of: Arc::clone(&self.clients), _open })
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        self.counted.connections.dec();
+        self.of.release(self.from);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One machine that opened connections and never logged in kept `root` out.
+    #[test]
+    fn one_address_cannot_take_all_slots() {
+        let slots = ClientSlots { max: 160, taken: Mutex::default() };
+        let take_all = |last: u8| (0..).take_while(|_| slots.take([10, 0, 0, last].into())).count();
+        assert_eq!([1, 2, 3, 4, 5].map(take_all), [140, 8, 8, 4, 0]);
+        (0..140).for_each(|_| slots.release([10, 0, 0, 1].into()));
+        assert_eq!((take_all(5), slots.lock().by_address.len()), (120, 4));
+    }
+}

@@ -1,8 +1,8 @@
 //! Constructs and configures a [`Client`].
 
+use crate::error::Error;
 use crate::members::connection::CallMetadata;
 use crate::members::connector::Transport;
-use crate::error::Error;
 use crate::members::login::Login;
 use crate::members::pool::Endpoints;
 use crate::members::shard_map::ShardMapCache;

@@ -6,23 +6,23 @@
 //! only if they were certainly not applied. A write without a response in time ends with [`Error::UnknownOutcome`],
 //! which is never folded into "failed".
 
+mod calls;
 mod client;
 mod error;
+mod members;
+mod recipes;
+mod retry;
 mod timeouts;
 mod writers;
-mod retry;
-mod recipes;
-mod members;
-mod calls;
 
-pub use recipes::claim::{Claim, Leaders};
+pub use calls::snapshot::{Snapshot, SnapshotPart};
+pub use calls::watch::Watch;
 pub use client::Client;
-pub use members::connector::Transport;
 pub use error::Error;
+pub use members::connector::Transport;
 pub use proto::metadata::KEYSPACE;
 pub use proto::trimaranpb as own;
 pub use proto::{authpb, etcdserverpb as wire, mvccpb};
+pub use recipes::claim::{Claim, Leaders};
 pub use recipes::session::Session;
-pub use calls::snapshot::{Snapshot, SnapshotPart};
 pub use timeouts::Timeouts;
-pub use calls::watch::Watch;

@@ -4,19 +4,21 @@
 //! the deterministic simulator. The lane, the log and background jobs each have an OS thread; tokio serves the
 //! sockets.
 
+mod auth;
 pub mod config;
 pub mod error;
-mod metrics;
-mod peer;
 mod frontend;
-mod auth;
-pub mod offline;
-pub mod os;
-mod runtime;
 mod lane;
-pub mod transport;
+mod metrics;
+mod offline;
+mod os;
+mod peer;
+mod runtime;
+mod transport;
 
 pub use config::ServerConfig;
 pub use error::ServerError;
+pub use offline::{backup, rescue};
+pub use os::{disk, memory};
+pub use runtime::server::{Server, run};
 pub use transport::listen::Listeners;
-pub use crate::runtime::server::{Server, run};

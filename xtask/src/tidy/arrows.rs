@@ -213,7 +213,10 @@ mod tests {
         assert_eq!(says(api, "use kv::command::{Command, Reply};").len(), 0);
         assert_eq!(says(api, "use kv::{command::Command, watch::Event};").len(), 1);
         assert_eq!(says(api, "fn a(b: kv::commander::B) {}").len(), 1);
-        assert_eq!(says("crates/client/src/retry/call.rs", "use cluster::partition::Slot;").len(), 0);
+        assert_eq!(
+            says("crates/client/src/retry/call.rs", "use cluster::partition::Slot;").len(),
+            0
+        );
         assert_eq!(says("crates/client/src/retry/call.rs", "use cluster::plan;").len(), 1);
         assert_eq!(says("crates/server/src/os/disk.rs", "use journal::wal::Wal;").len(), 1);
     }

@@ -1,8 +1,7 @@
 //! The etcd v3 API: one module per service, plus shared helpers.
 //!
-//! `kv` and `watch` turn a request into a command, a query, a watch to open, or an error with etcd's code and text.
-//! `answer` and `watch` build the responses. Clients identify errors by their text, so all texts are defined in
-//! `error`.
+//! A service's module turns a request into a command, a query, a watch to open, or an error with etcd's code and text,
+//! and builds the response. Clients identify errors by their text, so all texts are defined in `error`.
 
 pub mod cluster;
 pub mod error;

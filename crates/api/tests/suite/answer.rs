@@ -1,8 +1,8 @@
 //! Answers of the KV service: what the keyspace says, in etcd's words.
 
-use api::etcd::kv::response as answer;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
+use api::etcd::kv::response;
 use base::{ClusterId, NodeId, Revision};
 use bytes::Bytes;
 use kv::command::{KeyValue, KvError, OpReply, RangeReply, Reply, TxnReply};
@@ -46,19 +46,19 @@ fn full_header() -> Option<ResponseHeader> {
 
 #[test]
 fn a_header_shows_the_revision_of_the_answer() {
-    let header = answer::range(reply(range_reply()), HEADER).unwrap().header;
+    let header = response::range(reply(range_reply()), HEADER).unwrap().header;
     assert_eq!(header, full_header());
-    let header = answer::put(reply(OpReply::Put { previous: None }), HEADER).unwrap().header;
+    let header = response::put(reply(OpReply::Put { previous: None }), HEADER).unwrap().header;
     assert_eq!(header, full_header());
-    let header = answer::delete_range(reply(deletion(0)), HEADER).unwrap().header;
+    let header = response::delete_range(reply(deletion(0)), HEADER).unwrap().header;
     assert_eq!(header, full_header());
-    let header = answer::txn(reply(txn_reply(vec![])), HEADER).unwrap().header;
+    let header = response::txn(reply(txn_reply(vec![])), HEADER).unwrap().header;
     assert_eq!(header, full_header());
 }
 
 #[test]
 fn a_range_shows_pairs_more_and_count() {
-    let response = answer::range(reply(range_reply()), HEADER).unwrap();
+    let response = response::range(reply(range_reply()), HEADER).unwrap();
     assert_eq!((response.more, response.count), (true, 5));
     assert_eq!(response.kvs.len(), 1);
     assert_eq!(&response.kvs[0].key[..], b"a");
@@ -66,16 +66,16 @@ fn a_range_shows_pairs_more_and_count() {
 
 #[test]
 fn a_put_shows_the_pair_before_if_there_is_one() {
-    let none = answer::put(reply(OpReply::Put { previous: None }), HEADER).unwrap();
+    let none = response::put(reply(OpReply::Put { previous: None }), HEADER).unwrap();
     assert_eq!(none.prev_kv, None);
     let some = OpReply::Put { previous: Some(pair("a")) };
-    assert_eq!(answer::put(reply(some), HEADER).unwrap().prev_kv.unwrap().version, 2);
+    assert_eq!(response::put(reply(some), HEADER).unwrap().prev_kv.unwrap().version, 2);
 }
 
 #[test]
 fn a_deletion_shows_how_many_and_which() {
     let op = OpReply::DeleteRange { deleted: 2, previous: vec![pair("a"), pair("b")] };
-    let response = answer::delete_range(reply(op), HEADER).unwrap();
+    let response = response::delete_range(reply(op), HEADER).unwrap();
     assert_eq!(response.deleted, 2);
     let keys: Vec<_> = response.prev_kvs.into_iter().map(|kv| kv.key).collect();
     assert_eq!(keys, ["a", "b"]);
@@ -98,7 +98,7 @@ fn inner_headers(replies: Vec<OpReply>) -> Vec<ResponseHeader> {
         }
     }
     let mut headers = Vec::new();
-    for op in answer::txn(reply(txn_reply(replies)), HEADER).unwrap().responses {
+    for op in response::txn(reply(txn_reply(replies)), HEADER).unwrap().responses {
         collect(op.response.unwrap(), &mut headers);
     }
     headers
@@ -132,13 +132,13 @@ fn a_transaction_inside_has_an_empty_header_and_its_operations_do_not() {
 #[test]
 fn a_refusal_keeps_its_text() {
     let refused = Reply { revision: Revision(9), result: Err(KvError::FutureRevision) };
-    assert_eq!(answer::range(refused, HEADER), Err(Status::FUTURE_REVISION));
+    assert_eq!(response::range(refused, HEADER), Err(Status::FUTURE_REVISION));
 }
 
 #[test]
 fn an_answer_of_another_kind_is_an_error_not_a_lie() {
-    assert_eq!(answer::range(reply(deletion(0)), HEADER), Err(Status::WRONG_ANSWER));
-    assert_eq!(answer::put(reply(deletion(0)), HEADER), Err(Status::WRONG_ANSWER));
-    assert_eq!(answer::delete_range(reply(range_reply()), HEADER), Err(Status::WRONG_ANSWER));
-    assert_eq!(answer::txn(reply(range_reply()), HEADER), Err(Status::WRONG_ANSWER));
+    assert_eq!(response::range(reply(deletion(0)), HEADER), Err(Status::WRONG_ANSWER));
+    assert_eq!(response::put(reply(deletion(0)), HEADER), Err(Status::WRONG_ANSWER));
+    assert_eq!(response::delete_range(reply(range_reply()), HEADER), Err(Status::WRONG_ANSWER));
+    assert_eq!(response::txn(reply(range_reply()), HEADER), Err(Status::WRONG_ANSWER));
 }

@@ -1,8 +1,8 @@
 //! Locks and campaigns: what a claim asks, watches and undoes, step by step.
 
-use api::etcd::recipe::claim::{Claim, Won};
 use api::etcd::error::{Code, Status};
 use api::etcd::kv::KvRequest;
+use api::etcd::recipe::claim::{Claim, Won};
 use api::etcd::recipe::{Next, Outcome};
 use api::etcd::recipe::{election, lock};
 use base::Revision;

@@ -1,9 +1,9 @@
 //! Elections: what an observer sees, and what a leader may still say.
 
-use api::etcd::recipe::election;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
+use api::etcd::recipe::election;
 use api::etcd::recipe::observer::Observer;
 use api::etcd::recipe::{Next, Outcome};
 use base::{ClusterId, NodeId, Revision};

@@ -3,8 +3,8 @@
 use ::kv::command::LeaseStatus;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::etcd::watch::{StreamOut, WatchEvent, WatchStream};
 use api::etcd::maintenance::{alarm, downgrade};
+use api::etcd::watch::{StreamOut, WatchEvent, WatchStream};
 use api::etcd::{health, kv, lease, maintenance};
 use base::{ClusterId, NodeId, Revision, WatchKey};
 use bytes::Bytes;

@@ -1,12 +1,12 @@
 //! Alarms and compaction: what clients ask and what they are told.
 
-use api::etcd::maintenance::alarm;
-use api::etcd::maintenance::alarm::AlarmOperation;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::etcd::kv::KvRequest;
-use api::etcd::kv::response as answer;
 use api::etcd::kv as words;
+use api::etcd::kv::KvRequest;
+use api::etcd::kv::response;
+use api::etcd::maintenance::alarm;
+use api::etcd::maintenance::alarm::AlarmOperation;
 use base::{ClusterId, NodeId, Revision};
 use kv::command::{Alarm, AlarmChange, AlarmKind, Command, Compact, KvError, OpReply, Reply};
 use proto::etcdserverpb::{AlarmRequest, AlarmResponse, CompactionRequest};
@@ -90,13 +90,13 @@ fn what_lies_before_zero_is_compacted_since_ever() {
 
 #[test]
 fn a_compaction_is_answered_at_the_revision_of_now() {
-    let response = answer::compact(reply(Ok(OpReply::Compact)), HEADER).unwrap();
+    let response = response::compact(reply(Ok(OpReply::Compact)), HEADER).unwrap();
     assert_eq!(response.header.unwrap().revision, 11);
     let oldest = Revision(8);
-    let compacted = answer::compact(reply(Err(KvError::Compacted { oldest })), HEADER);
+    let compacted = response::compact(reply(Err(KvError::Compacted { oldest })), HEADER);
     assert_eq!(compacted, Err(Status::COMPACTED));
-    let future = answer::compact(reply(Err(KvError::FutureRevision)), HEADER);
+    let future = response::compact(reply(Err(KvError::FutureRevision)), HEADER);
     assert_eq!(future, Err(Status::FUTURE_REVISION));
-    let other = answer::compact(reply(Ok(OpReply::LeaseRevoke)), HEADER);
+    let other = response::compact(reply(Ok(OpReply::LeaseRevoke)), HEADER);
     assert_eq!(other, Err(Status::WRONG_ANSWER));
 }

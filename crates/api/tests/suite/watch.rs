@@ -1,9 +1,9 @@
 //! One Watch stream: every rule of etcd's that this machine owns.
 
-use api::etcd::watch::encoded_events::EncodedEvents;
 use api::etcd::error::Status;
-use api::etcd::watch::fragment::PART_BYTES_MAX;
 use api::etcd::header::Header;
+use api::etcd::watch::encoded_events::EncodedEvents;
+use api::etcd::watch::fragment::PART_BYTES_MAX;
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream};
 use base::{ClusterId, NodeId, Revision, WatchKey};
 use bytes::Bytes;

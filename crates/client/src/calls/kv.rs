@@ -1,8 +1,8 @@
 //! Calls of the KV service.
 
 use crate::client::Client;
-use crate::members::connection::MemberConnection;
 use crate::error::Error;
+use crate::members::connection::MemberConnection;
 use proto::client::kv_client::KvClient;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{

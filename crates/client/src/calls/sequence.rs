@@ -3,9 +3,9 @@
 //! The cluster remembers each *writer's* last write and response per shard, so a write can be retried on any member.
 //! A writer has one write in flight. A client uses one writer per concurrent write and pools them.
 
+use crate::calls::kv::{require_leader, stub};
 use crate::client::Client;
 use crate::error::Error;
-use crate::calls::kv::{require_leader, stub};
 use crate::members::shard_map::KeyRoute;
 use crate::writers::Writer;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};

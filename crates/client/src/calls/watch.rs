@@ -1,9 +1,9 @@
 //! Watches a range of keys and resumes on another member after a failure.
 
-use crate::retry::call::CallTarget;
 use crate::client::Client;
 use crate::error::Error;
 use crate::error::try_elsewhere;
+use crate::retry::call::CallTarget;
 use proto::client::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};

@@ -1,7 +1,7 @@
 //! Parses a member's address into a dialer.
 
-use crate::members::connector::{Connector, Probes, RejectionReason, Transport};
 use crate::error::Error;
+use crate::members::connector::{Connector, Probes, RejectionReason, Transport};
 use crate::timeouts::Timeouts;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! FIXME: what belongs here, and what it may use.
+//! Connections to the members, and which member to try next. Uses no other folder.
 
 pub(crate) mod connection;
 pub(crate) mod connector;
@@ -6,4 +6,3 @@ pub(crate) mod endpoint;
 pub(crate) mod login;
 pub(crate) mod pool;
 pub(crate) mod shard_map;
-

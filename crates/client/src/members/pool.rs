@@ -1,9 +1,9 @@
 //! Keeps the connections to members and selects the member to try next.
 
+use crate::error::Error;
 use crate::members::connector::Transport;
 use crate::members::endpoint;
 use crate::members::endpoint::{Dialer, address_of};
-use crate::error::Error;
 use crate::timeouts::Timeouts;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};

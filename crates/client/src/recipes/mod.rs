@@ -1,5 +1,4 @@
-//! FIXME: what belongs here, and what it may use.
+//! Sessions, locks and elections, built from ordinary calls. Uses `calls`.
 
 pub(crate) mod claim;
 pub(crate) mod session;
-

@@ -1,8 +1,8 @@
 //! Retries calls and fails over between members, without applying a write twice.
 
 use crate::client::Client;
-use crate::members::connection::{CallMetadata, MemberConnection};
 use crate::error::{self, Error, never_sent, try_elsewhere};
+use crate::members::connection::{CallMetadata, MemberConnection};
 use crate::members::pool::MemberSlot;
 use crate::members::shard_map::KeyRoute;
 use std::future::Future;

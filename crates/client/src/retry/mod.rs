@@ -1,5 +1,4 @@
-//! FIXME: what belongs here, and what it may use.
+//! Routes a call to a member, and retries it where that is safe. Uses `members`.
 
 pub(crate) mod call;
 pub(crate) mod routing;
-

@@ -81,11 +81,9 @@ pub mod auth_client {
         }
         pub async fn auth_enable(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthEnableRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthEnableRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthEnableResponse>,
+            tonic::Response<crate::etcdserverpb::AuthEnableResponse>,
             tonic::Status,
         > {
             self.inner
@@ -107,11 +105,9 @@ pub mod auth_client {
         }
         pub async fn auth_disable(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthDisableRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthDisableRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthDisableResponse>,
+            tonic::Response<crate::etcdserverpb::AuthDisableResponse>,
             tonic::Status,
         > {
             self.inner
@@ -133,11 +129,9 @@ pub mod auth_client {
         }
         pub async fn auth_status(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthStatusRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthStatusRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthStatusResponse>,
+            tonic::Response<crate::etcdserverpb::AuthStatusResponse>,
             tonic::Status,
         > {
             self.inner
@@ -159,11 +153,9 @@ pub mod auth_client {
         }
         pub async fn authenticate(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthenticateRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthenticateRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthenticateResponse>,
+            tonic::Response<crate::etcdserverpb::AuthenticateResponse>,
             tonic::Status,
         > {
             self.inner
@@ -185,11 +177,9 @@ pub mod auth_client {
         }
         pub async fn user_add(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthUserAddRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthUserAddRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserAddResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserAddResponse>,
             tonic::Status,
         > {
             self.inner
@@ -210,11 +200,9 @@ pub mod auth_client {
         }
         pub async fn user_get(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthUserGetRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthUserGetRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserGetResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserGetResponse>,
             tonic::Status,
         > {
             self.inner
@@ -235,11 +223,9 @@ pub mod auth_client {
         }
         pub async fn user_list(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthUserListRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthUserListRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserListResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserListResponse>,
             tonic::Status,
         > {
             self.inner
@@ -261,11 +247,9 @@ pub mod auth_client {
         }
         pub async fn user_delete(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthUserDeleteRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthUserDeleteRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserDeleteResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserDeleteResponse>,
             tonic::Status,
         > {
             self.inner
@@ -288,12 +272,10 @@ pub mod auth_client {
         pub async fn user_change_password(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthUserChangePasswordRequest,
+                crate::etcdserverpb::AuthUserChangePasswordRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<
-                ::api::etcd::wire::etcdserverpb::AuthUserChangePasswordResponse,
-            >,
+            tonic::Response<crate::etcdserverpb::AuthUserChangePasswordResponse>,
             tonic::Status,
         > {
             self.inner
@@ -316,10 +298,10 @@ pub mod auth_client {
         pub async fn user_grant_role(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthUserGrantRoleRequest,
+                crate::etcdserverpb::AuthUserGrantRoleRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserGrantRoleResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserGrantRoleResponse>,
             tonic::Status,
         > {
             self.inner
@@ -342,10 +324,10 @@ pub mod auth_client {
         pub async fn user_revoke_role(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthUserRevokeRoleRequest,
+                crate::etcdserverpb::AuthUserRevokeRoleRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserRevokeRoleResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserRevokeRoleResponse>,
             tonic::Status,
         > {
             self.inner
@@ -367,11 +349,9 @@ pub mod auth_client {
         }
         pub async fn role_add(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthRoleAddRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthRoleAddRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthRoleAddResponse>,
+            tonic::Response<crate::etcdserverpb::AuthRoleAddResponse>,
             tonic::Status,
         > {
             self.inner
@@ -392,11 +372,9 @@ pub mod auth_client {
         }
         pub async fn role_get(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthRoleGetRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthRoleGetRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthRoleGetResponse>,
+            tonic::Response<crate::etcdserverpb::AuthRoleGetResponse>,
             tonic::Status,
         > {
             self.inner
@@ -417,11 +395,9 @@ pub mod auth_client {
         }
         pub async fn role_list(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthRoleListRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthRoleListRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthRoleListResponse>,
+            tonic::Response<crate::etcdserverpb::AuthRoleListResponse>,
             tonic::Status,
         > {
             self.inner
@@ -443,11 +419,9 @@ pub mod auth_client {
         }
         pub async fn role_delete(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthRoleDeleteRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AuthRoleDeleteRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthRoleDeleteResponse>,
+            tonic::Response<crate::etcdserverpb::AuthRoleDeleteResponse>,
             tonic::Status,
         > {
             self.inner
@@ -470,12 +444,10 @@ pub mod auth_client {
         pub async fn role_grant_permission(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthRoleGrantPermissionRequest,
+                crate::etcdserverpb::AuthRoleGrantPermissionRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<
-                ::api::etcd::wire::etcdserverpb::AuthRoleGrantPermissionResponse,
-            >,
+            tonic::Response<crate::etcdserverpb::AuthRoleGrantPermissionResponse>,
             tonic::Status,
         > {
             self.inner
@@ -498,12 +470,10 @@ pub mod auth_client {
         pub async fn role_revoke_permission(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AuthRoleRevokePermissionRequest,
+                crate::etcdserverpb::AuthRoleRevokePermissionRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<
-                ::api::etcd::wire::etcdserverpb::AuthRoleRevokePermissionResponse,
-            >,
+            tonic::Response<crate::etcdserverpb::AuthRoleRevokePermissionResponse>,
             tonic::Status,
         > {
             self.inner
@@ -607,11 +577,9 @@ pub mod cluster_client {
         }
         pub async fn member_add(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::MemberAddRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::MemberAddRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberAddResponse>,
+            tonic::Response<crate::etcdserverpb::MemberAddResponse>,
             tonic::Status,
         > {
             self.inner
@@ -633,11 +601,9 @@ pub mod cluster_client {
         }
         pub async fn member_remove(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::MemberRemoveRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::MemberRemoveRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberRemoveResponse>,
+            tonic::Response<crate::etcdserverpb::MemberRemoveResponse>,
             tonic::Status,
         > {
             self.inner
@@ -659,11 +625,9 @@ pub mod cluster_client {
         }
         pub async fn member_update(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::MemberUpdateRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::MemberUpdateRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberUpdateResponse>,
+            tonic::Response<crate::etcdserverpb::MemberUpdateResponse>,
             tonic::Status,
         > {
             self.inner
@@ -685,11 +649,9 @@ pub mod cluster_client {
         }
         pub async fn member_list(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::MemberListRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::MemberListRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberListResponse>,
+            tonic::Response<crate::etcdserverpb::MemberListResponse>,
             tonic::Status,
         > {
             self.inner
@@ -711,11 +673,9 @@ pub mod cluster_client {
         }
         pub async fn member_promote(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::MemberPromoteRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::MemberPromoteRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberPromoteResponse>,
+            tonic::Response<crate::etcdserverpb::MemberPromoteResponse>,
             tonic::Status,
         > {
             self.inner
@@ -819,11 +779,9 @@ pub mod kv_client {
         }
         pub async fn range(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::RangeRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::RangeRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::RangeResponse>,
+            tonic::Response<crate::etcdserverpb::RangeResponse>,
             tonic::Status,
         > {
             self.inner
@@ -842,9 +800,9 @@ pub mod kv_client {
         }
         pub async fn put(
             &mut self,
-            request: impl tonic::IntoRequest<::api::etcd::wire::etcdserverpb::PutRequest>,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::PutRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::PutResponse>,
+            tonic::Response<crate::etcdserverpb::PutResponse>,
             tonic::Status,
         > {
             self.inner
@@ -863,11 +821,9 @@ pub mod kv_client {
         }
         pub async fn delete_range(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::DeleteRangeRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::DeleteRangeRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::DeleteRangeResponse>,
+            tonic::Response<crate::etcdserverpb::DeleteRangeResponse>,
             tonic::Status,
         > {
             self.inner
@@ -889,9 +845,9 @@ pub mod kv_client {
         }
         pub async fn txn(
             &mut self,
-            request: impl tonic::IntoRequest<::api::etcd::wire::etcdserverpb::TxnRequest>,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::TxnRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::TxnResponse>,
+            tonic::Response<crate::etcdserverpb::TxnResponse>,
             tonic::Status,
         > {
             self.inner
@@ -910,11 +866,9 @@ pub mod kv_client {
         }
         pub async fn compact(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::CompactionRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::CompactionRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::CompactionResponse>,
+            tonic::Response<crate::etcdserverpb::CompactionResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1015,11 +969,9 @@ pub mod lease_client {
         }
         pub async fn lease_grant(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::LeaseGrantRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::LeaseGrantRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::LeaseGrantResponse>,
+            tonic::Response<crate::etcdserverpb::LeaseGrantResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1041,11 +993,9 @@ pub mod lease_client {
         }
         pub async fn lease_revoke(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::LeaseRevokeRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::LeaseRevokeRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::LeaseRevokeResponse>,
+            tonic::Response<crate::etcdserverpb::LeaseRevokeResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1068,13 +1018,11 @@ pub mod lease_client {
         pub async fn lease_keep_alive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
-                Message = ::api::etcd::wire::etcdserverpb::LeaseKeepAliveRequest,
+                Message = crate::etcdserverpb::LeaseKeepAliveRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
-                tonic::codec::Streaming<
-                    ::api::etcd::wire::etcdserverpb::LeaseKeepAliveResponse,
-                >,
+                tonic::codec::Streaming<crate::etcdserverpb::LeaseKeepAliveResponse>,
             >,
             tonic::Status,
         > {
@@ -1097,11 +1045,9 @@ pub mod lease_client {
         }
         pub async fn lease_time_to_live(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::LeaseTimeToLiveRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::LeaseTimeToLiveRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::LeaseTimeToLiveResponse>,
+            tonic::Response<crate::etcdserverpb::LeaseTimeToLiveResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1123,11 +1069,9 @@ pub mod lease_client {
         }
         pub async fn lease_leases(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::LeaseLeasesRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::LeaseLeasesRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::LeaseLeasesResponse>,
+            tonic::Response<crate::etcdserverpb::LeaseLeasesResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1231,11 +1175,9 @@ pub mod maintenance_client {
         }
         pub async fn alarm(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::AlarmRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::AlarmRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AlarmResponse>,
+            tonic::Response<crate::etcdserverpb::AlarmResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1257,11 +1199,9 @@ pub mod maintenance_client {
         }
         pub async fn status(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::StatusRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::StatusRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::StatusResponse>,
+            tonic::Response<crate::etcdserverpb::StatusResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1283,11 +1223,9 @@ pub mod maintenance_client {
         }
         pub async fn defragment(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::DefragmentRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::DefragmentRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::DefragmentResponse>,
+            tonic::Response<crate::etcdserverpb::DefragmentResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1309,11 +1247,9 @@ pub mod maintenance_client {
         }
         pub async fn hash(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::HashRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::HashRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::HashResponse>,
+            tonic::Response<crate::etcdserverpb::HashResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1335,11 +1271,9 @@ pub mod maintenance_client {
         }
         pub async fn hash_kv(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::HashKvRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::HashKvRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::HashKvResponse>,
+            tonic::Response<crate::etcdserverpb::HashKvResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1361,14 +1295,10 @@ pub mod maintenance_client {
         }
         pub async fn snapshot(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::SnapshotRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::SnapshotRequest>,
         ) -> std::result::Result<
             tonic::Response<
-                tonic::codec::Streaming<
-                    ::api::etcd::wire::etcdserverpb::SnapshotResponse,
-                >,
+                tonic::codec::Streaming<crate::etcdserverpb::SnapshotResponse>,
             >,
             tonic::Status,
         > {
@@ -1391,11 +1321,9 @@ pub mod maintenance_client {
         }
         pub async fn move_leader(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::MoveLeaderRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::MoveLeaderRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MoveLeaderResponse>,
+            tonic::Response<crate::etcdserverpb::MoveLeaderResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1417,11 +1345,9 @@ pub mod maintenance_client {
         }
         pub async fn downgrade(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::etcdserverpb::DowngradeRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::etcdserverpb::DowngradeRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::DowngradeResponse>,
+            tonic::Response<crate::etcdserverpb::DowngradeResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1526,12 +1452,10 @@ pub mod watch_client {
         pub async fn watch(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
-                Message = ::api::etcd::wire::etcdserverpb::WatchRequest,
+                Message = crate::etcdserverpb::WatchRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<
-                tonic::codec::Streaming<::api::etcd::wire::etcdserverpb::WatchResponse>,
-            >,
+            tonic::Response<tonic::codec::Streaming<crate::etcdserverpb::WatchResponse>>,
             tonic::Status,
         > {
             self.inner

@@ -81,11 +81,9 @@ pub mod health_client {
         }
         pub async fn check(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::health::HealthCheckRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::health::HealthCheckRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::health::HealthCheckResponse>,
+            tonic::Response<crate::health::HealthCheckResponse>,
             tonic::Status,
         > {
             self.inner
@@ -107,13 +105,9 @@ pub mod health_client {
         }
         pub async fn watch(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::health::HealthCheckRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::health::HealthCheckRequest>,
         ) -> std::result::Result<
-            tonic::Response<
-                tonic::codec::Streaming<::api::etcd::wire::health::HealthCheckResponse>,
-            >,
+            tonic::Response<tonic::codec::Streaming<crate::health::HealthCheckResponse>>,
             tonic::Status,
         > {
             self.inner

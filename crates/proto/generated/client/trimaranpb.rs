@@ -82,9 +82,9 @@ pub mod events_client {
         /// The newest events of the node that answers, in their order.
         pub async fn recent(
             &mut self,
-            request: impl tonic::IntoRequest<::api::own::wire::RecentEventsRequest>,
+            request: impl tonic::IntoRequest<crate::trimaranpb::RecentEventsRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::RecentEventsResponse>,
+            tonic::Response<crate::trimaranpb::RecentEventsResponse>,
             tonic::Status,
         > {
             self.inner
@@ -185,9 +185,9 @@ pub mod keyspaces_client {
         }
         pub async fn create(
             &mut self,
-            request: impl tonic::IntoRequest<::api::own::wire::CreateKeyspaceRequest>,
+            request: impl tonic::IntoRequest<crate::trimaranpb::CreateKeyspaceRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         > {
             self.inner
@@ -210,9 +210,9 @@ pub mod keyspaces_client {
         /// Deletes everything in it.
         pub async fn remove(
             &mut self,
-            request: impl tonic::IntoRequest<::api::own::wire::RemoveKeyspaceRequest>,
+            request: impl tonic::IntoRequest<crate::trimaranpb::RemoveKeyspaceRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         > {
             self.inner
@@ -234,9 +234,9 @@ pub mod keyspaces_client {
         }
         pub async fn list(
             &mut self,
-            request: impl tonic::IntoRequest<::api::own::wire::ListKeyspacesRequest>,
+            request: impl tonic::IntoRequest<crate::trimaranpb::ListKeyspacesRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         > {
             self.inner
@@ -258,9 +258,9 @@ pub mod keyspaces_client {
         /// A member is to hold no shards, before it leaves or goes down for long; or it may again.
         pub async fn drain(
             &mut self,
-            request: impl tonic::IntoRequest<::api::own::wire::DrainRequest>,
+            request: impl tonic::IntoRequest<crate::trimaranpb::DrainRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         > {
             self.inner
@@ -283,9 +283,9 @@ pub mod keyspaces_client {
         /// So many members are to hold each shard of a keyspace.
         pub async fn replicate(
             &mut self,
-            request: impl tonic::IntoRequest<::api::own::wire::ReplicateRequest>,
+            request: impl tonic::IntoRequest<crate::trimaranpb::ReplicateRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         > {
             self.inner
@@ -308,9 +308,9 @@ pub mod keyspaces_client {
         /// A shard is to be held by these members, as long as the cluster has no reason to move it again.
         pub async fn place(
             &mut self,
-            request: impl tonic::IntoRequest<::api::own::wire::PlaceRequest>,
+            request: impl tonic::IntoRequest<crate::trimaranpb::PlaceRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         > {
             self.inner

@@ -82,11 +82,9 @@ pub mod election_client {
         /// Answers when the caller leads.
         pub async fn campaign(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::v3electionpb::CampaignRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::v3electionpb::CampaignRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3electionpb::CampaignResponse>,
+            tonic::Response<crate::v3electionpb::CampaignResponse>,
             tonic::Status,
         > {
             self.inner
@@ -109,11 +107,9 @@ pub mod election_client {
         /// The leader says something else of itself.
         pub async fn proclaim(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::v3electionpb::ProclaimRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::v3electionpb::ProclaimRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3electionpb::ProclaimResponse>,
+            tonic::Response<crate::v3electionpb::ProclaimResponse>,
             tonic::Status,
         > {
             self.inner
@@ -135,11 +131,9 @@ pub mod election_client {
         }
         pub async fn leader(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::v3electionpb::LeaderRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::v3electionpb::LeaderRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3electionpb::LeaderResponse>,
+            tonic::Response<crate::v3electionpb::LeaderResponse>,
             tonic::Status,
         > {
             self.inner
@@ -162,12 +156,10 @@ pub mod election_client {
         /// Who leads now, and then each leader and all that they say, in order.
         pub async fn observe(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::v3electionpb::LeaderRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::v3electionpb::LeaderRequest>,
         ) -> std::result::Result<
             tonic::Response<
-                tonic::codec::Streaming<::api::etcd::wire::v3electionpb::LeaderResponse>,
+                tonic::codec::Streaming<crate::v3electionpb::LeaderResponse>,
             >,
             tonic::Status,
         > {
@@ -190,11 +182,9 @@ pub mod election_client {
         }
         pub async fn resign(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::api::etcd::wire::v3electionpb::ResignRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::v3electionpb::ResignRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3electionpb::ResignResponse>,
+            tonic::Response<crate::v3electionpb::ResignResponse>,
             tonic::Status,
         > {
             self.inner

@@ -82,9 +82,9 @@ pub mod lock_client {
         /// Answers when it is the caller's turn.
         pub async fn lock(
             &mut self,
-            request: impl tonic::IntoRequest<::api::etcd::wire::v3lockpb::LockRequest>,
+            request: impl tonic::IntoRequest<crate::v3lockpb::LockRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3lockpb::LockResponse>,
+            tonic::Response<crate::v3lockpb::LockResponse>,
             tonic::Status,
         > {
             self.inner
@@ -103,9 +103,9 @@ pub mod lock_client {
         }
         pub async fn unlock(
             &mut self,
-            request: impl tonic::IntoRequest<::api::etcd::wire::v3lockpb::UnlockRequest>,
+            request: impl tonic::IntoRequest<crate::v3lockpb::UnlockRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3lockpb::UnlockResponse>,
+            tonic::Response<crate::v3lockpb::UnlockResponse>,
             tonic::Status,
         > {
             self.inner

@@ -14,141 +14,121 @@ pub mod auth_server {
     pub trait Auth: std::marker::Send + std::marker::Sync + 'static {
         async fn auth_enable(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthEnableRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthEnableRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthEnableResponse>,
+            tonic::Response<crate::etcdserverpb::AuthEnableResponse>,
             tonic::Status,
         >;
         async fn auth_disable(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthDisableRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthDisableRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthDisableResponse>,
+            tonic::Response<crate::etcdserverpb::AuthDisableResponse>,
             tonic::Status,
         >;
         async fn auth_status(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthStatusRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthStatusRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthStatusResponse>,
+            tonic::Response<crate::etcdserverpb::AuthStatusResponse>,
             tonic::Status,
         >;
         async fn authenticate(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthenticateRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthenticateRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthenticateResponse>,
+            tonic::Response<crate::etcdserverpb::AuthenticateResponse>,
             tonic::Status,
         >;
         async fn user_add(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthUserAddRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthUserAddRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserAddResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserAddResponse>,
             tonic::Status,
         >;
         async fn user_get(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthUserGetRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthUserGetRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserGetResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserGetResponse>,
             tonic::Status,
         >;
         async fn user_list(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthUserListRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthUserListRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserListResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserListResponse>,
             tonic::Status,
         >;
         async fn user_delete(
             &self,
-            request: tonic::Request<
-                ::api::etcd::wire::etcdserverpb::AuthUserDeleteRequest,
-            >,
+            request: tonic::Request<crate::etcdserverpb::AuthUserDeleteRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserDeleteResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserDeleteResponse>,
             tonic::Status,
         >;
         async fn user_change_password(
             &self,
-            request: tonic::Request<
-                ::api::etcd::wire::etcdserverpb::AuthUserChangePasswordRequest,
-            >,
+            request: tonic::Request<crate::etcdserverpb::AuthUserChangePasswordRequest>,
         ) -> std::result::Result<
-            tonic::Response<
-                ::api::etcd::wire::etcdserverpb::AuthUserChangePasswordResponse,
-            >,
+            tonic::Response<crate::etcdserverpb::AuthUserChangePasswordResponse>,
             tonic::Status,
         >;
         async fn user_grant_role(
             &self,
-            request: tonic::Request<
-                ::api::etcd::wire::etcdserverpb::AuthUserGrantRoleRequest,
-            >,
+            request: tonic::Request<crate::etcdserverpb::AuthUserGrantRoleRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserGrantRoleResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserGrantRoleResponse>,
             tonic::Status,
         >;
         async fn user_revoke_role(
             &self,
-            request: tonic::Request<
-                ::api::etcd::wire::etcdserverpb::AuthUserRevokeRoleRequest,
-            >,
+            request: tonic::Request<crate::etcdserverpb::AuthUserRevokeRoleRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthUserRevokeRoleResponse>,
+            tonic::Response<crate::etcdserverpb::AuthUserRevokeRoleResponse>,
             tonic::Status,
         >;
         async fn role_add(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthRoleAddRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthRoleAddRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthRoleAddResponse>,
+            tonic::Response<crate::etcdserverpb::AuthRoleAddResponse>,
             tonic::Status,
         >;
         async fn role_get(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthRoleGetRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthRoleGetRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthRoleGetResponse>,
+            tonic::Response<crate::etcdserverpb::AuthRoleGetResponse>,
             tonic::Status,
         >;
         async fn role_list(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AuthRoleListRequest>,
+            request: tonic::Request<crate::etcdserverpb::AuthRoleListRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthRoleListResponse>,
+            tonic::Response<crate::etcdserverpb::AuthRoleListResponse>,
             tonic::Status,
         >;
         async fn role_delete(
             &self,
-            request: tonic::Request<
-                ::api::etcd::wire::etcdserverpb::AuthRoleDeleteRequest,
-            >,
+            request: tonic::Request<crate::etcdserverpb::AuthRoleDeleteRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AuthRoleDeleteResponse>,
+            tonic::Response<crate::etcdserverpb::AuthRoleDeleteResponse>,
             tonic::Status,
         >;
         async fn role_grant_permission(
             &self,
-            request: tonic::Request<
-                ::api::etcd::wire::etcdserverpb::AuthRoleGrantPermissionRequest,
-            >,
+            request: tonic::Request<crate::etcdserverpb::AuthRoleGrantPermissionRequest>,
         ) -> std::result::Result<
-            tonic::Response<
-                ::api::etcd::wire::etcdserverpb::AuthRoleGrantPermissionResponse,
-            >,
+            tonic::Response<crate::etcdserverpb::AuthRoleGrantPermissionResponse>,
             tonic::Status,
         >;
         async fn role_revoke_permission(
             &self,
-            request: tonic::Request<
-                ::api::etcd::wire::etcdserverpb::AuthRoleRevokePermissionRequest,
-            >,
+            request: tonic::Request<crate::etcdserverpb::AuthRoleRevokePermissionRequest>,
         ) -> std::result::Result<
-            tonic::Response<
-                ::api::etcd::wire::etcdserverpb::AuthRoleRevokePermissionResponse,
-            >,
+            tonic::Response<crate::etcdserverpb::AuthRoleRevokePermissionResponse>,
             tonic::Status,
         >;
     }
@@ -233,10 +213,9 @@ pub mod auth_server {
                     struct AuthEnableSvc<T: Auth>(pub Arc<T>);
                     impl<
                         T: Auth,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthEnableRequest,
-                    > for AuthEnableSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthEnableResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::AuthEnableRequest>
+                    for AuthEnableSvc<T> {
+                        type Response = crate::etcdserverpb::AuthEnableResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -244,7 +223,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthEnableRequest,
+                                crate::etcdserverpb::AuthEnableRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -282,9 +261,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthDisableRequest,
+                        crate::etcdserverpb::AuthDisableRequest,
                     > for AuthDisableSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthDisableResponse;
+                        type Response = crate::etcdserverpb::AuthDisableResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -292,7 +271,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthDisableRequest,
+                                crate::etcdserverpb::AuthDisableRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -329,10 +308,9 @@ pub mod auth_server {
                     struct AuthStatusSvc<T: Auth>(pub Arc<T>);
                     impl<
                         T: Auth,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthStatusRequest,
-                    > for AuthStatusSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthStatusResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::AuthStatusRequest>
+                    for AuthStatusSvc<T> {
+                        type Response = crate::etcdserverpb::AuthStatusResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -340,7 +318,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthStatusRequest,
+                                crate::etcdserverpb::AuthStatusRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -378,9 +356,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthenticateRequest,
+                        crate::etcdserverpb::AuthenticateRequest,
                     > for AuthenticateSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthenticateResponse;
+                        type Response = crate::etcdserverpb::AuthenticateResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -388,7 +366,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthenticateRequest,
+                                crate::etcdserverpb::AuthenticateRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -426,9 +404,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthUserAddRequest,
+                        crate::etcdserverpb::AuthUserAddRequest,
                     > for UserAddSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthUserAddResponse;
+                        type Response = crate::etcdserverpb::AuthUserAddResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -436,7 +414,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthUserAddRequest,
+                                crate::etcdserverpb::AuthUserAddRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -474,9 +452,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthUserGetRequest,
+                        crate::etcdserverpb::AuthUserGetRequest,
                     > for UserGetSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthUserGetResponse;
+                        type Response = crate::etcdserverpb::AuthUserGetResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -484,7 +462,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthUserGetRequest,
+                                crate::etcdserverpb::AuthUserGetRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -522,9 +500,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthUserListRequest,
+                        crate::etcdserverpb::AuthUserListRequest,
                     > for UserListSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthUserListResponse;
+                        type Response = crate::etcdserverpb::AuthUserListResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -532,7 +510,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthUserListRequest,
+                                crate::etcdserverpb::AuthUserListRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -570,9 +548,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthUserDeleteRequest,
+                        crate::etcdserverpb::AuthUserDeleteRequest,
                     > for UserDeleteSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthUserDeleteResponse;
+                        type Response = crate::etcdserverpb::AuthUserDeleteResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -580,7 +558,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthUserDeleteRequest,
+                                crate::etcdserverpb::AuthUserDeleteRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -618,9 +596,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthUserChangePasswordRequest,
+                        crate::etcdserverpb::AuthUserChangePasswordRequest,
                     > for UserChangePasswordSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthUserChangePasswordResponse;
+                        type Response = crate::etcdserverpb::AuthUserChangePasswordResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -628,7 +606,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthUserChangePasswordRequest,
+                                crate::etcdserverpb::AuthUserChangePasswordRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -666,9 +644,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthUserGrantRoleRequest,
+                        crate::etcdserverpb::AuthUserGrantRoleRequest,
                     > for UserGrantRoleSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthUserGrantRoleResponse;
+                        type Response = crate::etcdserverpb::AuthUserGrantRoleResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -676,7 +654,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthUserGrantRoleRequest,
+                                crate::etcdserverpb::AuthUserGrantRoleRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -714,9 +692,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthUserRevokeRoleRequest,
+                        crate::etcdserverpb::AuthUserRevokeRoleRequest,
                     > for UserRevokeRoleSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthUserRevokeRoleResponse;
+                        type Response = crate::etcdserverpb::AuthUserRevokeRoleResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -724,7 +702,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthUserRevokeRoleRequest,
+                                crate::etcdserverpb::AuthUserRevokeRoleRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -762,9 +740,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthRoleAddRequest,
+                        crate::etcdserverpb::AuthRoleAddRequest,
                     > for RoleAddSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthRoleAddResponse;
+                        type Response = crate::etcdserverpb::AuthRoleAddResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -772,7 +750,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthRoleAddRequest,
+                                crate::etcdserverpb::AuthRoleAddRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -810,9 +788,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthRoleGetRequest,
+                        crate::etcdserverpb::AuthRoleGetRequest,
                     > for RoleGetSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthRoleGetResponse;
+                        type Response = crate::etcdserverpb::AuthRoleGetResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -820,7 +798,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthRoleGetRequest,
+                                crate::etcdserverpb::AuthRoleGetRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -858,9 +836,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthRoleListRequest,
+                        crate::etcdserverpb::AuthRoleListRequest,
                     > for RoleListSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthRoleListResponse;
+                        type Response = crate::etcdserverpb::AuthRoleListResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -868,7 +846,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthRoleListRequest,
+                                crate::etcdserverpb::AuthRoleListRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -906,9 +884,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthRoleDeleteRequest,
+                        crate::etcdserverpb::AuthRoleDeleteRequest,
                     > for RoleDeleteSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthRoleDeleteResponse;
+                        type Response = crate::etcdserverpb::AuthRoleDeleteResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -916,7 +894,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthRoleDeleteRequest,
+                                crate::etcdserverpb::AuthRoleDeleteRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -954,9 +932,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthRoleGrantPermissionRequest,
+                        crate::etcdserverpb::AuthRoleGrantPermissionRequest,
                     > for RoleGrantPermissionSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthRoleGrantPermissionResponse;
+                        type Response = crate::etcdserverpb::AuthRoleGrantPermissionResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -964,7 +942,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthRoleGrantPermissionRequest,
+                                crate::etcdserverpb::AuthRoleGrantPermissionRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1002,9 +980,9 @@ pub mod auth_server {
                     impl<
                         T: Auth,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AuthRoleRevokePermissionRequest,
+                        crate::etcdserverpb::AuthRoleRevokePermissionRequest,
                     > for RoleRevokePermissionSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AuthRoleRevokePermissionResponse;
+                        type Response = crate::etcdserverpb::AuthRoleRevokePermissionResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1012,7 +990,7 @@ pub mod auth_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AuthRoleRevokePermissionRequest,
+                                crate::etcdserverpb::AuthRoleRevokePermissionRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1099,39 +1077,37 @@ pub mod cluster_server {
     pub trait Cluster: std::marker::Send + std::marker::Sync + 'static {
         async fn member_add(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::MemberAddRequest>,
+            request: tonic::Request<crate::etcdserverpb::MemberAddRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberAddResponse>,
+            tonic::Response<crate::etcdserverpb::MemberAddResponse>,
             tonic::Status,
         >;
         async fn member_remove(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::MemberRemoveRequest>,
+            request: tonic::Request<crate::etcdserverpb::MemberRemoveRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberRemoveResponse>,
+            tonic::Response<crate::etcdserverpb::MemberRemoveResponse>,
             tonic::Status,
         >;
         async fn member_update(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::MemberUpdateRequest>,
+            request: tonic::Request<crate::etcdserverpb::MemberUpdateRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberUpdateResponse>,
+            tonic::Response<crate::etcdserverpb::MemberUpdateResponse>,
             tonic::Status,
         >;
         async fn member_list(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::MemberListRequest>,
+            request: tonic::Request<crate::etcdserverpb::MemberListRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberListResponse>,
+            tonic::Response<crate::etcdserverpb::MemberListResponse>,
             tonic::Status,
         >;
         async fn member_promote(
             &self,
-            request: tonic::Request<
-                ::api::etcd::wire::etcdserverpb::MemberPromoteRequest,
-            >,
+            request: tonic::Request<crate::etcdserverpb::MemberPromoteRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MemberPromoteResponse>,
+            tonic::Response<crate::etcdserverpb::MemberPromoteResponse>,
             tonic::Status,
         >;
     }
@@ -1216,10 +1192,9 @@ pub mod cluster_server {
                     struct MemberAddSvc<T: Cluster>(pub Arc<T>);
                     impl<
                         T: Cluster,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::MemberAddRequest,
-                    > for MemberAddSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::MemberAddResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::MemberAddRequest>
+                    for MemberAddSvc<T> {
+                        type Response = crate::etcdserverpb::MemberAddResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1227,7 +1202,7 @@ pub mod cluster_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::MemberAddRequest,
+                                crate::etcdserverpb::MemberAddRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1265,9 +1240,9 @@ pub mod cluster_server {
                     impl<
                         T: Cluster,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::MemberRemoveRequest,
+                        crate::etcdserverpb::MemberRemoveRequest,
                     > for MemberRemoveSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::MemberRemoveResponse;
+                        type Response = crate::etcdserverpb::MemberRemoveResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1275,7 +1250,7 @@ pub mod cluster_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::MemberRemoveRequest,
+                                crate::etcdserverpb::MemberRemoveRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1313,9 +1288,9 @@ pub mod cluster_server {
                     impl<
                         T: Cluster,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::MemberUpdateRequest,
+                        crate::etcdserverpb::MemberUpdateRequest,
                     > for MemberUpdateSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::MemberUpdateResponse;
+                        type Response = crate::etcdserverpb::MemberUpdateResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1323,7 +1298,7 @@ pub mod cluster_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::MemberUpdateRequest,
+                                crate::etcdserverpb::MemberUpdateRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1360,10 +1335,9 @@ pub mod cluster_server {
                     struct MemberListSvc<T: Cluster>(pub Arc<T>);
                     impl<
                         T: Cluster,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::MemberListRequest,
-                    > for MemberListSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::MemberListResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::MemberListRequest>
+                    for MemberListSvc<T> {
+                        type Response = crate::etcdserverpb::MemberListResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1371,7 +1345,7 @@ pub mod cluster_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::MemberListRequest,
+                                crate::etcdserverpb::MemberListRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1409,9 +1383,9 @@ pub mod cluster_server {
                     impl<
                         T: Cluster,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::MemberPromoteRequest,
+                        crate::etcdserverpb::MemberPromoteRequest,
                     > for MemberPromoteSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::MemberPromoteResponse;
+                        type Response = crate::etcdserverpb::MemberPromoteResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1419,7 +1393,7 @@ pub mod cluster_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::MemberPromoteRequest,
+                                crate::etcdserverpb::MemberPromoteRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1506,37 +1480,37 @@ pub mod kv_server {
     pub trait Kv: std::marker::Send + std::marker::Sync + 'static {
         async fn range(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::RangeRequest>,
+            request: tonic::Request<crate::etcdserverpb::RangeRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::RangeResponse>,
+            tonic::Response<crate::etcdserverpb::RangeResponse>,
             tonic::Status,
         >;
         async fn put(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::PutRequest>,
+            request: tonic::Request<crate::etcdserverpb::PutRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::PutResponse>,
+            tonic::Response<crate::etcdserverpb::PutResponse>,
             tonic::Status,
         >;
         async fn delete_range(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::DeleteRangeRequest>,
+            request: tonic::Request<crate::etcdserverpb::DeleteRangeRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::DeleteRangeResponse>,
+            tonic::Response<crate::etcdserverpb::DeleteRangeResponse>,
             tonic::Status,
         >;
         async fn txn(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::TxnRequest>,
+            request: tonic::Request<crate::etcdserverpb::TxnRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::TxnResponse>,
+            tonic::Response<crate::etcdserverpb::TxnResponse>,
             tonic::Status,
         >;
         async fn compact(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::CompactionRequest>,
+            request: tonic::Request<crate::etcdserverpb::CompactionRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::CompactionResponse>,
+            tonic::Response<crate::etcdserverpb::CompactionResponse>,
             tonic::Status,
         >;
     }
@@ -1621,19 +1595,16 @@ pub mod kv_server {
                     struct RangeSvc<T: Kv>(pub Arc<T>);
                     impl<
                         T: Kv,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::RangeRequest,
-                    > for RangeSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::RangeResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::RangeRequest>
+                    for RangeSvc<T> {
+                        type Response = crate::etcdserverpb::RangeResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::RangeRequest,
-                            >,
+                            request: tonic::Request<crate::etcdserverpb::RangeRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -1669,19 +1640,16 @@ pub mod kv_server {
                     struct PutSvc<T: Kv>(pub Arc<T>);
                     impl<
                         T: Kv,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::PutRequest,
-                    > for PutSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::PutResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::PutRequest>
+                    for PutSvc<T> {
+                        type Response = crate::etcdserverpb::PutResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::PutRequest,
-                            >,
+                            request: tonic::Request<crate::etcdserverpb::PutRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -1718,9 +1686,9 @@ pub mod kv_server {
                     impl<
                         T: Kv,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::DeleteRangeRequest,
+                        crate::etcdserverpb::DeleteRangeRequest,
                     > for DeleteRangeSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::DeleteRangeResponse;
+                        type Response = crate::etcdserverpb::DeleteRangeResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1728,7 +1696,7 @@ pub mod kv_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::DeleteRangeRequest,
+                                crate::etcdserverpb::DeleteRangeRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1765,19 +1733,16 @@ pub mod kv_server {
                     struct TxnSvc<T: Kv>(pub Arc<T>);
                     impl<
                         T: Kv,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::TxnRequest,
-                    > for TxnSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::TxnResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::TxnRequest>
+                    for TxnSvc<T> {
+                        type Response = crate::etcdserverpb::TxnResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::TxnRequest,
-                            >,
+                            request: tonic::Request<crate::etcdserverpb::TxnRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -1813,10 +1778,9 @@ pub mod kv_server {
                     struct CompactSvc<T: Kv>(pub Arc<T>);
                     impl<
                         T: Kv,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::CompactionRequest,
-                    > for CompactSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::CompactionResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::CompactionRequest>
+                    for CompactSvc<T> {
+                        type Response = crate::etcdserverpb::CompactionResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1824,7 +1788,7 @@ pub mod kv_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::CompactionRequest,
+                                crate::etcdserverpb::CompactionRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1911,22 +1875,22 @@ pub mod lease_server {
     pub trait Lease: std::marker::Send + std::marker::Sync + 'static {
         async fn lease_grant(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::LeaseGrantRequest>,
+            request: tonic::Request<crate::etcdserverpb::LeaseGrantRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::LeaseGrantResponse>,
+            tonic::Response<crate::etcdserverpb::LeaseGrantResponse>,
             tonic::Status,
         >;
         async fn lease_revoke(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::LeaseRevokeRequest>,
+            request: tonic::Request<crate::etcdserverpb::LeaseRevokeRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::LeaseRevokeResponse>,
+            tonic::Response<crate::etcdserverpb::LeaseRevokeResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the LeaseKeepAlive method.
         type LeaseKeepAliveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<
-                    ::api::etcd::wire::etcdserverpb::LeaseKeepAliveResponse,
+                    crate::etcdserverpb::LeaseKeepAliveResponse,
                     tonic::Status,
                 >,
             >
@@ -1935,7 +1899,7 @@ pub mod lease_server {
         async fn lease_keep_alive(
             &self,
             request: tonic::Request<
-                tonic::Streaming<::api::etcd::wire::etcdserverpb::LeaseKeepAliveRequest>,
+                tonic::Streaming<crate::etcdserverpb::LeaseKeepAliveRequest>,
             >,
         ) -> std::result::Result<
             tonic::Response<Self::LeaseKeepAliveStream>,
@@ -1943,18 +1907,16 @@ pub mod lease_server {
         >;
         async fn lease_time_to_live(
             &self,
-            request: tonic::Request<
-                ::api::etcd::wire::etcdserverpb::LeaseTimeToLiveRequest,
-            >,
+            request: tonic::Request<crate::etcdserverpb::LeaseTimeToLiveRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::LeaseTimeToLiveResponse>,
+            tonic::Response<crate::etcdserverpb::LeaseTimeToLiveResponse>,
             tonic::Status,
         >;
         async fn lease_leases(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::LeaseLeasesRequest>,
+            request: tonic::Request<crate::etcdserverpb::LeaseLeasesRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::LeaseLeasesResponse>,
+            tonic::Response<crate::etcdserverpb::LeaseLeasesResponse>,
             tonic::Status,
         >;
     }
@@ -2039,10 +2001,9 @@ pub mod lease_server {
                     struct LeaseGrantSvc<T: Lease>(pub Arc<T>);
                     impl<
                         T: Lease,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::LeaseGrantRequest,
-                    > for LeaseGrantSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::LeaseGrantResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::LeaseGrantRequest>
+                    for LeaseGrantSvc<T> {
+                        type Response = crate::etcdserverpb::LeaseGrantResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2050,7 +2011,7 @@ pub mod lease_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::LeaseGrantRequest,
+                                crate::etcdserverpb::LeaseGrantRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -2088,9 +2049,9 @@ pub mod lease_server {
                     impl<
                         T: Lease,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::LeaseRevokeRequest,
+                        crate::etcdserverpb::LeaseRevokeRequest,
                     > for LeaseRevokeSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::LeaseRevokeResponse;
+                        type Response = crate::etcdserverpb::LeaseRevokeResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2098,7 +2059,7 @@ pub mod lease_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::LeaseRevokeRequest,
+                                crate::etcdserverpb::LeaseRevokeRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -2136,9 +2097,9 @@ pub mod lease_server {
                     impl<
                         T: Lease,
                     > tonic::server::StreamingService<
-                        ::api::etcd::wire::etcdserverpb::LeaseKeepAliveRequest,
+                        crate::etcdserverpb::LeaseKeepAliveRequest,
                     > for LeaseKeepAliveSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::LeaseKeepAliveResponse;
+                        type Response = crate::etcdserverpb::LeaseKeepAliveResponse;
                         type ResponseStream = T::LeaseKeepAliveStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
@@ -2147,9 +2108,7 @@ pub mod lease_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                tonic::Streaming<
-                                    ::api::etcd::wire::etcdserverpb::LeaseKeepAliveRequest,
-                                >,
+                                tonic::Streaming<crate::etcdserverpb::LeaseKeepAliveRequest>,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -2187,9 +2146,9 @@ pub mod lease_server {
                     impl<
                         T: Lease,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::LeaseTimeToLiveRequest,
+                        crate::etcdserverpb::LeaseTimeToLiveRequest,
                     > for LeaseTimeToLiveSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::LeaseTimeToLiveResponse;
+                        type Response = crate::etcdserverpb::LeaseTimeToLiveResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2197,7 +2156,7 @@ pub mod lease_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::LeaseTimeToLiveRequest,
+                                crate::etcdserverpb::LeaseTimeToLiveRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -2235,9 +2194,9 @@ pub mod lease_server {
                     impl<
                         T: Lease,
                     > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::LeaseLeasesRequest,
+                        crate::etcdserverpb::LeaseLeasesRequest,
                     > for LeaseLeasesSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::LeaseLeasesResponse;
+                        type Response = crate::etcdserverpb::LeaseLeasesResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2245,7 +2204,7 @@ pub mod lease_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::LeaseLeasesRequest,
+                                crate::etcdserverpb::LeaseLeasesRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -2332,43 +2291,43 @@ pub mod maintenance_server {
     pub trait Maintenance: std::marker::Send + std::marker::Sync + 'static {
         async fn alarm(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::AlarmRequest>,
+            request: tonic::Request<crate::etcdserverpb::AlarmRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::AlarmResponse>,
+            tonic::Response<crate::etcdserverpb::AlarmResponse>,
             tonic::Status,
         >;
         async fn status(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::StatusRequest>,
+            request: tonic::Request<crate::etcdserverpb::StatusRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::StatusResponse>,
+            tonic::Response<crate::etcdserverpb::StatusResponse>,
             tonic::Status,
         >;
         async fn defragment(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::DefragmentRequest>,
+            request: tonic::Request<crate::etcdserverpb::DefragmentRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::DefragmentResponse>,
+            tonic::Response<crate::etcdserverpb::DefragmentResponse>,
             tonic::Status,
         >;
         async fn hash(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::HashRequest>,
+            request: tonic::Request<crate::etcdserverpb::HashRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::HashResponse>,
+            tonic::Response<crate::etcdserverpb::HashResponse>,
             tonic::Status,
         >;
         async fn hash_kv(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::HashKvRequest>,
+            request: tonic::Request<crate::etcdserverpb::HashKvRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::HashKvResponse>,
+            tonic::Response<crate::etcdserverpb::HashKvResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Snapshot method.
         type SnapshotStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<
-                    ::api::etcd::wire::etcdserverpb::SnapshotResponse,
+                    crate::etcdserverpb::SnapshotResponse,
                     tonic::Status,
                 >,
             >
@@ -2376,20 +2335,20 @@ pub mod maintenance_server {
             + 'static;
         async fn snapshot(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::SnapshotRequest>,
+            request: tonic::Request<crate::etcdserverpb::SnapshotRequest>,
         ) -> std::result::Result<tonic::Response<Self::SnapshotStream>, tonic::Status>;
         async fn move_leader(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::MoveLeaderRequest>,
+            request: tonic::Request<crate::etcdserverpb::MoveLeaderRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::MoveLeaderResponse>,
+            tonic::Response<crate::etcdserverpb::MoveLeaderResponse>,
             tonic::Status,
         >;
         async fn downgrade(
             &self,
-            request: tonic::Request<::api::etcd::wire::etcdserverpb::DowngradeRequest>,
+            request: tonic::Request<crate::etcdserverpb::DowngradeRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::etcdserverpb::DowngradeResponse>,
+            tonic::Response<crate::etcdserverpb::DowngradeResponse>,
             tonic::Status,
         >;
     }
@@ -2474,19 +2433,16 @@ pub mod maintenance_server {
                     struct AlarmSvc<T: Maintenance>(pub Arc<T>);
                     impl<
                         T: Maintenance,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::AlarmRequest,
-                    > for AlarmSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::AlarmResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::AlarmRequest>
+                    for AlarmSvc<T> {
+                        type Response = crate::etcdserverpb::AlarmResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::AlarmRequest,
-                            >,
+                            request: tonic::Request<crate::etcdserverpb::AlarmRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -2522,19 +2478,16 @@ pub mod maintenance_server {
                     struct StatusSvc<T: Maintenance>(pub Arc<T>);
                     impl<
                         T: Maintenance,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::StatusRequest,
-                    > for StatusSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::StatusResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::StatusRequest>
+                    for StatusSvc<T> {
+                        type Response = crate::etcdserverpb::StatusResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::StatusRequest,
-                            >,
+                            request: tonic::Request<crate::etcdserverpb::StatusRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -2570,10 +2523,9 @@ pub mod maintenance_server {
                     struct DefragmentSvc<T: Maintenance>(pub Arc<T>);
                     impl<
                         T: Maintenance,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::DefragmentRequest,
-                    > for DefragmentSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::DefragmentResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::DefragmentRequest>
+                    for DefragmentSvc<T> {
+                        type Response = crate::etcdserverpb::DefragmentResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2581,7 +2533,7 @@ pub mod maintenance_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::DefragmentRequest,
+                                crate::etcdserverpb::DefragmentRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -2618,19 +2570,16 @@ pub mod maintenance_server {
                     struct HashSvc<T: Maintenance>(pub Arc<T>);
                     impl<
                         T: Maintenance,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::HashRequest,
-                    > for HashSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::HashResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::HashRequest>
+                    for HashSvc<T> {
+                        type Response = crate::etcdserverpb::HashResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::HashRequest,
-                            >,
+                            request: tonic::Request<crate::etcdserverpb::HashRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -2666,19 +2615,16 @@ pub mod maintenance_server {
                     struct HashKVSvc<T: Maintenance>(pub Arc<T>);
                     impl<
                         T: Maintenance,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::HashKvRequest,
-                    > for HashKVSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::HashKvResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::HashKvRequest>
+                    for HashKVSvc<T> {
+                        type Response = crate::etcdserverpb::HashKvResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::HashKvRequest,
-                            >,
+                            request: tonic::Request<crate::etcdserverpb::HashKvRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -2715,9 +2661,9 @@ pub mod maintenance_server {
                     impl<
                         T: Maintenance,
                     > tonic::server::ServerStreamingService<
-                        ::api::etcd::wire::etcdserverpb::SnapshotRequest,
+                        crate::etcdserverpb::SnapshotRequest,
                     > for SnapshotSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::SnapshotResponse;
+                        type Response = crate::etcdserverpb::SnapshotResponse;
                         type ResponseStream = T::SnapshotStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
@@ -2725,9 +2671,7 @@ pub mod maintenance_server {
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::SnapshotRequest,
-                            >,
+                            request: tonic::Request<crate::etcdserverpb::SnapshotRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -2763,10 +2707,9 @@ pub mod maintenance_server {
                     struct MoveLeaderSvc<T: Maintenance>(pub Arc<T>);
                     impl<
                         T: Maintenance,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::MoveLeaderRequest,
-                    > for MoveLeaderSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::MoveLeaderResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::MoveLeaderRequest>
+                    for MoveLeaderSvc<T> {
+                        type Response = crate::etcdserverpb::MoveLeaderResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2774,7 +2717,7 @@ pub mod maintenance_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::MoveLeaderRequest,
+                                crate::etcdserverpb::MoveLeaderRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -2811,10 +2754,9 @@ pub mod maintenance_server {
                     struct DowngradeSvc<T: Maintenance>(pub Arc<T>);
                     impl<
                         T: Maintenance,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::etcdserverpb::DowngradeRequest,
-                    > for DowngradeSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::DowngradeResponse;
+                    > tonic::server::UnaryService<crate::etcdserverpb::DowngradeRequest>
+                    for DowngradeSvc<T> {
+                        type Response = crate::etcdserverpb::DowngradeResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2822,7 +2764,7 @@ pub mod maintenance_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::etcd::wire::etcdserverpb::DowngradeRequest,
+                                crate::etcdserverpb::DowngradeRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -2910,7 +2852,7 @@ pub mod watch_server {
         /// Server streaming response type for the Watch method.
         type WatchStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<
-                    ::api::etcd::wire::etcdserverpb::WatchResponse,
+                    crate::etcdserverpb::WatchResponse,
                     tonic::Status,
                 >,
             >
@@ -2918,9 +2860,7 @@ pub mod watch_server {
             + 'static;
         async fn watch(
             &self,
-            request: tonic::Request<
-                tonic::Streaming<::api::etcd::wire::etcdserverpb::WatchRequest>,
-            >,
+            request: tonic::Request<tonic::Streaming<crate::etcdserverpb::WatchRequest>>,
         ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status>;
     }
     #[derive(Debug)]
@@ -3004,10 +2944,9 @@ pub mod watch_server {
                     struct WatchSvc<T: Watch>(pub Arc<T>);
                     impl<
                         T: Watch,
-                    > tonic::server::StreamingService<
-                        ::api::etcd::wire::etcdserverpb::WatchRequest,
-                    > for WatchSvc<T> {
-                        type Response = ::api::etcd::wire::etcdserverpb::WatchResponse;
+                    > tonic::server::StreamingService<crate::etcdserverpb::WatchRequest>
+                    for WatchSvc<T> {
+                        type Response = crate::etcdserverpb::WatchResponse;
                         type ResponseStream = T::WatchStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
@@ -3016,9 +2955,7 @@ pub mod watch_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                tonic::Streaming<
-                                    ::api::etcd::wire::etcdserverpb::WatchRequest,
-                                >,
+                                tonic::Streaming<crate::etcdserverpb::WatchRequest>,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);

@@ -14,15 +14,15 @@ pub mod health_server {
     pub trait Health: std::marker::Send + std::marker::Sync + 'static {
         async fn check(
             &self,
-            request: tonic::Request<::api::etcd::wire::health::HealthCheckRequest>,
+            request: tonic::Request<crate::health::HealthCheckRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::health::HealthCheckResponse>,
+            tonic::Response<crate::health::HealthCheckResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Watch method.
         type WatchStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<
-                    ::api::etcd::wire::health::HealthCheckResponse,
+                    crate::health::HealthCheckResponse,
                     tonic::Status,
                 >,
             >
@@ -30,7 +30,7 @@ pub mod health_server {
             + 'static;
         async fn watch(
             &self,
-            request: tonic::Request<::api::etcd::wire::health::HealthCheckRequest>,
+            request: tonic::Request<crate::health::HealthCheckRequest>,
         ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status>;
     }
     #[derive(Debug)]
@@ -114,19 +114,16 @@ pub mod health_server {
                     struct CheckSvc<T: Health>(pub Arc<T>);
                     impl<
                         T: Health,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::health::HealthCheckRequest,
-                    > for CheckSvc<T> {
-                        type Response = ::api::etcd::wire::health::HealthCheckResponse;
+                    > tonic::server::UnaryService<crate::health::HealthCheckRequest>
+                    for CheckSvc<T> {
+                        type Response = crate::health::HealthCheckResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::health::HealthCheckRequest,
-                            >,
+                            request: tonic::Request<crate::health::HealthCheckRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -163,9 +160,9 @@ pub mod health_server {
                     impl<
                         T: Health,
                     > tonic::server::ServerStreamingService<
-                        ::api::etcd::wire::health::HealthCheckRequest,
+                        crate::health::HealthCheckRequest,
                     > for WatchSvc<T> {
-                        type Response = ::api::etcd::wire::health::HealthCheckResponse;
+                        type Response = crate::health::HealthCheckResponse;
                         type ResponseStream = T::WatchStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
@@ -173,9 +170,7 @@ pub mod health_server {
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::health::HealthCheckRequest,
-                            >,
+                            request: tonic::Request<crate::health::HealthCheckRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {

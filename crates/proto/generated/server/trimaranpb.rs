@@ -15,9 +15,9 @@ pub mod events_server {
         /// The newest events of the node that answers, in their order.
         async fn recent(
             &self,
-            request: tonic::Request<::api::own::wire::RecentEventsRequest>,
+            request: tonic::Request<crate::trimaranpb::RecentEventsRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::RecentEventsResponse>,
+            tonic::Response<crate::trimaranpb::RecentEventsResponse>,
             tonic::Status,
         >;
     }
@@ -102,9 +102,9 @@ pub mod events_server {
                     struct RecentSvc<T: Events>(pub Arc<T>);
                     impl<
                         T: Events,
-                    > tonic::server::UnaryService<::api::own::wire::RecentEventsRequest>
+                    > tonic::server::UnaryService<crate::trimaranpb::RecentEventsRequest>
                     for RecentSvc<T> {
-                        type Response = ::api::own::wire::RecentEventsResponse;
+                        type Response = crate::trimaranpb::RecentEventsResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -112,7 +112,7 @@ pub mod events_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::own::wire::RecentEventsRequest,
+                                crate::trimaranpb::RecentEventsRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -199,48 +199,48 @@ pub mod keyspaces_server {
     pub trait Keyspaces: std::marker::Send + std::marker::Sync + 'static {
         async fn create(
             &self,
-            request: tonic::Request<::api::own::wire::CreateKeyspaceRequest>,
+            request: tonic::Request<crate::trimaranpb::CreateKeyspaceRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         >;
         /// Deletes everything in it.
         async fn remove(
             &self,
-            request: tonic::Request<::api::own::wire::RemoveKeyspaceRequest>,
+            request: tonic::Request<crate::trimaranpb::RemoveKeyspaceRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         >;
         async fn list(
             &self,
-            request: tonic::Request<::api::own::wire::ListKeyspacesRequest>,
+            request: tonic::Request<crate::trimaranpb::ListKeyspacesRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         >;
         /// A member is to hold no shards, before it leaves or goes down for long; or it may again.
         async fn drain(
             &self,
-            request: tonic::Request<::api::own::wire::DrainRequest>,
+            request: tonic::Request<crate::trimaranpb::DrainRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         >;
         /// So many members are to hold each shard of a keyspace.
         async fn replicate(
             &self,
-            request: tonic::Request<::api::own::wire::ReplicateRequest>,
+            request: tonic::Request<crate::trimaranpb::ReplicateRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         >;
         /// A shard is to be held by these members, as long as the cluster has no reason to move it again.
         async fn place(
             &self,
-            request: tonic::Request<::api::own::wire::PlaceRequest>,
+            request: tonic::Request<crate::trimaranpb::PlaceRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::own::wire::KeyspacesResponse>,
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         >;
     }
@@ -326,9 +326,9 @@ pub mod keyspaces_server {
                     impl<
                         T: Keyspaces,
                     > tonic::server::UnaryService<
-                        ::api::own::wire::CreateKeyspaceRequest,
+                        crate::trimaranpb::CreateKeyspaceRequest,
                     > for CreateSvc<T> {
-                        type Response = ::api::own::wire::KeyspacesResponse;
+                        type Response = crate::trimaranpb::KeyspacesResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -336,7 +336,7 @@ pub mod keyspaces_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::own::wire::CreateKeyspaceRequest,
+                                crate::trimaranpb::CreateKeyspaceRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -374,9 +374,9 @@ pub mod keyspaces_server {
                     impl<
                         T: Keyspaces,
                     > tonic::server::UnaryService<
-                        ::api::own::wire::RemoveKeyspaceRequest,
+                        crate::trimaranpb::RemoveKeyspaceRequest,
                     > for RemoveSvc<T> {
-                        type Response = ::api::own::wire::KeyspacesResponse;
+                        type Response = crate::trimaranpb::KeyspacesResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -384,7 +384,7 @@ pub mod keyspaces_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::own::wire::RemoveKeyspaceRequest,
+                                crate::trimaranpb::RemoveKeyspaceRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -421,9 +421,10 @@ pub mod keyspaces_server {
                     struct ListSvc<T: Keyspaces>(pub Arc<T>);
                     impl<
                         T: Keyspaces,
-                    > tonic::server::UnaryService<::api::own::wire::ListKeyspacesRequest>
-                    for ListSvc<T> {
-                        type Response = ::api::own::wire::KeyspacesResponse;
+                    > tonic::server::UnaryService<
+                        crate::trimaranpb::ListKeyspacesRequest,
+                    > for ListSvc<T> {
+                        type Response = crate::trimaranpb::KeyspacesResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -431,7 +432,7 @@ pub mod keyspaces_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::api::own::wire::ListKeyspacesRequest,
+                                crate::trimaranpb::ListKeyspacesRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -468,16 +469,16 @@ pub mod keyspaces_server {
                     struct DrainSvc<T: Keyspaces>(pub Arc<T>);
                     impl<
                         T: Keyspaces,
-                    > tonic::server::UnaryService<::api::own::wire::DrainRequest>
+                    > tonic::server::UnaryService<crate::trimaranpb::DrainRequest>
                     for DrainSvc<T> {
-                        type Response = ::api::own::wire::KeyspacesResponse;
+                        type Response = crate::trimaranpb::KeyspacesResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<::api::own::wire::DrainRequest>,
+                            request: tonic::Request<crate::trimaranpb::DrainRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -513,16 +514,16 @@ pub mod keyspaces_server {
                     struct ReplicateSvc<T: Keyspaces>(pub Arc<T>);
                     impl<
                         T: Keyspaces,
-                    > tonic::server::UnaryService<::api::own::wire::ReplicateRequest>
+                    > tonic::server::UnaryService<crate::trimaranpb::ReplicateRequest>
                     for ReplicateSvc<T> {
-                        type Response = ::api::own::wire::KeyspacesResponse;
+                        type Response = crate::trimaranpb::KeyspacesResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<::api::own::wire::ReplicateRequest>,
+                            request: tonic::Request<crate::trimaranpb::ReplicateRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -558,16 +559,16 @@ pub mod keyspaces_server {
                     struct PlaceSvc<T: Keyspaces>(pub Arc<T>);
                     impl<
                         T: Keyspaces,
-                    > tonic::server::UnaryService<::api::own::wire::PlaceRequest>
+                    > tonic::server::UnaryService<crate::trimaranpb::PlaceRequest>
                     for PlaceSvc<T> {
-                        type Response = ::api::own::wire::KeyspacesResponse;
+                        type Response = crate::trimaranpb::KeyspacesResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<::api::own::wire::PlaceRequest>,
+                            request: tonic::Request<crate::trimaranpb::PlaceRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {

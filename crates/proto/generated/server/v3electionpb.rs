@@ -15,30 +15,30 @@ pub mod election_server {
         /// Answers when the caller leads.
         async fn campaign(
             &self,
-            request: tonic::Request<::api::etcd::wire::v3electionpb::CampaignRequest>,
+            request: tonic::Request<crate::v3electionpb::CampaignRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3electionpb::CampaignResponse>,
+            tonic::Response<crate::v3electionpb::CampaignResponse>,
             tonic::Status,
         >;
         /// The leader says something else of itself.
         async fn proclaim(
             &self,
-            request: tonic::Request<::api::etcd::wire::v3electionpb::ProclaimRequest>,
+            request: tonic::Request<crate::v3electionpb::ProclaimRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3electionpb::ProclaimResponse>,
+            tonic::Response<crate::v3electionpb::ProclaimResponse>,
             tonic::Status,
         >;
         async fn leader(
             &self,
-            request: tonic::Request<::api::etcd::wire::v3electionpb::LeaderRequest>,
+            request: tonic::Request<crate::v3electionpb::LeaderRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3electionpb::LeaderResponse>,
+            tonic::Response<crate::v3electionpb::LeaderResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Observe method.
         type ObserveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<
-                    ::api::etcd::wire::v3electionpb::LeaderResponse,
+                    crate::v3electionpb::LeaderResponse,
                     tonic::Status,
                 >,
             >
@@ -47,13 +47,13 @@ pub mod election_server {
         /// Who leads now, and then each leader and all that they say, in order.
         async fn observe(
             &self,
-            request: tonic::Request<::api::etcd::wire::v3electionpb::LeaderRequest>,
+            request: tonic::Request<crate::v3electionpb::LeaderRequest>,
         ) -> std::result::Result<tonic::Response<Self::ObserveStream>, tonic::Status>;
         async fn resign(
             &self,
-            request: tonic::Request<::api::etcd::wire::v3electionpb::ResignRequest>,
+            request: tonic::Request<crate::v3electionpb::ResignRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3electionpb::ResignResponse>,
+            tonic::Response<crate::v3electionpb::ResignResponse>,
             tonic::Status,
         >;
     }
@@ -138,19 +138,16 @@ pub mod election_server {
                     struct CampaignSvc<T: Election>(pub Arc<T>);
                     impl<
                         T: Election,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::v3electionpb::CampaignRequest,
-                    > for CampaignSvc<T> {
-                        type Response = ::api::etcd::wire::v3electionpb::CampaignResponse;
+                    > tonic::server::UnaryService<crate::v3electionpb::CampaignRequest>
+                    for CampaignSvc<T> {
+                        type Response = crate::v3electionpb::CampaignResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::v3electionpb::CampaignRequest,
-                            >,
+                            request: tonic::Request<crate::v3electionpb::CampaignRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -186,19 +183,16 @@ pub mod election_server {
                     struct ProclaimSvc<T: Election>(pub Arc<T>);
                     impl<
                         T: Election,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::v3electionpb::ProclaimRequest,
-                    > for ProclaimSvc<T> {
-                        type Response = ::api::etcd::wire::v3electionpb::ProclaimResponse;
+                    > tonic::server::UnaryService<crate::v3electionpb::ProclaimRequest>
+                    for ProclaimSvc<T> {
+                        type Response = crate::v3electionpb::ProclaimResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::v3electionpb::ProclaimRequest,
-                            >,
+                            request: tonic::Request<crate::v3electionpb::ProclaimRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -234,19 +228,16 @@ pub mod election_server {
                     struct LeaderSvc<T: Election>(pub Arc<T>);
                     impl<
                         T: Election,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::v3electionpb::LeaderRequest,
-                    > for LeaderSvc<T> {
-                        type Response = ::api::etcd::wire::v3electionpb::LeaderResponse;
+                    > tonic::server::UnaryService<crate::v3electionpb::LeaderRequest>
+                    for LeaderSvc<T> {
+                        type Response = crate::v3electionpb::LeaderResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::v3electionpb::LeaderRequest,
-                            >,
+                            request: tonic::Request<crate::v3electionpb::LeaderRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -283,9 +274,9 @@ pub mod election_server {
                     impl<
                         T: Election,
                     > tonic::server::ServerStreamingService<
-                        ::api::etcd::wire::v3electionpb::LeaderRequest,
+                        crate::v3electionpb::LeaderRequest,
                     > for ObserveSvc<T> {
-                        type Response = ::api::etcd::wire::v3electionpb::LeaderResponse;
+                        type Response = crate::v3electionpb::LeaderResponse;
                         type ResponseStream = T::ObserveStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
@@ -293,9 +284,7 @@ pub mod election_server {
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::v3electionpb::LeaderRequest,
-                            >,
+                            request: tonic::Request<crate::v3electionpb::LeaderRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -331,19 +320,16 @@ pub mod election_server {
                     struct ResignSvc<T: Election>(pub Arc<T>);
                     impl<
                         T: Election,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::v3electionpb::ResignRequest,
-                    > for ResignSvc<T> {
-                        type Response = ::api::etcd::wire::v3electionpb::ResignResponse;
+                    > tonic::server::UnaryService<crate::v3electionpb::ResignRequest>
+                    for ResignSvc<T> {
+                        type Response = crate::v3electionpb::ResignResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::v3electionpb::ResignRequest,
-                            >,
+                            request: tonic::Request<crate::v3electionpb::ResignRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {

@@ -15,16 +15,16 @@ pub mod lock_server {
         /// Answers when it is the caller's turn.
         async fn lock(
             &self,
-            request: tonic::Request<::api::etcd::wire::v3lockpb::LockRequest>,
+            request: tonic::Request<crate::v3lockpb::LockRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3lockpb::LockResponse>,
+            tonic::Response<crate::v3lockpb::LockResponse>,
             tonic::Status,
         >;
         async fn unlock(
             &self,
-            request: tonic::Request<::api::etcd::wire::v3lockpb::UnlockRequest>,
+            request: tonic::Request<crate::v3lockpb::UnlockRequest>,
         ) -> std::result::Result<
-            tonic::Response<::api::etcd::wire::v3lockpb::UnlockResponse>,
+            tonic::Response<crate::v3lockpb::UnlockResponse>,
             tonic::Status,
         >;
     }
@@ -109,19 +109,16 @@ pub mod lock_server {
                     struct LockSvc<T: Lock>(pub Arc<T>);
                     impl<
                         T: Lock,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::v3lockpb::LockRequest,
-                    > for LockSvc<T> {
-                        type Response = ::api::etcd::wire::v3lockpb::LockResponse;
+                    > tonic::server::UnaryService<crate::v3lockpb::LockRequest>
+                    for LockSvc<T> {
+                        type Response = crate::v3lockpb::LockResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::v3lockpb::LockRequest,
-                            >,
+                            request: tonic::Request<crate::v3lockpb::LockRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -157,19 +154,16 @@ pub mod lock_server {
                     struct UnlockSvc<T: Lock>(pub Arc<T>);
                     impl<
                         T: Lock,
-                    > tonic::server::UnaryService<
-                        ::api::etcd::wire::v3lockpb::UnlockRequest,
-                    > for UnlockSvc<T> {
-                        type Response = ::api::etcd::wire::v3lockpb::UnlockResponse;
+                    > tonic::server::UnaryService<crate::v3lockpb::UnlockRequest>
+                    for UnlockSvc<T> {
+                        type Response = crate::v3lockpb::UnlockResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                ::api::etcd::wire::v3lockpb::UnlockRequest,
-                            >,
+                            request: tonic::Request<crate::v3lockpb::UnlockRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {

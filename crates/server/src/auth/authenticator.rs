@@ -1,17 +1,16 @@
 //! Identifies the caller from a token or a certificate. The lane checks whether that user still exists and what it
 //! may do.
 
-
-use crate::os::clock;
-use crate::os::clock::{Moment, PeerClocks};
+use super::keys::JwtKeys;
 use crate::config::TokenKind;
 use crate::error::ServerError;
+use crate::os::clock;
+use crate::os::clock::{Moment, PeerClocks};
 use api::etcd::error::{Code, Status};
 use base::{ClusterId, NodeId};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
-use super::keys::JwtKeys;
 use node::event::Caller;
 use node::users::Identity;
 use serde::{Deserialize, Serialize};

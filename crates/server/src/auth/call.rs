@@ -13,17 +13,17 @@ use std::net::IpAddr;
 
 /// The caller, keyspace and request number of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct CallMetadata {
-    pub(super) caller: Caller,
+pub(crate) struct CallMetadata {
+    pub(crate) caller: Caller,
     /// The source address; `None` for internal requests.
-    pub(super) from: Option<IpAddr>,
-    pub(super) keyspace: KeyspaceId,
-    pub(super) number: Option<Number>,
+    pub(crate) from: Option<IpAddr>,
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) number: Option<Number>,
 }
 
 impl CallMetadata {
     /// Parses the headers of a call by `caller`.
-    pub(super) fn of(
+    pub(crate) fn of(
         (caller, from): (Caller, Option<IpAddr>),
         headers: &HeaderMap,
     ) -> Result<Self, Status> {
@@ -38,26 +38,26 @@ impl CallMetadata {
     }
 
     /// The metadata of a call routed by tonic, without a request number.
-    pub(super) fn of_call<T>(call: &tonic::Request<T>) -> Self {
+    pub(crate) fn of_call<T>(call: &tonic::Request<T>) -> Self {
         let keyspace = keyspace::of(call.metadata().as_ref());
         let (caller, from) = caller(call);
         Self { caller, from, keyspace, number: None }
     }
 
     /// The metadata of an internal request.
-    pub(super) const fn of_node() -> Self {
+    pub(crate) const fn of_node() -> Self {
         Self { caller: Caller::Node, from: None, keyspace: KeyspaceId::DEFAULT, number: None }
     }
 
     /// Builds a request for the lane.
-    pub(super) fn request(&self, body: Body) -> Request {
+    pub(crate) fn request(&self, body: Body) -> Request {
         let sequence = self.number.map(|Number { client, sequence }| (client, sequence));
         let request = Request::new(self.caller.clone(), self.keyspace, body);
         Request { sequence, wall_ms: clock::wall_ms(), from: self.from, ..request }
     }
 
     /// Builds a request for the lane from a parsed etcd request.
-    pub(super) fn kv(&self, ask: etcd_api::KvRequest) -> Request {
+    pub(crate) fn kv(&self, ask: etcd_api::KvRequest) -> Request {
         match ask {
             etcd_api::KvRequest::Write(command) => self.request(Body::Write(command.into())),
             etcd_api::KvRequest::Read { query, level } => {
@@ -67,7 +67,7 @@ impl CallMetadata {
     }
 
     /// Echoes the request number in the response, to confirm that it was honoured.
-    pub(super) fn answer(&self, headers: &mut HeaderMap) {
+    pub(crate) fn answer(&self, headers: &mut HeaderMap) {
         let number = self.number.map(|number| HeaderValue::from_str(&number.to_string()));
         if let Some(Ok(number)) = number {
             headers.insert(HeaderName::from_static(NUMBER), number);
@@ -76,7 +76,7 @@ impl CallMetadata {
 }
 
 /// The caller and source address that the connection attached to a call routed by tonic.
-pub(super) fn caller<T>(call: &tonic::Request<T>) -> (Caller, Option<IpAddr>) {
+pub(crate) fn caller<T>(call: &tonic::Request<T>) -> (Caller, Option<IpAddr>) {
     let extensions = call.extensions();
     (extensions.get().cloned().unwrap_or(Caller::Anonymous), extensions.get().copied())
 }

@@ -1,21 +1,21 @@
 //! Submits requests from the services to the lane. Each request gets an id and one response, and is forgotten if its
 //! client leaves.
 
-use super::failure::failure;
-use crate::frontend::grpc::status::{mismatch, refused};
 use super::call::CallMetadata;
+use super::failure::failure;
 use crate::auth::audit::{Audit, PendingAudit};
 use crate::auth::authenticator::Authenticator;
-use crate::os::clock;
-use crate::lane::event_loop::Execution;
-use crate::metrics::events::RecordedEvent;
-use crate::lane::inbox::{Inbox, InboxDepth};
-use crate::lane::item::InboxItem;
 use crate::auth::logins::Logins;
-use crate::metrics::Metrics;
+use crate::auth::status::{mismatch, refused};
+use crate::lane::event_loop::Execution;
+use crate::lane::inbox::Inbox;
+use crate::lane::item::InboxItem;
 use crate::lane::node_view::NodeView;
 use crate::lane::responses::{Replies, ReplySlot, Responder};
 use crate::lane::watch_queue::WatchQueue;
+use crate::metrics::events::RecordedEvent;
+use crate::metrics::{InboxDepth, Metrics};
+use crate::os::clock;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use base::{KeyspaceId, RequestId, WatchKey};
@@ -134,7 +134,7 @@ impl Dispatcher {
     }
 
     /// Audits a call that was refused for its token, or for the lack of one, before it became a request.
-    pub(super) fn audit_stranger(&self, path: &str, from: IpAddr, why: &Status) {
+    pub(crate) fn audit_stranger(&self, path: &str, from: IpAddr, why: &Status) {
         if let Some(audit) = self.audit()
             && [Status::INVALID_TOKEN, Status::USER_EMPTY].contains(why)
         {
@@ -296,7 +296,7 @@ impl Dispatcher {
 
     /// Checks that the caller has this right, for operations that the lane does not perform. The audit log names
     /// the operation by `verb` and `target`.
-    pub(super) async fn permit(
+    pub(crate) async fn permit(
         &self,
         metadata: &CallMetadata,
         right: Need<'static>,
@@ -387,7 +387,7 @@ impl Drop for ForgetGuard<'_> {
 
 /// Test components with authentication disabled.
 #[cfg(test)]
-pub(super) fn auth_disabled() -> (Arc<Authenticator>, Arc<Logins>) {
+pub(crate) fn auth_disabled() -> (Arc<Authenticator>, Arc<Logins>) {
     let authenticator =
         Authenticator::new(base::ClusterId(7), &crate::config::TokenKind::default());
     let logins = Logins::new(4, tokio::runtime::Handle::current());

@@ -6,7 +6,7 @@ use node::keyspace::KeyspaceError;
 use node::users::UsersError;
 
 /// The error in a response, wherever it stands.
-pub(super) fn failure(response: &Response) -> Option<Status> {
+pub(crate) fn failure(response: &Response) -> Option<Status> {
     match response {
         Response::Error(why) => Some((*why).into()),
         Response::Service(answer) => answer.error().map(Status::from),
@@ -24,7 +24,7 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
     }
 }
 
-pub(super) const fn member_status(why: MemberError) -> Status {
+pub(crate) const fn member_status(why: MemberError) -> Status {
     match why {
         MemberError::Unknown => Status::MEMBER_NOT_FOUND,
         MemberError::IdTaken => Status::MEMBER_ID_TAKEN,
@@ -41,7 +41,7 @@ pub(super) const fn member_status(why: MemberError) -> Status {
     }
 }
 
-pub(super) const fn users_status(why: UsersError) -> Status {
+pub(crate) const fn users_status(why: UsersError) -> Status {
     match why {
         UsersError::NoRoot => Status::ROOT_USER_MISSING,
         UsersError::RootWithoutRole => Status::ROOT_ROLE_MISSING,
@@ -59,7 +59,7 @@ pub(super) const fn users_status(why: UsersError) -> Status {
     }
 }
 
-pub(super) fn keyspace_status(why: KeyspaceError) -> Status {
+pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
     let code = match why {
         KeyspaceError::Exists => error::Code::AlreadyExists,
         KeyspaceError::Unknown | KeyspaceError::NoShard => error::Code::NotFound,

@@ -6,14 +6,14 @@ use http::HeaderMap;
 use proto::metadata::KEYSPACE;
 
 /// The keyspace of a call. The lane checks that it exists.
-pub(super) fn of(headers: &HeaderMap) -> KeyspaceId {
+pub(crate) fn of(headers: &HeaderMap) -> KeyspaceId {
     let name = headers.get(KEYSPACE).map(|value| String::from_utf8_lossy(value.as_bytes()));
     name.map_or(KeyspaceId::DEFAULT, |name| KeyspaceId::named(&name))
 }
 
 /// The header of a response without its own revision. Only the revision of `default` is cached, so other keyspaces
 /// report zero.
-pub(super) fn header(keyspace: KeyspaceId, header: Header) -> Header {
+pub(crate) fn header(keyspace: KeyspaceId, header: Header) -> Header {
     if keyspace == KeyspaceId::DEFAULT { header } else { header.at(Revision::ZERO) }
 }
 

@@ -3,6 +3,7 @@
 //! A check deliberately takes about 50 ms of CPU, to slow down attacks on stolen hashes. Concurrent checks are
 //! therefore limited, and repeated failures delay the next attempt.
 
+use crate::config::bounds::PASSWORD_BYTES_MAX;
 use api::etcd::error::{Code, Status};
 use base::limits::USER_NAME_BYTES_MAX;
 use bytes::Bytes;
@@ -26,9 +27,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// How many pairs of user and address have their failures tracked.
 const FAILURES_MAX: usize = 16_384;
-
-/// bcrypt ignores any further bytes.
-pub(crate) const PASSWORD_BYTES_MAX: usize = 72;
 
 /// Hashes and checks passwords.
 #[derive(Debug)]

@@ -1,10 +1,16 @@
-//! Limits on the queues between the sockets and the lane, in both directions.
+//! Limits on requests, and on the queues between the sockets and the lane.
 
-use base::limits::{FRAME_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
+use base::limits::{
+    FRAME_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES_MAX,
+    REQUESTS_MAX,
+};
 use std::time::Duration;
 
 /// Frame bytes per class that may be queued for the lane. Socket readers block at this limit.
 pub(crate) const INBOX_FRAME_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
+
+/// The maximum size of a request on the wire.
+pub(crate) const MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_MAX + REQUEST_OVERHEAD_BYTES_MAX;
 
 /// What a short call is charged in addition to its message. It covers a small response, and makes one budget stand for
 /// both of the lane's limits on requests.
@@ -39,3 +45,6 @@ pub(crate) const PEER_QUEUE_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 /// queue falls below the second.
 pub(crate) const PEER_QUEUE_FULL_BYTES: usize = 1 << 20;
 pub(crate) const PEER_QUEUE_FREE_BYTES: usize = 256 << 10;
+
+/// bcrypt ignores any further bytes.
+pub(crate) const PASSWORD_BYTES_MAX: usize = 72;

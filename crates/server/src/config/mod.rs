@@ -1,10 +1,10 @@
-//! The resolved configuration of a node. Parsing flags is left to the caller.
+//! The resolved configuration of a node. Parsing flags is left to the caller. Uses only `os`.
 
 pub(crate) mod bounds;
 
 use crate::error::ServerError;
-use crate::auth::logins::PASSWORD_BYTES_MAX;
 pub use base::NodeId;
+use bounds::PASSWORD_BYTES_MAX;
 pub use node::boot::{Joining, ProtocolKind};
 pub use node::bootstrap::QuorumSpec;
 pub use node::event::Member;

@@ -1,11 +1,11 @@
-//! etcd's gRPC services. The `api` crate defines the messages and the lane executes the requests.
+//! The APIs that clients call, one folder for each. They reach the lane only through `auth`, and may use `transport`,
+//! `lane`, `metrics`, `config` and `os`.
 
+mod admin;
+mod etcd;
+mod grpc;
+mod http;
+mod http2;
 mod serve;
-pub(crate) mod etcd;
-pub(crate) mod grpc;
-pub(crate) mod http2;
-pub(crate) mod admin;
-pub(crate) mod http;
 
-pub(crate) use crate::auth::dispatcher::Dispatcher;
 pub(crate) use serve::{Endpoint, ServeOptions, serve};

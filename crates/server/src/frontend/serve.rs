@@ -2,22 +2,22 @@
 //! connection.
 
 use super::etcd::auth;
-use crate::transport::http2::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
-use crate::transport::identity::ClientIdentity;
-use crate::transport::client_socket::ClientSocket;
+use super::http::http1;
 use super::http2::connection::{Connection, ServiceContext};
 use super::http2::count::CallCounter;
-use crate::auth::dispatcher::Dispatcher;
-use super::http::http1;
-use crate::transport::http2::pings::Pings;
 use super::http2::routes::routes;
-use crate::transport::budget::share::Budgets;
-use crate::transport::slots::ConnectionSlots;
-use crate::transport::sniff::{SniffedPrefix, WireProtocol};
+use crate::auth::dispatcher::Dispatcher;
 use crate::config::Keepalive;
-use crate::transport::listen;
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
+use crate::transport::budget::share::Budgets;
+use crate::transport::client_socket::ClientSocket;
+use crate::transport::http2::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
+use crate::transport::http2::pings::Pings;
+use crate::transport::identity::ClientIdentity;
+use crate::transport::listen;
+use crate::transport::slots::ConnectionSlots;
+use crate::transport::sniff::{SniffedPrefix, WireProtocol};
 use bytes::Bytes;
 use std::io;
 use std::net::SocketAddr;

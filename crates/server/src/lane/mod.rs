@@ -1,4 +1,5 @@
-//! FIXME: what belongs here, and what it may use.
+//! The queues into and out of the lane, and what it publishes for other threads. Uses `os`, `config`, `metrics` and the
+//! budgets of `transport`.
 
 pub(crate) mod event_batch;
 pub(crate) mod event_loop;
@@ -7,4 +8,3 @@ pub(crate) mod item;
 pub(crate) mod node_view;
 pub(crate) mod responses;
 pub(crate) mod watch_queue;
-

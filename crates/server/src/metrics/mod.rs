@@ -1,10 +1,10 @@
-//! Prometheus metrics. They use etcd's names where the meaning matches, so that its dashboards work.
+//! Prometheus metrics. They use etcd's names where the meaning matches, so that its dashboards work. Also the recent
+//! events. Uses `os` and `config`.
 
-mod queues;
 pub(crate) mod events;
 pub(crate) mod other_cluster;
+mod queues;
 
-use crate::lane::inbox::InboxDepth;
 use crate::os::process::{DiskSampler, DiskUsage, ProcessStats, process};
 use base::NodeId;
 use node::event::Status;
@@ -15,7 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use queues::QueueGauges;
-pub(crate) use queues::{LiveMetrics, PeerMeter, class_name};
+pub(crate) use queues::{BudgetMeter, InboxDepth, LiveMetrics, PeerMeter, class_name};
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};

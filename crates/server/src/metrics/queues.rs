@@ -1,8 +1,6 @@
 //! Metrics for the depth, limit and drops of every queue, under etcd's names where they exist.
 
 use crate::config::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
-use crate::transport::budget::BudgetMeter;
-use crate::lane::inbox::InboxDepth;
 use base::NodeId;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
 use node::event::{Class, Queues, RequestError};
@@ -25,6 +23,22 @@ const CLASSES: [&str; Class::COUNT] = ["urgent", "bulk", "freight"];
 /// The name of a class in metrics and logs.
 pub(crate) fn class_name(class: Class) -> &'static str {
     CLASSES.get(class as usize).copied().unwrap_or_default()
+}
+
+/// The metrics of one budget.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BudgetMeter {
+    pub(crate) used: Number,
+    pub(crate) refused: Counter,
+}
+
+/// The depth of the lane's inbox.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) struct InboxDepth {
+    pub(crate) requests: usize,
+    pub(crate) request_bytes: usize,
+    /// By [`Class`].
+    pub(crate) frame_bytes: [usize; Class::COUNT],
 }
 
 /// Gauges of the lane and its inbox, refreshed on each scrape.

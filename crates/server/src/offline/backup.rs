@@ -1,10 +1,10 @@
 //! Reads a backup file and restores a new member's data directory from it. Needs no running server.
 
-use crate::os::clock;
 use crate::config::ServerConfig;
+use crate::error::ServerError;
+use crate::os::clock;
 use crate::os::directory::NewDirectory;
 use crate::os::disk::RealDisk;
-use crate::error::ServerError;
 use base::{ClusterId, GroupId, KeyspaceId};
 use bytes::Bytes;
 use node::backup::{BackupError, Found, Reading, read_end, read_missing};

@@ -1,5 +1,4 @@
-//! FIXME: what belongs here, and what it may use.
+//! Tools that work on data directories while no server runs. Uses `os` and `config`.
 
 pub mod backup;
 pub mod rescue;
-

@@ -1,10 +1,10 @@
 //! Inspects the data directories of a cluster that has lost its majority and builds a new cluster from them. Needs no
 //! running server.
 
+use crate::error::ServerError;
 use crate::os::clock;
 use crate::os::directory::NewDirectory;
 use crate::os::disk::RealDisk;
-use crate::error::ServerError;
 use node::bootstrap::MemberSpec;
 use node::rescue::{self, RescueOptions};
 pub use node::rescue::{Chosen, CopySummary, RescueError, Rescued, Survivor};

@@ -1,7 +1,7 @@
 //! Performs [`DiskOp`]s in a data directory.
 
-use crate::os::directory::Directory;
 use crate::error::ServerError;
+use crate::os::directory::Directory;
 use base::limits::{DISK_FILE_BYTES_MAX, DISK_OP_BYTES_MAX};
 use bytes::Bytes;
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};

@@ -1,4 +1,4 @@
-//! FIXME: what belongs here, and what it may use.
+//! The machine: clocks, threads, memory, socket options and the data directory. Uses no other folder.
 
 pub(crate) mod clock;
 pub(crate) mod directory;
@@ -8,4 +8,3 @@ pub(crate) mod process;
 pub(crate) mod socket;
 pub(crate) mod threads;
 pub(crate) mod watch_runtime;
-

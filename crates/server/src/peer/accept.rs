@@ -3,10 +3,10 @@
 use super::frame;
 use super::handshake::{self, HandshakeError};
 use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode, revoked};
-use crate::transport::evict::EvictOldest;
 use crate::metrics::class_name;
 use crate::os::process::files_max;
 use crate::os::socket;
+use crate::transport::evict::EvictOldest;
 use base::NodeId;
 use node::event::Class;
 use node::hello::Hello;

@@ -1,5 +1,7 @@
 //! Connections between nodes. Each node dials every other one once per traffic class, so that bulk traffic never
 //! delays a vote. Connections are one-way: the dialling side sends.
+//!
+//! Uses `lane` and the folders that it uses.
 
 mod accept;
 mod admission;

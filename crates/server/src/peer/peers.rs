@@ -3,10 +3,10 @@
 use super::admission;
 use super::link::LinkMonitor;
 use super::send_queue::SendQueue;
-use crate::os::clock::PeerClocks;
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
 use crate::metrics::{LiveMetrics, PeerMeter};
+use crate::os::clock::PeerClocks;
 use crate::transport::certificates::PeerTls;
 use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;

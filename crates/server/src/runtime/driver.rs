@@ -2,17 +2,17 @@
 //! decisions of its own.
 
 use crate::auth::authenticator::Authenticator;
-use crate::os::clock;
 use crate::error::ServerError;
 use crate::lane::event_batch::LastBatch;
 use crate::lane::event_loop::{EventLoop, Execution, LoopControl};
-use crate::metrics::events::{describe_reason, list};
 use crate::lane::item::InboxItem;
-use crate::metrics::Metrics;
 use crate::lane::node_view::NodeView;
-use crate::peer::PeerConnections;
 use crate::lane::responses::{LaneResponse, Replies, Responder};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
+use crate::metrics::Metrics;
+use crate::metrics::events::{describe_reason, list};
+use crate::os::clock;
+use crate::peer::PeerConnections;
 use base::{GroupId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
 use node::event::{Action, Event, Note, Response, WatchChanges, WatchEvent};

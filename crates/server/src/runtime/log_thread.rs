@@ -1,10 +1,10 @@
 //! The thread that writes the log concurrently with the lane, one operation and one sync at a time.
 
-use crate::os::disk::RealDisk;
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
 use crate::metrics::Metrics;
+use crate::os::disk::RealDisk;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use journal::disk::{Disk, DiskOp};

@@ -1,7 +1,6 @@
-//! FIXME: what belongs here, and what it may use.
+//! Starts and stops a server, and runs its threads: lane, log and background jobs. May use every other folder.
 
-pub(crate) mod driver;
-pub(crate) mod log_thread;
+mod driver;
+mod log_thread;
 pub(crate) mod server;
-pub(crate) mod work_thread;
-
+mod work_thread;

@@ -2,32 +2,32 @@
 
 use crate::auth::audit::Audit;
 use crate::auth::authenticator::Authenticator;
-use crate::os::clock;
-use crate::config::ServerConfig;
-use crate::os::disk::RealDisk;
-use crate::runtime::driver::{DIVERGED, Driver, Waiters};
-use crate::error::ServerError;
-use crate::frontend as handlers;
 use crate::auth::dispatcher::Dispatcher;
+use crate::auth::logins::Logins;
+use crate::config::ServerConfig;
+use crate::error::ServerError;
+use crate::frontend;
 use crate::frontend::{Endpoint, ServeOptions};
 use crate::lane::inbox::Inbox;
 use crate::lane::inbox::turns::LaneEnd;
 use crate::lane::item::InboxItem;
-use crate::transport::listen;
-use crate::transport::listen::{Bound, Listeners};
-use crate::runtime::log_thread;
-use crate::auth::logins::Logins;
-use crate::os::memory;
-use crate::metrics::Metrics;
 use crate::lane::node_view::NodeView;
-use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
+use crate::metrics::Metrics;
+use crate::os::clock;
+use crate::os::disk::RealDisk;
+use crate::os::memory;
 use crate::os::process::raise_file_limit;
 use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
-use crate::transport::certificates::TlsContexts;
 use crate::os::watch_runtime::watch_runtime;
+use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
+use crate::runtime::driver::{DIVERGED, Driver, Waiters};
+use crate::runtime::log_thread;
 use crate::runtime::work_thread;
+use crate::transport::certificates::TlsContexts;
+use crate::transport::listen;
+use crate::transport::listen::{Bound, Listeners};
 use base::Time;
 use base::limits::STATE_BYTES_MAX;
 use node::boot::{BootOptions, Booted, Timing, boot};
@@ -342,5 +342,5 @@ fn open_sockets(
             Ok((TcpListener::from_std(socket)?, Endpoint { security, metrics_only }))
         };
     let endpoints = clients.chain(metrics).map(endpoint).collect::<io::Result<Vec<_>>>()?;
-    Ok(tokio::spawn(handlers::serve(endpoints, dispatcher, options)))
+    Ok(tokio::spawn(frontend::serve(endpoints, dispatcher, options)))
 }

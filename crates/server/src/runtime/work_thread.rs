@@ -1,8 +1,8 @@
 //! The thread that runs the lane's background jobs round-robin, one disk operation at a time.
 
-use crate::os::disk::RealDisk;
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
+use crate::os::disk::RealDisk;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use journal::disk::Disk;

@@ -20,18 +20,18 @@ const STRANGER_READ_BYTES: usize = 1 << 10;
 
 /// A socket, the bytes read to detect its protocol, and its connection slot.
 #[derive(Debug)]
-pub(super) struct ClientSocket {
-    pub(super) socket: Stream,
-    pub(super) start: SniffedPrefix,
+pub(crate) struct ClientSocket {
+    pub(crate) socket: Stream,
+    pub(crate) start: SniffedPrefix,
     /// Set for HTTP/2.
-    pub(super) authority: Option<AuthorityRewriter>,
-    pub(super) pings: Pings,
+    pub(crate) authority: Option<AuthorityRewriter>,
+    pub(crate) pings: Pings,
     /// The unsent part of the GOAWAY frame that closes the connection after too many pings.
-    pub(super) goaway: Option<&'static [u8]>,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) traffic: Arc<Traffic>,
+    pub(crate) goaway: Option<&'static [u8]>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) traffic: Arc<Traffic>,
     /// Set for gRPC clients.
-    pub(super) slot: Option<ConnectionSlot>,
+    pub(crate) slot: Option<ConnectionSlot>,
 }
 
 impl ClientSocket {

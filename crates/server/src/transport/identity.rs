@@ -7,15 +7,15 @@ use tracing::{debug, info};
 
 /// A client's address and its certificate, if it presented one.
 #[derive(Clone, Debug)]
-pub(super) struct ClientIdentity {
+pub(crate) struct ClientIdentity {
     peer: Option<Peer>,
-    pub(super) from: IpAddr,
+    pub(crate) from: IpAddr,
     /// The common name in its certificate, used as the user name.
-    pub(super) common_name: Option<Arc<str>>,
+    pub(crate) common_name: Option<Arc<str>>,
 }
 
 impl ClientIdentity {
-    pub(super) fn of(stream: &Stream, from: IpAddr) -> Self {
+    pub(crate) fn of(stream: &Stream, from: IpAddr) -> Self {
         let peer = stream.peer().cloned();
         let certificate = peer.as_ref().and_then(Peer::certificate);
         let common_name = certificate.and_then(|certificate| certificate.common_name);
@@ -26,7 +26,7 @@ impl ClientIdentity {
     }
 
     /// Waits until its certificate is revoked.
-    pub(super) fn revoked(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn revoked(&self) -> impl Future<Output = ()> + Send + use<> {
         let Self { peer, common_name, .. } = self.clone();
         async move {
             match peer {

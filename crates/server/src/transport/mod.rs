@@ -1,13 +1,13 @@
-//! FIXME: what belongs here, and what it may use.
+//! Client connections below any API: listeners, TLS, connection slots and memory budgets. Uses `os`, `config` and
+//! `metrics`.
 
-pub(crate) mod evict;
 pub(crate) mod budget;
-pub(crate) mod identity;
+pub(crate) mod certificates;
 pub(crate) mod client_socket;
+pub(crate) mod evict;
+pub(crate) mod http2;
+pub(crate) mod identity;
+pub(crate) mod listen;
 pub(crate) mod slots;
 pub(crate) mod sniff;
 pub(crate) mod traffic;
-pub mod listen;
-pub(crate) mod certificates;
-pub(crate) mod http2;
-

@@ -1,8 +1,8 @@
 //! Divides the process's file descriptors so that no kind of connection can starve the others: gRPC clients, clients of
 //! pages, connections whose protocol is not known yet, and the rest, mainly peers.
 
-use crate::transport::evict::EvictOldest;
 use crate::metrics::LiveMetrics;
+use crate::transport::evict::EvictOldest;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,11 +24,11 @@ const RESERVE_PER_ADDRESS: usize = 8;
 
 /// The connection limits of the client port.
 #[derive(Clone, Debug)]
-pub(super) struct ConnectionSlots {
+pub(crate) struct ConnectionSlots {
     /// Connections whose protocol is not known yet.
-    pub(super) silent: Arc<EvictOldest>,
+    pub(crate) silent: Arc<EvictOldest>,
     /// Connections that get only pages: health, metrics, versions.
-    pub(super) pages: Arc<EvictOldest>,
+    pub(crate) pages: Arc<EvictOldest>,
     clients: Arc<ClientSlots>,
     counted: LiveMetrics,
     /// Every connection holds one until it ends.
@@ -37,7 +37,7 @@ pub(super) struct ConnectionSlots {
 
 /// One client's slot, released on drop.
 #[derive(Debug)]
-pub(super) struct ConnectionSlot {
+pub(crate) struct ConnectionSlot {
     counted: LiveMetrics,
     from: IpAddr,
     of: Arc<ClientSlots>,
@@ -86,7 +86,7 @@ impl ClientSlots {
 
 impl ConnectionSlots {
     /// Divides `files` descriptors. The returned channel closes when all connections have ended.
-    pub(super) fn new(files: u64, counted: &LiveMetrics) -> (Self, mpsc::Receiver<()>) {
+    pub(crate) fn new(files: u64, counted: &LiveMetrics) -> (Self, mpsc::Receiver<()>) {
         let files = usize::try_from(files).unwrap_or(usize::MAX);
         let few = (files / 16).clamp(4, 1024);
         // Includes connections that wait for a slot and unfinished peer handshakes.
@@ -105,12 +105,12 @@ impl ConnectionSlots {
     }
 
     /// Counts a connection that was closed for lack of a slot.
-    pub(super) fn refuse(&self) {
+    pub(crate) fn refuse(&self) {
         self.counted.connections_refused.inc();
     }
 
     /// Acquires a client slot, if one is free for this address.
-    pub(super) fn client(&self, from: IpAddr) -> Option<ConnectionSlot> {
+    pub(crate) fn client(&self, from: IpAddr) -> Option<ConnectionSlot> {
         if !self.clients.take(from) {
             self.refuse();
             return None;

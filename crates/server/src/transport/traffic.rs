@@ -14,7 +14,7 @@ const STRANGER_CALLS_MAX: usize = 16;
 
 /// The traffic of one connection. Only its task changes it.
 #[derive(Debug, Default)]
-pub(super) struct Traffic {
+pub(crate) struct Traffic {
     read: AtomicUsize,
     written: AtomicUsize,
     /// The last write had to wait for the client.
@@ -27,37 +27,37 @@ pub(super) struct Traffic {
 
 impl Traffic {
     /// Bytes read so far.
-    pub(super) fn read(&self) -> usize {
+    pub(crate) fn read(&self) -> usize {
         self.read.load(Relaxed)
     }
 
     /// Bytes written so far.
-    pub(super) fn written(&self) -> usize {
+    pub(crate) fn written(&self) -> usize {
         self.written.load(Relaxed)
     }
 
     /// Whether output waits for the client to read from its socket.
-    pub(super) fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.blocked.load(Relaxed)
     }
 
     /// Whether the connection has had a caller who is no stranger.
-    pub(super) fn is_identified(&self) -> bool {
+    pub(crate) fn is_identified(&self) -> bool {
         self.identified.load(Relaxed)
     }
 
-    pub(super) fn identify(&self) {
+    pub(crate) fn identify(&self) {
         self.identified.store(true, Relaxed);
     }
 
     /// Records a read that began so many calls.
-    pub(super) fn on_read(&self, bytes: usize, calls: usize) {
+    pub(crate) fn on_read(&self, bytes: usize, calls: usize) {
         self.read.store(self.read().wrapping_add(bytes), Relaxed);
         self.backlog.store(self.backlog.load(Relaxed) + calls * RESPONSE_HEAD_BYTES, Relaxed);
     }
 
     /// Records a write or a flush; `None` if it has to wait.
-    pub(super) fn on_write(&self, bytes: Option<usize>) {
+    pub(crate) fn on_write(&self, bytes: Option<usize>) {
         self.blocked.store(bytes.is_none(), Relaxed);
         let bytes = bytes.unwrap_or_default();
         self.written.store(self.written().wrapping_add(bytes), Relaxed);
@@ -65,14 +65,14 @@ impl Traffic {
     }
 
     /// Pauses reading if the backlog is too long, and returns whether it did.
-    pub(super) fn maybe_pause(&self) -> bool {
+    pub(crate) fn maybe_pause(&self) -> bool {
         let pauses = self.is_backlog_full();
         self.paused.store(pauses, Relaxed);
         pauses
     }
 
     /// Ends a turn of the connection. Returns whether reading was paused and can resume.
-    pub(super) fn maybe_resume(&self) -> bool {
+    pub(crate) fn maybe_resume(&self) -> bool {
         if !self.is_blocked() {
             self.backlog.store(0, Relaxed);
         }

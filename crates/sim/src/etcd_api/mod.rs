@@ -17,8 +17,8 @@ use crate::history::{Outcome, What};
 use ::kv::command::{AlarmChange, AlarmKind, Command, Level, Query, Reply, RequestError};
 use api::etcd::error::Status;
 use api::etcd::header::{Header, signed};
+use api::etcd::kv::response;
 use api::etcd::maintenance::alarm;
-use api::etcd::kv::response as answer;
 use api::etcd::{kv, lease};
 use base::{ClusterId, KeyspaceId, NodeId, Revision};
 use connection::ClientConnection;
@@ -168,11 +168,11 @@ fn round_trip_response(
             return round_trip_write_reply(connection, command, reply, from);
         }
         (What::Read(Query::Range(_), _), Response::Service(Answer::Kv(reply))) => {
-            let mut it = connection.transmit(answer::range(reply, from)?);
+            let mut it = connection.transmit(response::range(reply, from)?);
             read::reply(it.header.take(), from, read::range(it))
         }
         (What::Read(Query::Txn(_), _), Response::Service(Answer::Kv(reply))) => {
-            read::txn(connection.transmit(answer::txn(reply, from)?), from)
+            read::txn(connection.transmit(response::txn(reply, from)?), from)
         }
         (What::Lease(ask), Response::Service(Answer::Lease { status, .. })) if ask.renew => {
             let it = connection.transmit(lease::kept_alive(ask.id, signed(status.ttl_s), from));
@@ -211,16 +211,16 @@ fn round_trip_write_reply(
     use ::kv::command::OpReply;
     Ok(match command {
         Command::Put(_) => {
-            let mut it = connection.transmit(answer::put(reply, from)?);
+            let mut it = connection.transmit(response::put(reply, from)?);
             read::reply(it.header.take(), from, read::put(it))
         }
         Command::DeleteRange(_) => {
-            let mut it = connection.transmit(answer::delete_range(reply, from)?);
+            let mut it = connection.transmit(response::delete_range(reply, from)?);
             read::reply(it.header.take(), from, read::delete(it))
         }
-        Command::Txn(_) => read::txn(connection.transmit(answer::txn(reply, from)?), from),
+        Command::Txn(_) => read::txn(connection.transmit(response::txn(reply, from)?), from),
         Command::Compact(_) => {
-            let it = connection.transmit(answer::compact(reply, from)?);
+            let it = connection.transmit(response::compact(reply, from)?);
             read::reply(it.header, from, OpReply::Compact)
         }
         Command::LeaseGrant(_) => {

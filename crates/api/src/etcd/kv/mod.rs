@@ -3,11 +3,10 @@
 //! Validation follows etcd's order. Checks that involve two operations (duplicate keys) or the store are left to
 //! `kv`; `error` has their texts. Keys and values are copied out of the receive buffer only here.
 
-pub mod response;
 pub mod range;
+pub mod response;
 
 use crate::etcd::error::Status;
-use crate::etcd::kv::range;
 use crate::etcd::kv::range::RangeContext;
 use alloc::vec::Vec;
 use base::Revision;

@@ -62,7 +62,7 @@ pub fn changed(reply: Reply, header: Header) -> Result<wire::AlarmResponse, Stat
 
 /// Formats an alarm for the error list of `Status`.
 #[must_use]
-pub(super) fn text(alarm: &Alarm) -> String {
+pub(crate) fn text(alarm: &Alarm) -> String {
     format!("memberID:{} alarm:{}", alarm.member, word(alarm.kind))
 }
 

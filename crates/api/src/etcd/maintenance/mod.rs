@@ -4,7 +4,6 @@ pub mod alarm;
 pub mod downgrade;
 pub mod snapshot;
 
-use crate::etcd::maintenance::alarm;
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, signed};
 use crate::etcd::kv::range;

@@ -1,9 +1,9 @@
 //! Translates the Election service. The oldest key in a queue is the leader and publishes a value.
 
-use crate::etcd::recipe::claim::{Claim, Won};
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, pair, signed};
 use crate::etcd::kv::KvRequest;
+use crate::etcd::recipe::claim::{Claim, Won};
 use crate::etcd::recipe::observer::ObservedLeader;
 use crate::etcd::recipe::{check_size, oldest_or_newest, queue, read, replies};
 use alloc::vec;

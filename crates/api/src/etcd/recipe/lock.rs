@@ -1,9 +1,9 @@
 //! Translates the Lock service. The oldest key in a queue holds the lock.
 
-use crate::etcd::recipe::claim::{Claim, Won};
 use crate::etcd::error::Status;
 use crate::etcd::header::Header;
 use crate::etcd::kv::{KvRequest, delete_range};
+use crate::etcd::recipe::claim::{Claim, Won};
 use crate::etcd::recipe::{failed, plain};
 use kv::command::Reply;
 use proto::etcdserverpb::DeleteRangeRequest;

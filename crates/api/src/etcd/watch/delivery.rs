@@ -1,7 +1,7 @@
 //! Tracks what one watch has delivered and builds its next responses.
 
-use crate::etcd::watch::encoded_events::{EncodedEvents, Response};
 use crate::etcd::header::Header;
+use crate::etcd::watch::encoded_events::{EncodedEvents, Response};
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;

@@ -1,7 +1,7 @@
 //! Encodes watch events once for all watches that receive them. Only the short response prefix is encoded per watch.
 
-use crate::etcd::watch::fragment;
 use crate::etcd::header::{pair, signed};
+use crate::etcd::watch::fragment;
 use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;

@@ -8,15 +8,15 @@
 //! all watches of the stream at once. An unanswered request is dropped, as in etcd while a watch lags, and clients
 //! retry.
 
+mod delivery;
 pub mod encoded_events;
 pub mod fragment;
-pub(crate) mod delivery;
 
-use crate::etcd::watch::encoded_events::{EncodedEvents, Response};
 use crate::etcd::error::{self, Status};
 use crate::etcd::header::{Header, signed};
 use crate::etcd::kv::range;
 use crate::etcd::watch::delivery::{StreamWatch, WatchPhase, canceled, response};
+use crate::etcd::watch::encoded_events::{EncodedEvents, Response};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec;

@@ -7,9 +7,9 @@
 mod budget;
 
 use crate::auth::authenticator::Authenticator;
-use crate::os::clock;
 use crate::config::AuditConfig;
 use crate::error::ServerError;
+use crate::os::clock;
 use base::KeyspaceId;
 use budget::{LineBudget, Source};
 use bytes::Bytes;

@@ -1,15 +1,15 @@
 //! The Events service, which lists recent events on this node.
 
-use crate::auth::dispatcher::Dispatcher;
 use crate::auth::call::CallMetadata;
+use crate::auth::dispatcher::Dispatcher;
 use crate::metrics::events::RecordedEvent;
 use node::users::Need;
 use proto::server::events_server::Events;
 use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};
 
-pub(super) struct EventsService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct EventsService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 #[tonic::async_trait]

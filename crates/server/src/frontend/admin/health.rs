@@ -1,7 +1,7 @@
 //! The standard gRPC health service.
 
 use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::status::refusal;
+use crate::auth::status::refusal;
 use api::etcd::health as etcd_api;
 use proto::health::{HealthCheckRequest, HealthCheckResponse};
 use proto::server::health_server::Health;
@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-pub(super) struct HealthService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct HealthService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 /// Always reports serving, and notifies watchers on shutdown.

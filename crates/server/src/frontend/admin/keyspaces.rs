@@ -1,9 +1,9 @@
 //! The Keyspaces service: creates, lists and removes keyspaces, and places their shards.
 
+use crate::auth::call::CallMetadata;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::failure::keyspace_status;
-use crate::frontend::grpc::status::{mismatch, refusal};
-use crate::auth::call::CallMetadata;
+use crate::auth::status::{mismatch, refusal};
 use base::{GroupId, KeyspaceId, NodeId};
 use node::boot::ProtocolKind;
 use node::event::{self, Body, Level, ShardStatus, StateQuery};
@@ -12,8 +12,8 @@ use proto::server::keyspaces_server::Keyspaces;
 use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};
 
-pub(super) struct KeyspacesService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct KeyspacesService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 type KeyspacesResult = Result<Response<wire::KeyspacesResponse>, Status>;

@@ -1,6 +1,5 @@
-//! FIXME: what belongs here, and what it may use.
+//! The gRPC services that are not etcd's: keyspaces, events and health. Uses `grpc`.
 
 pub(crate) mod events;
 pub(crate) mod health;
 pub(crate) mod keyspaces;
-

@@ -1,9 +1,9 @@
 //! The Auth service: users, roles and login.
 
+use crate::auth::call::CallMetadata;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::failure::users_status;
-use crate::frontend::grpc::status::{mismatch, refusal};
-use crate::auth::call::CallMetadata;
+use crate::auth::status::{mismatch, refusal};
 use api::etcd::error;
 use api::etcd::header::Header;
 use base::KeyspaceId;
@@ -22,8 +22,8 @@ use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
-pub(super) struct AuthService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct AuthService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 /// The pause between retries.
@@ -34,7 +34,7 @@ const PAUSES_MAX: u32 = 30;
 const HASH_COSTS: RangeInclusive<u32> = 4..=14;
 
 /// Creates the user `root` with this password in a new cluster. Returns once the cluster has, or ever had, users.
-pub(super) async fn begin(dispatcher: &Dispatcher, password: String) {
+pub(crate) async fn begin(dispatcher: &Dispatcher, password: String) {
     let (mut hash, mut waited) = (None, false);
     loop {
         let status = Body::Read(StateQuery::Users(UsersQuery::Status));
@@ -60,7 +60,7 @@ pub(super) async fn begin(dispatcher: &Dispatcher, password: String) {
 }
 
 /// Logs a warning whenever authentication is found to be disabled on a node that verifies no client certificates.
-pub(super) async fn warn_when_open(dispatcher: Dispatcher) {
+pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
     loop {
         let status = Body::Read(StateQuery::Users(UsersQuery::Status));
         let Some(status) = request_as_node(&dispatcher, status, Level::Linearizable).await else {

@@ -1,9 +1,9 @@
 //! The Cluster service.
 
+use crate::auth::call::CallMetadata;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::failure::member_status;
-use crate::frontend::grpc::status::{mismatch, refusal};
-use crate::auth::call::CallMetadata;
+use crate::auth::status::{mismatch, refusal};
 use api::etcd::cluster::{self as etcd_api, Member};
 use api::etcd::header::Header;
 use base::NodeId;
@@ -12,8 +12,8 @@ use proto::etcdserverpb as wire;
 use proto::server::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
-pub(super) struct ClusterService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct ClusterService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 #[tonic::async_trait]

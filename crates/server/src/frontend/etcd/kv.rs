@@ -2,18 +2,18 @@
 //!
 //! Only `Compact` comes here. The other calls take `connection` and `unary`.
 
-use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::status::{mismatch, refusal};
 use crate::auth::call::{CallMetadata, caller};
-use api::etcd::kv::response as answer;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::status::{mismatch, refusal};
 use api::etcd::kv as etcd_api;
+use api::etcd::kv::response;
 use node::event::{self, Answer, Body, Command};
 use proto::etcdserverpb as wire;
 use proto::server::kv_server::Kv;
 use tonic::{Request, Response, Status};
 
-pub(super) struct KvService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct KvService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 #[tonic::async_trait]
@@ -58,14 +58,14 @@ impl Kv for KvService {
         else {
             return Err(mismatch());
         };
-        let mut response = Response::new(answer::compact(reply, header).map_err(refusal)?);
+        let mut response = Response::new(response::compact(reply, header).map_err(refusal)?);
         metadata.answer(response.metadata_mut().as_mut());
         Ok(response)
     }
 }
 
 /// The leases that a write names.
-pub(super) fn leases(request: &node::event::Request) -> Vec<i64> {
+pub(crate) fn leases(request: &node::event::Request) -> Vec<i64> {
     match &request.body {
         Body::Write(Command::Etcd(command)) => command.leases(),
         _ => Vec::new(),

@@ -1,11 +1,11 @@
 //! The Lease service.
 
-use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::status::{mismatch, refusal, refused};
-use crate::auth::keyspace;
 use crate::auth::call::CallMetadata;
-use crate::transport::budget::share::Share;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::keyspace;
+use crate::auth::status::{mismatch, refusal, refused};
 use crate::config::bounds::CALL_BYTES;
+use crate::transport::budget::share::Share;
 use api::etcd::error;
 use api::etcd::header::{Header, signed};
 use api::etcd::kv as service;
@@ -41,8 +41,8 @@ const SEARCH_TIME: Duration = Duration::from_millis(500);
 /// No minimum TTL here: the node enforces one based on its election timeout.
 const NO_FLOOR_S: u64 = 0;
 
-pub(super) struct LeaseService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct LeaseService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
@@ -137,9 +137,9 @@ impl LeaseService {
 
 /// The dispatcher, caller and keyspace for lease requests.
 #[derive(Clone)]
-pub(super) struct LeaseScope {
-    pub(super) dispatcher: Dispatcher,
-    pub(super) metadata: CallMetadata,
+pub(crate) struct LeaseScope {
+    pub(crate) dispatcher: Dispatcher,
+    pub(crate) metadata: CallMetadata,
 }
 
 /// Serves a keep-alive stream until the client has ended it and received all responses, or a renewal fails.
@@ -239,7 +239,7 @@ async fn check_not_elsewhere(scope: &LeaseScope, id: i64) -> Result<(), Status> 
 /// Returns an error if another keyspace has one of these missing leases. Otherwise a client that omits the keyspace
 /// from some calls would silently lose its lease. One search at a time is enough: when many leases expire together,
 /// few are in another keyspace.
-pub(super) async fn wrong_keyspace_error(scope: &LeaseScope, ids: &[i64]) -> Option<error::Status> {
+pub(crate) async fn wrong_keyspace_error(scope: &LeaseScope, ids: &[i64]) -> Option<error::Status> {
     let _search = scope.dispatcher.try_search_permit()?;
     let search = async {
         for id in ids {

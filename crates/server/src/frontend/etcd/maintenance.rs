@@ -1,14 +1,14 @@
 //! The Maintenance service.
 
-use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::status::{mismatch, refusal};
-use crate::auth::call::CallMetadata;
 use super::snapshot;
+use crate::auth::call::CallMetadata;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::status::{mismatch, refusal};
+use api::etcd::error;
+use api::etcd::header::Header;
 use api::etcd::maintenance::alarm;
 use api::etcd::maintenance::alarm::AlarmOperation;
 use api::etcd::maintenance::downgrade::downgrade;
-use api::etcd::error;
-use api::etcd::header::Header;
 use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
 use base::{KeyspaceId, Revision};
 use kv::command::{AlarmChange, AlarmKind, Command};
@@ -23,8 +23,8 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-pub(super) struct MaintenanceService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct MaintenanceService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 #[tonic::async_trait]

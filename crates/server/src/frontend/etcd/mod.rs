@@ -1,12 +1,11 @@
-//! FIXME: what belongs here, and what it may use.
+//! etcd's gRPC services. The `api` crate translates their messages. Uses `grpc`.
 
 pub(crate) mod auth;
 pub(crate) mod cluster;
 pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod maintenance;
-pub(crate) mod watch_output;
 pub(crate) mod recipe;
 pub(crate) mod snapshot;
 pub(crate) mod watch;
-
+pub(crate) mod watch_output;

@@ -1,9 +1,9 @@
 //! Streams a backup of a shard. Each chunk is built on a blocking thread, and only after the client has taken the
 //! previous one, so a slow client blocks nothing and holds at most one chunk in memory.
 
-use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::status::{mismatch, refused};
 use crate::auth::call::CallMetadata;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::status::{mismatch, refused};
 use api::etcd::maintenance::snapshot::Blobs;
 use node::backup::Writing;
 use node::event::{Body, RequestError, Response, StateQuery};

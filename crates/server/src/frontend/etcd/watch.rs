@@ -1,17 +1,17 @@
 //! The Watch service. Each stream is implemented as a response body that connects its client to the lane.
 
-use crate::frontend::grpc::body::MessageStream;
-use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::frame::decoded;
-use crate::auth::keyspace;
 use super::watch_output::WatchOutput;
-use crate::transport::budget::pool::{Charge, Pool};
-use crate::frontend::grpc::trailers;
 use crate::auth::audit::PendingAudit;
-use crate::os::clock;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::keyspace;
+use crate::frontend::grpc::body::MessageStream;
+use crate::frontend::grpc::frame::decoded;
+use crate::frontend::grpc::trailers;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
-use api::etcd::watch::encoded_events::{EncodedEvents, Response};
+use crate::os::clock;
+use crate::transport::budget::pool::{Charge, Pool};
 use api::etcd::error::{Code, Status};
+use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
 use base::{KeyspaceId, WatchKey};
 use bytes::Bytes;
@@ -43,7 +43,7 @@ const RESPONSES_WAITING: usize = 16;
 const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
 
 /// Builds the response to a Watch call. Its body lives as long as the stream.
-pub(super) fn serve(
+pub(crate) fn serve(
     dispatcher: &Dispatcher,
     pool: &Arc<Pool>,
     request: Request<MessageStream>,

@@ -4,7 +4,7 @@
 //! flow-control window is reopened only when the service has taken every whole message.
 
 use super::frame::{self, MessageRules};
-use super::status::refusal;
+use crate::auth::status::refusal;
 use crate::transport::budget::pool::Charge;
 use api::etcd::error::Status;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use std::task::{Context, Poll, Waker};
 
 /// The request messages of one call. The call's task fills it, and its service takes from a clone.
 #[derive(Clone, Debug)]
-pub(super) struct MessageStream(Arc<Mutex<Input>>);
+pub(crate) struct MessageStream(Arc<Mutex<Input>>);
 
 #[derive(Debug)]
 struct Input {
@@ -34,14 +34,14 @@ struct Input {
 
 impl MessageStream {
     /// `charge` follows the size of the buffer.
-    pub(super) fn new(source: RecvStream, rules: MessageRules, charge: Charge) -> Self {
+    pub(crate) fn new(source: RecvStream, rules: MessageRules, charge: Charge) -> Self {
         let (source, buffer) = (Some(source), Vec::new());
         let input = Input { source, rules, buffer, taken: 0, charge, error: None, service: None };
         Self(Arc::new(Mutex::new(input)))
     }
 
     /// Buffers what arrives while `call` runs.
-    pub(super) async fn fill_during<T>(&self, call: impl Future<Output = T>) -> T {
+    pub(crate) async fn fill_during<T>(&self, call: impl Future<Output = T>) -> T {
         let mut call = std::pin::pin!(call);
         poll_fn(|context| {
             self.lock().fill(context);
@@ -51,7 +51,7 @@ impl MessageStream {
     }
 
     /// The next message, decompressed.
-    pub(super) fn poll_message(
+    pub(crate) fn poll_message(
         &self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Bytes, Status>>> {

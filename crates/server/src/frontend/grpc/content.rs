@@ -6,16 +6,16 @@ use http::request::Parts;
 use http::{HeaderName, Method, StatusCode};
 
 /// The header that names the compression of a call's messages.
-pub(super) const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+pub(crate) const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// Whether the request is for a page, such as health or metrics.
-pub(super) fn is_page(parts: &Parts) -> bool {
+pub(crate) fn is_page(parts: &Parts) -> bool {
     parts.method != Method::POST
         && !parts.headers.get(CONTENT_TYPE).is_some_and(|kind| is_grpc(kind.as_bytes()))
 }
 
 /// Returns the HTTP and gRPC status for a request that is not gRPC.
-pub(super) fn check(parts: &Parts) -> Result<(), (StatusCode, Status)> {
+pub(crate) fn check(parts: &Parts) -> Result<(), (StatusCode, Status)> {
     if parts.method != Method::POST {
         let why = format!(
             "Received a HEADERS frame with :method {:?} which should be POST",

@@ -14,7 +14,7 @@ const DIGITS_MAX: usize = 8;
 const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The call's deadline, if it has one.
-pub(super) fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
+pub(crate) fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
     let Some(timeout) = headers.get(GRPC_TIMEOUT) else { return Ok(None) };
     let wait = timeout.to_str().ok().and_then(wait).ok_or_else(|| {
         let why = format!("malformed grpc-timeout: {timeout:?}");
@@ -24,7 +24,7 @@ pub(super) fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
 }
 
 /// Completes at the deadline, if there is one.
-pub(super) async fn until(deadline: Option<Instant>) {
+pub(crate) async fn until(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => sleep_until(deadline).await,
         None => std::future::pending().await,
@@ -32,7 +32,7 @@ pub(super) async fn until(deadline: Option<Instant>) {
 }
 
 /// The error for an expired deadline.
-pub(super) const fn exceeded() -> Status {
+pub(crate) const fn exceeded() -> Status {
     let text = std::borrow::Cow::Borrowed("context deadline exceeded");
     Status { code: Code::DeadlineExceeded, text }
 }

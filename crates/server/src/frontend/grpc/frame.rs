@@ -3,30 +3,26 @@
 use super::content::ENCODING;
 use crate::config::bounds::STRANGER_MESSAGE_BYTES_MAX;
 use api::etcd::error::{Code, Status};
-use base::limits::{REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES_MAX};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::bufread::GzDecoder;
 use http::{HeaderMap, HeaderValue};
 use prost::Message;
 use std::io::Read;
 
-/// The maximum size of a request on the wire.
-pub(super) const MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_MAX + REQUEST_OVERHEAD_BYTES_MAX;
-
 /// A flag and a length.
-pub(super) const HEAD_BYTES: usize = 5;
+pub(crate) const HEAD_BYTES: usize = 5;
 
 /// What the request messages of one call may be.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct MessageRules {
+pub(crate) struct MessageRules {
     /// Applies before and after decompression.
-    pub(super) bytes_max: usize,
+    pub(crate) bytes_max: usize,
     gzip: bool,
 }
 
 impl MessageRules {
     /// Reads the compression from the call's headers.
-    pub(super) fn of(headers: &HeaderMap, bytes_max: usize) -> Result<Self, Status> {
+    pub(crate) fn of(headers: &HeaderMap, bytes_max: usize) -> Result<Self, Status> {
         match headers.get(ENCODING).map(HeaderValue::as_bytes) {
             None | Some(b"identity") => Ok(Self { bytes_max, gzip: false }),
             Some(b"gzip") => Ok(Self { bytes_max, gzip: true }),
@@ -39,7 +35,7 @@ impl MessageRules {
     }
 
     /// Where the frame at the start of `bytes` ends, as soon as that is known.
-    pub(super) fn end(self, bytes: &[u8]) -> Result<Option<usize>, Status> {
+    pub(crate) fn end(self, bytes: &[u8]) -> Result<Option<usize>, Status> {
         let &[flag, a, b, c, d, ..] = bytes else { return Ok(None) };
         let length = u32::from_be_bytes([a, b, c, d]) as usize;
         match flag {
@@ -53,7 +49,7 @@ impl MessageRules {
     }
 
     /// The message in a whole frame that [`Self::end`] has accepted.
-    pub(super) fn message(self, mut frame: Bytes) -> Result<Bytes, Status> {
+    pub(crate) fn message(self, mut frame: Bytes) -> Result<Bytes, Status> {
         let is_compressed = frame.first() == Some(&1);
         frame.advance(HEAD_BYTES);
         if !is_compressed {
@@ -87,7 +83,7 @@ impl MessageRules {
 
 /// Reassembles the single message of a unary call.
 #[derive(Debug, Default)]
-pub(super) struct MessageBuffer {
+pub(crate) struct MessageBuffer {
     /// The first piece, which is nearly always the whole message.
     first: Bytes,
     /// All pieces, if there are more.
@@ -96,7 +92,7 @@ pub(super) struct MessageBuffer {
 
 impl MessageBuffer {
     /// Appends a piece. Errors are detected at once, so that the buffer stays within the message limit.
-    pub(super) fn push(&mut self, piece: Bytes, rules: MessageRules) -> Result<(), Status> {
+    pub(crate) fn push(&mut self, piece: Bytes, rules: MessageRules) -> Result<(), Status> {
         if self.first.is_empty() {
             self.first = piece;
         } else if !piece.is_empty() {
@@ -114,12 +110,12 @@ impl MessageBuffer {
     }
 
     /// The bytes that have arrived.
-    pub(super) fn so_far(&self) -> &[u8] {
+    pub(crate) fn so_far(&self) -> &[u8] {
         if self.all.is_empty() { &self.first } else { &self.all }
     }
 
     /// Returns the message after the client has ended the stream.
-    pub(super) fn finish(self, rules: MessageRules) -> Result<Bytes, Status> {
+    pub(crate) fn finish(self, rules: MessageRules) -> Result<Bytes, Status> {
         let end = rules.end(self.so_far())?.unwrap_or(usize::MAX);
         let whole = if self.all.is_empty() { self.first } else { self.all.freeze() };
         match whole.len() {
@@ -131,17 +127,17 @@ impl MessageBuffer {
 }
 
 /// Decodes a request message.
-pub(super) fn decoded<M: Message + Default>(message: Bytes) -> Result<M, Status> {
+pub(crate) fn decoded<M: Message + Default>(message: Bytes) -> Result<M, Status> {
     M::decode(message).map_err(|why| internal(format!("grpc: error unmarshalling request: {why}")))
 }
 
 /// The error for a protocol violation.
-pub(super) fn internal(why: String) -> Status {
+pub(crate) fn internal(why: String) -> Status {
     Status { code: Code::Internal, text: why.into() }
 }
 
 /// The prefix of a message of this length.
-pub(super) fn head(bytes: usize) -> Result<[u8; HEAD_BYTES], Status> {
+pub(crate) fn head(bytes: usize) -> Result<[u8; HEAD_BYTES], Status> {
     let length = u32::try_from(bytes)
         .map_err(|_| internal("the answer is larger than a message can be".into()))?;
     let [a, b, c, d] = length.to_be_bytes();
@@ -149,12 +145,12 @@ pub(super) fn head(bytes: usize) -> Result<[u8; HEAD_BYTES], Status> {
 }
 
 /// The frame of an encoded message.
-pub(super) fn framed(message: &[u8]) -> Result<Bytes, Status> {
+pub(crate) fn framed(message: &[u8]) -> Result<Bytes, Status> {
     Ok([&head(message.len())?, message].concat().into())
 }
 
 /// Encodes a message and splits it off `buffer`, so that small messages share an allocation.
-pub(super) fn outgoing(message: &impl Message, buffer: &mut BytesMut) -> Result<Bytes, Status> {
+pub(crate) fn outgoing(message: &impl Message, buffer: &mut BytesMut) -> Result<Bytes, Status> {
     let bytes = message.encoded_len();
     let head = head(bytes)?;
     buffer.reserve(HEAD_BYTES + bytes);
@@ -166,6 +162,7 @@ pub(super) fn outgoing(message: &impl Message, buffer: &mut BytesMut) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::bounds::MESSAGE_BYTES_MAX;
 
     const PLAIN: MessageRules = MessageRules { bytes_max: MESSAGE_BYTES_MAX, gzip: false };
 

@@ -10,12 +10,12 @@ use tokio::time::Instant;
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
 /// Whether the call requires a leader.
-pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
     headers.get(&HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true")
 }
 
 /// Waits until a leader is known, for as long as the call and the leaderless timeout allow.
-pub(super) async fn wait(dispatcher: &Dispatcher, deadline: Option<Instant>) -> Result<(), Status> {
+pub(crate) async fn wait(dispatcher: &Dispatcher, deadline: Option<Instant>) -> Result<(), Status> {
     tokio::select! {
         () = dispatcher.leader_known() => Ok(()),
         () = dispatcher.leader_lost(None) => Err(Status::NO_LEADER),

@@ -1,10 +1,8 @@
-//! FIXME: what belongs here, and what it may use.
+//! The gRPC protocol: headers, frames, deadlines and status. Knows no service.
 
 pub(crate) mod body;
 pub(crate) mod content;
 pub(crate) mod deadline;
 pub(crate) mod frame;
-pub(crate) mod status;
 pub(crate) mod leader;
 pub(crate) mod trailers;
-

@@ -13,28 +13,28 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 const TEXT_BYTES_MAX: usize = 1 << 10;
 
 /// The response headers.
-pub(super) fn head() -> Response<()> {
+pub(crate) fn head() -> Response<()> {
     let mut head = Response::new(());
     head.headers_mut().insert(CONTENT_TYPE, GRPC);
     head
 }
 
 /// The trailers of a successful call.
-pub(super) fn ok() -> HeaderMap {
+pub(crate) fn ok() -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(GRPC_STATUS, HeaderValue::from_static("0"));
     trailers
 }
 
 /// A trailers-only error response.
-pub(super) fn refusal(status: &Status) -> Response<()> {
+pub(crate) fn refusal(status: &Status) -> Response<()> {
     let mut head = head();
     head.headers_mut().extend(failed(status));
     head
 }
 
 /// The trailers of a failed call.
-pub(super) fn failed(status: &Status) -> HeaderMap {
+pub(crate) fn failed(status: &Status) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(2);
     headers.insert(GRPC_STATUS, HeaderValue::from(status.code as u16));
     // Percent-encoded text is always a valid header value.
@@ -45,7 +45,7 @@ pub(super) fn failed(status: &Status) -> HeaderMap {
 }
 
 /// An error response to a request that is not gRPC.
-pub(super) fn not_grpc(http: StatusCode, status: &Status) -> Response<()> {
+pub(crate) fn not_grpc(http: StatusCode, status: &Status) -> Response<()> {
     let mut head = refusal(status);
     *head.status_mut() = http;
     head
@@ -68,13 +68,13 @@ fn encoded(text: &str) -> String {
 }
 
 /// The gRPC status code in these headers.
-pub(super) fn code(headers: &HeaderMap) -> i32 {
+pub(crate) fn code(headers: &HeaderMap) -> i32 {
     let code = headers.get(GRPC_STATUS).and_then(|code| code.to_str().ok());
     code.and_then(|code| code.parse().ok()).unwrap_or(Code::Unknown as i32)
 }
 
 /// The name of a code, as used in gRPC metrics.
-pub(super) const fn code_name(code: i32) -> &'static str {
+pub(crate) const fn code_name(code: i32) -> &'static str {
     const NAMES: [&str; 17] = [
         "OK",
         "Canceled",

@@ -1,11 +1,11 @@
 //! Health checks for load balancers and kubelets.
 
-use crate::auth::dispatcher::Dispatcher;
 use super::response::{HttpResponse, json, text};
 use crate::auth::call::CallMetadata;
-use api::etcd::maintenance::alarm::word;
+use crate::auth::dispatcher::Dispatcher;
 use api::etcd::error::Status as Why;
 use api::etcd::kv as etcd_api;
+use api::etcd::maintenance::alarm::word;
 use futures_util::future::join_all;
 use http::StatusCode;
 use kv::command::{Alarm, AlarmKind};
@@ -227,11 +227,11 @@ fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::dispatcher::auth_disabled;
     use super::*;
+    use crate::auth::dispatcher::auth_disabled;
     use crate::lane::inbox::Inbox;
-    use crate::metrics::Metrics;
     use crate::lane::node_view::NodeView;
+    use crate::metrics::Metrics;
     use base::{ClusterId, NodeId};
     use std::sync::Arc;
     use tokio::sync::watch;

@@ -1,10 +1,10 @@
 //! Serves health, version and metrics over HTTP/1, and builds these pages for HTTP/2 too.
 
-use crate::transport::client_socket::ClientSocket;
-use crate::auth::dispatcher::Dispatcher;
 use super::health;
 use super::response::{HttpResponse, json, response_of, text};
 use crate::auth::call::CallMetadata;
+use crate::auth::dispatcher::Dispatcher;
+use crate::transport::client_socket::ClientSocket;
 use http::header::ALLOW;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, StatusCode};
@@ -25,7 +25,7 @@ const METRICS: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
 
 /// Serves until the client goes or the dispatcher closes.
-pub(super) async fn serve(stream: ClientSocket, dispatcher: Dispatcher) {
+pub(crate) async fn serve(stream: ClientSocket, dispatcher: Dispatcher) {
     let closing = dispatcher.closing();
     let service = service_fn(|request: Request<Incoming>| {
         let dispatcher = dispatcher.clone();
@@ -44,7 +44,7 @@ pub(super) async fn serve(stream: ClientSocket, dispatcher: Dispatcher) {
 }
 
 /// The page that a request asks for.
-pub(super) async fn page(request: &Parts, dispatcher: &Dispatcher) -> HttpResponse {
+pub(crate) async fn page(request: &Parts, dispatcher: &Dispatcher) -> HttpResponse {
     if request.method != Method::GET {
         let mut page = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
         page.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));

@@ -1,6 +1,5 @@
-//! FIXME: what belongs here, and what it may use.
+//! Plain HTTP: health, version and metrics.
 
 pub(crate) mod health;
 pub(crate) mod http1;
 pub(crate) mod response;
-

@@ -8,7 +8,7 @@ use http_body_util::Full;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
-pub(super) type HttpResponse = Response<Full<Bytes>>;
+pub(crate) type HttpResponse = Response<Full<Bytes>>;
 
 pub(super) fn json(status: StatusCode, body: String) -> HttpResponse {
     response_of(status, JSON, body)

@@ -1,30 +1,30 @@
 //! Serves one HTTP/2 connection in one task: accepts calls, submits the hot ones to the lane in batches and sends the
 //! responses.
 
-use crate::transport::identity::ClientIdentity;
-use crate::transport::client_socket::ClientSocket;
-use crate::frontend::grpc::content;
 use super::count::{CallCounter, KV, WATCH};
-use crate::frontend::grpc::deadline;
-use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::frame::MessageRules;
-use crate::transport::http2::keepalives::Keepalives;
-use crate::frontend::etcd::kv::leases;
-use crate::frontend::grpc::leader;
-use crate::frontend::etcd::lease::{LeaseScope, wrong_keyspace_error};
-use crate::auth::call::CallMetadata;
 use super::relay::Relay;
 use super::response::{UnaryReply, take_in_time};
-use crate::transport::budget::share::{Budgets, Share, Shares};
-use crate::transport::traffic::Traffic;
-use crate::frontend::grpc::trailers;
 use super::unary::{MessageReader, Method, Read, UnaryCall};
-use crate::transport::http2::watchdog::Watchdog;
-use crate::config::bounds::CALL_BYTES;
+use crate::auth::call::CallMetadata;
+use crate::auth::dispatcher::Dispatcher;
 use crate::config::Keepalive;
+use crate::config::bounds::CALL_BYTES;
+use crate::frontend::etcd::kv::leases;
+use crate::frontend::etcd::lease::{LeaseScope, wrong_keyspace_error};
+use crate::frontend::grpc::content;
+use crate::frontend::grpc::deadline;
+use crate::frontend::grpc::frame::MessageRules;
+use crate::frontend::grpc::leader;
+use crate::frontend::grpc::trailers;
 use crate::lane::event_loop::Execution;
 use crate::lane::item::InboxItem;
 use crate::lane::responses::{LaneResponse, Replies};
+use crate::transport::budget::share::{Budgets, Share, Shares};
+use crate::transport::client_socket::ClientSocket;
+use crate::transport::http2::keepalives::Keepalives;
+use crate::transport::http2::watchdog::Watchdog;
+use crate::transport::identity::ClientIdentity;
+use crate::transport::traffic::Traffic;
 use api::etcd::error::{Code, Status};
 use base::RequestId;
 use bytes::{Bytes, BytesMut};
@@ -65,14 +65,14 @@ const UNAUTHENTICATED_PATHS: [&str; 2] =
 
 /// State shared by all connections.
 #[derive(Clone, Debug)]
-pub(super) struct ServiceContext {
-    pub(super) dispatcher: Dispatcher,
-    pub(super) routes: Routes,
-    pub(super) count: CallCounter,
-    pub(super) budgets: Arc<Budgets>,
+pub(crate) struct ServiceContext {
+    pub(crate) dispatcher: Dispatcher,
+    pub(crate) routes: Routes,
+    pub(crate) count: CallCounter,
+    pub(crate) budgets: Arc<Budgets>,
     /// The runtime for connections with watches.
-    pub(super) watch_runtime: Handle,
-    pub(super) keepalive: Keepalive,
+    pub(crate) watch_runtime: Handle,
+    pub(crate) keepalive: Keepalive,
 }
 
 /// The result of work that spans several turns of the connection.
@@ -92,7 +92,7 @@ enum Slow {
 type SlowFuture = Pin<Box<dyn Future<Output = Slow> + Send>>;
 
 /// One HTTP/2 client connection.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     shared: ServiceContext,
     client: ClientIdentity,
     http2: h2::server::Connection<ClientSocket, Bytes>,
@@ -136,7 +136,7 @@ enum ServeOutcome {
 
 impl Connection {
     /// The connection records in `calls` whether any call is active.
-    pub(super) fn new(
+    pub(crate) fn new(
         shared: ServiceContext,
         client: ClientIdentity,
         mut http2: h2::server::Connection<ClientSocket, Bytes>,
@@ -171,7 +171,7 @@ impl Connection {
 
     /// Serves until the connection closes or, after `closing`, until active calls finish. Returns the connection when
     /// its first watch arrives, so that it can move to the watch runtime.
-    pub(super) async fn serve(mut self, closing: impl Future<Output = ()>) -> Option<Self> {
+    pub(crate) async fn serve(mut self, closing: impl Future<Output = ()>) -> Option<Self> {
         let revoked = self.client.revoked();
         let traffic = Arc::clone(&self.traffic);
         let unidentified = async {

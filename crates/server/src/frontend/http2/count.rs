@@ -1,7 +1,7 @@
 //! Counts completed calls by method and status code.
 
-use crate::frontend::grpc::trailers::code_name;
 use super::unary::Method;
+use crate::frontend::grpc::trailers::code_name;
 use crate::metrics::{Handled, Metrics};
 use api::etcd::error::Code;
 use prometheus_client::metrics::counter::Counter;
@@ -19,14 +19,14 @@ pub(super) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Counts calls as they end.
 #[derive(Clone, Debug)]
-pub(super) struct CallCounter {
+pub(crate) struct CallCounter {
     metrics: Arc<Metrics>,
     /// Cached counters for successful hot calls.
     succeeded: [Counter; Method::ALL.len()],
 }
 
 impl CallCounter {
-    pub(super) fn new(metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(metrics: Arc<Metrics>) -> Self {
         let succeeded = Method::ALL.map(|method| metrics.handled(&hot(method, Code::Ok)));
         Self { metrics, succeeded }
     }

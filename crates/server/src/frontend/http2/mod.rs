@@ -1,4 +1,4 @@
-//! FIXME: what belongs here, and what it may use.
+//! Serves HTTP/2 connections: passes the frequent calls to the lane, and all others to `etcd`, `admin` and `http`.
 
 pub(crate) mod connection;
 pub(crate) mod count;
@@ -7,4 +7,3 @@ pub(crate) mod relay;
 pub(crate) mod response;
 pub(crate) mod routes;
 pub(crate) mod unary;
-

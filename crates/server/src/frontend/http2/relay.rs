@@ -1,24 +1,24 @@
 //! Serves all calls except the hot ones, by connecting their HTTP/2 streams to tonic's routes or to the Watch
 //! service, and serves pages over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
 
+use super::count::{self, KV, WATCH};
+use super::response::take_in_time;
+use super::unary::MessageReader;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::status::refusal;
+use crate::config::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
+use crate::frontend::etcd::watch;
 use crate::frontend::grpc::body::MessageStream;
 use crate::frontend::grpc::content::ENCODING;
-use super::count::{self, KV, WATCH};
 use crate::frontend::grpc::deadline;
-use crate::auth::dispatcher::Dispatcher;
 use crate::frontend::grpc::frame;
 use crate::frontend::grpc::frame::MessageRules;
-use crate::frontend::grpc::status::refusal;
-use crate::frontend::http::http1;
 use crate::frontend::grpc::leader;
-use super::response::take_in_time;
+use crate::frontend::grpc::trailers;
+use crate::frontend::http::http1;
+use crate::transport::budget::share::Share;
 use crate::transport::http2::send;
 use crate::transport::http2::send::{Patience, guarded};
-use crate::transport::budget::share::Share;
-use crate::frontend::grpc::trailers;
-use super::unary::MessageReader;
-use crate::frontend::etcd::watch;
-use crate::config::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
 use api::etcd::error::{Code, Status};
 use bytes::Bytes;
 use h2::server::SendResponse;

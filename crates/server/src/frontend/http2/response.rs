@@ -1,17 +1,17 @@
 //! Builds and sends the responses to hot calls. Large ones are encoded only once budget is available, and sent with
 //! flow control. Until then they share keys and values with the store.
 
-use crate::transport::budget::{Account, Reservation};
-use crate::frontend::grpc::deadline;
-use crate::frontend::grpc::frame::{HEAD_BYTES, head, outgoing};
 use super::pieces::{self, Pieces};
-use crate::transport::http2::send::{Patience, guarded, send};
-use crate::frontend::grpc::trailers;
 use super::unary::{Method, UnaryCall};
 use crate::config::bounds::TRANSFER_TIMEOUT;
-use api::etcd::kv::response as answer;
+use crate::frontend::grpc::deadline;
+use crate::frontend::grpc::frame::{HEAD_BYTES, head, outgoing};
+use crate::frontend::grpc::trailers;
+use crate::transport::budget::{Account, Reservation};
+use crate::transport::http2::send::{Patience, guarded, send};
 use api::etcd::error::{Code, Status};
 use api::etcd::header::{Header, pair, signed};
+use api::etcd::kv::response;
 use base::limits::RANGE_PAIRS_AT_ONCE;
 use bytes::{Bytes, BytesMut};
 use kv::scan::Scan;
@@ -51,10 +51,10 @@ impl UnaryReply {
             _ => return Err(Status::WRONG_ANSWER),
         };
         match method {
-            Method::Range => answer::range(reply, header).map(Self::Range),
-            Method::Put => answer::put(reply, header).map(Self::Put),
-            Method::DeleteRange => answer::delete_range(reply, header).map(Self::DeleteRange),
-            Method::Txn => answer::txn(reply, header).map(Self::Txn),
+            Method::Range => response::range(reply, header).map(Self::Range),
+            Method::Put => response::put(reply, header).map(Self::Put),
+            Method::DeleteRange => response::delete_range(reply, header).map(Self::DeleteRange),
+            Method::Txn => response::txn(reply, header).map(Self::Txn),
         }
     }
 

@@ -1,16 +1,16 @@
 //! Builds tonic's routes for all services except Watch, whose responses share their bytes.
 
-use crate::frontend::etcd::auth::AuthService;
-use crate::frontend::etcd::cluster::ClusterService;
 use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::etcd::recipe::election::ElectionService;
 use crate::frontend::admin::events::EventsService;
 use crate::frontend::admin::health::HealthService;
 use crate::frontend::admin::keyspaces::KeyspacesService;
+use crate::frontend::etcd::auth::AuthService;
+use crate::frontend::etcd::cluster::ClusterService;
 use crate::frontend::etcd::kv::KvService;
 use crate::frontend::etcd::lease::LeaseService;
-use crate::frontend::etcd::recipe::lock::LockService;
 use crate::frontend::etcd::maintenance::MaintenanceService;
+use crate::frontend::etcd::recipe::election::ElectionService;
+use crate::frontend::etcd::recipe::lock::LockService;
 use proto::server::auth_server::AuthServer;
 use proto::server::cluster_server::ClusterServer;
 use proto::server::election_server::ElectionServer;
@@ -24,7 +24,7 @@ use proto::server::maintenance_server::MaintenanceServer;
 use tonic::service::Routes;
 
 /// All services except Watch. `relay` has limited and decompressed their requests.
-pub(super) fn routes(dispatcher: &Dispatcher) -> Routes {
+pub(crate) fn routes(dispatcher: &Dispatcher) -> Routes {
     let dispatcher = || dispatcher.clone();
     Routes::new(KvServer::new(KvService { dispatcher: dispatcher() }))
         .add_service(LeaseServer::new(LeaseService { dispatcher: dispatcher() }))

@@ -1,16 +1,16 @@
 //! The fast path for the four frequent ("hot") unary calls, which bypass tonic.
 
-use crate::transport::budget::Reservation;
+use crate::auth::audit::PendingAudit;
+use crate::auth::call::CallMetadata;
+use crate::config::bounds::TRANSFER_TIMEOUT;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::{MessageBuffer, MessageRules, decoded};
-use crate::auth::call::CallMetadata;
-use crate::transport::budget::pool::Charge;
-use crate::transport::http2::send::guarded;
-use crate::transport::budget::share::Share;
-use crate::transport::traffic::Traffic;
 use crate::frontend::grpc::trailers;
-use crate::auth::audit::PendingAudit;
-use crate::config::bounds::TRANSFER_TIMEOUT;
+use crate::transport::budget::Reservation;
+use crate::transport::budget::pool::Charge;
+use crate::transport::budget::share::Share;
+use crate::transport::http2::send::guarded;
+use crate::transport::traffic::Traffic;
 use api::etcd::error::Status;
 use api::etcd::kv as etcd_api;
 use bytes::Bytes;

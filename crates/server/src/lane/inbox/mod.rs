@@ -7,6 +7,7 @@ use crate::config::bounds::INBOX_FRAME_BYTES_MAX;
 use crate::error::ServerError;
 use crate::lane::event_loop::{EventLoop, Execution};
 use crate::lane::item::InboxItem;
+use crate::metrics::InboxDepth;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
 use base::{NodeId, Time};
 use bytes::Bytes;
@@ -23,15 +24,6 @@ const INLINE_BYTES_MAX: usize = 1 << 10;
 /// The request was rejected because the queue is full. It had no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Full;
-
-/// The current queue depth.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) struct InboxDepth {
-    pub(crate) requests: usize,
-    pub(crate) request_bytes: usize,
-    /// By [`Class`].
-    pub(crate) frame_bytes: [usize; Class::COUNT],
-}
 
 /// The lane's input queue, which also decides which thread runs the event loop.
 #[derive(Debug)]

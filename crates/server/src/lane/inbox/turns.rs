@@ -2,9 +2,9 @@
 //! otherwise the lane's own thread.
 
 use super::{Driven, Inbox, InboxState, Sleep};
-use crate::os::clock;
 use crate::error::ServerError;
 use crate::lane::event_loop::{EventLoop, Execution, LoopControl};
+use crate::os::clock;
 use base::Time;
 use std::collections::VecDeque;
 use std::sync::{Arc, MutexGuard, PoisonError};

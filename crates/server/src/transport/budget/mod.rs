@@ -6,12 +6,11 @@
 pub(crate) mod pool;
 pub(crate) mod share;
 
+use crate::metrics::BudgetMeter;
 use bytes::Bytes;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::Gauge;
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
@@ -22,22 +21,15 @@ const ADDRESS_FACTOR: usize = 7;
 
 /// The size of a budget, in bytes or slots.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limit {
-    pub(super) total: usize,
+pub(crate) struct Limit {
+    pub(crate) total: usize,
     /// What one connection may hold, unless it is a single reservation.
-    pub(super) connection: usize,
-}
-
-/// The metrics of one budget.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct BudgetMeter {
-    pub(crate) used: Gauge<u64, AtomicU64>,
-    pub(crate) refused: Counter,
+    pub(crate) connection: usize,
 }
 
 /// One resource of a node.
 #[derive(Debug)]
-pub(super) struct Budget {
+pub(crate) struct Budget {
     limit: Limit,
     /// Changed only while `ledger` is locked.
     used: AtomicUsize,
@@ -70,7 +62,7 @@ struct Waiter {
 
 /// What one user holds of a budget on one connection.
 #[derive(Debug)]
-pub(super) struct Account {
+pub(crate) struct Account {
     budget: Arc<Budget>,
     user: Party,
     address: Party,
@@ -82,18 +74,18 @@ pub(super) struct Account {
 
 /// A part of a budget, released on drop.
 #[derive(Debug)]
-pub(super) struct Reservation {
+pub(crate) struct Reservation {
     account: Arc<Account>,
     amount: usize,
 }
 
 impl Budget {
-    pub(super) fn new(limit: Limit, meter: BudgetMeter) -> Arc<Self> {
+    pub(crate) fn new(limit: Limit, meter: BudgetMeter) -> Arc<Self> {
         Arc::new(Self { limit, used: AtomicUsize::new(0), ledger: Mutex::default(), meter })
     }
 
     /// Opens an account for a connection from `address`.
-    pub(super) fn account(self: &Arc<Self>, user: Option<&Bytes>, address: IpAddr) -> Arc<Account> {
+    pub(crate) fn account(self: &Arc<Self>, user: Option<&Bytes>, address: IpAddr) -> Arc<Account> {
         Arc::new(Account {
             budget: Arc::clone(self),
             user: user.cloned().map_or(Party::Anonymous(address), Party::User),
@@ -110,24 +102,24 @@ impl Budget {
 
 impl Account {
     /// The most that one item counts. A larger one must not wait for ever, nor close the budget to others.
-    pub(super) fn item_max(&self) -> usize {
+    pub(crate) fn item_max(&self) -> usize {
         self.budget.limit.total / 8
     }
 
     /// A reservation of nothing, to be resized.
-    pub(super) fn nothing(self: &Arc<Self>) -> Reservation {
+    pub(crate) fn nothing(self: &Arc<Self>) -> Reservation {
         Reservation { account: Arc::clone(self), amount: 0 }
     }
 
     /// Reserves `amount` if it fits now and no earlier reservation of this account waits.
-    pub(super) fn try_take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
+    pub(crate) fn try_take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
         let _turn = self.turn.try_lock().ok()?;
         let mut reservation = self.nothing();
         reservation.try_resize(amount.min(self.item_max())).then_some(reservation)
     }
 
     /// Reserves `amount`, waiting if necessary. The caller sets the deadline.
-    pub(super) async fn take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
+    pub(crate) async fn take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
         let amount = amount.min(self.item_max());
         let _turn = self.turn.lock().await;
         let (granted, reservation) = oneshot::channel();
@@ -144,19 +136,19 @@ impl Account {
     }
 
     /// Whether nothing more can be reserved.
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         let Limit { total, connection } = self.budget.limit;
         let is_idle = self.budget.used.load(Relaxed) < connection.min(total / 4);
         !is_idle && !self.fits(&self.budget.lock(), 1)
     }
 
     /// Whether this account holds something that others of its user or address may be waiting for.
-    pub(super) fn is_scarce(&self) -> bool {
+    pub(crate) fn is_scarce(&self) -> bool {
         self.held.load(Relaxed) > 0 && self.headroom(&self.budget.lock()) < self.item_max()
     }
 
     /// Counts a call that was refused or aborted because of this budget.
-    pub(super) fn count_refusal(&self) {
+    pub(crate) fn count_refusal(&self) {
         self.budget.meter.refused.inc();
     }
 
@@ -194,12 +186,12 @@ impl Account {
 }
 
 impl Reservation {
-    pub(super) const fn amount(&self) -> usize {
+    pub(crate) const fn amount(&self) -> usize {
         self.amount
     }
 
     /// Changes its size, unless it would grow beyond the limits.
-    pub(super) fn try_resize(&mut self, amount: usize) -> bool {
+    pub(crate) fn try_resize(&mut self, amount: usize) -> bool {
         if amount <= self.amount {
             self.resize(amount);
             return true;
@@ -214,7 +206,7 @@ impl Reservation {
     }
 
     /// Changes its size regardless of the limits, and passes on what it releases.
-    pub(super) fn resize(&mut self, amount: usize) {
+    pub(crate) fn resize(&mut self, amount: usize) {
         let before = std::mem::replace(&mut self.amount, amount);
         if before == amount {
             return;

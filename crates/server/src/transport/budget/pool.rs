@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The charges of one account. They share one reservation, which grows and shrinks in geometric steps.
 #[derive(Debug)]
 pub(crate) struct Pool {
-    pub(super) account: Arc<Account>,
+    pub(crate) account: Arc<Account>,
     /// Bytes that need no reservation, so that every connection can make a small call at any time.
     allowance: usize,
     balance: Mutex<Balance>,
@@ -27,18 +27,18 @@ pub(crate) struct Charge {
 }
 
 impl Pool {
-    pub(super) fn new(account: Arc<Account>, allowance: usize) -> Arc<Self> {
+    pub(crate) fn new(account: Arc<Account>, allowance: usize) -> Arc<Self> {
         let balance = Mutex::new(Balance { charged: 0, reserved: account.nothing() });
         Arc::new(Self { account, allowance, balance })
     }
 
     /// A charge of nothing, to be resized.
-    pub(super) fn nothing(self: &Arc<Self>) -> Charge {
+    pub(crate) fn nothing(self: &Arc<Self>) -> Charge {
         Charge { pool: Arc::clone(self), bytes: 0 }
     }
 
     /// Charges `bytes`, unless they exceed the limits.
-    pub(super) fn try_charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, Status> {
+    pub(crate) fn try_charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, Status> {
         let mut charge = self.nothing();
         charge.try_resize(bytes).map(|()| charge)
     }
@@ -54,12 +54,12 @@ impl Pool {
 }
 
 impl Charge {
-    pub(super) const fn bytes(&self) -> usize {
+    pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Changes its size, unless it would grow beyond the limits.
-    pub(super) fn try_resize(&mut self, bytes: usize) -> Result<(), Status> {
+    pub(crate) fn try_resize(&mut self, bytes: usize) -> Result<(), Status> {
         if self.change(bytes, Reservation::try_resize) {
             return Ok(());
         }
@@ -68,7 +68,7 @@ impl Charge {
     }
 
     /// Changes its size regardless of the limits, for memory that is in use already.
-    pub(super) fn resize(&mut self, bytes: usize) {
+    pub(crate) fn resize(&mut self, bytes: usize) {
         self.change(bytes, |reserved, needed| {
             reserved.resize(needed);
             true
@@ -106,8 +106,9 @@ impl Drop for Charge {
 
 #[cfg(test)]
 mod tests {
-    use super::super::budget::{Budget, BudgetMeter, Limit};
     use super::*;
+    use crate::metrics::BudgetMeter;
+    use crate::transport::budget::{Budget, Limit};
 
     /// The events of one large revision would otherwise end a stream each time that it is resumed.
     #[test]

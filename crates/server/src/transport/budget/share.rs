@@ -3,12 +3,16 @@
 //! A *stranger* is a caller without a user while authentication is enabled. Strangers have small budgets of their own,
 //! so nothing that they do takes anything from a user.
 
-use super::{Account, Budget, Limit};
-use crate::frontend::grpc::frame::MESSAGE_BYTES_MAX;
 use super::pool::Pool;
-use crate::transport::traffic::Traffic;
-use crate::config::bounds::{CALL_BYTES, CONNECTION_RESPONSE_BYTES_MAX, LARGE_RESPONSES_MAX, RESPONSE_BYTES_MAX, STRANGER_BYTES_MAX, STRANGER_CONNECTION_BYTES_MAX, STRANGER_MESSAGE_BYTES_MAX, STREAM_BYTES, STREAM_BYTES_MAX};
+use super::{Account, Budget, Limit};
+use crate::config::bounds::MESSAGE_BYTES_MAX;
+use crate::config::bounds::{
+    CALL_BYTES, CONNECTION_RESPONSE_BYTES_MAX, LARGE_RESPONSES_MAX, RESPONSE_BYTES_MAX,
+    STRANGER_BYTES_MAX, STRANGER_CONNECTION_BYTES_MAX, STRANGER_MESSAGE_BYTES_MAX, STREAM_BYTES,
+    STREAM_BYTES_MAX,
+};
 use crate::metrics::LiveMetrics;
+use crate::transport::traffic::Traffic;
 use api::etcd::watch::WATCH_BYTES;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, WATCHES_MAX};
 use bytes::Bytes;
@@ -19,12 +23,12 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// A connection is slow if it moves fewer bytes than this in one period. It then loses what others are waiting for.
-pub(super) const PACE_PERIOD: Duration = Duration::from_secs(2);
-pub(super) const PACE_BYTES_MIN: usize = 256 << 10;
+pub(crate) const PACE_PERIOD: Duration = Duration::from_secs(2);
+pub(crate) const PACE_BYTES_MIN: usize = 256 << 10;
 
 /// The budgets of a node.
 #[derive(Debug)]
-pub(super) struct Budgets {
+pub(crate) struct Budgets {
     users: BudgetSet,
     strangers: BudgetSet,
 }
@@ -43,27 +47,27 @@ struct BudgetSet {
 
 /// What one caller may use on one connection.
 #[derive(Debug)]
-pub(super) struct Share {
+pub(crate) struct Share {
     /// Short calls, from their headers until a small response is written.
-    pub(super) calls: Arc<Pool>,
+    pub(crate) calls: Arc<Pool>,
     /// Calls that last as long as the client wants, with their unread input.
-    pub(super) streams: Arc<Pool>,
+    pub(crate) streams: Arc<Pool>,
     /// Open watches, and the events that wait for their client.
-    pub(super) watches: Arc<Pool>,
+    pub(crate) watches: Arc<Pool>,
     /// Unsent messages of all calls except the hot ones.
-    pub(super) output: Arc<Pool>,
+    pub(crate) output: Arc<Pool>,
     /// Unsent large responses of the hot calls.
-    pub(super) responses: Arc<Account>,
+    pub(crate) responses: Arc<Account>,
     /// Slots for responses that may be as large as a keyspace, held until their size is known and reserved.
-    pub(super) large: Arc<Account>,
+    pub(crate) large: Arc<Account>,
     /// The limit on a request message, before and after decompression.
-    pub(super) message_bytes_max: usize,
-    pub(super) traffic: Arc<Traffic>,
+    pub(crate) message_bytes_max: usize,
+    pub(crate) traffic: Arc<Traffic>,
 }
 
 /// The shares of one connection. Nearly always it has one caller; a proxy has many.
 #[derive(Debug)]
-pub(super) struct Shares {
+pub(crate) struct Shares {
     budgets: Arc<Budgets>,
     from: IpAddr,
     traffic: Arc<Traffic>,
@@ -73,7 +77,7 @@ pub(super) struct Shares {
 }
 
 impl Budgets {
-    pub(super) fn new(metrics: &LiveMetrics) -> Self {
+    pub(crate) fn new(metrics: &LiveMetrics) -> Self {
         let set = |callers, message_bytes_max, cap: Limit| {
             let budget = |name, total: usize, connection: usize| {
                 let (total, connection) = (total.min(cap.total), connection.min(cap.connection));
@@ -117,18 +121,18 @@ impl BudgetSet {
 }
 
 impl Shares {
-    pub(super) const fn new(budgets: Arc<Budgets>, from: IpAddr, traffic: Arc<Traffic>) -> Self {
+    pub(crate) const fn new(budgets: Arc<Budgets>, from: IpAddr, traffic: Arc<Traffic>) -> Self {
         Self { budgets, from, traffic, stranger: None, users: BTreeMap::new() }
     }
 
     /// The share of the connection's callers that are not known.
-    pub(super) fn of_stranger(&mut self) -> Arc<Share> {
+    pub(crate) fn of_stranger(&mut self) -> Arc<Share> {
         let new = || self.budgets.strangers.share(None, self.from, &self.traffic);
         Arc::clone(self.stranger.get_or_insert_with(new))
     }
 
     /// The share of a user, or of everybody while authentication is disabled.
-    pub(super) fn of_user(&mut self, user: Option<Bytes>) -> Arc<Share> {
+    pub(crate) fn of_user(&mut self, user: Option<Bytes>) -> Arc<Share> {
         if let Some(share) = self.users.get(&user) {
             return Arc::clone(share);
         }
@@ -139,7 +143,7 @@ impl Shares {
     }
 
     /// Whether the connection holds memory for responses that others may be waiting for.
-    pub(super) fn hold_scarce_memory(&self) -> bool {
+    pub(crate) fn hold_scarce_memory(&self) -> bool {
         let mut all = self.stranger.iter().chain(self.users.values());
         all.any(|share| share.calls.account.is_scarce() || share.holds_scarce_output())
     }
@@ -154,7 +158,7 @@ impl Share {
     }
 
     /// Whether others may be waiting for what its unsent messages hold.
-    pub(super) fn holds_scarce_output(&self) -> bool {
+    pub(crate) fn holds_scarce_output(&self) -> bool {
         self.responses.is_scarce()
             || self.large.is_scarce()
             || self.output.account.is_scarce()
@@ -162,7 +166,7 @@ impl Share {
     }
 
     /// Completes after a period in which the connection was slow, by the count of `moved`, and `is_scarce` holds.
-    pub(super) async fn too_slow(
+    pub(crate) async fn too_slow(
         &self,
         moved: fn(&Traffic) -> usize,
         is_scarce: fn(&Self) -> bool,

@@ -26,7 +26,7 @@ const PRIORITY_BYTES: usize = 5;
 
 /// The largest frame that a client may send: the smallest limit that HTTP/2 allows, so that one large message does not
 /// hold up the others.
-pub(super) const FRAME_BYTES_MAX: u32 = 16 << 10;
+pub(crate) const FRAME_BYTES_MAX: u32 = 16 << 10;
 
 /// The header name as a static table index, as text and Huffman-coded (RFC 7541 appendices A and B).
 const NUMBER: u8 = 1;
@@ -50,7 +50,7 @@ const FILLED_VALUE: &[u8] = &[1, FILLER];
 
 /// Scans the bytes of one connection for `:authority` values, and counts calls and pings.
 #[derive(Debug)]
-pub(super) struct AuthorityRewriter {
+pub(crate) struct AuthorityRewriter {
     /// Bytes of the preface or a frame still to skip.
     unread: usize,
     /// The start of a frame that cannot be scanned yet.
@@ -63,29 +63,29 @@ pub(super) struct AuthorityRewriter {
 
 /// Counts of received frames.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Seen {
-    pub(super) calls: usize,
+pub(crate) struct Seen {
+    pub(crate) calls: usize,
     /// Without acknowledgements.
-    pub(super) pings: usize,
+    pub(crate) pings: usize,
 }
 
 /// An empty value: the offsets of its frame and of the byte to replace, and the replacement.
 type Empty = (usize, usize, &'static [u8]);
 
 impl AuthorityRewriter {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (held, ready, seen) = Default::default();
         Self { unread: PREFACE_BYTES, held, ready, next: HpackState::Field, seen }
     }
 
     /// The frames since the last call.
-    pub(super) fn take_seen(&mut self) -> Seen {
+    pub(crate) fn take_seen(&mut self) -> Seen {
         std::mem::take(&mut self.seen)
     }
 
     /// Moves bytes that [`Self::rewrite`] kept into `buffer`. Returns false if none are ready; only then may more be
     /// rewritten.
-    pub(super) fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
+    pub(crate) fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
         if self.ready.is_empty() {
             return false;
         }
@@ -95,7 +95,7 @@ impl AuthorityRewriter {
     }
 
     /// Rewrites the next bytes received. Returns how many of them are ready in place, and keeps the others.
-    pub(super) fn rewrite(&mut self, bytes: &mut [u8]) -> usize {
+    pub(crate) fn rewrite(&mut self, bytes: &mut [u8]) -> usize {
         let mut empty = Vec::new();
         let (mut kept, scanned) = if self.held.is_empty() {
             let scanned = self.scan(bytes, &mut empty);

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use tokio::time::{Instant, Sleep, sleep};
 
 /// Pings a client periodically.
-pub(super) struct Keepalives {
+pub(crate) struct Keepalives {
     ping_pong: Option<PingPong>,
     timer: Pin<Box<Sleep>>,
     ping_sent: bool,
@@ -16,13 +16,13 @@ pub(super) struct Keepalives {
 
 impl Keepalives {
     /// Pings are disabled if the interval or the timeout is zero.
-    pub(super) fn new(ping_pong: Option<PingPong>, keepalive: Keepalive) -> Self {
+    pub(crate) fn new(ping_pong: Option<PingPong>, keepalive: Keepalive) -> Self {
         let ping_pong = ping_pong.filter(|_| !keepalive.interval.min(keepalive.timeout).is_zero());
         Self { ping_pong, timer: Box::pin(sleep(keepalive.interval)), ping_sent: false, keepalive }
     }
 
     /// Ready when the client has gone.
-    pub(super) fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(ping_pong) = &mut self.ping_pong else { return Poll::Pending };
         loop {
             if self.ping_sent && ping_pong.poll_pong(context).is_ready() {

@@ -17,12 +17,12 @@ const EARLY_MAX: u32 = 2;
 const PONG_BYTES: usize = 17;
 
 /// A GOAWAY frame (RFC 9113 section 6.8) with the code `ENHANCE_YOUR_CALM`. All active calls fail.
-pub(super) const GOAWAY_FRAME: &[u8] =
+pub(crate) const GOAWAY_FRAME: &[u8] =
     b"\0\0\x16\x07\0\0\0\0\0\x7f\xff\xff\xff\0\0\0\x0btoo_many_pings";
 
 /// The pings of one client.
 #[derive(Debug)]
-pub(super) struct Pings {
+pub(crate) struct Pings {
     /// The minimum interval between pings.
     pause: Duration,
     /// Whether the client has calls under way.
@@ -34,22 +34,22 @@ pub(super) struct Pings {
 }
 
 impl Pings {
-    pub(super) fn new(pause: Duration) -> Self {
+    pub(crate) fn new(pause: Duration) -> Self {
         Self { pause, calls: Arc::default(), last: None, early: 0, sent_bytes: 0 }
     }
 
     /// The flag in which the connection records whether calls are active.
-    pub(super) fn calls(&self) -> Arc<AtomicBool> {
+    pub(crate) fn calls(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.calls)
     }
 
     /// Records bytes sent to the client.
-    pub(super) const fn sent(&mut self, bytes: usize) {
+    pub(crate) const fn sent(&mut self, bytes: usize) {
         self.sent_bytes = self.sent_bytes.saturating_add(bytes);
     }
 
     /// Records a ping and returns whether the limit is exceeded.
-    pub(super) fn is_too_many(&mut self, now: Instant) -> bool {
+    pub(crate) fn is_too_many(&mut self, now: Instant) -> bool {
         let last = self.last.replace(now);
         if std::mem::take(&mut self.sent_bytes) > PONG_BYTES {
             self.early = 0;

@@ -1,8 +1,8 @@
 //! Sends response data with flow control, and gives up on a client that does not take it.
 
+use crate::config::bounds::TRANSFER_TIMEOUT;
 use crate::transport::budget::share::Share;
 use crate::transport::traffic::Traffic;
-use crate::config::bounds::TRANSFER_TIMEOUT;
 use bytes::Bytes;
 use h2::{Reason, SendStream};
 use std::future::poll_fn;
@@ -14,7 +14,7 @@ const BYTES_PER_SECOND_MIN: usize = 16 << 10;
 
 /// How long a client may take to read a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Patience {
+pub(crate) enum Patience {
     /// Until a deadline that follows from its size.
     Limited,
     /// For as long as others do not need the memory. A stream's client may apply backpressure.
@@ -22,7 +22,7 @@ pub(super) enum Patience {
 }
 
 /// Attaches `guard` to the data, so that it is dropped when the library has written or discarded the last byte.
-pub(super) fn guarded(data: Bytes, guard: impl Send + 'static) -> Bytes {
+pub(crate) fn guarded(data: Bytes, guard: impl Send + 'static) -> Bytes {
     struct Guarded<T> {
         data: Bytes,
         _guard: T,
@@ -36,7 +36,7 @@ pub(super) fn guarded(data: Bytes, guard: impl Send + 'static) -> Bytes {
 }
 
 /// Sends `data` as the flow-control window allows. Resets the stream if the client is too slow.
-pub(super) async fn send(
+pub(crate) async fn send(
     stream: &mut SendStream<Bytes>,
     data: Bytes,
     share: &Share,

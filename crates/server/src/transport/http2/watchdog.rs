@@ -1,9 +1,9 @@
 //! Closes a connection whose client does not take what the HTTP/2 library has buffered for it. No task waits for such
 //! data, so no call's deadline covers it.
 
+use crate::config::bounds::TRANSFER_TIMEOUT;
 use crate::transport::budget::share::{PACE_BYTES_MIN, PACE_PERIOD, Shares};
 use crate::transport::traffic::Traffic;
-use crate::config::bounds::TRANSFER_TIMEOUT;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -11,7 +11,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 /// Watches the unsent output of one connection. Its timer runs only while there is some.
 #[derive(Debug)]
-pub(super) struct Watchdog {
+pub(crate) struct Watchdog {
     /// Every unsent small response holds a clone of one of these: it was queued after `since`, or before.
     newer: Arc<()>,
     older: Arc<()>,
@@ -22,19 +22,19 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (newer, older) = Default::default();
         let timer = Box::pin(sleep(PACE_PERIOD));
         Self { newer, older, since: Instant::now(), timer, period: None }
     }
 
     /// The token that a small response holds until it is written.
-    pub(super) fn token(&self) -> Arc<()> {
+    pub(crate) fn token(&self) -> Arc<()> {
         Arc::clone(&self.newer)
     }
 
     /// Ready when the connection must be closed.
-    pub(super) fn poll_stalled(
+    pub(crate) fn poll_stalled(
         &mut self,
         context: &mut Context<'_>,
         traffic: &Traffic,
@@ -70,9 +70,9 @@ impl Watchdog {
 
 #[cfg(test)]
 mod tests {
-    use super::super::share::Budgets;
     use super::*;
     use crate::metrics::LiveMetrics;
+    use crate::transport::budget::share::Budgets;
     use std::future::poll_fn;
     use tokio::time::timeout;
 

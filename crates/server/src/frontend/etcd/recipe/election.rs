@@ -1,8 +1,8 @@
 //! The Election service.
 
-use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::status::{refusal, refused};
 use super::{RecipeRunner, ask, claim};
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::status::{refusal, refused};
 use api::etcd::recipe::election as etcd_api;
 use api::etcd::recipe::observer::Observer;
 use node::event::RequestError;
@@ -15,8 +15,8 @@ use tonic::{Request, Response, Status};
 /// Responses buffered per stream.
 const RESPONSES_WAITING: usize = 16;
 
-pub(super) struct ElectionService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct ElectionService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 type Observed = Result<wire::LeaderResponse, Status>;

@@ -1,15 +1,15 @@
 //! The Lock service.
 
-use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::status::refusal;
 use super::{RecipeRunner, ask, claim};
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::status::refusal;
 use api::etcd::recipe::lock as etcd_api;
 use proto::server::lock_server::Lock;
 use proto::v3lockpb as wire;
 use tonic::{Request, Response, Status};
 
-pub(super) struct LockService {
-    pub(super) dispatcher: Dispatcher,
+pub(crate) struct LockService {
+    pub(crate) dispatcher: Dispatcher,
 }
 
 #[tonic::async_trait]

@@ -4,14 +4,14 @@
 pub(crate) mod election;
 pub(crate) mod lock;
 
-use crate::auth::dispatcher::Dispatcher;
-use crate::frontend::grpc::status::{mismatch, refusal};
 use crate::auth::call::CallMetadata;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::status::{mismatch, refusal};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
-use api::etcd::recipe::claim::{Claim, Won};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv as etcd_api;
+use api::etcd::recipe::claim::{Claim, Won};
 use api::etcd::recipe::{Next, Outcome, Watch, refused};
 use base::WatchKey;
 use futures_util::FutureExt;

@@ -4,16 +4,16 @@ use api::etcd::error::Status;
 use node::event::RequestError;
 
 /// Converts an `api` error to a gRPC status. The numeric codes are the same.
-pub(super) fn refusal(status: Status) -> tonic::Status {
+pub(crate) fn refusal(status: Status) -> tonic::Status {
     tonic::Status::new(tonic::Code::from_i32(status.code as i32), status.text)
 }
 
 /// Converts a node error to a gRPC status.
-pub(super) fn refused(why: RequestError) -> tonic::Status {
+pub(crate) fn refused(why: RequestError) -> tonic::Status {
     refusal(why.into())
 }
 
 /// The error for a response whose type does not match the request, which is a server bug.
-pub(super) fn mismatch() -> tonic::Status {
+pub(crate) fn mismatch() -> tonic::Status {
     refusal(Status::WRONG_ANSWER)
 }

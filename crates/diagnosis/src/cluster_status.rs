@@ -1,7 +1,7 @@
 //! Merges the shard status that the members report.
 
-use api::etcd::wire::etcdserverpb::Member;
-use api::own::wire::{Held, Keyspace, OpenPorts};
+use proto::etcdserverpb::Member;
+use proto::trimaranpb::{Held, Keyspace, OpenPorts};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// All keyspaces other than `default`, and the status of their shards.

@@ -3,7 +3,7 @@
 use super::metrics::MemberMetrics;
 use crate::address::{is_loopback, joining};
 use crate::health::{ClusterHealth, NodeHealth};
-use api::etcd::wire::etcdserverpb::{HashKvResponse, StatusResponse};
+use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 use std::collections::BTreeMap;
 
 /// What each member reported. A member that is missing from a map did not respond.
@@ -96,8 +96,8 @@ pub(super) fn host(node: &NodeHealth) -> Option<&str> {
 pub(super) mod tests {
     use super::*;
     use crate::cluster_status::ClusterStatus;
-    use api::etcd::wire::etcdserverpb::{Member, ResponseHeader};
-    use api::own::wire::{Held, Keyspace, Shard};
+    use proto::etcdserverpb::{Member, ResponseHeader};
+    use proto::trimaranpb::{Held, Keyspace, Shard};
 
     /// So many members on machines of their own; all is well, and the first leads.
     pub(in crate::doctor) fn nodes(count: u64) -> Vec<NodeHealth> {

@@ -2,7 +2,7 @@
 
 use super::node::{NodeHealth, leader};
 use crate::cluster_status::ClusterStatus;
-use api::own::wire::{Keyspace, Shard};
+use proto::trimaranpb::{Keyspace, Shard};
 
 /// The group of the keyspace `default`, which every member holds.
 pub(super) const DEFAULT: u64 = 1;

@@ -6,12 +6,12 @@ mod node;
 
 use crate::address::is_loopback;
 use crate::cluster_status::ClusterStatus;
-use api::etcd::wire::etcdserverpb::Member;
-use api::own::wire::OpenPorts;
 pub use keyspace::{HealthState, KeyspaceHealth};
 use keyspace::{default, served};
 use node::leader;
 pub use node::{NO_VOTE, NodeHealth};
+use proto::etcdserverpb::Member;
+use proto::trimaranpb::OpenPorts;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -202,9 +202,9 @@ fn errors(nodes: &[NodeHealth]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::etcd::wire::etcdserverpb::StatusResponse;
-    use api::own::wire::{Held, Keyspace, Shard};
     use keyspace::DEFAULT;
+    use proto::etcdserverpb::StatusResponse;
+    use proto::trimaranpb::{Held, Keyspace, Shard};
 
     /// So many members, of which the first answer; n1 leads.
     fn nodes(count: u64, up: u64) -> Vec<NodeHealth> {

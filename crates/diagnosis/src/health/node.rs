@@ -1,6 +1,6 @@
 //! Describes the health of one member: whether it responds, and which leader it follows.
 
-use api::etcd::wire::etcdserverpb::{Member, StatusResponse};
+use proto::etcdserverpb::{Member, StatusResponse};
 
 /// How a member begins its report that it counts for no quorum, because its data directory is new.
 pub const NO_VOTE: &str = "this member has no vote";

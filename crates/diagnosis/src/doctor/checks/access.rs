@@ -104,7 +104,7 @@ mod tests {
         let mut status =
             crate::cluster_status::ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
         let open_ports =
-            api::own::wire::OpenPorts { unverified_clients: true, ..Default::default() };
+            proto::trimaranpb::OpenPorts { unverified_clients: true, ..Default::default() };
         status.open_ports.insert(health.nodes[1].member.id, open_ports);
         (health.has_users, health.cluster_status) = (Some(false), Some(status));
         health.nodes[2].member.peer_urls = vec!["http://10.0.0.3:2380".into()];

@@ -38,7 +38,7 @@ pub(super) fn differ(cluster: &Cluster) -> Found {
 mod tests {
     use super::*;
     use crate::doctor::facts::tests::{cluster, nodes};
-    use api::etcd::wire::etcdserverpb::HashKvResponse;
+    use proto::etcdserverpb::HashKvResponse;
 
     /// For each member its hash, and the revision that it has compacted at.
     fn hashed(all: &[(u32, i64)]) -> Found {

@@ -249,7 +249,7 @@ mod tests {
     fn a_member_that_lacks_few_large_entries_is_reported_too() {
         let mut cluster = cluster(nodes(3));
         let held =
-            api::own::wire::Held { group: 1, leader: 1, behind: vec![3], ..Default::default() };
+            proto::trimaranpb::Held { group: 1, leader: 1, behind: vec![3], ..Default::default() };
         cluster.cluster_health.cluster_status.as_mut().unwrap().add(vec![held], Some(1));
         assert_eq!(lag(&cluster).unwrap()[0].what, "n3 needs more than 5 s to store a write");
     }

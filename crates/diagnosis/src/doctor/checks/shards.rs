@@ -3,7 +3,7 @@
 use crate::doctor::facts::{Cluster, host};
 use crate::doctor::finding::{Finding, Found, When};
 use crate::health::{KeyspaceHealth, NodeHealth};
-use api::own::wire::{Keyspace, Shard};
+use proto::trimaranpb::{Keyspace, Shard};
 use std::collections::BTreeSet;
 
 /// The replica count that tolerates one failure.

@@ -4,7 +4,7 @@
 
 use crate::contract::{Outbox, Timing};
 use base::prng::Prng;
-use base::{Index, Lsn, NodeId, Time, mutant};
+use base::{Index, Lsn, NodeId, Time};
 use core::time::Duration;
 
 const DOUBLINGS_MAX: u32 = 3;
@@ -99,7 +99,7 @@ impl ElectionBackoff {
             .grace
             .as_mut()
             .filter(|grace| grace.promised && grace.to == to && grace.part < part);
-        mutant!(PartsGiveNoTime, grace.map(|grace| grace.part = part).is_some(), false)
+        grace.map(|grace| grace.part = part).is_some()
     }
 
     /// Extends the grace period.
@@ -130,9 +130,5 @@ impl ElectionBackoff {
 /// response to the first message waits, so that the leader can continue from there.
 pub(crate) fn confirm(promise: Lsn, durable: Lsn, matched: Index, out: &Outbox) -> (Index, Lsn) {
     let busy = promise > durable && out.writes.is_empty();
-    if mutant!(SilentWhileWriting, busy, false) {
-        (Index::ZERO, Lsn::ZERO)
-    } else {
-        (matched, promise)
-    }
+    if busy { (Index::ZERO, Lsn::ZERO) } else { (matched, promise) }
 }

@@ -9,7 +9,7 @@ use crate::members::{Change, ChangeError, Members};
 use crate::message::ProtocolMessage;
 use alloc::vec::Vec;
 use base::limits::{HELD_BYTES, PINNED_BYTES_MAX, TAIL_BYTES, TAIL_ENTRIES};
-use base::{Ballot, Index, Lsn, NodeId, RequestId, mutant};
+use base::{Ballot, Index, Lsn, NodeId, RequestId};
 use bytes::Bytes;
 
 /// An event that drives a replica. No input fails: an invalid message is dropped, counted and reported with a reason.
@@ -276,7 +276,7 @@ impl Outbox {
     /// Whether the connection to this peer can take entries now.
     #[must_use]
     pub fn has_capacity(&self, peer: NodeId) -> bool {
-        mutant!(RoomNotHeeded, !self.full.contains(&peer), true)
+        !self.full.contains(&peer)
     }
 
     /// Adds a write and returns its LSN.

@@ -188,8 +188,7 @@ impl ElectionCoordinator {
             // much slower than this one.
             let has_asked = heartbeat.ballot.round == own.ballot.round;
             let syncs = if has_asked { ELECTION_SYNCS_MAX } else { ELECTION_SYNCS_MAX / 2 };
-            let is_receiving =
-                base::mutant!(LargePromiseOvertaken, has_asked && own.is_promise_large, false);
+            let is_receiving = has_asked && own.is_promise_large;
             let transfer = if is_receiving {
                 self.timing.election * LARGE_PROMISE_TIMEOUTS_MAX
             } else {
@@ -197,8 +196,7 @@ impl ElectionCoordinator {
             };
             heartbeat.candidate && current && now.since(*ballot_since) < sync * syncs + transfer
         };
-        let defers =
-            base::mutant!(CandidateOvertaken, self.reachable_peers(now).any(may_win), false);
+        let defers = self.reachable_peers(now).any(may_win);
         (core::mem::replace(&mut self.defers, defers) != defers).then_some(defers)
     }
 

@@ -1,7 +1,7 @@
 //! Tracks a leadership transfer, for all protocols.
 
 use crate::contract::Timing;
-use base::{Index, NodeId, Time, mutant, sometimes};
+use base::{Index, NodeId, Time, sometimes};
 use core::time::Duration;
 
 /// A follower with more replication lag is not a valid target, because proposals are blocked during a transfer.
@@ -64,7 +64,7 @@ impl Transfer {
     /// Before `to` campaigns, it must persist its pending writes, the missing entries and its promise. A leader that
     /// gave up earlier would still be replaced, and would accept writes that its successor lacks.
     pub(crate) fn new(to: NodeId, now: Time, timing: Timing, lag: Lag) -> Self {
-        let takes = mutant!(TransferUnmeasured, lag.known(now) * 4, Duration::ZERO);
+        let takes = lag.known(now) * 4;
         Self { to, deadline: now + timing.election + takes, notified: false }
     }
 
@@ -96,7 +96,7 @@ pub(crate) const fn retry_on_tick(transfer: &mut Option<Transfer>) {
 
 /// Ends a transfer that has timed out, and returns whether it did.
 pub(crate) fn give_up(transfer: &mut Option<Transfer>, now: Time) -> bool {
-    let late = |transfer: &mut Transfer| mutant!(TransferForEver, transfer.deadline <= now, false);
+    let late = |transfer: &mut Transfer| transfer.deadline <= now;
     let over = transfer.take_if(late).is_some();
     if over {
         sometimes!(TransferAbandoned);

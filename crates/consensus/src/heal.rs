@@ -81,7 +81,8 @@ impl Healing {
 
     /// Whether the repair is complete. Once true, it stays true.
     pub fn is_whole(&mut self, status: &Status) -> bool {
-        self.whole |= mutant!(WholeWithoutLog, self.is_caught_up(status), status.leader.is_some());
+        self.whole |=
+            mutant!(RepairEndsBeforeCatchUp, self.is_caught_up(status), status.leader.is_some());
         self.whole
     }
 
@@ -98,7 +99,7 @@ impl Healing {
         let term = status.ballot.round;
         let leader = status.leader.and_then(|leader| self.heard.get(&leader));
         let leader = leader.filter(|report| report.leads && report.term == term);
-        let bar = mutant!(WholeInOldTerm, newest <= term, true);
+        let bar = mutant!(RepairEndsInOldTerm, newest <= term, true);
         let has_log = leader.is_some_and(|report| report.last <= status.confirmed);
         enough && all && bar && has_log && !status.synchronizing
     }

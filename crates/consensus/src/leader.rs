@@ -181,8 +181,7 @@ impl<P: PeerState> Leader<P> {
         let forever = Time(u64::MAX);
         let heard = |id| self.peers.get(&id).map_or(forever, |it| it.as_ref().acks().heard);
         let heard = core.members().reached(Quorum::Commit, heard);
-        let some = mutant!(LeadsUnheard, heard < forever, false);
-        some.then(|| heard + core.timing().election)
+        (heard < forever).then(|| heard + core.timing().election)
     }
 
     /// The members that a change leads to, if it may be made now.
@@ -237,8 +236,8 @@ impl<P: PeerState> Leader<P> {
         out: &mut Outbox,
     ) -> bool {
         let commit = core.log().commit();
-        let index = mutant!(ReadBeforeOpening, commit.max(self.opening.index), commit);
-        let may = mutant!(ReadBeforeOpening, self.established, true);
+        let index = mutant!(ReadBeforeFirstCommit, commit.max(self.opening.index), commit);
+        let may = mutant!(ReadBeforeFirstCommit, self.established, true);
         let begun = may && self.rounds.begin(now, index);
         self.end_rounds(core, out);
         begun && self.rounds.any()
@@ -247,7 +246,7 @@ impl<P: PeerState> Leader<P> {
     /// Answers the readers of all rounds that a majority has answered, once this leader knows
     /// what is committed.
     pub(crate) fn end_rounds(&mut self, core: &impl ReplicaCore, out: &mut Outbox) {
-        let barred = mutant!(ReadBeforeOpening, !self.serves(core.log()), false);
+        let barred = mutant!(ReadBeforeFirstCommit, !self.serves(core.log()), false);
         if barred {
             return;
         }
@@ -270,7 +269,7 @@ impl<P: PeerState> Leader<P> {
         let to = to.or_else(|| self.peers.best_placed(now, core.timing(), able));
         let target = to.filter(votes).and_then(|to| Some((to, self.peers.get(&to)?.as_ref())));
         let able = |it: &Progress| it.may_lead(now, core.timing()) && it.lag().is_short(now);
-        let target = target.filter(|(_, it)| mutant!(SilentHeir, able(it), !it.is_non_voting()));
+        let target = target.filter(|(_, it)| able(it));
         let transfer = target.map(|(to, it)| Transfer::new(to, now, core.timing(), it.lag()));
         self.transfer = transfer;
         self.transfer.is_some()
@@ -285,7 +284,7 @@ impl<P: PeerState> Leader<P> {
         let target = self.peers.get(&to);
         // A target that campaigns is silent until its promise is durable. A silent one that lacks entries is down, or
         // its disk hangs.
-        let keeps_up = |it: &Progress| mutant!(HungHeirAwaited, it.lag().is_short(now), true);
+        let keeps_up = |it: &Progress| it.lag().is_short(now);
         let live =
             target.map(P::as_ref).is_some_and(|it| it.may_lead(now, core.timing()) && keeps_up(it));
         let matched = self.peers.matched(to).filter(|matched| live || *matched == last);

@@ -260,13 +260,9 @@ impl Progress {
     /// follower rejects if anything was lost.
     pub fn to_verify(&mut self) -> Option<Index> {
         let end = self.unanswered().filter(|_| self.probe_timer.take_due())?;
-        let again = mutant!(LateTakenForLost, false, true);
-        if again {
-            self.probe(self.matched.next());
-        }
         let (before, times) = self.loss_probes;
         self.loss_probes = (end, if before == end { times.saturating_add(1) } else { 1 });
-        mutant!(SilentLossNotMissed, Some(end).filter(|_| !again), None)
+        Some(end)
     }
 
     /// The end of what was sent, unless all of it was answered.
@@ -434,7 +430,7 @@ impl Progress {
     pub fn on_lost(&mut self, bulk: bool) {
         if !bulk {
             self.commit_sent = Index::ZERO;
-        } else if mutant!(LostEntriesNotMissed, self.unanswered().is_some(), false) {
+        } else if self.unanswered().is_some() {
             self.probe(self.next);
             self.earlier_loss_probes = (Index::ZERO, 0);
         }

@@ -141,7 +141,7 @@ impl Rounds {
 
     /// Starts a round with the read index `index`, if one is due. Returns whether it did.
     pub(crate) fn begin(&mut self, now: Time, index: Index) -> bool {
-        let next = self.number + mutant!(RoundUsedTwice, 1, u64::from(self.number == 0));
+        let next = self.number + mutant!(ReadRoundReused, 1, u64::from(self.number == 0));
         let begun = self.batches.begin(now, || (next, index)).is_some();
         if begun {
             self.number = next;

@@ -87,7 +87,7 @@ impl WriteBatch {
         let mut scratch = Vec::with_capacity(buffer.bytes.min(free_bytes).min(SCRATCH_BYTES));
         let free_bytes = free_bytes.min(DISK_OP_BYTES_MAX);
         while let Some(record) = buffer.pop_within(free_bytes - batch.bytes) {
-            let durable = base::mutant!(TornWriteTakenForDamage, durable, tail.lsn);
+            let durable = base::mutant!(TornWriteTakenForCorruption, durable, tail.lsn);
             let link = Link { lsn: tail.lsn.next(), durable, prev_hash: tail.hash };
             tail.hash = encode_header(&record, &link, seal, &mut scratch);
             tail.lsn = link.lsn;

@@ -47,7 +47,7 @@ pub(crate) fn list_and_sync(disk: &mut dyn Disk, lane: u16) -> Result<LogFiles, 
     let names = segments.iter().map(|file| file.name.clone());
     for file in names.chain(floor_bytes.map(|_| floor.clone())) {
         let sync = DiskOp::Write { file, offset: 0, parts: Vec::new() };
-        base::mutant!(PageCacheBelieved, disk.sync(sync)?, ());
+        base::mutant!(RecoveryDoesNotSync, disk.sync(sync)?, ());
     }
     let floor = floor_bytes.map(|bytes| disk.read(&floor, bytes)).transpose()?;
     Ok(LogFiles { floor, segments })

@@ -59,7 +59,7 @@ impl GroupSummary {
         }
         self.era = later.era;
         let vote = later.vote.clone().or_else(|| self.vote.take());
-        self.vote = base::mutant!(FloorForgetsPromise, vote, None);
+        self.vote = base::mutant!(VoteDroppedWithSegment, vote, None);
         self.base = later.base.or(self.base);
         self.released = self.released.max(later.released);
     }

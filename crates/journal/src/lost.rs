@@ -55,7 +55,7 @@ fn read_marker(disk: &mut dyn Disk, file: &str) -> Result<Option<String>, DiskEr
 /// Writes the marker file and quarantines the lane's log files. An earlier marker and earlier quarantined files are
 /// kept: a log started since then holds nothing of value.
 pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskError> {
-    if !base::mutant!(HealingUnmarked, marked(disk)?.is_some(), true) {
+    if !base::mutant!(DataLossNotMarked, marked(disk)?.is_some(), true) {
         disk.sync(write_marker(MARK_FILE, why))?;
     }
     let files = disk.list()?;

@@ -178,7 +178,7 @@ pub fn recover(
     let position = DurablePosition::read(disk, options)?;
     let vouched = base::mutant!(DurablePositionIgnored, position, None).unwrap_or_default().stored;
     if let Some(missing) = find_missing(disk, options, &history, vouched, end.as_ref(), later)?
-        && base::mutant!(DamageTakenForTornWrite, true, false)
+        && base::mutant!(CorruptionTakenForTornWrite, true, false)
     {
         return Err(missing.into());
     }

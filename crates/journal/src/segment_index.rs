@@ -151,7 +151,7 @@ impl SegmentIndex {
             }
         }
         let is_deleted = |group: &GroupId| self.deleted.contains_key(group);
-        groups.retain(|group, _| !base::mutant!(FloorKeepsDeleted, is_deleted(group), false));
+        groups.retain(|group, _| !is_deleted(group));
         let Head { number, generation, first, prev_hash, .. } = head;
         Some(Floor { number, generation, first, prev_hash, durable, groups })
     }
@@ -233,7 +233,7 @@ impl GroupUsage {
             }
             RecordKind::Restore { index, ballot, keep } => {
                 self.summary.base = Some((index, ballot));
-                if base::mutant!(RestoreVoidsKept, !keep, true) {
+                if base::mutant!(RestoreReleasesKeptLog, !keep, true) {
                     self.void(Index::ZERO);
                 }
             }

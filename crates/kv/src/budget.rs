@@ -125,7 +125,7 @@ impl<'a> ResponseBudget<'a> {
         let room = (PAIRS_CACHED_MAX + 1).saturating_sub(self.pairs);
         self.pairs += pairs.len();
         if self.is_cut() {
-            pairs.truncate(base::mutant!(CutResponseCached, room, 0));
+            pairs.truncate(base::mutant!(TruncatedResponseCached, room, 0));
             pairs.shrink_to_fit();
         }
     }

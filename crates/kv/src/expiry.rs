@@ -59,7 +59,7 @@ impl Expiry {
         let timer = self
             .leases
             .get_mut(&id)
-            .filter(|timer| base::mutant!(RenewedWhileEnding, !timer.ending, true))?;
+            .filter(|timer| base::mutant!(RenewedWhileExpiring, !timer.ending, true))?;
         self.queue.remove(&(timer.deadline, id));
         base::sometimes!(LeaseRenewed);
         // A delayed renewal must not move the deadline backwards.

@@ -117,7 +117,7 @@ impl Machine {
         if !self.admits(&envelope, &command) {
             return Ok(self.reply(Err(KvError::RightsChanged)));
         }
-        let sequence = base::mutant!(SequenceForgotten, envelope.number(), None);
+        let sequence = base::mutant!(RetryNotDeduplicated, envelope.number(), None);
         let Some(sequence) = sequence else { return Ok(self.run(&command, body, response)) };
         Ok(match self.sequences.check_sequence(sequence) {
             SequenceCheck::Duplicate(reply) => {
@@ -131,7 +131,7 @@ impl Machine {
             SequenceCheck::Error(why) => self.reply(Err(why)),
             SequenceCheck::New => {
                 let reply = self.run(&command, body, response);
-                if reply.result.is_ok() || base::mutant!(RefusalNotRemembered, true, false) {
+                if reply.result.is_ok() || base::mutant!(ErrorNotCached, true, false) {
                     self.sequences.record(sequence, index, &reply);
                 }
                 reply
@@ -142,7 +142,7 @@ impl Machine {
     /// Whether the caller's authorisation is still valid. A node granted it at some auth revision and, for a lease
     /// revocation, for the keys that were attached at the time.
     fn admits(&self, envelope: &Envelope, command: &Command) -> bool {
-        let current = mutant!(OldRightsApplied, envelope.auth_revision >= self.fence(), true);
+        let current = mutant!(RevocationFenceIgnored, envelope.auth_revision >= self.fence(), true);
         current
             && match command {
                 Command::LeaseRevoke { id } if !envelope.extension.is_empty() => {

@@ -58,7 +58,7 @@ fn of_put(put: &Put) -> u64 {
 /// The larger branch.
 fn of_txn(txn: &Txn) -> u64 {
     let branch = |ops: &[TxnOp]| ops.iter().map(of_op).sum::<u64>();
-    let failure = mutant!(QuotaForgetsElse, branch(&txn.failure), 0);
+    let failure = mutant!(QuotaIgnoresFailureBranch, branch(&txn.failure), 0);
     branch(&txn.success).max(failure)
 }
 

@@ -18,7 +18,7 @@ pub(crate) fn check_window(store: &Store, query: &RangeQuery) -> Result<(), KvEr
 pub(crate) fn check_revision(store: &Store, at: Revision) -> Result<(), KvError> {
     if at > store.revision() {
         Err(KvError::FutureRevision)
-    } else if at < base::mutant!(CompactedIsRead, store.oldest(), store.oldest().prev()) {
+    } else if at < base::mutant!(CompactedRevisionServed, store.oldest(), store.oldest().prev()) {
         Err(KvError::Compacted { oldest: store.oldest() })
     } else {
         Ok(())

@@ -80,7 +80,7 @@ fn pair(put: &Put, old: Option<&Pair>, revision: Revision, sub_revision: u32) ->
         create: old.map_or(revision, |old| old.create),
         modified: revision,
         version: old.map_or(1, |old| old.version + 1),
-        lease: put.lease.unwrap_or_else(|| base::mutant!(KeptLeaseLost, kept, 0)),
+        lease: put.lease.unwrap_or_else(|| base::mutant!(IgnoreLeaseDetachesKey, kept, 0)),
         value: value.unwrap_or_default(),
         extension: old.map_or(&[], |old| old.extension),
     };

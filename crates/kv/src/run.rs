@@ -101,7 +101,7 @@ fn run_compact(state: &mut State, compact: &Compact) -> Result<OpReply, KvError>
 fn run_expire(state: &mut State, ids: &[i64], clock: u64) -> Vec<i64> {
     let mut ended = Vec::new();
     for id in ids.iter().copied() {
-        let over = base::mutant!(ExpiresAnother, state.leases.is_over(id, clock), true);
+        let over = base::mutant!(ExpiryHitsRegrantedLease, state.leases.is_over(id, clock), true);
         if over && end_lease(state, id) {
             ended.push(id);
         }

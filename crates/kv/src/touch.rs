@@ -193,7 +193,7 @@ fn of_delete<'a>(delete: &'a DeleteRange, visit: &mut impl FnMut(Cow<'a, KeyRang
 /// Both branches, whichever will be taken, and what is nested in them.
 fn of_txn<'a>(txn: &'a Txn, visit: &mut dyn FnMut(Cow<'a, KeyRange>, Access)) {
     txn.compare.iter().for_each(|it| visit(Cow::Borrowed(&it.range), Access::READ));
-    let failure = base::mutant!(ElseBranchNotChecked, &txn.failure[..], &[]);
+    let failure = base::mutant!(FailureBranchNotAuthorized, &txn.failure[..], &[]);
     for op in txn.success.iter().chain(failure) {
         match op {
             TxnOp::Put(put) => of_put(put, &mut |range, access| visit(range, access)),

@@ -110,7 +110,7 @@ fn run_step(
         TxnStep::Range(_) if response.is_cut() => OpReply::Range(RangeReply::default()),
         TxnStep::Range(query) => {
             let before = draft.store().revision();
-            let newest = base::mutant!(TxnReadsBefore, draft.revision(), before);
+            let newest = base::mutant!(TxnIgnoresOwnWrites, draft.revision(), before);
             let at = query.revision.unwrap_or(newest);
             let page = draft.store().range(&query.range, at, range::fetched(query));
             OpReply::Range(range::reply_with(page, query, |pairs| response.admit(pairs)))

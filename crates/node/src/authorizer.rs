@@ -277,8 +277,12 @@ pub(crate) fn knows_rights(host: &ReplicaHost, now: Time) -> bool {
     let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
     let heard = || replica.log.leader().and_then(|leader| host.connectivity.heard(leader));
     let confirmed = replica.reads.pending.confirmed();
-    let confirmed = mutant!(HeartbeatConfirmsRights, confirmed, confirmed.max(heard()));
-    mutant!(OldRightsBelieved, confirmed.is_some_and(|at| now.since(at) <= RIGHTS_AGE_MAX), true)
+    let confirmed = mutant!(HeartbeatConfirmsPermissions, confirmed, confirmed.max(heard()));
+    mutant!(
+        StalePermissionsNeverExpire,
+        confirmed.is_some_and(|at| now.since(at) <= RIGHTS_AGE_MAX),
+        true
+    )
 }
 
 /// Whether this node may conclude anything from its copy of the users. It may once it has confirmed the copy. Until
@@ -302,7 +306,7 @@ pub(crate) fn knows_users(host: &ReplicaHost) -> bool {
         replica.healing.is_none() && registered == Some(host.own.owner.incarnation)
     };
     let knows = replica.reads.pending.confirmed().is_some() || is_intact();
-    mutant!(NoUsersAssumed, mutant!(EmptyCopyBelieved, knows, true), true)
+    mutant!(NoUsersAssumed, mutant!(UnconfirmedPermissionsUsed, knows, true), true)
 }
 
 /// If a request must wait for a confirmation of the users: the earliest time at which that may have been requested.

@@ -94,7 +94,7 @@ impl ReceivedCalls {
 
 impl CallWindow {
     fn take(&mut self, number: u64) -> bool {
-        let floor = base::mutant!(ForwardTakenTwice, self.floor, self.floor.saturating_sub(1));
+        let floor = base::mutant!(ForwardProposedTwice, self.floor, self.floor.saturating_sub(1));
         if number <= floor || !self.above.insert(number) {
             return false;
         }

@@ -21,7 +21,7 @@ use crate::wire::PeerMessage;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{GroupId, NodeId, Time, mutant};
+use base::{GroupId, NodeId, Time};
 use consensus::contract::Timing;
 use consensus::coordinator::lately;
 use core::time::Duration;
@@ -92,7 +92,7 @@ impl FailureDetector {
         {
             out.push(Action::Connect { peer, connections });
         }
-        mutant!(LostAnswersNotTold, host.send(peer, PeerMessage::Lost { class }), ());
+        host.send(peer, PeerMessage::Lost { class });
         host.wake_if(now, |replica| replica.log.participants().contains(&peer));
         host.for_replicas(Selection::Awake, now, out, |it, turn| {
             it.on_requests_lost(turn, peer, class)

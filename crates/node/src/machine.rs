@@ -139,7 +139,7 @@ impl GroupMachine {
                     }
                     Some((Authority::Revision(_), _)) | None => Ok(()),
                 };
-                if let Err(why) = mutant!(OldRightsApplied, allowed, Ok(())) {
+                if let Err(why) = mutant!(RevocationFenceIgnored, allowed, Ok(())) {
                     metadata.apply(entry.index, None);
                     return Ok(Some(Response::Error(why)));
                 }

@@ -132,7 +132,6 @@ impl Quiescence {
     pub(crate) fn wake(&mut self, clock: Time, heard: Option<Time>) {
         let Some(since) = self.since.take() else { return };
         let silent = heard.map_or(Duration::ZERO, |heard| clock.since(heard.max(since)));
-        let silent = base::mutant!(SilenceSleptThrough, silent, Duration::ZERO);
         self.paused += clock.since(since).saturating_sub(silent);
         (self.idle_at, self.idle) = (None, false);
         self.others.clear();

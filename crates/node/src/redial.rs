@@ -8,7 +8,7 @@
 use crate::event::Connections;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::{NodeId, Time, mutant};
+use base::{NodeId, Time};
 use core::time::Duration;
 
 /// Heartbeat intervals to wait after the standby handshake. By then working connections have delivered a heartbeat,
@@ -61,16 +61,15 @@ impl RedialState {
         heard: bool,
         (heartbeat, heartbeat_ttl): (Duration, Duration),
     ) -> Option<Connections> {
-        if heard && mutant!(DeafPeerNotDialled, self.hears, true) {
+        if heard && self.hears {
             self.patience = PATIENCE_MIN;
             let before = core::mem::replace(&mut self.stage, RedialStage::Open);
-            let kept = mutant!(LivingConnectionReplaced, Connections::Keep, Connections::Replace);
-            return (before != RedialStage::Open).then_some(kept);
+            return (before != RedialStage::Open).then_some(Connections::Keep);
         }
         match self.stage {
             RedialStage::Open if now.since(self.since) >= heartbeat_ttl * self.patience => {
                 self.stage = RedialStage::Dialling;
-                mutant!(DeadConnectionKept, Some(Connections::DialBeside), None)
+                Some(Connections::DialBeside)
             }
             RedialStage::Greeted(at) if now.since(at) >= heartbeat * TICKS_AFTER_GREETING => {
                 self.stage = RedialStage::Open;

@@ -231,7 +231,7 @@ impl Request {
         let keys = self.lease_keys.map(|keys| Bytes::copy_from_slice(&keys.to_le_bytes()));
         let extension = keys.unwrap_or_default();
         let owns_client =
-            base::mutant!(NumbersShared, sequence.is_some() && !caller.is_empty(), false);
+            base::mutant!(SequenceNumbersShared, sequence.is_some() && !caller.is_empty(), false);
         Envelope { keyspace, caller, auth_revision, wall_ms, sequence, owns_client, extension }
     }
 }

@@ -36,7 +36,7 @@ pub(crate) enum RestartGuard {
 impl RestartGuard {
     pub(crate) fn new(now: Time, patience: Duration) -> Self {
         let waits = Self::Waiting { until: now + patience * WAIT_ELECTIONS, asked: false };
-        base::mutant!(WeakReadForgets, waits, Self::CaughtUp)
+        base::mutant!(StaleReadAfterRestart, waits, Self::CaughtUp)
     }
 
     pub(crate) const fn deadline(&self) -> Option<Time> {

@@ -207,7 +207,7 @@ impl WatchTable {
                 Some(_) if !confirmed => Some(RequestError::RightsUnconfirmed),
                 Some(open) => authorizer.authorize_watch(users, open).err(),
             };
-            unauthorized.extend(mutant!(WatchKeepsRights, why, None).map(|why| (*key, why)));
+            unauthorized.extend(mutant!(WatchSurvivesRevocation, why, None).map(|why| (*key, why)));
         }
         if watches.next().is_none() {
             // Changes that were made during this round start another one.

@@ -131,8 +131,7 @@ impl Writes {
 
     /// The unanswered writes forwarded to `node`.
     pub(crate) fn forwarded_to(&self, node: NodeId) -> Vec<(CallId, Ballot, Bytes)> {
-        let sent = self.forwarded.iter();
-        let sent = sent.filter(|(_, it)| mutant!(LostWriteNotSentAgain, it.to == node, false));
+        let sent = self.forwarded.iter().filter(|(_, it)| it.to == node);
         sent.map(|(call_id, it)| (*call_id, it.ballot, it.body.clone())).collect()
     }
 
@@ -257,7 +256,7 @@ impl Writes {
         }
         let Some(waiting) = self.placed.remove(&index) else { return };
         for PlacedWrite { owner, ballot: by, body } in waiting {
-            let won = mutant!(AnsweredByPlaceAlone, by == ballot, true);
+            let won = mutant!(WriteMatchedByIndexAlone, by == ballot, true);
             if won {
                 outcomes.push(WriteOutcome { owner, result: Ok(answer.clone()) });
             } else {
@@ -298,7 +297,7 @@ impl Writes {
             if !over(it) {
                 return true;
             }
-            let found = mutant!(LogNotSearched, bodies.contains(&it.body), false);
+            let found = mutant!(LoggedWriteRetried, bodies.contains(&it.body), false);
             let may_be = it.since < known || found;
             if may_be {
                 it.until = Some(until);
@@ -366,7 +365,7 @@ impl Writes {
                 let lost =
                     WriteOutcome { owner: it.owner, result: Err(RequestError::LeaderChanged) };
                 let again = (it.owner, it.body.clone());
-                mutant!(DoubtTriedAgain, outcomes.push(lost), parked.push_back(again));
+                mutant!(UnknownOutcomeRetried, outcomes.push(lost), parked.push_back(again));
             }
             !gone
         });

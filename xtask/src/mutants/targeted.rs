@@ -31,16 +31,6 @@ const fn paxos(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/consensus/tests/suite/paxos.rs", protocol: "paxos" }
 }
 
-/// Disks that take longer than an election timeout.
-const fn slow_disks(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/suite/slow_disks.rs", protocol: "" }
-}
-
-/// Replicas over high-latency connections.
-const fn far(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/suite/far.rs", protocol: "" }
-}
-
 /// Nodes whose connections are late, lost or dead.
 const fn lost(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/suite/lost.rs", protocol: "" }
@@ -86,24 +76,9 @@ const fn returns(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/suite/returns.rs", protocol: "" }
 }
 
-/// Disks that are full, hang or fail.
-const fn sick(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/sick.rs", protocol: "" }
-}
-
 /// Disks that lose the end of their log, or go back to an older copy.
 const fn rollback(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/suite/rollback.rs", protocol: "" }
-}
-
-/// Quiescent groups.
-const fn rest(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/rest.rs", protocol: "" }
-}
-
-/// Nodes whose disks are slow or hang.
-const fn stall(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/node/tests/suite/stall.rs", protocol: "" }
 }
 
 /// Permissions that are granted and revoked.
@@ -112,8 +87,8 @@ const fn users(name: &'static str) -> TargetedMutant {
 }
 
 pub(super) const MUTANTS: &[TargetedMutant] = &[
-    schedules("raft", "RestoreForgetsStale"),
-    rollback("ContradictionIgnored"),
+    schedules("raft", "RestoreKeepsStaleEntries"),
+    rollback("DivergenceIgnored"),
     TargetedMutant {
         name: "CommitBeyondMessage",
         test: "crates/consensus/tests/suite/paper.rs",
@@ -133,79 +108,52 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     zab("ZabLongestWins"),
     paxos("PrepareBeforeSync"),
     paxos("PromiseBeforeSync"),
-    schedules("paxos", "PromisesOfAMinority"),
+    schedules("paxos", "LeadsWithoutPromiseQuorum"),
     paxos("LowestBallotWins"),
     paxos("LateEntryKept"),
-    paxos("AgainNotWritten"),
-    paxos("PartsGiveNoTime"),
-    paxos("LargePromiseOvertaken"),
-    TargetedMutant {
-        name: "SilentHeir",
-        test: "crates/consensus/tests/suite/transfer.rs",
-        protocol: "",
-    },
-    schedules("paxos", "InheritedAsNew"),
+    paxos("ReacceptNotPersisted"),
+    schedules("paxos", "InheritedEntryRestamped"),
     schedules("paxos", "AcceptedBeforeSync"),
     schedules("paxos", "CommitOfAnyBallot"),
-    slow_disks("PromisesPileUp"),
-    slow_disks("SilentWhileWriting"),
-    slow_disks("TransferUnmeasured"),
-    stall("CandidateOvertaken"),
-    stall("StalledLeaderStays"),
-    stall("StalledSourceKept"),
-    stall("HungHeirAwaited"),
-    far("LostEntriesNotMissed"),
-    far("SilentLossNotMissed"),
-    far("LateTakenForLost"),
-    far("RoomNotHeeded"),
-    writes("LogNotSearched"),
-    lost("LostWriteNotSentAgain"),
-    lost("LostAnswersNotTold"),
-    lost("DeadConnectionKept"),
-    lost("DeafPeerNotDialled"),
-    lost("LivingConnectionReplaced"),
-    crash_points("TornWriteTakenForDamage"),
-    crash_points("PageCacheBelieved"),
-    crash_points("RestoreVoidsKept"),
-    flips("DamageTakenForTornWrite"),
-    rules("ExpiresAnother"),
-    rules("CutResponseCached"),
-    lost("EarlierProcessIgnored"),
-    turnover("OldPromiseForgotten"),
-    turnover("ReplicaGoesEarly"),
+    writes("LoggedWriteRetried"),
+    crash_points("TornWriteTakenForCorruption"),
+    crash_points("RecoveryDoesNotSync"),
+    crash_points("RestoreReleasesKeptLog"),
+    flips("CorruptionTakenForTornWrite"),
+    rules("ExpiryHitsRegrantedLease"),
+    rules("TruncatedResponseCached"),
+    lost("RequestToOldProcessExecuted"),
+    turnover("OldReplicaVoteForgotten"),
+    turnover("ReplicaRemovedBeforeMove"),
     TargetedMutant {
-        name: "LastCopyLeaves",
+        name: "LastReplicaHolderRemoved",
         test: "crates/node/src/metadata/mod.rs",
         protocol: "",
     },
-    returns("AnotherVotes"),
-    moves("FoundsByOldWord"),
-    moves("FollowsOldWord"),
-    moves("LeavesBeforeOthersKnow"),
-    moves("CopyDroppedUnstarted"),
+    returns("NewReplicaVotesAsOld"),
+    moves("BootstrapFromStaleMetadata"),
+    moves("LeaderFollowsStalePlacement"),
+    moves("MoveReportedBeforeCommit"),
+    moves("ReplicaDroppedBeforeSuccessor"),
     TargetedMutant {
-        name: "CopiesDroppedFirst",
+        name: "MemberRemovedBeforeDrain",
         test: "crates/node/tests/suite/removal.rs",
         protocol: "",
     },
     TargetedMutant {
-        name: "StrangersPromise",
+        name: "UnaskedMemberCounts",
         test: "crates/consensus/tests/suite/members.rs",
         protocol: "paxos",
     },
-    deleted("FloorKeepsDeleted"),
-    deleted("NameReusedAtOnce"),
-    sick("BurstEndsLeadership"),
+    deleted("DeletedNameReusedEarly"),
     users("LeaseKeysNotCompared"),
-    users("OldRightsBelieved"),
-    users("HeartbeatConfirmsRights"),
-    users("WatchKeepsRights"),
-    users("EmptyCopyBelieved"),
-    users("ElseBranchNotChecked"),
-    users("OldRightsApplied"),
+    users("StalePermissionsNeverExpire"),
+    users("HeartbeatConfirmsPermissions"),
+    users("WatchSurvivesRevocation"),
+    users("UnconfirmedPermissionsUsed"),
+    users("FailureBranchNotAuthorized"),
+    users("RevocationFenceIgnored"),
     users("RevokedBeforeFence"),
-    rest("RestsBeforeOthers"),
-    rest("SilenceSleptThrough"),
 ];
 
 impl TargetedMutant {

@@ -284,7 +284,7 @@ impl From<RequestError> for Status {
         match why {
             RequestError::NoLeader => Self::NO_LEADER,
             RequestError::LeaderChanged => {
-                mutant!(DoubtToldAsRefusal, Self::LEADER_CHANGED, Self::NO_LEADER)
+                mutant!(UnknownOutcomeReportedAsFailure, Self::LEADER_CHANGED, Self::NO_LEADER)
             }
             RequestError::TimedOut => Self::TIMED_OUT,
             RequestError::OutcomeLost => Self::OUTCOME_LOST,

@@ -283,7 +283,7 @@ impl Log {
         for (_, index) in &mut self.writes {
             *index = keep.min(*index);
         }
-        self.durable = mutant!(DurableNotTakenBack, self.durable.min(keep), self.durable);
+        self.durable = mutant!(DurableIndexNotLowered, self.durable.min(keep), self.durable);
     }
 
     /// Recomputes `last` and `clock`.

@@ -26,7 +26,7 @@ impl Viewer {
         let Self { node, incarnation } = self;
         let other =
             logged.incarnations.iter().any(|(id, since)| *id == node && *since != incarnation);
-        if !base::mutant!(FormerVotes, other, false) {
+        if !base::mutant!(FormerReplicaVoteCounts, other, false) {
             return logged.clone();
         }
         let seen = |voters: &Voters| {

@@ -99,7 +99,7 @@ impl Paxos {
         promise.commit = part.commit;
         promise.next = part.upto.next();
         let done = part.upto >= part.last.max(part.commit);
-        promise.done = mutant!(PromisePartForAll, done, true);
+        promise.done = mutant!(PartialPromiseCounts, done, true);
         let PromiseProgress { next, done, .. } = *promise;
         for Accepted { accepted, entry } in part.slots {
             match entry.index <= part.commit {
@@ -150,7 +150,7 @@ impl Paxos {
             proposer
                 .promises
                 .get(&id)
-                .map_or(mutant!(StrangersPromise, false, own), |promise| promise.done)
+                .map_or(mutant!(UnaskedMemberCounts, false, own), |promise| promise.done)
         };
         let promised = |id| if id == me { own } else { asked(id) };
         let enough = members.are_enough(Quorum::Claim, promised);
@@ -167,7 +167,7 @@ impl Paxos {
             let content = Content::Prepare { from, forced: proposer.forced };
             self.core.send(id, content, self.core.promise, out);
         }
-        if own && mutant!(PromisesOfAMinority, enough, true) {
+        if own && mutant!(LeadsWithoutPromiseQuorum, enough, true) {
             let (inherited, promises) =
                 (core::mem::take(&mut proposer.inherited), core::mem::take(&mut proposer.promises));
             self.take_over(now, inherited, promises, out);
@@ -278,7 +278,7 @@ impl Core {
 
     /// What was accepted here, for a proposer that asks the others.
     fn own_slots(&self) -> Inherited {
-        let from = mutant!(OwnPlacesForgotten, self.log.commit().next(), Index(u64::MAX));
+        let from = mutant!(OwnAcceptedIgnored, self.log.commit().next(), Index(u64::MAX));
         Inherited::own(self.window.from(from))
     }
 
@@ -286,7 +286,7 @@ impl Core {
     fn adopt_chosen(&mut self, inherited: &mut Inherited, chosen: Index, out: &mut Outbox) {
         for entry in inherited.take_upto(chosen) {
             let same = |it: &AcceptedSlot| {
-                mutant!(ChosenAsItStands, it.entry.ballot == entry.ballot, true)
+                mutant!(CommitWithoutComparing, it.entry.ballot == entry.ballot, true)
             };
             let here = self.window.get(entry.index).is_some_and(same);
             if entry.index > self.log.commit() && !here {
@@ -317,7 +317,7 @@ impl Core {
             };
             sometimes!(EntryInherited);
             clock = clock.max(entry.clock);
-            let origin = mutant!(InheritedAsNew, entry.ballot, self.promised);
+            let origin = mutant!(InheritedEntryRestamped, entry.ballot, self.promised);
             self.accept(Entry { ballot: origin, ..entry.clone() }, out);
         }
         invariant!(I134, self.held == self.end(), "held {}, {} is open", self.held, self.end());

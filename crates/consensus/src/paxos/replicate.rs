@@ -274,7 +274,7 @@ impl Leader {
     /// The commit index stops at the first gap.
     pub(super) fn maybe_commit(&self, core: &mut Core, out: &mut Outbox) {
         let durable_held = core.durable_held();
-        let own = mutant!(OwnDiskCountsEarly, durable_held, core.held);
+        let own = mutant!(LeaderCountsUnsyncedCopy, durable_held, core.held);
         let matched = |id| self.peers.get(&id).map_or(own, |it| it.progress.acks().matched);
         let mut upto = core.members().reached(Quorum::Commit, matched);
         if self.peers.values().any(|peer| !peer.after_gap.is_empty()) {
@@ -295,7 +295,7 @@ impl Leader {
     fn is_accepted(&self, index: Index, own: Index, core: &Core) -> bool {
         let has = |peer: &Peer| {
             let within = |(first, last): &(Index, Index)| {
-                mutant!(GapConfirmed, *first, Index::ZERO) <= index && index <= *last
+                mutant!(GapAcknowledged, *first, Index::ZERO) <= index && index <= *last
             };
             peer.progress.acks().matched >= index || peer.after_gap.iter().any(within)
         };

@@ -257,7 +257,7 @@ impl Core {
         self.seen = self.seen.max(ballot.round);
         self.led = false;
         let chosen = self.log.commit();
-        self.held = mutant!(HeldUnderTheNext, chosen, self.held);
+        self.held = mutant!(AcceptedIndexSurvivesBallot, chosen, self.held);
         self.durable_held = chosen;
         let written = mutant!(PaxosPromiseNotWritten, ballot, before);
         let body = promise_body(written, chosen).into();
@@ -266,7 +266,7 @@ impl Core {
 
     /// Whether the last promise is not durable yet. Until it is, no other candidate is supported.
     pub(super) fn is_promising(&self) -> bool {
-        mutant!(PromisesPileUp, self.promise > self.durable, false)
+        self.promise > self.durable
     }
 
     /// Writes the records that have been pending since recovery.
@@ -314,7 +314,7 @@ impl Core {
             sometimes!(AcceptedAgain);
             let written = self.written;
             self.written =
-                mutant!(AgainNotWritten, out.write_again(index, accepted, chosen), written);
+                mutant!(ReacceptNotPersisted, out.write_again(index, accepted, chosen), written);
             self.window.accept_again(index, accepted, self.written);
         } else {
             self.written = out.write(Write::Slot { entry: entry.clone(), accepted, chosen });

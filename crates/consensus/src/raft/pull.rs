@@ -110,7 +110,7 @@ impl Raft {
     /// Campaigns if the log has caught up, and requests more entries otherwise.
     fn continue_pulling(&mut self, now: Time, from: NodeId, last: Place, out: &mut Outbox) {
         let mine = self.core.log.last();
-        if mutant!(CatchingUpConfirms, false, true) {
+        if mutant!(PulledEntriesAcknowledged, false, true) {
             let matched = mine.index;
             let (term, leader) = (mine.ballot.round, mine.ballot.node);
             let after = self.core.log.written(matched).max(self.core.promised);
@@ -145,7 +145,7 @@ impl Core {
                 continue;
             }
             let older = self.log.last().ballot.round < last.ballot.round;
-            if mine.is_some() && !mutant!(PullCutsNewer, older, true) {
+            if mine.is_some() && !mutant!(PullTruncatesNewerLog, older, true) {
                 return Err("would cut what another log does not replace");
             }
             self.log.put(entry, out);

@@ -143,7 +143,7 @@ impl Raft {
         for entry in entries {
             let (index, held) = (entry.index, follower.held);
             let known = core.log.place(index).is_some_and(|p| p.ballot == entry.ballot);
-            let known = mutant!(AppendCutsWhatFollows, known, false);
+            let known = mutant!(AppendTruncatesMatchingLog, known, false);
             if !known && core.log.put(entry, out) {
                 sometimes!(LogTruncated);
                 invariant!(I23, index > held, "cut at {index}, agreed up to {held}");
@@ -274,7 +274,7 @@ impl Leader {
     /// Commits what is durable on a majority, with the leader's disk counting like any other, but only through an
     /// entry of the current term (Raft, 5.4.2, figure 8).
     fn maybe_commit(&self, core: &mut Core, out: &mut Outbox) {
-        let own = mutant!(OwnDiskCountsEarly, core.log.durable(), core.log.last().index);
+        let own = mutant!(LeaderCountsUnsyncedCopy, core.log.durable(), core.log.last().index);
         let matched = |id| self.peers.get(&id).map_or(own, |it| it.acks().matched);
         let reached = core.members().reached(Quorum::Commit, matched);
         let Some(place) = core.log.place(reached) else { return };

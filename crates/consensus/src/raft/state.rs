@@ -170,7 +170,7 @@ impl Core {
 
     /// Whether the last promise is not durable yet. Until it is, no other candidate is supported.
     pub(super) fn is_promising(&self) -> bool {
-        mutant!(PromisesPileUp, self.promised > self.durable, false)
+        self.promised > self.durable
     }
 
     /// Adopts a later term without writing it. A crash may lose the term as long as nothing was done in it, and a

@@ -174,7 +174,7 @@ impl Zab {
         let core = &self.core;
         let synced = mutant!(ZabPongUnsynced, core.in_sync(), true);
         let after = if synced { core.after_accept() } else { core.after_history() };
-        if mutant!(SilentWhileWriting, after > core.durable, false) {
+        if after > core.durable {
             return core.send(from, Content::Ack { matched: Index::ZERO }, Lsn::ZERO, out);
         }
         if !synced {

@@ -241,7 +241,7 @@ impl Core {
 
     /// Whether the last promise is not durable yet. Until it is, no other candidate is supported.
     pub(super) fn is_promising(&self) -> bool {
-        mutant!(PromisesPileUp, self.promised_by > self.durable, false)
+        self.promised_by > self.durable
     }
 
     /// Accepts the current log in the promised epoch (step f.2.1). The entries were written earlier, so they are

@@ -274,7 +274,7 @@ pub fn leftovers(
     let needed: BTreeSet<String> =
         chunks.iter().map(|chunk| chunk_name(group, slot, chunk.id)).collect();
     let begins = format!("state-{}-{}-", group.0, slot.letter());
-    let begins = base::mutant!(LeftoversOfBoth, begins, name_prefix(group));
+    let begins = base::mutant!(CleanupRemovesBothCheckpoints, begins, name_prefix(group));
     let ours = |name: &str| name.starts_with(&begins) && chunk_of(name).is_some();
     let names = files.iter().map(|(name, _)| name);
     names.filter(|name| ours(name) && !needed.contains(*name)).cloned().collect()

@@ -38,7 +38,7 @@ impl SnapshotHead {
     pub(super) fn of(machine: &Machine) -> Self {
         Self {
             keyspace: machine.keyspace.0,
-            applied: mutant!(CheckpointPlaceAhead, machine.applied, machine.applied.next()),
+            applied: mutant!(CheckpointIndexAhead, machine.applied, machine.applied.next()),
             clock: machine.clock,
             revision: machine.revision(),
             compacted: machine.compacted(),

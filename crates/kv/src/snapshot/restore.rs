@@ -170,7 +170,7 @@ impl PartialMachine {
         let lease = core::mem::take(&mut self.lease);
         let leases = &mut self.machine.state.leases;
         refuse_if(lease != 0 && !leases.holds(lease), "a pair hangs on no lease")?;
-        let lease = base::mutant!(LeaseKeysNotThawed, lease, 0);
+        let lease = base::mutant!(LeaseKeysNotRestored, lease, 0);
         leases.move_key(self.store.key(), 0, lease);
         Ok(())
     }

@@ -92,7 +92,7 @@ impl StoreRestore {
         if revision >= compacted {
             let previous = self.open.as_ref().and_then(|entry| entry.now().cloned());
             let over = previous.as_ref().map(Contribution::of);
-            let previous = base::mutant!(PreviousNotThawed, previous, None);
+            let previous = base::mutant!(PreviousValuesNotRestored, previous, None);
             let change = Change { kv: version.clone(), deleted, previous };
             self.order.push(ChangePosition {
                 revision,

@@ -97,7 +97,7 @@ impl Sweep {
 }
 
 fn trim(index: &mut Tree<KeyVersions>, written: &Change, below: bool) {
-    let below = base::mutant!(DeletionSweptTooFar, below, true);
+    let below = base::mutant!(CompactionDropsTombstone, below, true);
     index.alter(written.kv.key(), |entry| match entry {
         Some(entry) => (keep_if(entry.trim(written.kv.modified(), written.deleted && below)), ()),
         None => (Edit::Keep, ()),

@@ -221,7 +221,7 @@ pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool 
     protocol.roster().since() <= protocol.status().commit
         && !members.is_joint()
         && !members.voters().is_empty()
-        && base::mutant!(FollowsOldWord, members.by() == wanted.by, true)
+        && base::mutant!(LeaderFollowsStalePlacement, members.by() == wanted.by, true)
         && wanted.roles.iter().all(|(node, role)| next_change(members, *node, *role).is_none())
 }
 
@@ -237,7 +237,7 @@ fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted
         replica.change_members(turn, members::Change::Follow(wanted.by));
         return;
     }
-    if base::mutant!(FollowsOldWord, members.by() > wanted.by, false) {
+    if base::mutant!(LeaderFollowsStalePlacement, members.by() > wanted.by, false) {
         base::sometimes!(StaleMetadataIgnored);
         return;
     }

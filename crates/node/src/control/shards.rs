@@ -72,7 +72,7 @@ impl ShardReconciler {
             // created for it would get the incarnation of the removed one.
             let is_current =
                 host.groups.get(GroupId::METADATA).is_some_and(|it| it.reads.has_recovered());
-            let is_current = base::mutant!(FoundsByOldWord, is_current, true);
+            let is_current = base::mutant!(BootstrapFromStaleMetadata, is_current, true);
             let obsolete = obsolete_replicas(host);
             self.forget_deleted(host);
             if is_current {
@@ -140,10 +140,11 @@ impl ShardReconciler {
         for (group, service, protocol, founders, incarnation) in missing {
             // The first record of a new incarnation voids those of earlier ones, so it must repeat their vote.
             let old = self.retained_votes.remove(&group).and_then(|retained| retained.promise);
-            let promise = base::mutant!(OldPromiseForgotten, old, None).map(|(ballot, body)| {
-                // A vote that this version cannot decode is kept as it is.
-                (ballot, Protocol::without_log(protocol, &body).unwrap_or(body))
-            });
+            let promise =
+                base::mutant!(OldReplicaVoteForgotten, old, None).map(|(ballot, body)| {
+                    // A vote that this version cannot decode is kept as it is.
+                    (ballot, Protocol::without_log(protocol, &body).unwrap_or(body))
+                });
             let empty =
                 RecordKind::Restore { index: Index::ZERO, ballot: Ballot::ZERO, keep: false };
             let (kind, body) = match promise.clone() {
@@ -254,7 +255,7 @@ fn obsolete_replicas(host: &ReplicaHost) -> Vec<GroupId> {
         };
         let created = Index(replica.log.sender.incarnation.0);
         let moved = shard.since(me) != Some(created) && created <= metadata.applied();
-        base::mutant!(ReplicaGoesEarly, moved, !shard.nodes.contains(&me))
+        base::mutant!(ReplicaRemovedBeforeMove, moved, !shard.nodes.contains(&me))
     };
     let moved = host.groups.range(GroupId::DEFAULT.next()..).filter(has_moved).take(AT_ONCE);
     let deleted = host.groups.iter().filter(|(group, _)| keyspaces.is_gone(*group)).take(AT_ONCE);

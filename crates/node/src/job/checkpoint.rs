@@ -34,8 +34,6 @@ pub(crate) struct Checkpoint {
 #[derive(Clone, Debug)]
 enum CheckpointStage {
     Chunks,
-    /// The delayed last chunk of the deliberate bug `ManifestBeforeChunks`.
-    Late(DiskOp),
     List,
     Remove(VecDeque<DiskOp>),
 }
@@ -64,11 +62,6 @@ impl Checkpoint {
         }
         match &mut self.stage {
             CheckpointStage::Chunks => Some(self.next_chunk()),
-            CheckpointStage::Late(chunk) => {
-                let chunk = chunk.clone();
-                self.stage = CheckpointStage::List;
-                Some(chunk)
-            }
             CheckpointStage::List => Some(checkpoint::list(self.contents.group)),
             CheckpointStage::Remove(ops) => ops.pop_front(),
         }
@@ -86,17 +79,7 @@ impl Checkpoint {
         let id = content_id(&plain);
         let bytes = u32::try_from(plain.len()).unwrap_or(u32::MAX);
         self.contents.chunks.push(Chunk { id, bytes });
-        let chunk = checkpoint::write_chunk(&self.owner, group, self.slot, id, &plain);
-        base::mutant!(ManifestBeforeChunks, chunk, self.manifest_first(chunk))
-    }
-
-    /// The deliberate bug `ManifestBeforeChunks`.
-    fn manifest_first(&mut self, chunk: DiskOp) -> DiskOp {
-        if self.source.clone().next_chunk().is_some() {
-            return chunk;
-        }
-        self.stage = CheckpointStage::Late(chunk);
-        checkpoint::write_manifest(&self.owner, self.slot, &self.contents)
+        checkpoint::write_chunk(&self.owner, group, self.slot, id, &plain)
     }
 
     pub(super) fn on_listed(&mut self, files: &[(String, u64)]) {

@@ -91,7 +91,7 @@ impl Lane {
             message => {
                 let stale =
                     group > GroupId::DEFAULT && is_stale_sender(host, group, from, incarnation);
-                if base::mutant!(OldReplicaHeard, stale, false) {
+                if base::mutant!(OldReplicaMessageAccepted, stale, false) {
                     return Err("an earlier replica");
                 }
                 let handled = host.with_replica(now, out, group, |replica, turn| {

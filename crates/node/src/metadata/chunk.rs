@@ -66,7 +66,7 @@ impl Metadata {
         reader.finish()?;
         let known = members.iter().filter(|(_, incarnation)| *incarnation > Incarnation::ZERO);
         let incarnations = known.map(|(member, incarnation)| (member.id, *incarnation)).collect();
-        let incarnations = base::mutant!(LivesNotThawed, incarnations, BTreeMap::new());
+        let incarnations = base::mutant!(IncarnationsNotRestored, incarnations, BTreeMap::new());
         let members = members.into_iter().map(|(member, _)| (member.id, member)).collect();
         Ok(Self { members, incarnations, gone, keyspaces, users, changed: applied, applied })
     }

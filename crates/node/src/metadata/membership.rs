@@ -67,7 +67,7 @@ impl Metadata {
             return Err(MemberError::LastVoter);
         }
         let last = self.keyspaces.has_last_replica_on(node, |node| self.has(node));
-        if base::mutant!(LastCopyLeaves, last, false) {
+        if base::mutant!(LastReplicaHolderRemoved, last, false) {
             return Err(MemberError::LastCopy);
         }
         Ok(())

@@ -126,7 +126,7 @@ impl Metadata {
         let shard = self.keyspaces.shard(group);
         let role = |member: &Member| {
             // A new holder of a shard shows by its log that it has started.
-            let of_shard = base::mutant!(CopyDroppedUnstarted, shard.is_some(), false);
+            let of_shard = base::mutant!(ReplicaDroppedBeforeSuccessor, shard.is_some(), false);
             let started = of_shard || self.incarnations.contains_key(&member.id);
             let holds = shard.is_none_or(|shard| shard.nodes.contains(&member.id));
             let role = match member.learner {
@@ -406,8 +406,8 @@ mod tests {
     /// The planner checks this too, but on metadata that may be stale.
     #[test]
     fn a_member_with_the_last_replica_of_a_shard_is_not_removed() {
-        if std::env::var("TRIMARAN_MUTANT").is_ok_and(|name| name == "LastCopyLeaves") {
-            base::mutant::Mutant::LastCopyLeaves.choose();
+        if std::env::var("TRIMARAN_MUTANT").is_ok_and(|name| name == "LastReplicaHolderRemoved") {
+            base::mutant::Mutant::LastReplicaHolderRemoved.choose();
         }
         let (mut metadata, _) =
             changed((1..=3).map(|id| Change::Join(joiner(id, false))).collect());

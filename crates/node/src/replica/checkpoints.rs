@@ -86,7 +86,7 @@ impl Checkpointer {
         let ahead = state.machine.service().map_or(index, |_| index.next());
         let contents = Contents {
             group: log.sender.group,
-            index: base::mutant!(CheckpointPlaceAhead, index, ahead),
+            index: base::mutant!(CheckpointIndexAhead, index, ahead),
             ballot: state.place.ballot,
             clock: state.clock,
             chunks: Vec::new(),
@@ -188,7 +188,7 @@ impl Checkpointer {
             let heard = turn.connectivity.hears(turn.clock, source);
             // A source sends nothing while its disk hangs, or while it does not hear this node.
             let sends = !turn.stall.has(log.me, source) && coordinator.is_there(turn.now, source);
-            let stays = heard && (source == from || base::mutant!(StalledSourceKept, sends, true));
+            let stays = heard && (source == from || sends);
             fetch.is_over(applied) || !stays && !fetch.is_busy()
         });
         if !useful || !free {

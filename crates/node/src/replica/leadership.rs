@@ -54,8 +54,7 @@ impl LeadershipPolicy {
         let Some(commit) = waits else { return false };
         let (_, since) = *self.commit_since.get_or_insert((commit, turn.now));
         let late = turn.now.since(since) >= log.election_timeout * STALL_ELECTIONS;
-        base::mutant!(StalledLeaderStays, turn.stall.is_stalled() && late, false)
-            && turn.stall.blocking(log.me, log.members()).is_empty()
+        turn.stall.is_stalled() && late && turn.stall.blocking(log.me, log.members()).is_empty()
     }
 
     /// The input for a replica that begins or ceases to defer to another candidate.

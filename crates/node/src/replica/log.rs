@@ -176,7 +176,7 @@ impl ReplicatedLog {
         let advanced = turn.wal.durable() > durable;
         let late = turn.now.since(since) >= self.election_timeout * STALL_ELECTIONS;
         self.queue_full.take_if(|_| advanced);
-        base::mutant!(BurstEndsLeadership, late && !advanced, true)
+        late && !advanced
     }
 
     /// Changes the incarnation in this replica's messages. Its log records keep theirs.

@@ -47,7 +47,8 @@ impl Replica {
         let applied = state.machine.applied();
         // The configuration may name another replica of the same node. This one then has no vote.
         let named = log.members().incarnation(from);
-        let another = base::mutant!(AnotherVotes, named != 0 && incarnation.0 != named, false);
+        let another =
+            base::mutant!(NewReplicaVotesAsOld, named != 0 && incarnation.0 != named, false);
         match message {
             PeerMessage::ProtocolMessage(message) => {
                 if let Some(message) = if another { message.of_another() } else { Some(message) } {

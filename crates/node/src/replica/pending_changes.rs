@@ -33,7 +33,7 @@ pub(super) fn reason_to_reject(
         // The node that reports it dead may be the only one that is cut off from it.
         Change::Leave(node) | Change::Remove { node, dead: true }
             if metadata.keyspaces().has_holder(node)
-                && base::mutant!(CopiesDroppedFirst, is_heard(node), false) =>
+                && base::mutant!(MemberRemovedBeforeDrain, is_heard(node), false) =>
         {
             return Some(NotProposed::AtRisk);
         }

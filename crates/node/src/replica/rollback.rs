@@ -134,7 +134,7 @@ impl Replica {
         peer: NodeId,
         timeline: &Timeline,
     ) -> Option<Rollback> {
-        let found = mutant!(ContradictionIgnored, self.timeline().contradiction(timeline), None);
+        let found = mutant!(DivergenceIgnored, self.timeline().contradiction(timeline), None);
         let Some(index) = found else {
             self.contradicted.remove(&peer);
             return None;

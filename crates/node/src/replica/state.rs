@@ -60,7 +60,7 @@ impl AppliedState {
         clock: u64,
     ) -> GroupMachine {
         let old = base::mutant!(
-            InstallKeepsMachine,
+            InstallKeepsOldState,
             core::mem::replace(&mut self.machine, machine),
             machine
         );
@@ -80,7 +80,7 @@ impl AppliedState {
 
     /// The lowest revision of the users against which a request must have been authorized.
     pub(crate) fn fence(&self) -> u64 {
-        base::mutant!(OldRightsApplied, self.machine.fence(), 0)
+        base::mutant!(RevocationFenceIgnored, self.machine.fence(), 0)
     }
 
     /// Checks a pending read again before this state answers it: the metadata checks its caller, a shard its fence.

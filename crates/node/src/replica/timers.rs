@@ -133,7 +133,7 @@ impl Replica {
         let is_idle =
             |id| id == self.log.me || self.quiescence.has_heard(now, id, position, timeout / 2);
         let all_idle = || self.log.participants().into_iter().all(is_idle);
-        if !self.log.leads() || !base::mutant!(RestsBeforeOthers, all_idle(), true) {
+        if !self.log.leads() || !all_idle() {
             return Activity::Idle;
         }
         self.quiescence.schedule();

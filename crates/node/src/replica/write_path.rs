@@ -129,7 +129,7 @@ impl WritePath {
             Delivery::Perhaps => PeerMessage::Forwarded { call_id, place: None },
             Delivery::Never => match self.propose_forwarded(turn, log, machine, ballot, body) {
                 Ok(place) => base::mutant!(
-                    ProposedAndDenied,
+                    ProposedReportedAsRejected,
                     PeerMessage::Forwarded { call_id, place: Some(place) },
                     PeerMessage::NotProposed { call_id, why: NotProposed::NotLeader }
                 ),

@@ -208,7 +208,7 @@ impl RemoteCalls {
             base::sometimes!(RemoteRequestTwice);
             return Ok(());
         }
-        let meant = base::mutant!(EarlierProcessIgnored, process == self.last.process, true);
+        let meant = base::mutant!(RequestToOldProcessExecuted, process == self.last.process, true);
         if !(is_idempotent(group, &request) || meant && self.taken.take(from, call_id)) {
             // It was answered before, or an earlier process may have executed it.
             let unknown = RemoteAnswer::rejected(RequestError::OutcomeLost);

@@ -56,7 +56,7 @@ impl Compactor {
     pub(crate) fn is_too_large(&self, quota: u64, held: u64, history: u64) -> bool {
         let free = quota.saturating_sub(held.saturating_sub(history));
         let most = (free / 2).max(quota / HISTORY_MIN);
-        self.period.is_some() && base::mutant!(CrowdNotSeen, history > most, false)
+        self.period.is_some() && history > most
     }
 }
 

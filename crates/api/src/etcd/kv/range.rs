@@ -20,7 +20,7 @@ pub fn keys(key: &[u8], range_end: &[u8]) -> KeyRange {
     let start = Bytes::copy_from_slice(key);
     match range_end {
         [] => KeyRange::One(start),
-        NO_END if mutant!(NoEndIsAKey, true, false) => KeyRange::From(start),
+        NO_END if mutant!(OpenRangeEndTakenAsKey, true, false) => KeyRange::From(start),
         end => KeyRange::Span { start, end: Bytes::copy_from_slice(end) },
     }
 }

@@ -179,7 +179,7 @@ impl WatchStream {
                 return self.changes(id, &encoded, header.at(revision));
             }
             WatchEvent::Opened { revision } => {
-                let revision = mutant!(CreatedElsewhere, revision, header.revision);
+                let revision = mutant!(WatchCreatedAtWrongRevision, revision, header.revision);
                 self.opened(id, header.at(revision))
             }
             WatchEvent::Progress { revision, all } => self.progress(id, &all, header.at(revision)),

@@ -183,7 +183,7 @@ impl Planner {
             let stays = |it: &&Replica| it.log.leads() && it.log.members().votes(view.host.own.me);
             let replica = view.host.groups.get(shard.group);
             let replica = base::mutant!(
-                LeavesBeforeOthersKnow,
+                MoveReportedBeforeCommit,
                 replica.filter(stays),
                 replica.filter(|it| it.log.leads())
             );

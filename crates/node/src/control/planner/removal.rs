@@ -103,7 +103,7 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
         return RemovalStep::Propose(Change::Remove { node, dead: false });
     }
     let heard = view.is_reachable(node);
-    if base::mutant!(CopiesDroppedFirst, is_dead(view, node), true) {
+    if base::mutant!(MemberRemovedBeforeDrain, is_dead(view, node), true) {
         let spared = |is_up: &dyn Fn(NodeId) -> bool| {
             keyspaces.shards().all(|shard| has_majority_without(shard, node, is_up))
         };

@@ -100,7 +100,7 @@ impl Keyspaces {
         if id == KeyspaceId::DEFAULT || self.all.contains_key(&id) {
             return Err(KeyspaceError::Exists);
         }
-        let holder = base::mutant!(NameReusedAtOnce, self.tombstones.holder(id), None);
+        let holder = base::mutant!(DeletedNameReusedEarly, self.tombstones.holder(id), None);
         holder.map_or(Ok(id), |node| Err(KeyspaceError::Deleted(node)))
     }
 
@@ -193,7 +193,7 @@ impl Keyspaces {
     /// because the holders that it would drop may be needed.
     pub(super) fn on_settled(&mut self, index: Index, group: GroupId, assigned: Index) {
         if let Some(shard) = self.shard_mut(group)
-            && base::mutant!(SettledByOldWord, shard.assigned == assigned, true)
+            && base::mutant!(StaleReportEndsMove, shard.assigned == assigned, true)
         {
             (shard.moving, shard.settled) = (false, index);
             let nodes = &shard.nodes;

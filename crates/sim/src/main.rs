@@ -1,8 +1,8 @@
 //! Implements `cargo xtask swarm`: runs many simulations, for a duration or a range of seeds.
 
 use sim::Options;
-use sim::draw::{Network, ProtocolKind, Theme};
-use sim::soak::{Soak, progress};
+use sim::params::{Network, ProtocolKind, Theme};
+use sim::swarm::soak::{Soak, progress};
 use sim::swarm::{Ending, swarm_while};
 use std::fs::OpenOptions;
 use std::io::{self, Write};

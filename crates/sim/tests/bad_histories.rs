@@ -19,13 +19,13 @@ use kv::command::{
     LeaseGrant, LeaseStatus, OpReply, Put, Query, RangeQuery, Reply, Txn, TxnOp,
 };
 use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
-use sim::applied_log::AppliedEntry;
-use sim::check::evidence::Evidence;
-use sim::check::lease::ExpiryBounds;
-use sim::check::linear::Housekeeping;
-use sim::check::model::Model;
-use sim::check::replay;
-use sim::history::{At, History, Number, Op, Outcome, WatchHistory, What};
+use sim::record::applied_log::AppliedEntry;
+use sim::check::etcd::evidence::Evidence;
+use sim::check::etcd::lease::ExpiryBounds;
+use sim::check::etcd::linear::Housekeeping;
+use sim::check::etcd::model::Model;
+use sim::check::etcd::replay;
+use sim::record::history::{At, History, Number, Op, Outcome, WatchHistory, What};
 
 fn at(millis: u64) -> At {
     At { time: Time(millis * 1_000_000), order: millis }

@@ -14,10 +14,10 @@ use base::{Index, Revision};
 use core::time::Duration;
 use kv::command::{Command, KeyValue, KvError, OpReply, Query, Reply};
 use node::event::{Answer, Level, RequestError, Response};
-use sim::check::evidence::Evidence;
-use sim::check::replay::Replay;
-use sim::draw::Theme;
-use sim::history::{Op, Outcome, What};
+use sim::check::etcd::evidence::Evidence;
+use sim::check::etcd::replay::Replay;
+use sim::params::Theme;
+use sim::record::history::{Op, Outcome, What};
 use sim::world::Keep;
 use sim::{Options, run};
 use std::io::Write;
@@ -336,7 +336,7 @@ fn stale(it: &mut Evidence, prng: &mut Prng) -> bool {
     true
 }
 
-type Batch = sim::history::Batch;
+type Batch = sim::record::history::Batch;
 
 /// The batches that fit, of all tales that have some behind and before them.
 fn places(it: &Evidence, which: impl Fn(&Batch) -> bool) -> Vec<(usize, usize)> {

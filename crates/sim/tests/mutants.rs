@@ -9,7 +9,7 @@ mod lair;
 
 use base::mutant::Mutant;
 use lair::Lair;
-use sim::shrink::{NotShrunk, shrink};
+use sim::run::shrink::{NotShrunk, shrink};
 use sim::{Options, run};
 use std::io::Write;
 use std::process::Command;

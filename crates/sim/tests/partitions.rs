@@ -2,8 +2,9 @@
 //! `TRIMARAN_SEEDS=from..to` chooses other seeds, `TRIMARAN_PROTOCOL=zab` whom; a
 //! table is printed.
 
-use sim::draw::ProtocolKind;
-use sim::scenario::{self, Scenario};
+use sim::params::ProtocolKind;
+use sim::faults::scenario;
+use sim::faults::scenario::Scenario;
 use sim::{Options, run};
 use std::io::Write;
 use std::ops::Range;

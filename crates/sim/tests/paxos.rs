@@ -2,7 +2,7 @@
 
 use base::check::Mark;
 use sim::Options;
-use sim::draw::ProtocolKind;
+use sim::params::ProtocolKind;
 use sim::swarm::swarm_with;
 
 /// What these seeds must get to, or they prove little.

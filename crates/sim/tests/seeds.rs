@@ -1,8 +1,9 @@
 //! One seed is one world; what once failed passes; and a disk that lies is found out.
 
-use sim::check::Violation;
-use sim::draw::{Network, ProtocolKind, Theme};
-use sim::scenario::{self, Scenario};
+use sim::record::Violation;
+use sim::params::{Network, ProtocolKind, Theme};
+use sim::faults::scenario;
+use sim::faults::scenario::Scenario;
 use sim::{Options, run};
 
 fn trace(seed: u64) -> u64 {

@@ -1,7 +1,7 @@
 //! Hundreds of worlds, each from its seed. `TRIMARAN_SEEDS=from..to` chooses others.
 
 use base::check::Mark;
-use sim::draw::Theme;
+use sim::params::Theme;
 use sim::swarm::swarm_with;
 use sim::{Options, run};
 use std::io::Write;

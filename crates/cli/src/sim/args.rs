@@ -3,9 +3,9 @@
 use crate::args::duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use core::ops::Range;
-use sim::draw::{Network, ProtocolKind, Theme};
-use sim::picture::Window;
-use sim::report::VERSION;
+use sim::params::{Network, ProtocolKind, Theme};
+use sim_view::picture::Window;
+use sim::run::report::VERSION;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -257,7 +257,7 @@ fn window(text: &str) -> Result<Window, String> {
 }
 
 fn nodes(text: &str) -> Result<usize, String> {
-    let sizes = sim::scenario::SIZES;
+    let sizes = sim::faults::scenario::SIZES;
     let number = text.parse().ok().filter(|number| sizes.contains(number));
     number.ok_or_else(|| "a cluster has 1 to 7 nodes".into())
 }

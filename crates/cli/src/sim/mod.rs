@@ -10,11 +10,13 @@ use args::{Protocols, ReplayArgs, RunArgs, ShrinkArgs, SimArgs, SimVerb, WorldAr
 use clap::Parser;
 use progress::{CpuTimer, Ticker};
 use sim::Options;
-use sim::draw::{Network, ProtocolKind, Theme};
-use sim::picture::{self, Window};
-use sim::report::Report;
-use sim::scenario::{self, Scenario};
-use sim::side_by_side::side_by_side;
+use sim::params::{Network, ProtocolKind, Theme};
+use sim_view::picture;
+use sim_view::picture::Window;
+use sim::run::report::Report;
+use sim::faults::scenario;
+use sim::faults::scenario::Scenario;
+use sim_view::side_by_side::side_by_side;
 use sim::world::Keep;
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -91,7 +93,7 @@ fn one(args: &RunArgs) -> Result<(), Failure> {
     draw(html, || picture::html(&report, window))?;
     draw(svg, || picture::svg(slice::from_ref(&report), window))?;
     if args.json {
-        print(&spent.add_to(sim::json::report(&report)).to_string())?;
+        print(&spent.add_to(sim_view::json::report(&report)).to_string())?;
     } else {
         print(&report.to_string())?;
         note!("{spent}");
@@ -114,7 +116,7 @@ fn several(args: &RunArgs) -> Result<(), Failure> {
     draw(html, || picture::html_side_by_side(&side_by_side, window))?;
     draw(svg, || picture::svg(&side_by_side.reports, window))?;
     if args.json {
-        print(&spent.add_to(sim::json::side_by_side(&side_by_side)).to_string())?;
+        print(&spent.add_to(sim_view::json::side_by_side(&side_by_side)).to_string())?;
     } else {
         print(&side_by_side.to_string())?;
         note!("{spent}");
@@ -133,7 +135,7 @@ fn many(args: &RunArgs) -> Result<(), Failure> {
     ticker.end();
     let spent = timer.spent(&report.counts);
     if args.json {
-        print(&spent.add_to(sim::json::swarm(&report)).to_string())?;
+        print(&spent.add_to(sim_view::json::swarm(&report)).to_string())?;
     } else {
         print(&report.to_string())?;
         note!("{spent}");
@@ -158,7 +160,7 @@ fn shrink(args: &ShrinkArgs) -> Result<(), Failure> {
     let options = options(args.seed, None, &args.world, Keep::default())?;
     let html = args.html.as_deref().map(open).transpose()?;
     let ticker = Ticker::new();
-    let shrunk = sim::shrink::shrink(&options, args.runs, &mut |runs, left| {
+    let shrunk = sim::run::shrink::shrink(&options, args.runs, &mut |runs, left| {
         ticker.show(|| format!("{runs} runs, {left} steps left"));
     });
     ticker.end();

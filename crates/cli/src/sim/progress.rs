@@ -3,7 +3,7 @@
 use crate::output;
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
-use sim::counts::Counts;
+use sim::record::counts::Counts;
 use sim::swarm::Progress;
 use std::fmt;
 use std::io::IsTerminal;
@@ -56,7 +56,7 @@ impl Spent {
             "ok_per_cpu_second": rate(self.ok),
             "steps_per_cpu_second": rate(self.steps),
         });
-        sim::json::with(report, spent)
+        sim_view::json::with(report, spent)
     }
 }
 

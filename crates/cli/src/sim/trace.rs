@@ -1,13 +1,14 @@
 //! Formats a simulation run as a chronological trace.
 
-use sim::history::name;
-use sim::recording::{Kind, Shot, words};
-use sim::report::Report;
+use sim::record::name;
+use sim::record::timeline::{Kind, Shot};
+use sim_view::words;
+use sim::run::report::Report;
 
 /// Everything that can be seen, a line each; without `all`, the keyspace alone
 /// and no heartbeats and no syncs.
 pub(super) fn render(report: &Report, all: bool) -> String {
-    let mut lines = vec![format!("seed {} of trimaran {}", report.seed, sim::report::VERSION)];
+    let mut lines = vec![format!("seed {} of trimaran {}", report.seed, sim::run::report::VERSION)];
     lines.push(report.draw.to_string());
     let wanted =
         |shot: &&Shot| all || shot.is_ours() && !matches!(shot.kind, Kind::Heartbeat | Kind::Sync);

@@ -1,7 +1,7 @@
 //! Checks that a deleted keyspace leaves nothing behind, and is empty when re-created under the same name.
 
-use super::Violation;
-use crate::history::name;
+use crate::record::Violation;
+use crate::record::name;
 use base::GroupId;
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Checks liveness: the cluster must recover in bounded time after all faults are healed.
 
-use super::Violation;
-use crate::history::name;
+use crate::record::Violation;
+use crate::record::name;
 use base::{GroupId, Index};
 use core::fmt;
 use core::time::Duration;

@@ -1,28 +1,15 @@
 //! The correctness checkers, one module per property. Each is first tested against bad histories.
 
 pub mod agree;
-pub mod backup;
-pub mod clock;
-pub mod copies;
 pub mod deleted;
 pub mod durable;
-pub mod ephemeral;
-pub mod evidence;
-#[cfg(test)]
-pub(crate) mod fixtures;
-pub mod lease;
-pub mod linear;
 pub mod live;
-pub mod model;
-pub mod numbers;
-pub mod order;
 pub mod progress;
-pub mod refused;
 pub mod register;
-pub mod replay;
 pub mod retransmission;
-pub mod rights;
-pub mod watch;
+pub mod replicas;
+pub mod permissions;
+pub mod etcd;
 
 use core::fmt;
 
@@ -37,7 +24,7 @@ pub struct Violation {
 
 impl Violation {
     pub(crate) fn new(checker: &'static str, what: String) -> Self {
-        Self { checker, what: crate::trace::brief(&what) }
+        Self { checker, what: crate::record::trace::brief(&what) }
     }
 }
 

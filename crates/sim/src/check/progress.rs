@@ -1,11 +1,11 @@
 //! Checks progress during faults. While a quorum is healthy and fully connected, it must elect a leader and commit
 //! writes within a bound derived from disk and network latency.
 
-use super::Violation;
-use crate::draw::ProgressDeadlines;
-use crate::draw::quorums::voter;
-use crate::history::name;
-use crate::net::Links;
+use crate::record::Violation;
+use crate::params::ProgressDeadlines;
+use crate::params::quorums::voter;
+use crate::record::name;
+use crate::hardware::net::Links;
 use base::{Index, Time};
 use consensus::quorum::{Quorum, Voters};
 use core::time::Duration;

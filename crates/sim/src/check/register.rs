@@ -5,7 +5,7 @@
 //! linearizability", 2017): call by call as they end, with all the states that
 //! are possible then.
 
-use crate::history::At;
+use crate::record::history::At;
 use std::collections::BTreeSet;
 
 /// The search gives up above this many states.

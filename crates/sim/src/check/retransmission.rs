@@ -1,8 +1,8 @@
 //! Checks for needless retransmission. A live connection delivers everything, so resending an entry wastes bandwidth
 //! and delays new entries on a slow link.
 
-use super::Violation;
-use crate::history::name;
+use crate::record::Violation;
+use crate::record::name;
 use base::{GroupId, Index};
 use bytes::Bytes;
 use consensus::entry::Entry;

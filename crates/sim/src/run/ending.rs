@@ -1,18 +1,21 @@
 //! Runs the phase after healing: nodes must converge, serve requests and pass all checkers.
 
 use super::Simulation;
-use crate::check::evidence::Evidence;
-use crate::check::lease::{self, ExpiryBounds};
-use crate::check::linear::Housekeeping;
+use crate::check::etcd::evidence::Evidence;
+use crate::check::etcd::lease;
+use crate::check::etcd::lease::ExpiryBounds;
+use crate::check::etcd::linear::Housekeeping;
 use crate::check::live::{self, Healed, RecoveryTimes};
-use crate::check::replay::Replay;
-use crate::churn::{self, Churn};
-use crate::client_model::TTL_S_MAX;
-use crate::draw::Draw;
-use crate::history::Outcome;
-use crate::members;
-use crate::rights;
-use crate::shards::{self, ShardWorkload};
+use crate::check::etcd::replay::Replay;
+use crate::workload::churn;
+use crate::workload::churn::Churn;
+use crate::workload::etcd::client_model::TTL_S_MAX;
+use crate::params::Draw;
+use crate::record::history::Outcome;
+use crate::workload::members;
+use crate::workload::permissions as rights;
+use crate::workload::shards;
+use crate::workload::shards::ShardWorkload;
 use crate::world::Timer;
 use base::{GroupId, Index, RequestId, Revision, Time};
 use core::time::Duration;

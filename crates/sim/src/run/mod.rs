@@ -1,27 +1,29 @@
 //! Runs one seed: injects faults, heals them, requires recovery, then runs the checkers.
 
 mod ending;
+pub mod report;
+pub mod shrink;
 
-use crate::caller::SimClients;
-use crate::chaos::Chaos;
-use crate::check::Violation;
-use crate::check::evidence::Evidence;
+use crate::workload::etcd::clients::SimClients;
+use crate::faults::random::Chaos;
+use crate::record::Violation;
+use crate::check::etcd::evidence::Evidence;
 use crate::check::live::RecoveryTimes;
 use crate::check::progress::Monitor;
-use crate::churn::Churn;
-use crate::counts::OPERATIONS_LEAST;
-use crate::draw::{Draw, Network, ProtocolKind, Theme};
-use crate::history::{History, Op};
-use crate::members::MembershipWorkload;
-use crate::operator::Operator;
-use crate::report::{Marks, Report, VERSION};
-use crate::rights::RightsWorkload;
-use crate::runner::ScenarioRunner;
-use crate::scenario::Scenario;
-use crate::script::{ScriptAction, Step};
-use crate::settle::Settle;
-use crate::shards::ShardWorkload;
-use crate::watcher::Watchers;
+use crate::workload::churn::Churn;
+use crate::record::counts::OPERATIONS_LEAST;
+use crate::params::{Draw, Network, ProtocolKind, Theme};
+use crate::record::history::{History, Op};
+use crate::workload::members::MembershipWorkload;
+use crate::workload::operator::Operator;
+use crate::run::report::{Marks, Report, VERSION};
+use crate::workload::permissions::RightsWorkload;
+use crate::faults::scenario_runner::ScenarioRunner;
+use crate::faults::scenario::Scenario;
+use crate::world::script::{ScriptAction, Step};
+use crate::workload::etcd::settle::Settle;
+use crate::workload::shards::ShardWorkload;
+use crate::workload::etcd::watchers::Watchers;
 use crate::world::{Keep, Observed, Timer, World};
 use base::prng::Prng;
 use base::{RequestId, Time};

@@ -1,10 +1,10 @@
 //! Drives the simulated TCP connections: dialling, failure, stalls and replacement.
 
 use super::{World, WorldEvent};
-use crate::net::FrameRoute;
-use crate::recording::FrameEvents;
-use crate::script::{Intervention, ScriptAction};
-use crate::tcp::{ConnectionKey, NotifiedEnds, QueueEvent, SendResult, Tcp, TcpEvent, TcpFrame};
+use crate::hardware::net::FrameRoute;
+use crate::record::timeline::FrameEvents;
+use crate::world::script::{Intervention, ScriptAction};
+use crate::hardware::tcp::{ConnectionKey, NotifiedEnds, QueueEvent, SendResult, Tcp, TcpEvent, TcpFrame};
 use base::Time;
 use base::checksum::crc32c;
 use bytes::Bytes;

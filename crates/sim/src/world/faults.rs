@@ -1,15 +1,15 @@
 //! Applies faults to the world and heals them.
 
 use super::{Observed, World, WorldEvent};
-use crate::check::Violation;
-use crate::disk::{Crash, DiskFault, Moment};
-use crate::draw::quorums::voter;
-use crate::history::name;
-use crate::host::{Host, StartError};
-use crate::net::{Cut, FrameRoute};
-use crate::recording::{Kind, Shot};
-use crate::rot::Rot;
-use crate::script::{Intervention, ScriptAction};
+use crate::record::Violation;
+use crate::hardware::disk::{Crash, DiskFault, Moment};
+use crate::params::quorums::voter;
+use crate::record::name;
+use crate::hardware::host::{Host, StartError};
+use crate::hardware::net::{Cut, FrameRoute};
+use crate::record::timeline::{Kind, Shot};
+use crate::hardware::corruption::Rot;
+use crate::world::script::{Intervention, ScriptAction};
 use base::{NodeId, Time};
 use consensus::quorum::Quorum;
 use core::time::Duration;

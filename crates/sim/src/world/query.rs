@@ -1,14 +1,14 @@
 //! Read-only queries of the world's state.
 
 use super::World;
-use crate::applied_log::AppliedLog;
-use crate::check::deleted::StoredGroups;
+use crate::record::applied_log::AppliedLog;
+use crate::hardware::disk::StoredGroups;
 use crate::check::progress::ClusterSample;
-use crate::draw::ProgressDeadlines;
-use crate::history::name;
-use crate::host::{Host, local};
-use crate::net::Links;
-use crate::tcp::ConnectionKey;
+use crate::params::ProgressDeadlines;
+use crate::record::name;
+use crate::hardware::host::{Host, local};
+use crate::hardware::net::Links;
+use crate::hardware::tcp::ConnectionKey;
 use base::{GroupId, Index, NodeId, Time};
 use core::time::Duration;
 use node::event::Class;

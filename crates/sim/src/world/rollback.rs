@@ -1,11 +1,11 @@
 //! Puts an older copy of a node's disk back, where the system promises to survive that.
 
 use super::World;
-use crate::check::Violation;
-use crate::disk::Crash;
-use crate::history::name;
-use crate::recording::Kind;
-use crate::script::{Intervention, ScriptAction};
+use crate::record::Violation;
+use crate::hardware::disk::Crash;
+use crate::record::name;
+use crate::record::timeline::Kind;
+use crate::world::script::{Intervention, ScriptAction};
 use base::GroupId;
 use consensus::contract::Status;
 

@@ -1,12 +1,12 @@
 //! Runs the turns of simulated nodes: delivers events to lanes and performs their actions.
 
 use super::{DiskIssuer, DiskOutcome, Observed, World, WorldEvent};
-use crate::check::Violation;
-use crate::disk::{Moment, PendingDiskOp, SimDisk};
-use crate::history::name;
-use crate::host::{local, to_world_time};
-use crate::net::FrameRoute;
-use crate::recording::{FrameEvents, Kind, Shot};
+use crate::record::Violation;
+use crate::hardware::disk::{Moment, PendingDiskOp, SimDisk};
+use crate::record::name;
+use crate::hardware::host::{local, to_world_time};
+use crate::hardware::net::FrameRoute;
+use crate::record::timeline::{FrameEvents, Kind, Shot};
 use base::checksum::{crc32c, hash64};
 use base::{GroupId, Index, NodeId, Time};
 use bytes::Bytes;

@@ -2,8 +2,9 @@
 
 use core::fmt;
 use sim::Options;
-use sim::draw::{Network, ProtocolKind, Theme};
-use sim::scenario::{self, Scenario};
+use sim::params::{Network, ProtocolKind, Theme};
+use sim::faults::scenario;
+use sim::faults::scenario::Scenario;
 
 /// Seeds that a bug may survive in each kind of world.
 const SEEDS: u64 = 300;

@@ -1,0 +1,211 @@
+//! Computes cost and latency statistics from the recording of a run.
+
+use sim::record::timeline::{Kind, Leadership, Shot, leaderships};
+use base::Time;
+
+use core::time::Duration;
+use serde_json::{Value, json};
+
+/// The keyspace's figures up to a moment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Figures {
+    /// Writes that were acknowledged.
+    pub writes: u64,
+    /// Messages about the keyspace between nodes.
+    pub messages: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// Writes of all nodes' logs to their disks, each with its sync.
+    pub syncs: u64,
+    /// The median time of a write.
+    pub write: Option<Duration>,
+    /// Round trips between nodes that a write at its leader waits for.
+    pub trips: Option<u64>,
+    /// When there was a leader for the first time.
+    pub first: Option<Duration>,
+    /// The total time without a leader after that.
+    pub leaderless: Duration,
+    /// The longest time from a crash, a pause or a cut to the first answer to a write
+    /// that was asked for after it.
+    pub silent: Option<Duration>,
+}
+
+impl Figures {
+    /// The figures of a recording up to `until`.
+    #[must_use]
+    pub fn of(recording: &[Shot], until: Time) -> Self {
+        let seen =
+            recording.get(..recording.partition_point(|it| it.at < until)).unwrap_or_default();
+        let count =
+            |wanted: &dyn Fn(&Shot) -> bool| seen.iter().filter(|it| wanted(it)).count() as u64;
+        let messages = |it: &Shot| it.kind < Kind::Lead && it.group.is_some() && it.is_ours();
+        let sent = seen.iter().filter(|it| messages(it));
+        let leads = leaderships(recording);
+        // Reads make no entries, so they are in no write's way.
+        let is_read = |it: &Shot| !it.wrote && !it.lost;
+        let calls = seen.iter().filter(|it| it.kind == Kind::Call && !is_read(it));
+        let calls: Vec<&Shot> = calls.collect();
+        let writes = calls.iter().filter(|it| it.wrote);
+        let took = writes.clone().filter_map(|it| Some(it.end?.since(it.at)));
+        let alone = writes.filter(|it| is_alone(it, &calls) && leads_at(&leads, it));
+        Self {
+            writes: count(&|it| it.wrote),
+            messages: count(&messages),
+            bytes: sent.map(|it| it.bytes as u64).sum(),
+            syncs: count(&|it| it.kind == Kind::Sync),
+            write: median(took.collect()),
+            trips: median(alone.map(|it| trips(it, seen)).collect()),
+            first: leads.first().map(|it| it.from.since(Time::ZERO)),
+            leaderless: leaderless(&leads, until),
+            silent: seen.iter().filter_map(|it| silence(it, recording)).max(),
+        }
+    }
+
+    /// Each figure with its name, for people.
+    #[must_use]
+    pub fn rows(&self) -> Vec<(&'static str, String)> {
+        let maybe = |time: Option<Duration>| time.map_or_else(|| "-".into(), ms);
+        vec![
+            ("writes acknowledged", self.writes.to_string()),
+            ("messages between nodes", self.messages.to_string()),
+            ("their bytes", self.bytes.to_string()),
+            ("disk syncs", self.syncs.to_string()),
+            ("a write takes (median)", maybe(self.write)),
+            ("round trips of a write", self.trips.map_or_else(|| "-".into(), |it| it.to_string())),
+            ("first leader after", maybe(self.first)),
+            ("later without a leader", ms(self.leaderless)),
+            ("without writes after a fault", maybe(self.silent)),
+        ]
+    }
+
+    /// For other programs; times are microseconds.
+    #[must_use]
+    pub fn json(&self) -> Value {
+        let us = |time: Duration| time.as_micros() as u64;
+        json!({
+            "writes": self.writes,
+            "messages": self.messages,
+            "bytes": self.bytes,
+            "syncs": self.syncs,
+            "write_us": self.write.map(us),
+            "round_trips": self.trips,
+            "first_leader_us": self.first.map(us),
+            "leaderless_us": us(self.leaderless),
+            "without_writes_us": self.silent.map(us),
+        })
+    }
+}
+
+fn ms(time: Duration) -> String {
+    format!("{:.1} ms", time.as_secs_f64() * 1e3)
+}
+
+fn median<T: Ord + Copy>(mut all: Vec<T>) -> Option<T> {
+    all.sort_unstable();
+    all.get(all.len() / 2).copied()
+}
+
+/// Whether nothing else was to be written meanwhile.
+fn is_alone(call: &Shot, calls: &[&Shot]) -> bool {
+    let end = |it: &Shot| it.end.unwrap_or(Time(u64::MAX));
+    calls.iter().filter(|it| it.at <= end(call) && end(it) >= call.at).count() == 1
+}
+
+fn leads_at(leads: &[Leadership], call: &Shot) -> bool {
+    let end = call.end.unwrap_or(call.at);
+    let mut here = leads.iter().filter(|it| Some(it.node) == call.node);
+    here.any(|it| it.from <= call.at && it.to.is_none_or(|to| to >= end))
+}
+
+/// Counts round trips by walking back from the response, from each message to the last one that its sender had
+/// received.
+fn trips(call: &Shot, recording: &[Shot]) -> u64 {
+    let begin = recording.partition_point(|it| it.at < call.at);
+    let later = recording.get(begin..).unwrap_or_default();
+    let (mut node, mut time, mut messages) = (call.node, call.end.unwrap_or(call.at), 0_u64);
+    let before = |node: Option<usize>, time: Time| {
+        let came = later
+            .iter()
+            .take_while(|it| it.at <= time)
+            .filter(|it| it.kind == Kind::Append && it.is_ours() && it.to == node && !it.lost);
+        came.filter(|it| it.end.is_some_and(|end| end <= time)).max_by_key(|it| it.end)
+    };
+    while let Some(message) = before(node, time) {
+        (node, time, messages) = (message.node, message.at, messages + 1);
+    }
+    messages.div_ceil(2)
+}
+
+/// The time without a leader between the first election and `until`.
+fn leaderless(leads: &[Leadership], until: Time) -> Duration {
+    let mut led = leads.first().map_or(until, |it| it.from);
+    let mut total = Duration::ZERO;
+    for lead in leads.iter().filter(|it| it.from < until) {
+        total += lead.from.since(led.min(lead.from));
+        led = led.max(lead.to.unwrap_or(until));
+    }
+    total + until.since(led.min(until))
+}
+
+/// How long it takes from a fault to the first answer to a write that was asked for later.
+fn silence(fault: &Shot, recording: &[Shot]) -> Option<Duration> {
+    let struck = matches!(fault.kind, Kind::Crash | Kind::Power | Kind::Pause | Kind::Cut);
+    fault.node.filter(|_| struck)?;
+    let later = recording.get(recording.partition_point(|it| it.at < fault.at)..)?;
+    let first = later.iter().filter(|it| it.wrote).filter_map(|it| it.end).min();
+    Some(first?.since(fault.at))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shot(kind: Kind, at: u64, node: usize) -> Shot {
+        Shot::new(kind, Time(at), Some(node), String::new())
+    }
+
+    fn message(at: u64, end: u64, (from, to): (usize, usize)) -> Shot {
+        let group = Some(base::GroupId::DEFAULT);
+        let end = Some(Time(end));
+        Shot { to: Some(to), end, group, bytes: 10, ..shot(Kind::Append, at, from) }
+    }
+
+    fn write(at: u64, end: u64, node: usize) -> Shot {
+        Shot { end: Some(Time(end)), wrote: true, ..shot(Kind::Call, at, node) }
+    }
+
+    #[test]
+    fn a_write_waits_for_who_completes_the_majority_and_for_nobody_else() {
+        let recording = [
+            shot(Kind::Lead, 1, 0),
+            message(5, 12, (0, 1)), // was under way before
+            write(10, 30, 0),
+            message(11, 20, (0, 1)),
+            message(11, 40, (0, 2)),
+            message(22, 29, (1, 0)),
+            message(31, 35, (0, 1)),
+        ];
+        let figures = Figures::of(&recording, Time(100));
+        assert_eq!((figures.trips, figures.writes), (Some(1), 1));
+        assert_eq!((figures.messages, figures.bytes), (5, 50));
+        assert_eq!(Figures::of(&recording, Time(10)).messages, 1);
+    }
+
+    #[test]
+    fn time_without_a_leader_and_without_writes() {
+        let recording = [
+            shot(Kind::Lead, 10, 0),
+            shot(Kind::Crash, 20, 0),
+            write(15, 24, 1), // asked for before: the answer was under way
+            write(25, 60, 1),
+            shot(Kind::Lead, 50, 1),
+        ];
+        let mut recording = recording.to_vec();
+        recording.sort_by_key(|it| it.at);
+        let figures = Figures::of(&recording, Time(100));
+        assert_eq!(figures.first, Some(Duration::from_nanos(10)));
+        assert_eq!(figures.leaderless, Duration::from_nanos(30));
+        assert_eq!(figures.silent, Some(Duration::from_nanos(40)));
+        assert_eq!(Figures::of(&[], Time(100)), Figures::default());
+    }
+}

@@ -1,0 +1,93 @@
+//! Formats reports as JSON. Callers may add their own fields.
+
+use sim::record::Violation;
+use sim::record::counts::Counts;
+use sim::run::report::{Marks, Report, VERSION};
+use crate::side_by_side::SideBySide;
+use sim::swarm::SwarmReport;
+use serde_json::{Map, Value, json};
+
+/// The report of one seed.
+#[must_use]
+pub fn report(report: &Report) -> Value {
+    let rest = json!({
+        "seed": report.seed,
+        "trace": format!("{:016x}", report.trace),
+        "passed": report.passed(),
+        "violations": violations(&report.violations),
+    });
+    object(rest, &report.counts, &report.marks)
+}
+
+/// The reports of one seed under several protocols.
+#[must_use]
+pub fn side_by_side(side_by_side: &SideBySide) -> Value {
+    let sides = side_by_side.reports.iter().zip(side_by_side.figures()).map(|(side, figures)| {
+        let protocol = side.draw.protocol.name();
+        json!({ "protocol": protocol, "figures": figures.json(), "report": report(side) })
+    });
+    json!({
+        "version": VERSION,
+        "passed": side_by_side.passed(),
+        "figures_until_us": side_by_side.until.as_micros() as u64,
+        "protocols": sides.collect::<Vec<_>>(),
+    })
+}
+
+/// The report of a swarm.
+#[must_use]
+pub fn swarm(report: &SwarmReport) -> Value {
+    let failed = report.failed.iter();
+    let failed =
+        failed.map(|(seed, found)| json!({ "seed": seed, "violations": violations(found) }));
+    let rest = json!({
+        "from": report.seeds.start,
+        "to": report.seeds.end,
+        "trace": format!("{:016x}", report.trace),
+        "passed": report.passed(),
+        "canary": report.canary.caught(),
+        "failed": failed.collect::<Vec<_>>(),
+    });
+    object(rest, &report.counts, &report.marks)
+}
+
+/// A report with more fields.
+#[must_use]
+pub fn with(report: Value, more: Value) -> Value {
+    match (report, more) {
+        (Value::Object(mut report), Value::Object(more)) => {
+            report.extend(more);
+            report.into()
+        }
+        (report, _) => report,
+    }
+}
+
+/// Adds the fields that single runs and swarms share.
+fn object(object: Value, counts: &Counts, marks: &Marks) -> Value {
+    let counted = counts.all().into_iter().map(|(name, count)| (name.to_owned(), json!(count)));
+    let reached =
+        marks.reached().into_iter().map(|(mark, count)| (format!("{mark:?}"), json!(count)));
+    let never = marks.never().into_iter().map(|mark| format!("{mark:?}"));
+    with(
+        object,
+        json!({
+            "version": VERSION,
+            "operations": counts.operations(),
+            "faults": counts.faults(),
+            "counts": counted.collect::<Map<_, _>>(),
+            "reached": reached.collect::<Map<_, _>>(),
+            "never_reached": never.collect::<Vec<_>>(),
+        }),
+    )
+}
+
+fn violations(violations: &[Violation]) -> Vec<String> {
+    violations.iter().map(ToString::to_string).collect()
+}
+
+/// Quotes a JSON string so that it is safe to embed in HTML.
+#[must_use]
+pub fn quoted(text: &str) -> String {
+    Value::from(text).to_string().replace('<', "\\u003c")
+}

@@ -1,0 +1,274 @@
+//! Renders a run as a self-contained HTML page or a static SVG.
+
+mod comparison;
+mod svg;
+mod window;
+
+use crate::json::quoted;
+use crate::words;
+use crate::words::GLOSSARY;
+use sim::record::timeline::{Kind, Shot};
+use sim::run::report::{Report, VERSION};
+use crate::side_by_side::SideBySide;
+use base::Time;
+use consensus::kind::ProtocolKind;
+use core::fmt::Write;
+use core::slice;
+pub use svg::svg;
+pub use window::Window;
+use window::escaped;
+
+/// The most events on a page: more would make it slow to open.
+const SHOTS_MAX: usize = 30_000;
+
+/// What is left out first if there are too many.
+const DISPENSABLE: &[Kind] = &[Kind::Heartbeat, Kind::Sync, Kind::Forward, Kind::Read];
+
+/// The page of a run whose recording was kept. It loads nothing from anywhere.
+#[must_use]
+pub fn html(report: &Report, window: Window) -> String {
+    page(slice::from_ref(report), &report.draw.to_string(), "", window)
+}
+
+/// One page for all: a band for each protocol, on one axis of time.
+#[must_use]
+pub fn html_side_by_side(side_by_side: &SideBySide, window: Window) -> String {
+    page(&side_by_side.reports, &side_by_side.draw(), &comparison::tables(side_by_side), window)
+}
+
+fn page(reports: &[Report], draw: &str, beside: &str, window: Window) -> String {
+    let protocols: Vec<ProtocolKind> = reports.iter().map(|it| it.draw.protocol).collect();
+    let each = |word: &dyn Fn(ProtocolKind) -> &'static str| {
+        let all: Vec<&str> = protocols.iter().map(|it| word(*it)).collect();
+        match all.split_last() {
+            Some((last, [])) => (*last).to_owned(),
+            Some((last, others)) => format!("{} or {last}", others.join(", ")),
+            None => String::new(),
+        }
+    };
+    let text = |kind: Kind| each(&|protocol| words::kind(kind, Some(protocol)));
+    let papers = protocols.iter().map(|it| format!("<li>{}</li>", escaped(words::paper(*it))));
+    let seed = reports.first().map_or(0, |it| it.seed);
+    let under = if reports.len() > 1 { " under each protocol" } else { "" };
+    let title = format!("trimaran sim: seed {seed} of version {VERSION}{under}");
+    let passed = if reports.iter().all(Report::passed) { "yes" } else { "no" };
+    let mut page = include_str!("page.html").to_owned();
+    for (place, text) in [
+        ("{{TITLE}}", escaped(&title).as_str()),
+        ("{{PASSED}}", passed),
+        ("{{VERDICT}}", &escaped(&result(reports))),
+        ("{{DRAW}}", &escaped(draw)),
+        ("{{TERM}}", &each(&words::term)),
+        ("{{CLAIM}}", &text(Kind::Vote)),
+        ("{{CARRY}}", &text(Kind::Append)),
+        ("{{PAPER}}", &papers.collect::<Vec<_>>().join("\n")),
+        ("{{BESIDE}}", beside),
+        ("{{CSS}}", include_str!("page.css").trim()),
+        ("{{JS}}", include_str!("page.js").trim()),
+        ("{{DATA}}", &data(reports, window)),
+    ] {
+        page = page.replace(place, text);
+    }
+    page
+}
+
+fn result(reports: &[Report]) -> String {
+    let mut lines = Vec::new();
+    for report in reports {
+        let whose = match reports {
+            [_] => String::new(),
+            _ => format!("{}: ", words::title(report.draw.protocol)),
+        };
+        lines.extend(report.violations.iter().map(|it| format!("{whose}{it}")));
+    }
+    if lines.is_empty() { "Every promise was kept.".into() } else { lines.join("\n") }
+}
+
+/// The events that fit on a page, and a note about the omitted ones.
+fn cut(recording: &[Shot], most: usize) -> (Vec<&Shot>, Option<String>) {
+    let mut shots: Vec<&Shot> = recording.iter().collect();
+    let mut left = Vec::new();
+    for kind in DISPENSABLE {
+        if shots.len() > most {
+            shots.retain(|shot| shot.kind != *kind);
+            left.push(format!("all {}", kind.word()));
+        }
+    }
+    if let Some(shot) = shots.get(most) {
+        left.push(format!("everything after {}", shot.at));
+        shots.truncate(most);
+    }
+    let note = || {
+        let (all, left) = (recording.len(), left.join(", "));
+        format!("This run has {all} events, too many for a page. Left out: {left}.")
+    };
+    let note = (!left.is_empty()).then(note);
+    (shots, note)
+}
+
+fn data(reports: &[Report], window: Window) -> String {
+    let (mut shots, mut left) = (Vec::new(), Vec::new());
+    for (band, report) in reports.iter().enumerate() {
+        let (kept, cut) = cut(&report.recording, SHOTS_MAX / reports.len());
+        shots.extend(kept.into_iter().map(|shot| (band, shot)));
+        let name = words::title(report.draw.protocol);
+        left.extend(cut.map(|it| if reports.len() > 1 { format!("{name}: {it}") } else { it }));
+    }
+    shots.sort_by_key(|(_, shot)| shot.at);
+    let end = shots.iter().map(|(_, shot)| shot.end.unwrap_or(shot.at).max(shot.at)).max();
+    let nodes = reports.first().map_or(0, |it| it.draw.nodes);
+    let mut json = format!(
+        "{{\"nodes\":{nodes},\"end\":{},\"view\":[{},{}],\"left\":{},{},\"shots\":[",
+        micros(end.unwrap_or_default()),
+        micros(window.from),
+        micros(window.to),
+        if left.is_empty() { "null".into() } else { quoted(&left.join(" ")) },
+        names(reports)
+    );
+    for (number, (band, shot)) in shots.into_iter().enumerate() {
+        let comma = if number > 0 { ",\n" } else { "\n" };
+        let place = |node: Option<usize>| {
+            node.map_or_else(|| "-1".into(), |it| (band * nodes + it).to_string())
+        };
+        // Writing into a string cannot fail.
+        let _ = write!(
+            json,
+            "{comma}[{},{},{},{},{},{},{},{},{},{band}]",
+            shot.kind as usize,
+            micros(shot.at),
+            shot.end.map_or_else(|| "-1".into(), |end| micros(end).to_string()),
+            u8::from(shot.lost),
+            place(shot.node),
+            place(shot.to),
+            shot.group.map_or_else(|| "-1".into(), |group| group.0.to_string()),
+            shot.term,
+            quoted(&shot.content)
+        );
+    }
+    json.push_str("]}");
+    json
+}
+
+/// What kinds, protocols and the messages that match each other are called.
+fn names(reports: &[Report]) -> String {
+    let list = |all: Vec<String>| format!("[{}]", all.join(","));
+    let one = match reports {
+        [report] => Some(report.draw.protocol),
+        _ => None,
+    };
+    let kinds = Kind::ALL.iter().map(|kind| quoted(kind.word())).collect();
+    let names = Kind::ALL.iter().map(|kind| quoted(words::kind(*kind, one))).collect();
+    let band = |report: &Report| {
+        let protocol = report.draw.protocol;
+        let (title, term) = (quoted(words::title(protocol)), quoted(words::term(protocol)));
+        format!("{{\"title\":{title},\"term\":{term}}}")
+    };
+    let row = |row: &words::Row| {
+        let side = |report: &Report| {
+            list(row.of(report.draw.protocol).0.iter().map(|it| quoted(it)).collect())
+        };
+        list(reports.iter().map(side).collect())
+    };
+    format!(
+        "\"kinds\":{},\"names\":{},\"bands\":{},\"glossary\":{}",
+        list(kinds),
+        list(names),
+        list(reports.iter().map(band).collect()),
+        list(GLOSSARY.iter().map(row).collect())
+    )
+}
+
+const fn micros(time: Time) -> u64 {
+    time.0 / 1_000
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sim::run::{Options, run};
+    use crate::side_by_side::side_by_side;
+    use sim::world::Keep;
+    use core::time::Duration;
+
+    fn report() -> Report {
+        let keep = Keep { recording: true, ..Keep::default() };
+        let time = Some(Duration::from_millis(600));
+        run(Options { seed: 7, time, keep, ..Options::default() })
+    }
+
+    #[test]
+    fn a_page_holds_all_it_needs() {
+        let report = report();
+        let page = html(&report, Window::first_election(&report));
+        for wanted in ["seed 7 of version ", "RequestVote", "leads term", "\"nodes\":"] {
+            assert!(page.contains(wanted), "{wanted}");
+        }
+        for unwanted in ["http://", "https://", "src=", "@import", "{{", "url("] {
+            let found = page.find(unwanted).and_then(|at| page.get(at..at + 60));
+            assert_eq!(found, None, "a page loads nothing");
+        }
+    }
+
+    #[test]
+    fn a_page_of_several_has_a_band_for_each_and_words_that_match() {
+        let time = Some(Duration::from_millis(600));
+        let side_by_side =
+            side_by_side(&Options { seed: 7, time, ..Options::default() }, ProtocolKind::ALL);
+        let page = html_side_by_side(&side_by_side, Window::first_elections(&side_by_side.reports));
+        for wanted in [
+            "named by its term, ballot or epoch",
+            "\"bands\":[{\"title\":\"Raft\",\"term\":\"term\"},{\"title\":\"Multi-Paxos\"",
+            "[[\"RequestVote\"],[\"prepare\"],[\"NEWEPOCH\"]]",
+            "<th>messages between nodes</th>",
+        ] {
+            assert!(page.contains(wanted), "{wanted}");
+        }
+        // A word of the glossary that no message begins with would match nothing.
+        for (report, words) in side_by_side.reports.iter().zip([
+            ["PreVote reply", "RequestVote", "AppendEntries reply", "heartbeat"],
+            ["canvass reply", "prepare", "accepted", "learn"],
+            ["CEPOCH", "NEWEPOCH", "ACK", "UPTODATE"],
+        ]) {
+            let row = |word: &str| {
+                let protocol = report.draw.protocol;
+                GLOSSARY.iter().position(|row| row.of(protocol).0.contains(&word))
+            };
+            for word in words {
+                let text = report.recording.iter().any(|it| words::first(&it.content) == word);
+                assert!(text && row(word).is_some(), "{word}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_is_too_much_is_left_out_and_said() {
+        let shot = |kind, at| Shot::new(kind, Time(at), Some(0), String::new());
+        let mut recording: Vec<Shot> =
+            (0..SHOTS_MAX as u64).map(|at| shot(Kind::Append, at * 1_000_000)).collect();
+        assert_eq!(cut(&recording, SHOTS_MAX).1, None);
+        recording.push(shot(Kind::Heartbeat, 0));
+        let (shots, left) = cut(&recording, SHOTS_MAX);
+        assert_eq!(shots.len(), SHOTS_MAX);
+        assert!(left.expect("said").ends_with("Left out: all heartbeats."));
+        recording.extend([shot(Kind::Vote, 1 << 50), shot(Kind::Vote, 1 << 51)]);
+        let (shots, left) = cut(&recording, SHOTS_MAX);
+        assert_eq!(shots.len(), SHOTS_MAX);
+        assert!(
+            left.expect("said").contains("all disk syncs, all forwards, all reads, everything")
+        );
+    }
+
+    #[test]
+    fn text_cannot_leave_its_place() {
+        assert_eq!(quoted("</script>\"\n"), "\"\\u003c/script>\\\"\\n\"");
+        assert_eq!(escaped("<a&\">"), "&lt;a&amp;&quot;&gt;");
+    }
+
+    #[test]
+    fn a_still_shows_the_election() {
+        let report = report();
+        let picture = svg(slice::from_ref(&report), Window::first_election(&report));
+        assert!(picture.starts_with("<svg ") && picture.ends_with("</svg>\n"));
+        assert!(picture.contains("leader of term") && picture.contains("RequestVote"));
+    }
+}

@@ -1,0 +1,50 @@
+//! Selects the time range that a diagram shows initially.
+
+use sim::record::timeline::{Kind, Shot};
+use sim::run::report::Report;
+use base::{GroupId, Time};
+use core::time::Duration;
+
+/// A part of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Window {
+    /// Where it begins.
+    pub from: Time,
+    /// Where it ends.
+    pub to: Time,
+}
+
+impl Window {
+    /// From one moment of a run to another.
+    #[must_use]
+    pub fn between(from: Duration, to: Duration) -> Self {
+        Self { from: Time::ZERO + from, to: Time::ZERO + to }
+    }
+
+    /// The first election of the keyspace, and a little of what comes after it.
+    #[must_use]
+    pub fn first_election(report: &Report) -> Self {
+        let ours = |it: &&Shot| it.kind == Kind::Lead && it.group == Some(GroupId::DEFAULT);
+        let lead = report.recording.iter().find(ours).map_or(Time::ZERO, |shot| shot.at);
+        let election = report.draw.election;
+        Self { from: lead, to: lead + election / 3 }.earlier(election / 5)
+    }
+
+    /// The first elections of several runs.
+    #[must_use]
+    pub fn first_elections(reports: &[Report]) -> Self {
+        let all = || reports.iter().map(Self::first_election);
+        let from = all().map(|it| it.from).min().unwrap_or_default();
+        Self { from, to: all().map(|it| it.to).max().unwrap_or_default() }
+    }
+
+    fn earlier(self, by: Duration) -> Self {
+        let by = u64::try_from(by.as_nanos()).unwrap_or(0);
+        Self { from: Time(self.from.0.saturating_sub(by)), ..self }
+    }
+}
+
+/// As text of HTML or SVG.
+pub(super) fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+}

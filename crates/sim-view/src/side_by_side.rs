@@ -1,0 +1,97 @@
+//! Runs one seed under several protocols, to compare them.
+//!
+//! The initial parameters are the same for all: sizes, latencies, fault rates and clients. Random choices during a
+//! run depend on its events, and so differ.
+
+use sim::record::counts::Counts;
+use crate::figures::Figures;
+use crate::words;
+use sim::run::report::{Report, VERSION, write_result};
+use sim::run::{Options, run};
+use base::Time;
+use consensus::kind::ProtocolKind;
+use core::fmt;
+use core::time::Duration;
+
+/// The runs, side by side.
+#[derive(Clone, Debug)]
+pub struct SideBySide {
+    /// The reports, in the order of the requested protocols.
+    pub reports: Vec<Report>,
+    /// The period that the statistics cover: the shortest fault phase of any run.
+    pub until: Duration,
+}
+
+/// Runs the seed under each of the protocols, one after the other.
+#[must_use]
+pub fn side_by_side(options: &Options, protocols: &[ProtocolKind]) -> SideBySide {
+    let one = |protocol: &ProtocolKind| {
+        let mut options = Options { protocol: *protocol, ..options.clone() };
+        options.keep.recording = true;
+        run(options)
+    };
+    let reports: Vec<Report> = protocols.iter().map(one).collect();
+    let until = reports.iter().map(|it| it.draw.chaos).min().unwrap_or_default();
+    SideBySide { reports, until }
+}
+
+impl SideBySide {
+    /// Whether nothing was wrong under any of them.
+    #[must_use]
+    pub fn passed(&self) -> bool {
+        self.reports.iter().all(Report::passed)
+    }
+
+    /// Everything that happened, together.
+    #[must_use]
+    pub fn counts(&self) -> Counts {
+        let mut sum = Counts::default();
+        self.reports.iter().for_each(|it| sum += it.counts);
+        sum
+    }
+
+    /// What was drawn for all of them.
+    #[must_use]
+    pub fn draw(&self) -> String {
+        let Some(draw) = self.reports.first().map(|it| &it.draw) else { return String::new() };
+        draw.to_string().replace(&format!(" that speak {}", draw.protocol.name()), "")
+    }
+
+    /// The figures of each run.
+    #[must_use]
+    pub fn figures(&self) -> Vec<Figures> {
+        let until = Time::ZERO + self.until;
+        self.reports.iter().map(|it| Figures::of(&it.recording, until)).collect()
+    }
+
+    /// A row for each figure: its name, and what it was in each run.
+    #[must_use]
+    pub fn rows(&self) -> Vec<(&'static str, Vec<String>)> {
+        let sides: Vec<_> = self.figures().iter().map(Figures::rows).collect();
+        let names = sides.first().into_iter().flatten().map(|(name, _)| *name).enumerate();
+        let side = |at: usize| {
+            sides.iter().filter_map(move |rows| Some(rows.get(at)?.1.clone())).collect()
+        };
+        names.map(|(at, name)| (name, side(at))).collect()
+    }
+}
+
+impl fmt::Display for SideBySide {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(first) = self.reports.first() else { return Ok(()) };
+        writeln!(f, "seed {} of trimaran {VERSION}\n{}", first.seed, self.draw())?;
+        let head = format!("the first {:.1} s", self.until.as_secs_f64());
+        write!(f, "{head:<30}")?;
+        let titles = self.reports.iter().map(|it| words::title(it.draw.protocol));
+        titles.into_iter().try_for_each(|title| write!(f, "{title:>14}"))?;
+        for (name, sides) in self.rows() {
+            write!(f, "\n  {name:<28}")?;
+            sides.iter().try_for_each(|side| write!(f, "{side:>14}"))?;
+        }
+        for report in &self.reports {
+            write!(f, "\n{}: ", words::title(report.draw.protocol))?;
+            write_result(f, &report.again, &report.violations)?;
+        }
+        Ok(())
+    }
+}

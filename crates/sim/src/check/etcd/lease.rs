@@ -1,0 +1,311 @@
+//! Checks that leases expire neither too early nor too late.
+//!
+//! The TTL counts from when the holder sent the grant or its last acknowledged renewal. A leader with a fast clock
+//! may expire the lease earlier in simulated time, but only in proportion to its clock rate.
+
+use crate::record::Violation;
+use super::replay::{AppliedCommand, Replay};
+use crate::record::history::{At, Op, What};
+use base::Time;
+use core::time::Duration;
+use kv::command::Command;
+use node::event::{Answer, Response};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A lease from its grant to its end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct LeaseTerm {
+    id: i64,
+    ttl_s: u64,
+    /// Whether the grant had a sequence number. A duplicate then returns the same lease and resets its TTL.
+    numbered: bool,
+    /// When the grant was requested.
+    asked: At,
+    granted: At,
+    /// When it ended, and whether by expiry.
+    end: Option<(At, bool)>,
+}
+
+/// Checks that no lease expired early. `fast` is the highest clock rate, in thousandths.
+#[must_use]
+pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
+    let (renewed, terms) = (renewals(ops), terms(ops, replay));
+    let early = |term: &LeaseTerm| {
+        let (end, _) = term.end.filter(|(_, expired)| *expired)?;
+        // A response that arrives after the id was granted again may refer to the new lease.
+        let anew = terms.iter().filter(|it| it.id == term.id && it.granted >= end);
+        let anew = anew.map(|it| it.granted).min();
+        let ours = |(asked, answered): &&(At, At)| {
+            (term.granted..end).contains(asked) && anew.is_none_or(|anew| *answered < anew)
+        };
+        let renewals = renewed.get(&term.id).into_iter().flatten();
+        let own = renewals.filter(ours).map(|(asked, _)| *asked);
+        let last = own.max().unwrap_or(term.asked).max(term.asked);
+        let promised = last.time + least(term.ttl_s, fast);
+        let what = || format!("it ended at {}, not before {promised}: {term:?}", end.time);
+        (end.time < promised).then(|| Violation::new("lease", what()))
+    };
+    terms.iter().filter_map(early).collect()
+}
+
+/// Bounds on how late an unrenewed lease may expire.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ExpiryBounds {
+    /// After this time there were no faults, renewals or leader changes.
+    pub quiet: Time,
+    /// Arrival times of messages that were sent before healing and delivered after it. A partition may delay the
+    /// first attempt of a retried renewal, which then legitimately renews the lease again. So does a numbered grant,
+    /// whose response reports a new lease.
+    pub strays: Vec<Time>,
+    /// The slowest clock, in thousandths of the world's.
+    pub slow: u64,
+    /// How much later than by its time a lease may end.
+    pub slack: Duration,
+    /// The allowed delay per leader change before `quiet`, if there were no other faults.
+    pub failover: Option<Duration>,
+}
+
+/// How many election timeouts after its time a lease may end at the latest, once
+/// the cluster is quiet.
+pub const LATE_ELECTIONS_MAX: u32 = 2;
+
+/// Checks that no lease expired too late.
+#[must_use]
+pub fn late(ops: &[Op], replay: &Replay, late: &ExpiryBounds) -> Vec<Violation> {
+    let (renewed, wanted) = (renewals(ops), wanted(ops));
+    let too_long = |term: &LeaseTerm| {
+        let (end, _) = term.end?;
+        let renewals = renewed.get(&term.id).into_iter().flatten();
+        let last = renewals
+            .map(|(_, answered)| answered.time)
+            .filter(|answered| *answered <= end.time)
+            .max();
+        let strays = late.strays.iter().copied();
+        let again = term.numbered || wanted.contains(&term.id);
+        let stray = strays.filter(|at| *at <= end.time && again).max();
+        let last = last.max(stray).unwrap_or(term.granted.time);
+        let last = last.max(term.granted.time).max(late.quiet);
+        let until = last + least(term.ttl_s, late.slow) + late.slack;
+        let what = || format!("it ended at {}, later than {until}: {term:?}", end.time);
+        (end.time > until).then(|| Violation::new("lease", what()))
+    };
+    terms(ops, replay).iter().filter_map(too_long).collect()
+}
+
+/// Checks expiry under leader changes. An unrenewed lease may end one TTL late, plus a sixteenth of the TTL, plus
+/// `cost` per leader.
+#[must_use]
+pub fn late_under_new_leaders(
+    ops: &[Op],
+    replay: &Replay,
+    slow: u64,
+    cost: Duration,
+) -> Vec<Violation> {
+    let asked = |term: &LeaseTerm| {
+        let about = ops.iter().filter(|op| match &op.what {
+            What::Lease(ask) => ask.renew && ask.id == term.id,
+            _ => false,
+        });
+        about.map(|op| op.complete.unwrap_or(op.invoke).time).max().unwrap_or_default()
+    };
+    let too_long = |term: &LeaseTerm| {
+        let (end, _) = term.end.filter(|_| !term.numbered)?;
+        let last = term.granted.time.max(asked(term));
+        let since = replay.steps.iter().filter(|step| step.opens && step.at.time > last);
+        let leaders = since.filter(|step| step.at < end).count();
+        let ttl = least(term.ttl_s, slow);
+        let until = last + ttl * 2 + ttl / 16 + cost * (u32::try_from(leaders).unwrap_or(0) + 1);
+        let what = || format!("it ended at {}, later than {until}: {term:?}", end.time);
+        (end.time > until).then(|| Violation::new("lease", what()))
+    };
+    terms(ops, replay).iter().filter_map(too_long).collect()
+}
+
+/// Checks that no lease remains at the end, long enough after renewals have stopped.
+#[must_use]
+pub fn all_gone(replay: &Replay) -> Option<Violation> {
+    let left: Vec<i64> = replay.end().leases.keys().copied().collect();
+    (!left.is_empty()).then(|| Violation::new("lease", format!("never ended: {left:?}")))
+}
+
+/// Converts a TTL measured by a clock of rate `fast` to simulated time.
+#[must_use]
+pub fn least(ttl_s: u64, fast: u64) -> Duration {
+    Duration::from_nanos(ttl_s * 1_000_000_000_000 / fast)
+}
+
+/// When acknowledged renewals were asked for, and answered.
+fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(At, At)>> {
+    let mut renewals: BTreeMap<i64, Vec<(At, At)>> = BTreeMap::new();
+    for op in ops {
+        if let (What::Lease(ask), Some((answered, Response::Service(Answer::Lease { status, .. })))) =
+            (&op.what, op.answered())
+            && ask.renew
+            && status.ttl_s > 0
+        {
+            renewals.entry(ask.id).or_default().push((op.invoke, answered));
+        }
+    }
+    renewals
+}
+
+/// The leases with at least one renewal attempt, whatever its outcome.
+fn wanted(ops: &[Op]) -> BTreeSet<i64> {
+    let renews = |op: &Op| match &op.what {
+        What::Lease(ask) if ask.renew => Some(ask.id),
+        _ => None,
+    };
+    ops.iter().filter_map(renews).collect()
+}
+
+fn terms(ops: &[Op], replay: &Replay) -> Vec<LeaseTerm> {
+    let mut terms: Vec<LeaseTerm> = Vec::new();
+    for (before, after) in replay.steps.iter().zip(replay.steps.iter().skip(1)) {
+        let (old, new) = (&before.unversioned.leases, &after.unversioned.leases);
+        let Some(AppliedCommand { asked, command, .. }) =
+            after.done.as_ref().filter(|_| old != new)
+        else {
+            continue;
+        };
+        let expired = matches!(command, Command::LeaseExpire { .. });
+        let over = |term: &&mut LeaseTerm| term.end.is_none() && !new.contains_key(&term.id);
+        terms.iter_mut().filter(over).for_each(|term| term.end = Some((after.at, expired)));
+        let op = asked.and_then(|place| ops.get(place));
+        let numbered = op.is_some_and(|op| matches!(op.what, What::Write(_, Some(_))));
+        let asked = op.map_or(after.at, |op| op.invoke);
+        let begun = new.iter().filter(|(id, _)| !old.contains_key(id));
+        terms.extend(begun.map(|(id, ttl_s)| LeaseTerm {
+            id: *id,
+            ttl_s: *ttl_s,
+            numbered,
+            asked,
+            granted: after.at,
+            end: None,
+        }));
+    }
+    terms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{line, op, replay, unknown};
+    use super::*;
+    use crate::record::applied_log::AppliedEntry;
+    use consensus::entry::EntryKind;
+    use kv::command::LeaseGrant;
+    use kv::command::LeaseStatus;
+    use node::event::LeaseQuery;
+
+    const GRANT: Command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
+
+    /// Asked for at 10, granted at 20, ended by its time at `end`.
+    fn lines(end: u64) -> Vec<AppliedEntry> {
+        let expire = Command::LeaseExpire { ids: vec![7] };
+        vec![line(Some(0), None, 20, &GRANT), line(None, None, end, &expire)]
+    }
+
+    fn opening(at: u64) -> AppliedEntry {
+        let mut line = line(None, None, at, &GRANT);
+        line.entry.kind = EntryKind::Open;
+        line
+    }
+
+    fn renewal(from: u64, ttl_s: u64) -> Op {
+        let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
+        let ask = LeaseQuery { id: 7, renew: true };
+        op(
+            What::Lease(ask),
+            from,
+            from + 5,
+            Response::Service(Answer::Lease { status, keys: Vec::new() }),
+        )
+    }
+
+    fn good(end: u64, renewals: &[Op], fast: u64) -> bool {
+        let ops = [&[unknown(What::Write(GRANT, None), 10)], renewals].concat();
+        check(&ops, &replay(&lines(end)), fast).is_empty()
+    }
+
+    #[test]
+    fn a_lease_lives_its_time_from_the_moment_it_was_asked_for() {
+        assert!(good(1_010, &[], 1_000));
+        assert!(!good(1_009, &[], 1_000));
+        assert!(good(920, &[], 1_100), "the clock of a leader may be fast");
+        assert!(!good(919, &[], 1_100), "but not that fast");
+    }
+
+    #[test]
+    fn a_renewal_that_was_acknowledged_counts() {
+        assert!(good(1_500, &[renewal(500, 1)], 1_000));
+        assert!(!good(1_499, &[renewal(500, 1)], 1_000));
+        assert!(good(1_499, &[renewal(500, 0)], 1_000), "it was told that there is none");
+        let lost = unknown(What::Lease(LeaseQuery { id: 7, renew: true }), 500);
+        assert!(good(1_499, &[lost], 1_000), "nobody was promised anything");
+    }
+
+    #[test]
+    fn what_the_next_lease_of_an_id_was_promised_is_not_the_last_one_s() {
+        let mut lines = lines(1_010);
+        lines.push(line(Some(0), None, 1_012, &GRANT));
+        let ops = [unknown(What::Write(GRANT, None), 10), renewal(1_009, 1)];
+        assert_eq!(check(&ops, &replay(&lines), 1_000), []);
+    }
+
+    #[test]
+    fn whoever_revokes_need_not_wait() {
+        let revoke = Command::LeaseRevoke { id: 7 };
+        let lines = [line(Some(0), None, 20, &GRANT), line(Some(1), None, 30, &revoke)];
+        let ops = [unknown(What::Write(GRANT, None), 10), unknown(What::Write(revoke, None), 25)];
+        assert_eq!(check(&ops, &replay(&lines), 1_000), []);
+        assert_eq!(all_gone(&replay(&lines)), None);
+    }
+
+    #[test]
+    fn a_lease_that_ends_too_late_is_seen() {
+        let slack = Duration::from_millis(100);
+        let granted = |number, end, quiet: u64, renewals: &[Op]| {
+            let ops = [&[unknown(What::Write(GRANT, number), 10)], renewals].concat();
+            let strays = vec![Time(800_000_000), Time(3_000_000_000)];
+            let quiet = Time(quiet * 1_000_000);
+            let it = ExpiryBounds { quiet, strays, slow: 1_000, slack, failover: None };
+            late(&ops, &replay(&lines(end)), &it).len()
+        };
+        let late = |end, quiet, renewals: &[Op]| granted(None, end, quiet, renewals);
+        assert_eq!(late(1_120, 0, &[]), 0, "granted at 20");
+        assert_eq!(late(1_121, 0, &[]), 1);
+        assert_eq!(late(1_600, 500, &[]), 0, "before that anything could be");
+        assert_eq!(late(1_601, 500, &[]), 1);
+        // Whoever renewed may have asked twice, and a message came late, at 800.
+        assert_eq!(late(1_900, 0, &[renewal(500, 1)]), 0);
+        assert_eq!(late(1_901, 0, &[renewal(500, 1)]), 1);
+        assert_eq!(late(1_905, 0, &[renewal(800, 1)]), 0);
+        assert_eq!(late(1_906, 0, &[renewal(800, 1)]), 1);
+        // So may whoever numbered the grant: a repeated answer says that it is new.
+        assert_eq!(granted(Some((1, 1)), 1_900, 0, &[]), 0);
+        assert_eq!(granted(Some((1, 1)), 1_901, 0, &[]), 1);
+    }
+
+    #[test]
+    fn a_lease_that_new_leaders_prolong_is_seen() {
+        let cost = Duration::from_millis(100);
+        let late = |end, leaders: &[u64], renewals: &[Op]| {
+            let ops = [&[unknown(What::Write(GRANT, None), 10)], renewals].concat();
+            let mut lines = lines(end);
+            leaders.iter().for_each(|at| lines.insert(lines.len() - 1, opening(*at)));
+            late_under_new_leaders(&ops, &replay(&lines), 1_000, cost).len()
+        };
+        // Granted at 20; twice its second, the sixteenth, and what a leader costs.
+        assert_eq!(late(2_182, &[], &[]), 0);
+        assert_eq!(late(2_183, &[], &[]), 1);
+        assert_eq!(late(2_382, &[500, 1_000], &[]), 0);
+        assert_eq!(late(2_383, &[500, 1_000], &[]), 1);
+        // Renewed at 605, before the second of them.
+        assert_eq!(late(2_867, &[500, 1_000], &[renewal(600, 1)]), 0);
+        assert_eq!(late(2_868, &[500, 1_000], &[renewal(600, 1)]), 1);
+    }
+
+    #[test]
+    fn a_lease_that_never_ends_is_seen() {
+        assert!(all_gone(&replay(&lines(20)[..1])).unwrap().what.contains("[7]"));
+    }
+}

@@ -1,0 +1,491 @@
+//! Checks that the client history is linearizable.
+//!
+//! No search is needed, because the log orders the writes. Every response must match the reference model at some log
+//! position. A write has its own position. A read may have any matching position between the last one observed before
+//! it began and the last one applied when it ended. These positions are a witness of linearizability (Herlihy and
+//! Wing, "Linearizability", 1990).
+//!
+//! Retries with the same sequence number are one operation, which begins with the first attempt. Any entry with that
+//! number may supply the response.
+
+pub mod unversioned;
+pub mod order;
+
+use crate::record::Violation;
+use super::model::needs_space;
+use order::RealTimeBound;
+use super::replay::{AppliedCommand, Replay, ReplayStep};
+use crate::record::history::{Op, Outcome, What};
+use kv::command::{Command, KvError, Reply};
+use node::event::{Answer, Level, Response};
+use std::collections::BTreeMap;
+
+/// What nodes may do by themselves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Housekeeping {
+    /// There is a quota: nodes may reject writes and raise alarms.
+    pub quota: bool,
+    /// History is limited: they may compact it.
+    pub keeps: bool,
+}
+
+/// Checks the requests against the log.
+#[must_use]
+pub fn check(ops: &[Op], replay: &Replay, rules: Housekeeping) -> Vec<Violation> {
+    let (places, numbered) = (BTreeMap::new(), BTreeMap::new());
+    let mut judge = LinearChecker { ops, replay, rules, places, numbered, found: Vec::new() };
+    judge.log();
+    judge.answers();
+    judge.found
+}
+
+struct LinearChecker<'a> {
+    ops: &'a [Op],
+    replay: &'a Replay,
+    rules: Housekeeping,
+    /// The log position of each write.
+    places: BTreeMap<usize, usize>,
+    /// The highest position observed before the first attempt of each numbered write.
+    numbered: BTreeMap<(u64, u64), usize>,
+    found: Vec<Violation>,
+}
+
+impl<'a> LinearChecker<'a> {
+    fn wrong(&mut self, what: String) {
+        self.found.push(Violation::new("linear", what));
+    }
+
+    /// Checks that each entry appears once, and belongs to an earlier request that was not reported as failed.
+    fn log(&mut self) {
+        for (place, step) in self.replay.steps.iter().enumerate() {
+            let Some(done) = &step.done else { continue };
+            let Some(asked) = done.asked else {
+                if !self.is_housekeeping(&done.command) {
+                    self.wrong(format!("no client requested {:?} at {place}", done.command));
+                }
+                continue;
+            };
+            if let Some(other) = self.places.insert(asked, place) {
+                self.wrong(format!("{:?} is in the log twice, at {other} and {place}", done));
+            }
+            let op =
+                self.ops.get(asked).filter(|op| matches_request(op, done) && op.invoke < step.at);
+            match op {
+                None => self.wrong(format!("no client requested {done:?} at {place}")),
+                Some(op) if matches!(op.outcome, Outcome::Failed(_)) => {
+                    self.wrong(format!(
+                        "{place} holds a write that was reported as failed: {op:?}"
+                    ));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+
+    const fn is_housekeeping(&self, command: &Command) -> bool {
+        match command {
+            Command::LeaseExpire { .. } | Command::LeaseRenew { .. } | Command::Fence { .. } => {
+                true
+            }
+            Command::Compact(_) => self.rules.keeps,
+            Command::Alarm(change) => self.rules.quota && change.raise,
+            _ => false,
+        }
+    }
+
+    /// Checks that every response matches the model at a position that real-time order allows. A serializable read
+    /// may be stale, but must be monotonic per node, across restarts. If a node does not know what it served before a
+    /// restart, only its current process counts.
+    fn answers(&mut self) {
+        let mut all = RealTimeBound::default();
+        let mut members: BTreeMap<(usize, Option<u64>), RealTimeBound> = BTreeMap::new();
+        let mut begun: Vec<(usize, &'a Op)> = self.ops.iter().enumerate().collect();
+        begun.sort_by_key(|(_, op)| op.invoke);
+        for (place, op) in begun {
+            if let What::Write(_, Some(number)) = &op.what {
+                self.numbered.entry(*number).or_insert(all.at(op.invoke));
+            }
+            let Some((complete, answer)) = op.answered() else { continue };
+            let member = members.entry((op.node, op.process)).or_default();
+            let floor = if weak(op) { member.at(op.invoke) } else { all.at(op.invoke) };
+            match self.place(place, op, answer, floor) {
+                Ok(Some(seen)) => {
+                    all.add(complete, seen);
+                    // The leader serves lease requests, whichever node received them.
+                    if !matches!(op.what, What::Lease(_)) {
+                        member.add(complete, seen);
+                    }
+                }
+                Ok(None) => {}
+                Err(what) => self.wrong(format!("{what}: {op:?}")),
+            }
+        }
+    }
+
+    /// The first log position that matches the response; `None` if it needs none.
+    fn place(
+        &self,
+        op: usize,
+        asked: &Op,
+        answer: &Response,
+        floor: usize,
+    ) -> Result<Option<usize>, String> {
+        if let What::Write(command, number) = &asked.what {
+            // A sequence number is consumed by a log entry, even if the command is rejected.
+            let off_log = number.is_none() && self.lacks_space(command, answer);
+            return self.write(op, asked, answer, floor, off_log);
+        }
+        let right = |place: &usize| self.answers_at(*place, asked, answer);
+        let range = self.range(answer, asked.top);
+        let from = range.start.max(floor);
+        match (from..range.end).find(right) {
+            Some(place) => Ok(Some(place)),
+            None if range.clone().any(|place| right(&place)) => {
+                Err(format!("place {floor} was seen before, yet stale"))
+            }
+            None => Err("no state gives this answer".into()),
+        }
+    }
+
+    /// Whether the receiving node may have rejected the command for lack of space.
+    fn lacks_space(&self, command: &Command, answer: &Response) -> bool {
+        let refused = matches!(
+            answer,
+            Response::Service(Answer::Kv(Reply { result: Err(KvError::NoSpace), .. }))
+        );
+        self.rules.quota && refused && needs_space(command)
+    }
+
+    fn write(
+        &self,
+        op: usize,
+        asked: &Op,
+        answer: &Response,
+        floor: usize,
+        off_log: bool,
+    ) -> Result<Option<usize>, String> {
+        let Some(place) = self.places.get(&op).copied() else {
+            if let Some(place) = self.copy(asked, answer) {
+                return Ok(Some(place));
+            }
+            return if off_log { Ok(None) } else { Err("it is not in the log".into()) };
+        };
+        let done = self.replay.steps.get(place).and_then(|step| step.done.as_ref());
+        let wanted = done.map(|done| Response::Service(Answer::Kv(done.reply.clone())));
+        if wanted.as_ref() != Some(answer) {
+            return Err(format!("{place} should have been answered {wanted:?}"));
+        }
+        if place > asked.top {
+            return Err(format!("{place} was answered before anybody applied it"));
+        }
+        if place <= floor {
+            return Err(format!("{place} is stale: {floor} was seen before"));
+        }
+        Ok(Some(place))
+    }
+
+    /// The position of another attempt of a numbered write that gives this response.
+    fn copy(&self, asked: &Op, answer: &Response) -> Option<usize> {
+        let What::Write(_, Some(number)) = &asked.what else { return None };
+        let from = self.numbered.get(number)? + 1;
+        let right = |place: &usize| {
+            let done = self.replay.steps.get(*place).and_then(|step| step.done.as_ref());
+            done.is_some_and(|it| {
+                matches_request(asked, it)
+                    && Response::Service(Answer::Kv(it.reply.clone())) == *answer
+            })
+        };
+        (from..=asked.top.min(self.replay.steps.len())).find(right)
+    }
+
+    /// The candidate positions of a read: those with the response's revision, up to `top`.
+    fn range(&self, answer: &Response, top: usize) -> core::ops::Range<usize> {
+        let steps = self.replay.steps.get(..=top).unwrap_or(&self.replay.steps);
+        let Response::Service(Answer::Kv(reply)) = answer else { return 0..steps.len() };
+        let start = steps.partition_point(|step| step.revision < reply.revision);
+        start..steps.partition_point(|step| step.revision <= reply.revision)
+    }
+
+    fn answers_at(&self, place: usize, op: &Op, answer: &Response) -> bool {
+        let Some(step) = self.replay.steps.get(place) else { return false };
+        match (&op.what, answer) {
+            (What::Read(query, _), Response::Service(Answer::Kv(reply))) => {
+                self.replay.model.read(step.revision, &step.unversioned, query) == *reply
+            }
+            (What::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
+                let ttl = step.unversioned.leases.get(&ask.id).copied().unwrap_or(0);
+                let full = status.remaining_ms == ttl * 1_000;
+                let time = if ask.renew { full } else { status.remaining_ms <= ttl * 1_000 };
+                // The keys are read after the leader's response, perhaps much later.
+                let hung = |step: &ReplayStep| {
+                    let hung = step.unversioned.leases.contains_key(&ask.id);
+                    let keys = hung.then(|| self.replay.model.attached_keys(step.revision, ask.id));
+                    keys.unwrap_or_default()
+                };
+                let later = self.replay.steps.get(place..=op.top).unwrap_or_default();
+                let listed = ask.renew || ttl == 0;
+                status.ttl_s == ttl
+                    && time
+                    && if listed {
+                        keys.is_empty()
+                    } else {
+                        later.iter().any(|it| hung(it) == *keys)
+                    }
+            }
+            (What::Leases, Response::Service(Answer::Leases(ids))) => {
+                step.unversioned.leases.keys().eq(ids)
+            }
+            (What::Alarms, Response::Service(Answer::Alarms(alarms))) => {
+                step.unversioned.alarms.iter().eq(alarms)
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Whether the logged command matches the request. The receiving node assigns missing lease ids and raises TTLs that
+/// are too short.
+fn matches_request(op: &Op, done: &AppliedCommand) -> bool {
+    let What::Write(command, number) = &op.what else { return false };
+    if *number != done.number {
+        return false;
+    }
+    match (command, &done.command) {
+        (Command::LeaseGrant(asked), Command::LeaseGrant(done)) => {
+            (asked.id == done.id || asked.id == 0) && asked.ttl_s <= done.ttl_s
+        }
+        (asked, done) => asked == done,
+    }
+}
+
+const fn weak(op: &Op) -> bool {
+    matches!(op.what, What::Read(_, Level::Serializable))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{at, line, op, put, replay, unknown};
+    use super::*;
+    use crate::record::applied_log::AppliedEntry;
+    use base::Revision;
+    use kv::command::{Compact, KeyRange, LeaseGrant, OpReply, RangeQuery};
+    use kv::command::{LeaseStatus, Query};
+    use node::event::{LeaseQuery, RequestError};
+
+    fn wrote(value: &'static str, from: u64, to: u64, revision: u64) -> Op {
+        let result = Ok(OpReply::Put { previous: None });
+        let reply = Reply { revision: Revision(revision), result };
+        op(What::Write(put(value), None), from, to, Response::Service(Answer::Kv(reply)))
+    }
+
+    fn log(entries: &[(usize, u64, &'static str)]) -> Vec<AppliedEntry> {
+        let line = |(asked, at, value): &(usize, u64, &'static str)| {
+            line(Some(*asked), None, *at, &put(value))
+        };
+        entries.iter().map(line).collect()
+    }
+
+    fn query(revision: Option<u64>) -> Query {
+        let range = KeyRange::One("k".into());
+        let revision = revision.map(Revision);
+        Query::Range(RangeQuery { revision, ..RangeQuery::of(range) })
+    }
+
+    /// The model answers, so the read is right but for what the test changes.
+    fn read(lines: &[AppliedEntry], place: usize, from: u64, to: u64, old: Option<u64>) -> Op {
+        let replay = replay(lines);
+        let step = &replay.steps[place];
+        let reply = replay.model.read(step.revision, &step.unversioned, &query(old));
+        op(
+            What::Read(query(old), Level::Linearizable),
+            from,
+            to,
+            Response::Service(Answer::Kv(reply)),
+        )
+    }
+
+    fn says(ops: &[Op], lines: &[AppliedEntry]) -> String {
+        let found = check(ops, &replay(lines), Housekeeping::default());
+        found.iter().map(ToString::to_string).collect()
+    }
+
+    fn weak(mut op: Op) -> Op {
+        if let What::Read(_, level) = &mut op.what {
+            *level = Level::Serializable;
+        }
+        op
+    }
+
+    #[test]
+    fn a_good_history_passes() {
+        let lines = log(&[(0, 2, "a"), (1, 4, "b"), (3, 7, "c")]);
+        let mut failed = wrote("no", 6, 7, 9);
+        failed.outcome = Outcome::Failed(RequestError::NoLeader);
+        let ops = [
+            wrote("a", 1, 3, 2),
+            unknown(What::Write(put("b"), None), 3),
+            read(&lines, 2, 5, 9, None),
+            wrote("c", 6, 8, 4),
+            unknown(What::Write(put("never"), None), 6),
+            failed,
+        ];
+        assert_eq!(says(&ops, &lines), "");
+    }
+
+    #[test]
+    fn a_lost_write_is_seen() {
+        let ops = [wrote("a", 1, 2, 2), wrote("b", 3, 4, 3)];
+        assert!(says(&ops, &log(&[(0, 1, "a")])).contains("not in the log"));
+    }
+
+    #[test]
+    fn a_numbered_write_is_answered_by_any_copy_of_it() {
+        let numbered = |from, to, revision| {
+            let wrote = wrote("a", from, to, revision);
+            Op { what: What::Write(put("a"), Some((9, 1))), ..wrote }
+        };
+        let first = unknown(What::Write(put("a"), Some((9, 1))), 1);
+        let lines = [line(Some(0), Some((9, 1)), 4, &put("a")), line(Some(2), None, 6, &put("b"))];
+        let ops = [first.clone(), numbered(3, 5, 2), wrote("b", 5, 7, 3)];
+        assert_eq!(says(&ops, &lines), "");
+        let wrong = [first.clone(), numbered(3, 5, 3), wrote("b", 5, 7, 3)];
+        assert!(says(&wrong, &lines).contains("not in the log"));
+        let other = Op { what: What::Write(put("a"), Some((9, 2))), ..numbered(3, 5, 2) };
+        assert!(says(&[first, other, wrote("b", 5, 7, 3)], &lines).contains("not in the log"));
+        let stale = unknown(What::Write(put("a"), Some((9, 1))), 8);
+        let lines = [line(Some(1), None, 2, &put("b")), line(Some(0), Some((9, 1)), 9, &put("a"))];
+        assert!(says(&[stale, wrote("b", 1, 3, 2), numbered(8, 9, 2)], &lines).contains("not in"));
+    }
+
+    #[test]
+    fn what_nobody_asked_for_is_seen() {
+        let ops = [wrote("a", 1, 3, 2)];
+        assert!(says(&ops, &log(&[(0, 2, "b")])).contains("no client requested"));
+        assert!(says(&ops, &[line(None, None, 2, &put("a"))]).contains("no client requested"));
+        assert!(says(&ops, &log(&[(0, 2, "a"), (7, 3, "x")])).contains("no client requested"));
+        let early = [unknown(What::Write(put("a"), None), 5)];
+        assert!(says(&early, &log(&[(0, 2, "a")])).contains("no client requested"));
+    }
+
+    #[test]
+    fn one_request_is_in_the_log_once() {
+        assert!(says(&[wrote("a", 1, 3, 2)], &log(&[(0, 2, "a"), (0, 2, "a")])).contains("twice"));
+    }
+
+    #[test]
+    fn what_was_said_to_have_failed_must_not_appear() {
+        let mut failed = wrote("a", 1, 3, 2);
+        failed.outcome = Outcome::Failed(RequestError::NoLeader);
+        assert!(says(&[failed], &log(&[(0, 2, "a")])).contains("reported as failed"));
+    }
+
+    #[test]
+    fn a_wrong_answer_is_seen() {
+        let lines = log(&[(0, 2, "a")]);
+        assert!(says(&[wrote("a", 1, 3, 3)], &lines).contains("should have been answered"));
+        let other = log(&[(0, 2, "x")]);
+        let ops = [wrote("a", 1, 3, 2), read(&other, 1, 4, 5, None)];
+        assert!(says(&ops, &lines).contains("no state gives"));
+    }
+
+    #[test]
+    fn a_stale_read_is_seen() {
+        let lines = log(&[(0, 2, "a"), (1, 4, "b")]);
+        let stale = read(&lines, 1, 6, 7, None);
+        let mut ops = [wrote("a", 1, 3, 2), wrote("b", 3, 5, 3), stale];
+        assert!(says(&ops, &lines).contains("stale"));
+        ops[2] = read(&lines, 1, 4, 7, None);
+        assert_eq!(says(&ops, &lines), "", "it began before the answer");
+    }
+
+    #[test]
+    fn nothing_is_read_before_it_is() {
+        let lines = log(&[(0, 9, "a")]);
+        let mut early = read(&lines, 1, 2, 3, None);
+        early.top = 0;
+        assert!(says(&[wrote("a", 1, 10, 2), early], &lines).contains("no state gives"));
+    }
+
+    #[test]
+    fn writes_follow_real_time() {
+        let lines = log(&[(1, 4, "b"), (0, 5, "a")]);
+        let ops = [wrote("a", 1, 2, 3), wrote("b", 3, 6, 2)];
+        assert!(says(&ops, &lines).contains("stale"));
+    }
+
+    #[test]
+    fn a_member_does_not_go_back() {
+        let lines = log(&[(0, 2, "a")]);
+        let mut ops = [wrote("a", 1, 3, 2), weak(read(&lines, 0, 4, 5, None))];
+        assert!(says(&ops, &lines).contains("stale"));
+        ops[1].node = 1;
+        assert_eq!(says(&ops, &lines), "", "another member may be behind");
+        (ops[1].node, ops[1].process) = (0, Some(1));
+        assert_eq!(says(&ops, &lines), "", "a life may know less, if it knows that");
+        ops[0].process = Some(1);
+        assert!(says(&ops, &lines).contains("stale"), "but not less than it told itself");
+        ops[1] = read(&lines, 0, 4, 5, None);
+        assert!(says(&ops, &lines).contains("stale"), "unless more is asked of it");
+    }
+
+    #[test]
+    fn old_revisions_are_as_they_were_or_compacted() {
+        let mut lines = log(&[(0, 2, "a"), (1, 4, "b")]);
+        let compact = Command::Compact(Compact { revision: Revision(3), physical: false });
+        lines.push(line(Some(2), None, 6, &compact));
+        let result = Ok(OpReply::Compact);
+        let reply = Reply { revision: Revision(3), result };
+        let compacted = op(What::Write(compact, None), 5, 7, Response::Service(Answer::Kv(reply)));
+        let writes = [wrote("a", 1, 3, 2), wrote("b", 3, 5, 3), compacted];
+        let with = |read: Op| [&writes[..], &[read]].concat();
+        assert_eq!(says(&with(read(&lines, 3, 8, 9, Some(2))), &lines), "");
+        assert_eq!(says(&with(read(&lines, 2, 6, 9, Some(2))), &lines), "");
+        assert!(says(&with(read(&lines, 2, 8, 9, Some(2))), &lines).contains("stale"));
+        let other = log(&[(0, 2, "x"), (1, 4, "b")]);
+        let wrong = read(&other, 2, 6, 9, Some(2));
+        assert!(says(&with(wrong), &lines).contains("no state gives"));
+    }
+
+    fn renewal(ttl_s: u64, from: u64, to: u64) -> Op {
+        let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
+        let ask = LeaseQuery { id: 7, renew: true };
+        op(
+            What::Lease(ask),
+            from,
+            to,
+            Response::Service(Answer::Lease { status, keys: Vec::new() }),
+        )
+    }
+
+    /// A lease that was granted at 2 and ended by the leader at 6.
+    fn leased() -> (Op, Vec<AppliedEntry>) {
+        let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
+        let expire = Command::LeaseExpire { ids: vec![7] };
+        let lines = vec![line(Some(0), None, 2, &grant), line(None, None, 6, &expire)];
+        (unknown(What::Write(grant, None), 1), lines)
+    }
+
+    #[test]
+    fn who_is_told_that_a_lease_was_renewed_has_one() {
+        let (grant, lines) = leased();
+        let gone = op(What::Leases, 7, 8, Response::Service(Answer::Leases(Vec::new())));
+        assert_eq!(says(&[grant.clone(), renewal(1, 3, 4), gone.clone()], &lines), "");
+        assert!(says(&[grant.clone(), renewal(2, 3, 4)], &lines).contains("no state"));
+        let alive = op(What::Leases, 3, 4, Response::Service(Answer::Leases(vec![7])));
+        let late = [grant.clone(), alive.clone(), gone, renewal(1, 9, 10)];
+        assert!(says(&late, &lines).contains("stale"));
+        let mut lost = renewal(0, 5, 5);
+        lost.top = 1;
+        assert!(says(&[grant, alive, lost], &lines).contains("stale"));
+    }
+
+    #[test]
+    fn only_rules_allow_chores() {
+        let compact = Command::Compact(Compact { revision: Revision(1), physical: false });
+        let lines = [line(None, None, 2, &compact)];
+        assert!(says(&[], &lines).contains("no client requested"));
+        let rules = Housekeeping { keeps: true, quota: false };
+        assert_eq!(check(&[], &replay(&lines), rules), []);
+        assert_eq!(at(1).order, 1);
+    }
+}

@@ -1,0 +1,44 @@
+//! Tracks the lowest log position that real-time order allows a new request to observe.
+
+use crate::record::history::At;
+use std::collections::BTreeSet;
+
+/// Responses by completion time, and the highest position among those already completed.
+#[derive(Clone, Debug, Default)]
+pub struct RealTimeBound {
+    ends: BTreeSet<(At, usize)>,
+    floor: usize,
+}
+
+impl RealTimeBound {
+    /// Records a response at time `at` that reflects at least this log position.
+    pub fn add(&mut self, at: At, place: usize) {
+        self.ends.insert((at, place));
+    }
+
+    /// The position that a request starting at `begin` must observe. Call it in order of start time.
+    pub fn at(&mut self, begin: At) -> usize {
+        while let Some((_, place)) = self.ends.first().copied().filter(|(at, _)| *at < begin) {
+            self.floor = self.floor.max(place);
+            self.ends.pop_first();
+        }
+        self.floor
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::Time;
+
+    #[test]
+    fn only_what_is_over_counts() {
+        let at = |order| At { time: Time(order), order };
+        let mut floor = RealTimeBound::default();
+        floor.add(at(5), 7);
+        floor.add(at(3), 9);
+        assert_eq!(floor.at(at(3)), 0);
+        assert_eq!(floor.at(at(4)), 9);
+        assert_eq!(floor.at(at(6)), 9);
+    }
+}

@@ -1,0 +1,216 @@
+//! Checks linearizability of leases and alarms, which have no revision. It uses only the client history, not the log.
+
+use crate::record::Violation;
+use crate::check::register::{RegisterCall, RegisterOp, first_non_linearizable};
+use crate::record::history::{At, Op, What};
+use kv::command::{Alarm, Command, KvError, OpReply};
+use node::event::{Answer, Response};
+use std::collections::BTreeMap;
+
+/// A lease or an alarm.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Subject {
+    Lease(i64),
+    Alarm(Alarm),
+}
+
+/// Checks the responses about each lease and each alarm.
+#[must_use]
+pub fn check(ops: &[Op]) -> Vec<Violation> {
+    let mut subjects: BTreeMap<Subject, Vec<RegisterCall>> = BTreeMap::new();
+    let retried = retried(ops);
+    for (place, op) in ops.iter().enumerate() {
+        let first = retried.get(&place);
+        for (subject, act) in acts(op) {
+            let end = op.answered().map(|(at, _)| at);
+            let call = RegisterCall { place, act, begin: op.invoke, end };
+            let call = first.map_or(Some(call), |begin| once(call, *begin));
+            subjects.entry(subject).or_default().extend(call);
+        }
+    }
+    lists(ops, &mut subjects);
+    let wrong = |(subject, calls): (&Subject, &Vec<RegisterCall>)| {
+        // A lease ends by itself, an alarm is raised by itself.
+        let call = first_non_linearizable(calls, matches!(subject, Subject::Alarm(_)))?;
+        let what = format!("{subject:?}: no order fits {:?}", ops.get(call.place));
+        Some(Violation::new("ephemeral", what))
+    };
+    subjects.iter().filter_map(wrong).collect()
+}
+
+/// The numbered requests that were asked more than once, with the time of the first.
+fn retried(ops: &[Op]) -> BTreeMap<usize, At> {
+    let mut places: BTreeMap<(u64, u64), Vec<(usize, At)>> = BTreeMap::new();
+    for (place, op) in ops.iter().enumerate() {
+        if let What::Write(_, Some(number)) = &op.what {
+            places.entry(*number).or_default().push((place, op.invoke));
+        }
+    }
+    let twice = places.into_values().filter(|places| places.len() > 1);
+    let begun = |places: Vec<(usize, At)>| {
+        let first = places.iter().map(|(_, at)| *at).min().unwrap_or_default();
+        places.into_iter().map(move |(place, _)| (place, first))
+    };
+    twice.flat_map(begun).collect()
+}
+
+/// Weakens a retried call. Without the log, it is only known to take effect after the first attempt began.
+fn once(call: RegisterCall, begin: At) -> Option<RegisterCall> {
+    let act = match call.act {
+        RegisterOp::Flip { from } => RegisterOp::MaybeWrite { to: !from },
+        RegisterOp::MaybeWrite { to } => RegisterOp::MaybeWrite { to },
+        RegisterOp::Read(_) => return None,
+    };
+    Some(RegisterCall { act, begin, end: None, ..call })
+}
+
+/// What a request says of single leases and alarms.
+fn acts(op: &Op) -> Vec<(Subject, RegisterOp)> {
+    let answer = op.answered().map(|(_, answer)| answer);
+    match (&op.what, answer) {
+        (What::Write(command, _), answer) => write(command, answer),
+        (What::Lease(ask), Some(Response::Service(Answer::Lease { status, .. }))) => {
+            vec![(Subject::Lease(ask.id), RegisterOp::Read(status.ttl_s > 0))]
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, RegisterOp)> {
+    let result = match answer {
+        Some(Response::Service(Answer::Kv(reply))) => Some(&reply.result),
+        _ => None,
+    };
+    let act = match (command, result) {
+        (Command::LeaseGrant(_), Some(Ok(OpReply::LeaseGrant { id, .. }))) => {
+            Some((Subject::Lease(*id), RegisterOp::Flip { from: false }))
+        }
+        (Command::LeaseGrant(it), Some(Err(KvError::LeaseExists))) if it.id != 0 => {
+            Some((Subject::Lease(it.id), RegisterOp::Read(true)))
+        }
+        (Command::LeaseGrant(it), None) if it.id != 0 => {
+            Some((Subject::Lease(it.id), RegisterOp::MaybeWrite { to: true }))
+        }
+        (Command::LeaseRevoke { id }, Some(Ok(_))) => {
+            Some((Subject::Lease(*id), RegisterOp::Flip { from: true }))
+        }
+        (Command::LeaseRevoke { id }, Some(Err(KvError::LeaseNotFound))) => {
+            Some((Subject::Lease(*id), RegisterOp::Read(false)))
+        }
+        (Command::Put(put), Some(result)) => put.lease.filter(|id| *id != 0).and_then(|id| {
+            let seen = match result {
+                Ok(_) => Some(true),
+                Err(KvError::LeaseNotFound) => Some(false),
+                Err(_) => None,
+            };
+            seen.map(|seen| (Subject::Lease(id), RegisterOp::Read(seen)))
+        }),
+        (Command::Alarm(it), Some(Ok(OpReply::Alarm(done)))) if !it.raise => {
+            let act = if done.is_empty() {
+                RegisterOp::Read(false)
+            } else {
+                RegisterOp::Flip { from: true }
+            };
+            Some((Subject::Alarm(it.alarm), act))
+        }
+        (Command::Alarm(it), None) if !it.raise => {
+            Some((Subject::Alarm(it.alarm), RegisterOp::MaybeWrite { to: false }))
+        }
+        _ => None,
+    };
+    act.into_iter().collect()
+}
+
+/// Treats each list response as a read of every known lease or alarm.
+fn lists(ops: &[Op], subjects: &mut BTreeMap<Subject, Vec<RegisterCall>>) {
+    for (place, op) in ops.iter().enumerate() {
+        let Some((end, answer)) = op.answered() else { continue };
+        let shown = |subject: &Subject| match (subject, answer) {
+            (Subject::Lease(id), Response::Service(Answer::Leases(ids))) => Some(ids.contains(id)),
+            (Subject::Alarm(alarm), Response::Service(Answer::Alarms(alarms))) => {
+                Some(alarms.contains(alarm))
+            }
+            _ => None,
+        };
+        for (subject, calls) in subjects.iter_mut() {
+            if let Some(shown) = shown(subject) {
+                let act = RegisterOp::Read(shown);
+                calls.push(RegisterCall { place, act, begin: op.invoke, end: Some(end) });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{op, unknown};
+    use super::*;
+    use base::Revision;
+    use kv::command::LeaseStatus;
+    use kv::command::{AlarmChange, AlarmKind, LeaseGrant, Reply};
+    use node::event::LeaseQuery;
+
+    const ALARM: Alarm = Alarm { member: 1, kind: AlarmKind::NoSpace };
+
+    fn wrote(command: Command, from: u64, to: u64, result: Result<OpReply, KvError>) -> Op {
+        let answer = Response::Service(Answer::Kv(Reply { revision: Revision(1), result }));
+        op(What::Write(command, None), from, to, answer)
+    }
+
+    fn grant(id: i64) -> Command {
+        Command::LeaseGrant(LeaseGrant { id, ttl_s: 1 })
+    }
+
+    fn granted(from: u64, to: u64) -> Op {
+        wrote(grant(0), from, to, Ok(OpReply::LeaseGrant { id: 7, ttl_s: 1 }))
+    }
+
+    fn renewed(ttl_s: u64, from: u64, to: u64) -> Op {
+        let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
+        op(
+            What::Lease(LeaseQuery { id: 7, renew: true }),
+            from,
+            to,
+            Response::Service(Answer::Lease { status, keys: vec![] }),
+        )
+    }
+
+    fn listed(ids: Vec<i64>, from: u64, to: u64) -> Op {
+        op(What::Leases, from, to, Response::Service(Answer::Leases(ids)))
+    }
+
+    fn good(ops: &[Op]) -> bool {
+        check(ops).is_empty()
+    }
+
+    #[test]
+    fn a_lease_that_was_seen_to_be_gone_is_not_renewed() {
+        assert!(good(&[granted(1, 2), renewed(1, 3, 4), listed(vec![], 5, 6), renewed(0, 7, 8)]));
+        assert!(!good(&[granted(1, 2), listed(vec![], 5, 6), renewed(1, 7, 8)]));
+        assert!(!good(&[granted(1, 2), renewed(0, 3, 4), listed(vec![7], 5, 6)]));
+        assert!(!good(&[renewed(1, 1, 2), granted(3, 4)]), "not yet");
+        let lost = unknown(What::Write(grant(7), None), 3);
+        assert!(good(&[granted(1, 2), listed(vec![], 5, 6), lost, renewed(1, 7, 8)]));
+    }
+
+    #[test]
+    fn a_lease_is_revoked_once() {
+        let revoke =
+            |from, to| wrote(Command::LeaseRevoke { id: 7 }, from, to, Ok(OpReply::LeaseRevoke));
+        assert!(good(&[granted(1, 2), revoke(3, 4)]));
+        assert!(!good(&[granted(1, 2), revoke(3, 4), revoke(5, 6)]));
+    }
+
+    #[test]
+    fn an_alarm_stands_until_it_is_called_off() {
+        let off = AlarmChange { alarm: ALARM, raise: false };
+        let off = wrote(Command::Alarm(off), 3, 4, Ok(OpReply::Alarm(vec![ALARM])));
+        let has_alarm = |alarms, from, to| {
+            op(What::Alarms, from, to, Response::Service(Answer::Alarms(alarms)))
+        };
+        assert!(good(&[off.clone(), has_alarm(vec![ALARM], 1, 2), has_alarm(vec![], 5, 6)]));
+        let later = has_alarm(vec![], 7, 8);
+        assert!(!good(&[off.clone(), has_alarm(vec![ALARM], 5, 6), later.clone()]));
+        assert!(good(&[off, has_alarm(vec![ALARM], 1, 2), later]));
+    }
+}

@@ -1,0 +1,53 @@
+//! Checks that every rejection of a request had a real cause.
+
+use crate::record::Violation;
+use crate::record::history::{Op, Outcome, What};
+use kv::command::{Command, Put};
+use node::event::RequestError;
+
+/// Values of this size and more are large.
+const LARGE_BYTES: usize = 100_000;
+
+/// Checks the failed requests. `short` is whether quota or disk space was ever short.
+#[must_use]
+pub fn check(ops: &[Op], short: bool) -> Vec<Violation> {
+    let unfounded = |op: &&Op| match op.outcome {
+        Outcome::Failed(RequestError::NoSpace) => !short || !matches!(op.what, What::Write(..)),
+        Outcome::Failed(RequestError::TooLarge) => !large(&op.what),
+        Outcome::Failed(RequestError::NoSuchKeyspace) => true,
+        _ => false,
+    };
+    let what = |op: &Op| Violation::new("refused", format!("there was no reason to: {op:?}"));
+    ops.iter().filter(unfounded).map(what).collect()
+}
+
+fn large(what: &What) -> bool {
+    let What::Write(command, _) = what else { return false };
+    let put = |put: &Put| put.value.as_ref().is_some_and(|value| value.len() >= LARGE_BYTES);
+    match command {
+        Command::Put(it) => put(it),
+        Command::Txn(_) => true,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{put, unknown};
+    use super::*;
+
+    fn good(why: RequestError, short: bool) -> bool {
+        let mut op = unknown(What::Write(put("a"), None), 1);
+        op.outcome = Outcome::Failed(why);
+        check(&[op], short).is_empty()
+    }
+
+    #[test]
+    fn a_refusal_has_a_reason() {
+        assert!(good(RequestError::NoLeader, false) && good(RequestError::TooManyRequests, false));
+        assert!(good(RequestError::NoSpace, true));
+        assert!(!good(RequestError::NoSpace, false), "no disk was full");
+        assert!(!good(RequestError::TooLarge, true), "it is small");
+        assert!(!good(RequestError::NoSuchKeyspace, true), "there is one");
+    }
+}

@@ -1,0 +1,126 @@
+//! Replays the log on the reference model, to compute each entry's expected state and reply.
+
+use super::model::{Model, Unversioned};
+use crate::record::applied_log::AppliedEntry;
+use crate::record::history::{At, Number};
+use base::Revision;
+use consensus::entry::EntryKind;
+use kv::command::{Command, KvError, Reply};
+use std::rc::Rc;
+
+/// The keyspace after an entry.
+#[derive(Clone, Debug)]
+pub struct ReplayStep {
+    /// When the entry was first applied.
+    pub at: At,
+    /// The entry's log time, in milliseconds.
+    pub clock: u64,
+    /// The command and its expected reply; `None` if the entry is not a command.
+    pub done: Option<AppliedCommand>,
+    /// Whether it is a leader's first entry.
+    pub opens: bool,
+    /// The revision after it.
+    pub revision: Revision,
+    /// What the keyspace holds beside its pairs.
+    pub unversioned: Rc<Unversioned>,
+}
+
+/// A command of the log.
+#[derive(Clone, Debug)]
+pub struct AppliedCommand {
+    /// The history index of its request; `None` if a node proposed it on its own.
+    pub asked: Option<usize>,
+    /// Its number.
+    pub number: Number,
+    /// The command.
+    pub command: Command,
+    /// The expected reply.
+    pub reply: Reply,
+}
+
+/// The result of replaying a log.
+#[derive(Clone, Debug)]
+pub struct Replay {
+    /// The keyspace in the end.
+    pub model: Model,
+    /// The state before the first entry, then the one after each.
+    pub steps: Vec<ReplayStep>,
+}
+
+impl Replay {
+    /// Replays the log. Fails if an entry cannot be decoded.
+    pub fn new(lines: &[AppliedEntry]) -> Result<Self, String> {
+        let mut model = Model::default();
+        let first = ReplayStep {
+            at: At::default(),
+            clock: 0,
+            done: None,
+            opens: false,
+            revision: model.revision(),
+            unversioned: model.unversioned(),
+        };
+        let mut steps = vec![first];
+        // The least revision of the users against which a caller must have been checked.
+        let mut fence = 0;
+        for AppliedEntry { entry, at } in lines {
+            let done = match entry.kind {
+                EntryKind::Open | EntryKind::Members | EntryKind::NoOp => None,
+                EntryKind::Command => {
+                    let both = kv::encode::decode(entry.body.clone());
+                    let (envelope, command) =
+                        both.map_err(|why| format!("{} is no command: {why}", entry.index))?;
+                    let number = envelope.sequence;
+                    let reply = if envelope.auth_revision < fence {
+                        let result = Err(KvError::RightsChanged);
+                        Reply { revision: model.revision(), result }
+                    } else {
+                        model.apply(number, entry.clock, &command)
+                    };
+                    if let (Command::Fence { revision }, Ok(_)) = (&command, &reply.result) {
+                        fence = fence.max(*revision);
+                    }
+                    Some(AppliedCommand { asked: asked(envelope.wall_ms), number, command, reply })
+                }
+            };
+            let (revision, unversioned) = (model.revision(), model.unversioned());
+            let opens = entry.kind == EntryKind::Open;
+            steps.push(ReplayStep {
+                at: *at,
+                clock: entry.clock,
+                done,
+                opens,
+                revision,
+                unversioned,
+            });
+        }
+        Ok(Self { model, steps })
+    }
+
+    /// Every revision at which history was ever compacted, with how many
+    /// entries were applied then.
+    pub fn compactions(&self) -> impl Iterator<Item = (usize, Revision)> + '_ {
+        let pairs = self.steps.iter().zip(self.steps.iter().skip(1)).enumerate();
+        pairs.filter_map(|(place, (before, after))| {
+            let compacted = after.unversioned.compacted?;
+            (before.unversioned.compacted != after.unversioned.compacted)
+                .then_some((place + 1, compacted))
+        })
+    }
+
+    /// The final unversioned state.
+    #[must_use]
+    pub fn end(&self) -> Rc<Unversioned> {
+        self.model.unversioned()
+    }
+}
+
+/// The tag that links a log entry to its request: the history index plus 1, carried in the informational `wall_ms`
+/// field. It is 0 in the nodes' own proposals.
+#[must_use]
+pub const fn tag(place: usize) -> u64 {
+    place as u64 + 1
+}
+
+fn asked(tag: u64) -> Option<usize> {
+    usize::try_from(tag).ok()?.checked_sub(1)
+}

@@ -1,0 +1,102 @@
+//! Checks that a retry with the same sequence number gets the original response, and that no other user does.
+
+use crate::record::Violation;
+use super::replay::{AppliedCommand, Replay};
+use crate::record::history::{Op, What};
+use kv::command::{KvError, OpReply, Reply};
+use node::event::{Answer, Response};
+use std::collections::BTreeMap;
+
+/// Checks that all attempts of a numbered write get the response of the one that took effect.
+#[must_use]
+pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
+    let mut first: BTreeMap<(u64, u64), &Op> = BTreeMap::new();
+    let mut found = Vec::new();
+    let mut done: BTreeMap<(u64, u64), &AppliedCommand> = BTreeMap::new();
+    let taken = replay.steps.iter().filter_map(|step| step.done.as_ref());
+    for it in taken.filter(|it| it.reply.result != Err(KvError::RightsChanged)) {
+        it.number.into_iter().for_each(|number| {
+            done.entry(number).or_insert(it);
+        });
+    }
+    for op in ops {
+        let What::Write(_, Some(number)) = &op.what else { continue };
+        if op.answered().is_none_or(|(_, answer)| is_attempt_specific(answer)) {
+            continue;
+        }
+        let answered = op.answered().map(|(_, answer)| answer);
+        if let Some(done) = done.get(number)
+            && answered != Some(&Response::Service(Answer::Kv(done.reply.clone())))
+        {
+            found.push(Violation::new("numbers", format!("{op:?} was done before: {done:?}")));
+        }
+        let other = first.entry(*number).or_insert(op);
+        if other.outcome != op.outcome {
+            let what = format!("{number:?} was answered twice: {other:?} and {op:?}");
+            found.push(Violation::new("numbers", what));
+        }
+    }
+    found
+}
+
+/// Checks the reply to a number that one user gives to a put, and another one to a transaction.
+#[must_use]
+pub fn check_own_reply(sent_put: bool, reply: &OpReply) -> Option<Violation> {
+    let what = || format!("it got the reply to another user's write of that number: {reply:?}");
+    (sent_put != matches!(reply, OpReply::Put { .. })).then(|| Violation::new("numbers", what()))
+}
+
+/// Whether the error applies only to this attempt: the original reply is no longer cached, or the client's
+/// permissions must be checked again.
+const fn is_attempt_specific(answer: &Response) -> bool {
+    matches!(
+        answer,
+        Response::Service(Answer::Kv(Reply {
+            result: Err(KvError::SequenceOld { .. } | KvError::RightsChanged),
+            ..
+        }))
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{line, op, put, replay, unknown};
+    use super::*;
+    use base::Revision;
+
+    const ONE: (u64, u64) = (9, 1);
+
+    fn answered(revision: u64, result: Result<OpReply, KvError>) -> Op {
+        let reply = Reply { revision: Revision(revision), result };
+        op(What::Write(put("a"), Some(ONE)), 1, 9, Response::Service(Answer::Kv(reply)))
+    }
+
+    fn good(ops: &[Op]) -> bool {
+        let lines = [(0, 2), (1, 3)].map(|(asked, at)| line(Some(asked), Some(ONE), at, &put("a")));
+        check(ops, &replay(&lines)).is_empty()
+    }
+
+    #[test]
+    fn a_retry_hears_what_the_first_one_heard() {
+        let first = answered(2, Ok(OpReply::Put { previous: None }));
+        let lost = unknown(What::Write(put("a"), Some(ONE)), 1);
+        assert!(good(&[lost, first.clone()]));
+        assert!(good(&[first.clone(), first.clone()]));
+        assert!(good(&[first.clone(), answered(3, Err(KvError::SequenceOld { last: 1 }))]));
+        assert!(good(&[first.clone(), answered(3, Err(KvError::RightsChanged))]));
+        assert!(!good(&[first, answered(3, Ok(OpReply::Put { previous: None }))]));
+    }
+
+    #[test]
+    fn the_reply_to_another_user_is_seen() {
+        let reply = OpReply::Put { previous: None };
+        assert!(
+            check_own_reply(true, &reply).is_none() && check_own_reply(false, &reply).is_some()
+        );
+    }
+
+    #[test]
+    fn nobody_hears_that_what_took_effect_did_not() {
+        assert!(!good(&[answered(2, Err(KvError::NoSpace))]));
+    }
+}

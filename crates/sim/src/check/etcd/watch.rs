@@ -1,0 +1,250 @@
+//! Checks that watchers receive whole revisions, in order, exactly once and without gaps.
+
+use crate::record::Violation;
+use super::model::inside;
+use super::replay::Replay;
+use crate::record::history::{Batch, WatchHistory};
+use base::Revision;
+use kv::command::Change;
+use std::collections::BTreeSet;
+
+/// Checks a watch history against the log.
+#[must_use]
+pub fn check(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation> {
+    let from = watch_history.from?;
+    let last = watch_history.batches.last().map_or(Revision::ZERO, |(revision, _)| *revision);
+    let wanted = wanted(watch_history, replay, from, last);
+    let compacted: BTreeSet<Revision> = replay.compactions().map(|(_, at)| at).collect();
+    let fits = |wanted: &Batch, received: &Batch| {
+        batch_matches(wanted, received, compacted.contains(&received.0))
+    };
+    let differs = wanted
+        .iter()
+        .zip(&watch_history.batches)
+        .position(|(wanted, received)| !fits(wanted, received));
+    let place = differs.or_else(|| {
+        (wanted.len() != watch_history.batches.len())
+            .then(|| wanted.len().min(watch_history.batches.len()))
+    });
+    if let Some(place) = place {
+        return wrong(
+            watch_history,
+            format!(
+                "batch {place}: {:?} instead of {:?}",
+                watch_history.batches.get(place),
+                wanted.get(place)
+            ),
+        );
+    }
+    progress(watch_history, replay, from).or_else(|| check_compacted(watch_history, replay, from))
+}
+
+/// Checks that a watcher received every event up to the last revision.
+#[must_use]
+pub fn whole(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation> {
+    let from = watch_history.from.filter(|_| watch_history.compacted.is_none())?;
+    let count = wanted(watch_history, replay, from, replay.model.revision()).len();
+    let what = || format!("{} batches of {count}", watch_history.batches.len());
+    (count != watch_history.batches.len()).then(|| wrong(watch_history, what())).flatten()
+}
+
+fn wrong(watch_history: &WatchHistory, what: String) -> Option<Violation> {
+    Some(Violation::new(
+        "watch",
+        format!("watcher {} from {:?}: {what}", watch_history.watcher, watch_history.from),
+    ))
+}
+
+/// The batches that the watcher must receive for revisions `from..=to`.
+fn wanted(
+    watch_history: &WatchHistory,
+    replay: &Replay,
+    from: Revision,
+    to: Revision,
+) -> Vec<Batch> {
+    let inside = |(revision, _): &&Batch| (from..=to).contains(revision);
+    replay
+        .model
+        .history()
+        .iter()
+        .filter(inside)
+        .filter_map(|it| select(watch_history, it))
+        .collect()
+}
+
+/// Whether a received batch matches the expected one. Previous values may be missing at a compacted revision.
+fn batch_matches(wanted: &Batch, received: &Batch, compacted: bool) -> bool {
+    let same = |(wanted, received): (&Change, &Change)| {
+        let known =
+            received.previous.is_none() && compacted || received.previous == wanted.previous;
+        known && received.kv == wanted.kv && received.deleted == wanted.deleted
+    };
+    wanted.0 == received.0
+        && wanted.1.len() == received.1.len()
+        && wanted.1.iter().zip(&received.1).all(same)
+}
+
+/// Checks that each progress notification follows all events up to its revision.
+fn progress(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Option<Violation> {
+    watch_history.progress.iter().find_map(|(revision, batches)| {
+        let count = wanted(watch_history, replay, from, *revision).len();
+        let exists = *revision <= replay.model.revision();
+        let what = || format!("progress at {revision} after {batches} batches of {count}");
+        (!exists || count > *batches).then(|| wrong(watch_history, what())).flatten()
+    })
+}
+
+/// Checks that a watch was cancelled as compacted only if its next revision was compacted.
+fn check_compacted(
+    watch_history: &WatchHistory,
+    replay: &Replay,
+    from: Revision,
+) -> Option<Violation> {
+    let (oldest, top) = watch_history.compacted?;
+    let next = watch_history.resume().unwrap_or(from);
+    let true_then = replay.compactions().any(|(place, at)| at == oldest && place <= top);
+    let what = || format!("reported as compacted at {oldest}, wanted {next}");
+    (!true_then || next >= oldest).then(|| wrong(watch_history, what())).flatten()
+}
+
+fn select(watch_history: &WatchHistory, (revision, changes): &Batch) -> Option<Batch> {
+    let wants = |change: &&Change| {
+        let unwanted = if change.deleted { watch_history.no_delete } else { watch_history.no_put };
+        !unwanted && inside(&watch_history.range, change.kv.key())
+    };
+    let trim = |change: &Change| {
+        let mut change = change.clone();
+        change.previous = change.previous.filter(|_| watch_history.want_previous);
+        change
+    };
+    let selected: Vec<Change> = changes.iter().filter(wants).map(trim).collect();
+    (!selected.is_empty()).then_some((*revision, selected))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{line, replay};
+    use super::*;
+    use crate::record::applied_log::AppliedEntry;
+    use kv::command::{Command, Compact, KeyRange, Put, Txn, TxnOp};
+
+    fn put(key: &'static str) -> TxnOp {
+        let value = Some("v".into());
+        TxnOp::Put(Put { key: key.into(), value, lease: Some(0), want_previous: false })
+    }
+
+    /// Revisions 2 to 5, then a compaction at 3 if it is wanted.
+    fn history(compacted: bool) -> Replay {
+        let revisions = [vec!["a"], vec!["a", "b"], vec!["b"], vec!["a"]];
+        let txn = |keys: &Vec<&'static str>| {
+            let success = keys.iter().map(|key| put(key)).collect();
+            Command::Txn(Txn { compare: vec![], success, failure: vec![] })
+        };
+        let mut lines: Vec<AppliedEntry> =
+            revisions.iter().map(|keys| line(None, None, 1, &txn(keys))).collect();
+        let compact = Command::Compact(Compact { revision: Revision(3), physical: false });
+        lines.extend(compacted.then(|| line(None, None, 2, &compact)));
+        replay(&lines)
+    }
+
+    fn batch(revision: u64, keys: &[&'static str]) -> Batch {
+        let replay = history(false);
+        let real = replay.model.history().iter().find(|(at, _)| at.0 == revision.min(5)).unwrap();
+        let mut changes: Vec<Change> = real
+            .1
+            .iter()
+            .filter(|it| keys.iter().any(|key| key.as_bytes() == it.kv.key()))
+            .cloned()
+            .collect();
+        changes.iter_mut().for_each(|change| change.previous = None);
+        (Revision(revision), changes)
+    }
+
+    fn watch_history(batches: Vec<Batch>) -> WatchHistory {
+        let watch_history = WatchHistory::new(0, KeyRange::One("a".into()), Some(Revision(2)));
+        WatchHistory { want_previous: false, batches, ..watch_history }
+    }
+
+    fn judge(batches: Vec<Batch>) -> bool {
+        check(&watch_history(batches), &history(false)).is_none()
+    }
+
+    #[test]
+    fn a_true_watch_history_passes() {
+        assert!(judge(vec![]));
+        assert!(judge(vec![batch(2, &["a"]), batch(3, &["a"])]));
+        assert!(judge(vec![batch(2, &["a"]), batch(3, &["a"]), batch(5, &["a"])]));
+    }
+
+    #[test]
+    fn a_gap_is_seen() {
+        assert!(!judge(vec![batch(3, &["a"])]));
+        assert!(!judge(vec![batch(2, &["a"]), batch(5, &["a"])]));
+    }
+
+    #[test]
+    fn a_repetition_is_seen() {
+        assert!(!judge(vec![batch(2, &["a"]), batch(2, &["a"]), batch(3, &["a"])]));
+    }
+
+    #[test]
+    fn a_wrong_order_is_seen() {
+        assert!(!judge(vec![batch(3, &["a"]), batch(2, &["a"])]));
+    }
+
+    #[test]
+    fn a_change_of_another_key_is_seen() {
+        assert!(!judge(vec![batch(2, &["a"]), batch(3, &["a", "b"])]));
+    }
+
+    #[test]
+    fn a_change_that_never_was_is_seen() {
+        assert!(!judge(vec![batch(2, &["a"]), batch(3, &["a"]), batch(9, &["a"])]));
+    }
+
+    #[test]
+    fn a_torn_revision_is_seen() {
+        let (range, from) = (crate::workload::generate::everything(), Some(Revision(3)));
+        let mut watch_history =
+            WatchHistory { want_previous: false, ..WatchHistory::new(0, range, from) };
+        watch_history.batches = vec![batch(3, &["a"])];
+        assert!(check(&watch_history, &history(false)).is_some());
+        watch_history.batches = vec![batch(3, &["a", "b"])];
+        assert!(check(&watch_history, &history(false)).is_none());
+        assert!(whole(&watch_history, &history(false)).is_some());
+    }
+
+    #[test]
+    fn the_pair_before_may_be_gone_at_a_compacted_revision_only() {
+        let mut watch_history = watch_history(vec![batch(2, &["a"]), batch(3, &["a"])]);
+        watch_history.want_previous = true;
+        assert!(check(&watch_history, &history(false)).is_some());
+        assert!(check(&watch_history, &history(true)).is_none());
+        watch_history.batches.push(batch(5, &["a"]));
+        assert!(check(&watch_history, &history(true)).is_some());
+    }
+
+    #[test]
+    fn progress_that_overtakes_events_is_seen() {
+        let mut watch_history = watch_history(vec![batch(2, &["a"]), batch(3, &["a"])]);
+        watch_history.progress = vec![(Revision(2), 1), (Revision(4), 2)];
+        assert!(check(&watch_history, &history(false)).is_none());
+        watch_history.progress = vec![(Revision(3), 1)];
+        assert!(check(&watch_history, &history(false)).is_some());
+        watch_history.progress = vec![(Revision(9), 2)];
+        assert!(check(&watch_history, &history(false)).is_some(), "there is no such revision");
+    }
+
+    #[test]
+    fn only_what_is_compacted_is_said_to_be() {
+        let mut watch_history = watch_history(vec![]);
+        watch_history.compacted = Some((Revision(3), 5));
+        assert!(check(&watch_history, &history(true)).is_none());
+        assert!(check(&watch_history, &history(false)).is_some());
+        watch_history.compacted = Some((Revision(3), 4));
+        assert!(check(&watch_history, &history(true)).is_some(), "not yet");
+        watch_history.compacted = Some((Revision(3), 5));
+        watch_history.from = Some(Revision(3));
+        assert!(check(&watch_history, &history(true)).is_some(), "what it wanted is still there");
+    }
+}

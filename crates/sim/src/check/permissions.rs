@@ -1,0 +1,112 @@
+//! Checks that a permission has no effect once its revocation is acknowledged, and that a caller without a user
+//! gets nothing once authentication is enabled.
+//!
+//! Both responses and contents are checked: while the permission is revoked, the keys must not change, however long a
+//! write was in flight.
+
+use crate::record::Violation;
+use crate::record::name;
+use base::Time;
+use core::time::Duration;
+use kv::command::{KvError, Reply};
+use node::event::{Answer, MemberError, Response};
+
+/// How long a revoked permission may still allow serializable reads.
+const WEAK: Duration = Duration::from_secs(5);
+
+/// Tracks the only write permission of a keyspace.
+#[derive(Clone, Debug, Default)]
+pub struct Right {
+    /// When its revocation was acknowledged; `None` while it may be granted.
+    lost: Option<Time>,
+    /// What the keyspace held after that.
+    held: Option<Vec<u64>>,
+}
+
+impl Right {
+    /// Records that the revocation was acknowledged.
+    pub const fn on_lost(&mut self, now: Time) {
+        self.lost = Some(now);
+    }
+
+    /// Records that the permission is about to be granted again.
+    pub fn on_given(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Checks a served request that needs the permission. `weak` marks a serializable read.
+    #[must_use]
+    pub fn on_served(&self, asked: Time, weak: bool) -> Option<Violation> {
+        let lost = self.lost? + if weak { WEAK } else { Duration::ZERO };
+        let what =
+            || format!("served, though the right to it was lost {:.1?} before", asked - lost);
+        (asked > lost).then(|| Violation::new("rights", what()))
+    }
+
+    /// All keys of the keyspace were read.
+    pub fn on_read(&mut self, asked: Time, found: &[u64]) -> Option<Violation> {
+        self.lost.filter(|lost| asked > *lost)?;
+        let held = self.held.get_or_insert_with(|| found.to_vec());
+        let what =
+            || format!("it holds {found:?}, and held {held:?} when nobody could write any more");
+        (held != found).then(|| Violation::new("rights", what()))
+    }
+}
+
+/// Checks the response to a request without a user that was sent after authentication was enabled.
+#[must_use]
+pub fn check_anonymous(node: usize, response: &Response) -> Option<Violation> {
+    match response {
+        // A node that is behind may refuse a removal for what it knows of the shards.
+        Response::Error(_)
+        | Response::Unchanged(
+            MemberError::NoMajority | MemberError::HoldsShards | MemberError::TooFewHolders,
+        )
+        | Response::Service(Answer::Kv(Reply { result: Err(KvError::RightsChanged), .. })) => None,
+        served => {
+            let what = format!("{} served a caller without a user: {served:?}", name(node));
+            Some(Violation::new("rights", what))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Time {
+        Time::ZERO + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn what_is_served_without_a_user_is_seen() {
+        let refused = Response::Error(node::event::RequestError::Unauthenticated);
+        assert!(
+            check_anonymous(0, &refused).is_none() && check_anonymous(0, &Response::Done).is_some()
+        );
+    }
+
+    #[test]
+    fn what_is_served_too_late_is_seen() {
+        let mut right = Right::default();
+        assert!(right.on_served(at(9), false).is_none(), "it was never lost");
+        right.on_lost(at(10));
+        assert!(right.on_served(at(9), false).is_none(), "it was asked for before");
+        assert!(right.on_served(at(11), false).is_some());
+        assert!(right.on_served(at(14), true).is_none() && right.on_served(at(16), true).is_some());
+        right.on_given();
+        assert!(right.on_served(at(17), false).is_none());
+    }
+
+    #[test]
+    fn what_changes_though_nobody_may_change_it_is_seen() {
+        let mut right = Right::default();
+        assert!(right.on_read(at(1), &[1]).is_none() && right.on_read(at(2), &[1, 2]).is_none());
+        right.on_lost(at(10));
+        assert!(right.on_read(at(9), &[1]).is_none(), "it was read before");
+        assert!(right.on_read(at(11), &[1, 2]).is_none());
+        assert!(right.on_read(at(12), &[1, 2, 3]).is_some());
+        right.on_given();
+        assert!(right.on_read(at(13), &[1, 2, 3]).is_none());
+    }
+}

@@ -1,0 +1,91 @@
+//! Checks that a shard's replica count drops only when a member was declared dead.
+
+use crate::record::Violation;
+use base::{GroupId, NodeId};
+use consensus::members::Members;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Tracks the replicas of each shard. Every voter counts as a full copy.
+#[derive(Clone, Debug, Default)]
+pub struct Copies {
+    shards: BTreeMap<GroupId, ShardReplicas>,
+    /// Members that were removed because they were dead.
+    given_up: BTreeSet<NodeId>,
+}
+
+#[derive(Clone, Debug)]
+struct ShardReplicas {
+    /// How many copies it began with.
+    least: usize,
+    /// The voters that the leader last reported.
+    holders: Vec<NodeId>,
+}
+
+impl Copies {
+    /// Records that a member was declared dead, and may be removed whatever it holds.
+    pub fn on_given_up(&mut self, node: NodeId) {
+        self.given_up.insert(node);
+    }
+
+    /// Checks a new membership reported by a shard's leader.
+    pub fn on_members(&mut self, group: GroupId, members: &Members) -> Option<Violation> {
+        if group <= GroupId::DEFAULT || members.is_joint() {
+            return None;
+        }
+        let holders = members.voters().to_vec();
+        // The shard may already be moving when first seen. Its initial replicas are those that joined together first.
+        let oldest =
+            holders.iter().map(|node| members.incarnation(*node)).min().unwrap_or_default();
+        let founders = holders.iter().filter(|node| members.incarnation(**node) == oldest);
+        let first = || ShardReplicas { least: founders.count(), holders: holders.clone() };
+        let shard = self.shards.entry(group).or_insert_with(first);
+        let before = core::mem::replace(&mut shard.holders, holders.clone());
+        let mut lost = before.iter().filter(|node| !holders.contains(node));
+        let fewer = holders.len() < before.len().min(shard.least);
+        let alive = lost.find(|node| !self.given_up.contains(node)).filter(|_| fewer)?;
+        let what = format!(
+            "{group} was on {before:?} and is on {holders:?}: {alive} was never declared dead"
+        );
+        Some(Violation::new("copies", what))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consensus::members::Change;
+    use consensus::quorum::Voters;
+
+    const GROUP: GroupId = GroupId(2);
+
+    /// Whether a shard may have these holders one after the other, where 4 was dead.
+    fn allowed(history: &[&[u64]]) -> bool {
+        let mut copies = Copies::default();
+        copies.on_given_up(NodeId(4));
+        let members = |ids: &[u64]| Members::new(Voters::majority(ids.iter().copied().map(NodeId)));
+        history.iter().all(|ids| copies.on_members(GROUP, &members(ids)).is_none())
+    }
+
+    #[test]
+    fn a_copy_that_is_dropped_before_there_is_another_is_seen() {
+        assert!(!allowed(&[&[1, 2, 3], &[1, 2]]));
+        assert!(!allowed(&[&[1, 2, 4], &[1, 2], &[1]]), "one was dead, and the other was not");
+    }
+
+    #[test]
+    fn a_shard_that_is_first_seen_on_its_way_may_get_there() {
+        let mut copies = Copies::default();
+        let voters = |ids: &[u64]| Voters::majority(ids.iter().copied().map(NodeId));
+        let two = Members::new(voters(&[1, 2])).since(5);
+        let third = two.changed(Change::Add(NodeId(3), 9)).unwrap();
+        let three = third.changed(Change::Promote(NodeId(3))).unwrap().settled();
+        assert!(copies.on_members(GROUP, &three).is_none());
+        assert!(copies.on_members(GROUP, &Members::new(voters(&[2, 3]))).is_none());
+    }
+
+    #[test]
+    fn whoever_copies_first_or_calls_the_member_dead_does_nothing_wrong() {
+        assert!(allowed(&[&[1, 2, 3], &[1, 2, 3, 5], &[1, 2, 5]]));
+        assert!(allowed(&[&[1, 2, 4], &[1, 2], &[1, 2, 5], &[1, 2, 3, 5], &[1, 3, 5]]));
+    }
+}

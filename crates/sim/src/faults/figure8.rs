@@ -1,0 +1,54 @@
+//! Injects the leader failures of figure 8 in the Raft paper: a leader replicates an entry of an old term, and fails
+//! before it replicates one of its own.
+
+use crate::hardware::net::Cut;
+use crate::world::World;
+
+/// Where the plan stands.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Figure8Phase {
+    /// The first leader writes alone.
+    Alone,
+    /// The second one was cut off as well; the first is back.
+    Back(usize),
+}
+
+/// A figure 8 sequence in progress.
+#[derive(Clone, Copy, Debug)]
+pub struct Figure8 {
+    first: usize,
+    cut: u64,
+    phase: Figure8Phase,
+}
+
+impl Figure8 {
+    /// A new leader is cut off, with everything that is written at it.
+    pub fn begin(first: usize, world: &mut World) -> Self {
+        Self { first, cut: world.cut(Cut::Isolate(first)), phase: Figure8Phase::Alone }
+    }
+
+    /// Handles a new leader and returns whether the last step is due.
+    pub fn on_leader(&mut self, node: usize, world: &mut World) -> bool {
+        match self.phase {
+            Figure8Phase::Alone if node != self.first => {
+                world.mend(self.cut);
+                self.cut = world.cut(Cut::Isolate(node));
+                self.phase = Figure8Phase::Back(node);
+                false
+            }
+            Figure8Phase::Alone => false,
+            Figure8Phase::Back(second) => node == self.first && node != second,
+        }
+    }
+
+    /// The first leader falls again, the second one comes back.
+    pub fn turn(&mut self, world: &mut World) {
+        world.mend(self.cut);
+        self.cut = world.cut(Cut::Isolate(self.first));
+    }
+
+    /// Ends the partition.
+    pub fn end(self, world: &mut World) {
+        world.mend(self.cut);
+    }
+}

@@ -1,0 +1,409 @@
+//! Injects random faults and schedules their end.
+
+use crate::hardware::disk::{Crash, DiskFault, Moment};
+use crate::params::FaultDraw;
+use crate::faults::figure8::Figure8;
+use crate::hardware::net::{Cut, Links};
+use crate::hardware::corruption::Rot;
+use crate::world::script::{Intervention, ScriptAction};
+use crate::hardware::tcp::NotifiedEnds;
+use crate::world::{Timer, World};
+use base::prng::Prng;
+use core::time::Duration;
+use node::event::Class;
+
+/// The random fault injector.
+#[derive(Debug)]
+pub struct Chaos {
+    draw: FaultDraw,
+    prng: Prng,
+    /// Decides which logs are corrupted. It is a separate stream, so that runs without log corruption are unaffected.
+    harm: Prng,
+    stopped: bool,
+    figure8: Option<Figure8>,
+    /// The node that most recently reported itself leader.
+    leader: Option<usize>,
+    /// A fault is due, and waits until more than so many entries are applied.
+    waits: Option<usize>,
+    /// The node whose disk was copied and is to go back.
+    copied: Option<usize>,
+}
+
+impl Chaos {
+    /// Creates the injector and schedules the first fault.
+    pub fn new(draw: FaultDraw, prng: Prng, world: &mut World) -> Self {
+        let harm = prng.clone().fork();
+        let mut chaos = Self {
+            draw,
+            prng,
+            harm,
+            stopped: false,
+            figure8: None,
+            leader: None,
+            waits: None,
+            copied: None,
+        };
+        chaos.schedule_next(world);
+        chaos
+    }
+
+    /// A disabled injector, for runs whose faults come from a scenario or script.
+    pub fn none(world: &mut World) -> Self {
+        Self { stopped: true, ..Self::new(FaultDraw::none(), Prng::new(0), world) }
+    }
+
+    /// Stops injecting faults, and abandons a figure 8 sequence in progress.
+    pub const fn stop(&mut self) {
+        self.stopped = true;
+        self.figure8 = None;
+    }
+
+    /// The next fault is due.
+    pub fn on_fault(&mut self, world: &mut World) {
+        if self.draw.after_commit > 0 && self.prng.chance(self.draw.after_commit, 10_000) {
+            self.waits = Some(world.applied());
+        } else if !self.stopped {
+            self.inject_fault(world);
+            self.schedule_next(world);
+        }
+    }
+
+    /// Injects the fault that has waited for a commit, if there was one. A cluster that is stuck gets no further
+    /// fault, which would excuse it before the progress checker or free it.
+    pub fn maybe_inject_fault(&mut self, world: &mut World) {
+        if self.waits.take_if(|applied| world.applied() > *applied).is_some() {
+            self.inject_fault(world);
+            self.schedule_next(world);
+        }
+    }
+
+    /// Injects one random fault now.
+    pub fn inject_fault(&mut self, world: &mut World) {
+        if self.stopped || self.figure8.is_some() {
+            return;
+        }
+        if self.copied.is_none() && self.harm.chance(self.draw.harm, 10_000) {
+            let node = self.harm.below(world.size() as u64) as usize;
+            if world.copy_disk(node) {
+                self.copied = Some(node);
+                world.set_timer(
+                    self.harm.span(Duration::ZERO, self.draw.election * 4),
+                    Timer::RollBack,
+                );
+            }
+        }
+        if self.prng.chance(self.draw.losses, 10_000) {
+            return self.lose_one(world);
+        }
+        if self.prng.chance(self.draw.storms, 10_000) {
+            return self.storm(world);
+        }
+        if self.draw.fills > 0 && self.prng.chance(self.draw.fills, 10_000) {
+            return self.fill(world);
+        }
+        if self.prng.chance(self.draw.sick, 10_000) {
+            return self.degrade_disk(world);
+        }
+        if self.draw.hang_ups > 0 && self.prng.chance(self.draw.hang_ups, 10_000) {
+            return self.hang_up(world);
+        }
+        if self.prng.chance(self.draw.jumps, 10_000) {
+            return self.jump(world);
+        }
+        if let Some(leader) = self.leader.filter(|_| self.prng.chance(self.draw.isolated, 10_000)) {
+            return self.isolate(leader, world);
+        }
+        let majority_crashes = self.prng.chance(self.draw.majority_crashes, 10_000);
+        match self.prng.below(12) {
+            5 if majority_crashes => self.crash_all(world),
+            6 if majority_crashes => self.crash_majority(world),
+            7 => self.pause(world),
+            8..=11 => self.cut(world),
+            _ => self.crash_one(world),
+        }
+    }
+
+    /// Puts the copied disk back if that is safe now, or else tries again soon.
+    pub fn on_roll_back(&mut self, world: &mut World) {
+        self.copied.take_if(|node| self.stopped || world.roll_back(*node));
+        if self.copied.is_some() {
+            world.set_timer(self.draw.election / 50, Timer::RollBack);
+        }
+    }
+
+    /// A node comes back; sometimes it crashes while it reads its log.
+    pub fn on_restart(&mut self, node: usize, world: &mut World) {
+        if self.stopped || world.up().contains(&node) {
+            return;
+        }
+        if self.prng.chance(self.draw.misreads, 10_000) {
+            world.misread(node, self.prng.below(24));
+        }
+        let limit = self.prng.chance(1, 5).then(|| self.prng.between(1, 12));
+        world.counts.restarts += 1;
+        world.done(|| ScriptAction::Intervention(Intervention::Start { node, limit }));
+        world.start(node, limit);
+        if !world.up().contains(&node) {
+            self.on_gone(node, world);
+        }
+    }
+
+    /// Schedules the restart of a crashed node, and may corrupt its disk first.
+    pub fn on_gone(&mut self, node: usize, world: &mut World) {
+        if self.prng.chance(self.draw.rot_both, 10_000) {
+            world.rot(node, Rot::Both);
+        } else if self.harm.chance(self.draw.harm, 10_000) {
+            world.rot(node, if self.harm.chance(1, 2) { Rot::Log } else { Rot::Tail });
+        } else if self.prng.chance(self.draw.rot, 10_000) {
+            let older = self.prng.chance(1, 4);
+            world.rot(node, if older { Rot::Older } else { Rot::Newest });
+        }
+        let most = if self.prng.chance(1, 3) { self.draw.down / 50 } else { self.draw.down };
+        let wait = self.prng.span(Duration::from_millis(1), most);
+        world.set_timer(wait, Timer::Restart(node));
+    }
+
+    /// Records a new leader, and may isolate it right after its first messages.
+    pub fn on_leader(&mut self, node: usize, world: &mut World) {
+        self.leader = Some(node);
+        if let Some(figure8) = &mut self.figure8 {
+            if figure8.on_leader(node, world) {
+                let soon = self.prng.span(Duration::ZERO, self.draw.moment);
+                world.set_timer(soon, Timer::Figure8Turn);
+            }
+            return;
+        }
+        if !self.stopped && self.prng.chance(self.draw.figure8, 10_000) {
+            self.figure8 = Some(Figure8::begin(node, world));
+            return world.set_timer(self.draw.election * 12, Timer::Figure8End);
+        }
+        if !self.stopped && self.prng.chance(self.draw.coups, 10_000) {
+            world.counts.coups += 1;
+            let soon = self.prng.span(Duration::ZERO, self.draw.election / 4);
+            let soon = if self.prng.chance(1, 2) { Duration::ZERO } else { soon };
+            world.set_timer(soon, Timer::Isolate(node));
+        }
+    }
+
+    /// Runs the last step of the figure 8 sequence.
+    pub fn on_figure8_turn(&mut self, world: &mut World) {
+        if let Some(figure8) = self.figure8.as_mut().filter(|_| !self.stopped) {
+            figure8.turn(world);
+        }
+    }
+
+    /// Figure 8 is over.
+    pub fn on_figure8_end(&mut self, world: &mut World) {
+        if let Some(figure8) = self.figure8.take() {
+            figure8.end(world);
+        }
+    }
+
+    /// A node is cut off for a while.
+    pub fn isolate(&mut self, node: usize, world: &mut World) {
+        if !self.stopped {
+            world.counts.isolations += 1;
+            let name = world.cut(Cut::Isolate(node));
+            if self.leader == Some(node) && self.prng.chance(self.draw.floods, 10_000) {
+                world.set_timer(self.draw.election / 2, Timer::Flood(node));
+            }
+            world.set_timer(self.prng.span(Duration::ZERO, self.draw.cut), Timer::Mend(name));
+        }
+    }
+
+    /// May schedule a crash for the moment when `node` has installed a checkpoint.
+    pub fn on_behind(&mut self, node: usize, world: &mut World) {
+        if !self.stopped && self.prng.chance(self.draw.flips, 10_000) {
+            world.crash(node, self.power_or_kill(), Moment::InFlip);
+        }
+    }
+
+    /// Destroys the disk of a node that followed while another was isolated, then isolates the leader. The next
+    /// election must not lose the entries that the disk held.
+    pub fn on_loss(&mut self, node: usize, world: &mut World) {
+        if !self.stopped && world.lose(node) {
+            self.leader.into_iter().for_each(|leader| self.isolate(leader, world));
+        }
+    }
+
+    /// Some disk is lost, at once or after another follower was away for a while.
+    fn lose_one(&mut self, world: &mut World) {
+        let up = world.up();
+        let Some(node) = self.prng.pick(&up).copied() else { return };
+        let others: Vec<usize> =
+            up.into_iter().filter(|it| *it != node && Some(*it) != self.leader).collect();
+        let plan = Some(node) != self.leader && self.prng.chance(2, 3);
+        let Some(away) = self.prng.pick(&others).copied().filter(|_| plan) else {
+            world.lose(node);
+            return;
+        };
+        world.counts.isolations += 1;
+        let name = world.cut(Cut::Isolate(away));
+        world.set_timer(self.draw.election, Timer::Mend(name));
+        world.set_timer(self.draw.election * 9 / 10, Timer::Loss(node));
+    }
+
+    /// A node crashes when it next writes, if enough others are up.
+    pub fn crash_in_sync(&mut self, node: usize, world: &mut World) {
+        if !self.stopped && world.up().len() * 2 > world.size() + 1 {
+            world.crash(node, self.power_or_kill(), Moment::InSync);
+        }
+    }
+
+    fn schedule_next(&mut self, world: &mut World) {
+        if self.draw.every > Duration::ZERO {
+            let wait = self.prng.span(Duration::ZERO, self.draw.every * 2);
+            world.set_timer(wait, Timer::Fault);
+        }
+    }
+
+    fn crash_one(&mut self, world: &mut World) {
+        let up = world.up();
+        let minority = (world.size() - 1) / 2;
+        let few = world.size() - up.len() < minority.max(1);
+        let allowed = few || self.prng.chance(self.draw.majority_crashes, 10_000);
+        if let Some(node) = self.prng.pick(&up).copied().filter(|_| allowed) {
+            self.crash(node, world);
+        }
+    }
+
+    /// A majority crashes, one node right after the other.
+    fn crash_majority(&mut self, world: &mut World) {
+        let up = world.up();
+        for node in up.iter().take(world.size() / 2 + 1) {
+            self.crash(*node, world);
+        }
+    }
+
+    /// Cuts the power of all nodes.
+    fn crash_all(&self, world: &mut World) {
+        world.counts.blackouts += 1;
+        for node in world.up() {
+            world.crash(node, Crash::Power, Moment::Now);
+        }
+    }
+
+    fn crash(&mut self, node: usize, world: &mut World) {
+        let moments = [Moment::Now, Moment::InTurn, Moment::InSync, Moment::InSync];
+        let moment = self.prng.pick(&moments).copied().unwrap_or(Moment::Now);
+        world.crash(node, self.power_or_kill(), moment);
+    }
+
+    fn power_or_kill(&mut self) -> Crash {
+        let power = self.prng.chance(self.draw.power, 10_000);
+        if power { Crash::Power } else { Crash::Kill }
+    }
+
+    /// Isolates all nodes until they lose their leader, then crashes some while they persist their votes.
+    fn storm(&mut self, world: &mut World) {
+        world.counts.storms += 1;
+        let calm = self.prng.span(self.draw.election, self.draw.election * 3);
+        for node in 0..world.size() {
+            let name = world.cut(Cut::Isolate(node));
+            world.set_timer(calm, Timer::Mend(name));
+        }
+        for _ in 0..self.prng.below(world.size() as u64) {
+            let node = self.prng.below(world.size() as u64) as usize;
+            world.set_timer(calm * 9 / 10, Timer::CrashInSync(node));
+        }
+        if self.prng.chance(1, 2) {
+            let (one, other) = self.pair(world);
+            for cut in [Cut::OneWay(one, other), Cut::OneWay(other, one)] {
+                let name = world.cut(cut);
+                world.set_timer(calm * 2, Timer::Mend(name));
+            }
+        }
+    }
+
+    /// One disk is full for a while, or all are.
+    fn fill(&mut self, world: &mut World) {
+        let all = self.prng.chance(1, 4);
+        let one = self.prng.pick(&world.up()).copied();
+        let up = world.up().into_iter().filter(|node| all || Some(*node) == one);
+        let span = self.draw.election * 2;
+        for node in up {
+            world.fill(node, self.prng.below(24 << 10));
+            world.set_timer(self.prng.span(span / 2, span * 3), Timer::Free(node));
+        }
+    }
+
+    /// Two random nodes, distinct unless there is only one.
+    fn pair(&mut self, world: &World) -> (usize, usize) {
+        let nodes = world.size() as u64;
+        let (one, off) = (self.prng.below(nodes), self.prng.below((nodes - 1).max(1)));
+        (one as usize, ((one + 1 + off) % nodes) as usize)
+    }
+
+    fn pause(&mut self, world: &mut World) {
+        if let Some(node) = self.prng.pick(&world.up()).copied() {
+            world.pause(node, self.prng.span(Duration::ZERO, self.draw.pause));
+        }
+    }
+
+    /// A disk is slow, or does not answer at all: the leader's, more often than not.
+    fn degrade_disk(&mut self, world: &mut World) {
+        let any = self.prng.pick(&world.up()).copied();
+        let leader = self.leader.filter(|_| self.prng.chance(1, 2));
+        if let Some(node) = leader.or(any) {
+            let sick = if self.prng.chance(1, 2) { DiskFault::Slow } else { DiskFault::Hung };
+            world.degrade_disk(node, sick, self.prng.span(self.draw.election, self.draw.cut * 2));
+        }
+    }
+
+    /// Breaks connections between two nodes, possibly without notifying either end.
+    fn hang_up(&mut self, world: &mut World) {
+        world.counts.hang_ups += 1;
+        let pair = self.pair(world);
+        let class = self.prng.pick(&Class::ALL).copied().filter(|_| self.prng.chance(1, 2));
+        let notified = self.prng.pick(NotifiedEnds::ALL).copied().unwrap_or(NotifiedEnds::Both);
+        world.hang_up_between(pair, class, notified);
+    }
+
+    /// A clock jumps, by a little or by an hour.
+    fn jump(&mut self, world: &mut World) {
+        if let Some(node) = self.prng.pick(&world.up()).copied() {
+            let far = self.prng.chance(1, 4);
+            let most = if far { Duration::from_secs(3_600) } else { self.draw.election * 4 };
+            world.jump(node, self.prng.span(Duration::ZERO, most));
+        }
+    }
+
+    fn cut(&mut self, world: &mut World) {
+        let (one, other) = self.pair(world);
+        let cut = match self.prng.below(9) {
+            _ if world.size() == 1 => return self.pause(world),
+            0..=3 => return self.isolate(one, world),
+            4 | 5 => {
+                world.counts.partitions += 1;
+                Cut::Links(self.links(world))
+            }
+            6 => {
+                world.counts.flaps += 1;
+                Cut::Flap(one, other, self.prng.span(self.draw.election / 8, self.draw.election))
+            }
+            7 => {
+                world.counts.slow_links += 1;
+                Cut::Slow(one, other, self.prng.span(self.draw.election / 8, self.draw.election))
+            }
+            _ => {
+                world.counts.cuts += 1;
+                Cut::OneWay(one, other)
+            }
+        };
+        let name = world.cut(cut);
+        world.set_timer(self.prng.span(Duration::ZERO, self.draw.cut), Timer::Mend(name));
+    }
+
+    /// A random subset of the links, usually symmetric.
+    fn links(&mut self, world: &World) -> Links {
+        let mut links = Links::default();
+        let one_way = self.prng.chance(1, 3);
+        for (one, other) in (0..world.size()).flat_map(|it| (0..it).map(move |other| (it, other))) {
+            let (there, back) = (self.prng.chance(1, 2), self.prng.chance(1, 2));
+            let back = if one_way { back } else { there };
+            links = if there { links.and(one, other) } else { links };
+            links = if back { links.and(other, one) } else { links };
+        }
+        links
+    }
+}

@@ -1,0 +1,145 @@
+//! Executes the steps of a scenario on the nodes that they select.
+
+use crate::hardware::disk::{Crash, DiskFault, Moment};
+use crate::hardware::net::Cut;
+use crate::workload::operator::Operator;
+use crate::faults::scenario::{NodeSelector, Scenario, ScenarioCommand, ScenarioStep};
+use crate::world::script::{Intervention, ScriptAction};
+use crate::world::{Timer, World};
+
+/// Executes a scenario.
+#[derive(Debug)]
+pub struct ScenarioRunner {
+    scenes: Vec<ScenarioStep>,
+    over: bool,
+    /// The node that most recently reported itself leader.
+    leader: Option<usize>,
+    /// The active partitions, each with the nodes that it targets.
+    cuts: Vec<(u64, Vec<usize>)>,
+}
+
+impl ScenarioRunner {
+    /// Schedules all steps of the scenario.
+    pub fn new(scenario: Scenario, world: &mut World) -> Self {
+        for (number, scene) in scenario.scenes.iter().enumerate() {
+            world.set_timer_at(base::Time::ZERO + scene.at, Timer::ScenarioStep(number));
+        }
+        Self { scenes: scenario.scenes, over: false, leader: None, cuts: Vec::new() }
+    }
+
+    /// Nothing more is done.
+    pub const fn stop(&mut self) {
+        self.over = true;
+    }
+
+    /// Records a new leader.
+    pub const fn on_leader(&mut self, node: usize) {
+        self.leader = Some(node);
+    }
+
+    /// Executes the step with this index.
+    pub fn on_scene(&mut self, number: usize, world: &mut World, operator: &mut Operator) {
+        let Some(scene) = self.scenes.get(number).cloned().filter(|_| !self.over) else { return };
+        match scene.order {
+            ScenarioCommand::Kill(selector) => self.crash(&selector, Crash::Kill, world),
+            ScenarioCommand::Power(selector) => self.crash(&selector, Crash::Power, world),
+            ScenarioCommand::Start(selector) => self.each(&selector, world, |node, world| {
+                world
+                    .done(|| ScriptAction::Intervention(Intervention::Start { node, limit: None }));
+                world.act(&Intervention::Start { node, limit: None });
+            }),
+            ScenarioCommand::Pause(selector, span) => {
+                self.each(&selector, world, |node, world| world.pause(node, span))
+            }
+            ScenarioCommand::Slow(selector, span) => self.each(&selector, world, |node, world| {
+                world.degrade_disk(node, DiskFault::Slow, span)
+            }),
+            ScenarioCommand::Hang(selector, span) => self.each(&selector, world, |node, world| {
+                world.degrade_disk(node, DiskFault::Hung, span)
+            }),
+            ScenarioCommand::Jump(selector, span) => {
+                self.each(&selector, world, |node, world| world.jump(node, span))
+            }
+            ScenarioCommand::Isolate(selector) => self.isolate(&selector, world),
+            ScenarioCommand::Between(one, other) => {
+                self.one_way(&one, &other, world);
+                self.one_way(&other, &one, world);
+            }
+            ScenarioCommand::OneWay(from, to) => self.one_way(&from, &to, world),
+            ScenarioCommand::Mend(selector) => self.mend(selector.as_ref(), world),
+            ScenarioCommand::Fill(selector) => {
+                self.each(&selector, world, |node, world| world.fill(node, 4 << 10))
+            }
+            ScenarioCommand::Free(selector) => {
+                self.each(&selector, world, |node, world| world.free(node))
+            }
+            ScenarioCommand::Lose(selector) => self.each(&selector, world, |node, world| {
+                world.lose(node);
+            }),
+            ScenarioCommand::Leave(selector) => {
+                self.each(&selector, world, |node, world| world.leave(node))
+            }
+            ScenarioCommand::Move(selector) => {
+                let from =
+                    self.nodes(&NodeSelector::Leader, world).first().copied().unwrap_or_default();
+                let to = self.nodes(&selector, world).first().copied().unwrap_or_default();
+                operator.act(&Intervention::Move { node: from, to }, world);
+            }
+        }
+    }
+
+    /// Resolves a selector. Until a leader is known, the first node counts as leader.
+    fn nodes(&self, selector: &NodeSelector, world: &World) -> Vec<usize> {
+        let leader = self.leader.unwrap_or(0);
+        match selector {
+            NodeSelector::Node(node) => vec![*node],
+            NodeSelector::Leader => vec![leader],
+            NodeSelector::Follower(number) => {
+                (0..world.size()).filter(|it| *it != leader).skip(*number).take(1).collect()
+            }
+            NodeSelector::Others => (0..world.size()).filter(|it| *it != leader).skip(1).collect(),
+            NodeSelector::All => (0..world.size()).collect(),
+        }
+    }
+
+    fn each(&self, selector: &NodeSelector, world: &mut World, act: impl Fn(usize, &mut World)) {
+        self.nodes(selector, world).into_iter().for_each(|node| act(node, world));
+    }
+
+    fn crash(&self, selector: &NodeSelector, crash: Crash, world: &mut World) {
+        self.each(selector, world, |node, world| world.crash(node, crash, Moment::Now));
+    }
+
+    fn isolate(&mut self, selector: &NodeSelector, world: &mut World) {
+        for node in self.nodes(selector, world) {
+            world.counts.isolations += 1;
+            let name = world.cut(Cut::Isolate(node));
+            self.cuts.push((name, vec![node]));
+        }
+    }
+
+    fn one_way(&mut self, from: &NodeSelector, to: &NodeSelector, world: &mut World) {
+        for from in self.nodes(from, world) {
+            for to in self.nodes(to, world).into_iter().filter(|to| *to != from) {
+                world.counts.cuts += 1;
+                let name = world.cut(Cut::OneWay(from, to));
+                self.cuts.push((name, vec![from, to]));
+            }
+        }
+    }
+
+    /// Ends the cuts of some node, or all.
+    fn mend(&mut self, selector: Option<&NodeSelector>, world: &mut World) {
+        let nodes = selector.map(|selector| self.nodes(selector, world));
+        let ends = |cut: &[usize]| {
+            nodes.as_ref().is_none_or(|nodes| cut.iter().any(|node| nodes.contains(node)))
+        };
+        self.cuts.retain(|(name, cut)| {
+            let over = ends(cut);
+            if over {
+                world.mend(*name);
+            }
+            !over
+        });
+    }
+}

@@ -1,0 +1,133 @@
+//! Injects silent log corruption. It targets only data that another record, a header or the durable position proves
+//! durable, so recovery must not mistake it for a torn write.
+
+use crate::hardware::disk::SimDisk;
+use base::prng::Prng;
+use journal::disk::{Disk, DiskOp};
+use journal::memory::{LogExtent, SECTOR_BYTES};
+
+/// The file that says where the log begins.
+const FLOOR: &str = "wal-0.floor";
+
+/// The most sectors that one fault corrupts.
+const SECTORS_MAX: u64 = 8;
+
+/// What happens to the bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum How {
+    /// One bit is flipped.
+    Bit,
+    /// Whole sectors are zeros.
+    Zeros,
+    /// Whole sectors hold what belongs to others: a write went to the wrong place.
+    Misplaced,
+}
+
+/// Corrupts durable data and returns a description.
+pub(super) fn corrupt(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
+    let memory = disk.memory();
+    let floor = memory.content(FLOOR).map(<[u8]>::len);
+    if let Some(bytes) = floor.filter(|_| prng.chance(1, 20)) {
+        memory.rot(FLOOR, prng.below(bytes as u64), 1 << prng.below(8));
+        return Some(FLOOR.into());
+    }
+    let pieces = memory.pieces(0);
+    let piece = prng.pick(&pieces)?;
+    let how = [How::Bit, How::Bit, How::Zeros, How::Misplaced];
+    let how = prng.pick(&how).copied().unwrap_or(How::Bit);
+    let mut content = memory.content(&piece.file)?.to_vec();
+    let (begin, end) = range(piece, how, prng);
+    let end = end.min(content.len());
+    let other = memory.content(&prng.pick(&pieces)?.file)?.to_vec();
+    let spoiled = content.get_mut(begin..end)?;
+    let before = spoiled.to_vec();
+    match how {
+        How::Bit => spoiled.iter_mut().for_each(|byte| *byte ^= 1 << prng.below(8)),
+        How::Zeros => spoiled.fill(0),
+        How::Misplaced => {
+            let sectors = other.len() / SECTOR_BYTES as usize;
+            let from = prng.below(sectors as u64) as usize * SECTOR_BYTES as usize;
+            let from = other.get(from..from + spoiled.len())?;
+            spoiled.copy_from_slice(from);
+        }
+    }
+    let sound = before == *spoiled;
+    let file = piece.file.clone();
+    let was = memory.content(&file)?.to_vec();
+    memory.put(&file, &content);
+    if sound || !is_vouched(&pieces, &memory.pieces(0), (&file, begin, end)) {
+        memory.put(&file, &was);
+        return None;
+    }
+    Some(format!("{how:?} at {begin} of {file}"))
+}
+
+/// Truncates, zeroes or deletes the newest segment from a record on that the durable position covers. Returns a
+/// description.
+pub(super) fn lose_tail(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
+    let memory = disk.memory();
+    let (position, mut pieces) = (memory.durable_position(0)?, memory.pieces(0));
+    let file = pieces.last()?.file.clone();
+    pieces.retain(|it| it.file == file && it.lsn <= position);
+    let LogExtent { begin, lsn, .. } = *prng.pick(&pieces)?;
+    let mut content = memory.content(&file)?.to_vec();
+    let how = prng.below(3);
+    if how == 0 {
+        memory.sync(DiskOp::remove(&file)).ok()?;
+        return Some(format!("all of {file}"));
+    }
+    let size = if how == 1 { begin } else { content.len() };
+    content.truncate(begin);
+    content.resize(size, 0);
+    memory.put(&file, &content);
+    Some(format!("from {lsn} on, at {begin} of {file}"))
+}
+
+/// Which bytes go bad, of this piece or from its first sector on.
+fn range(piece: &LogExtent, how: How, prng: &mut Prng) -> (usize, usize) {
+    let sector = SECTOR_BYTES as usize;
+    match how {
+        How::Bit => {
+            let at = prng.between(piece.begin as u64, piece.end as u64 - 1) as usize;
+            (at, at + 1)
+        }
+        How::Zeros | How::Misplaced => {
+            let begin = piece.begin / sector * sector;
+            (begin, begin + prng.between(1, SECTORS_MAX) as usize * sector)
+        }
+    }
+}
+
+/// Whether an untouched piece proves that a now unreadable one was durable. A piece that was hit may still be valid,
+/// because a record ends in padding.
+fn is_vouched(
+    before: &[LogExtent],
+    after: &[LogExtent],
+    (file, begin, end): (&str, usize, usize),
+) -> bool {
+    let hit = |it: &&LogExtent| it.file == file && it.begin < end && begin < it.end;
+    let vouched = before.iter().filter(|it| !hit(it)).map(|it| it.durable).max();
+    let lost = before.iter().filter(|it| hit(it) && !after.contains(it));
+    let first = lost.map(|it| it.lsn).min();
+    first.is_some_and(|first| vouched >= Some(first))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn piece(lsn: u64, durable: u64, begin: usize) -> LogExtent {
+        let (lsn, durable) = (base::Lsn(lsn), base::Lsn(durable));
+        LogExtent { file: "log".into(), begin, end: begin + 100, lsn, durable }
+    }
+
+    /// The last bytes of record 4 were hit and it is whole; that record 5 was durable
+    /// nobody says, so a start may take it for a torn end.
+    #[test]
+    fn what_is_hit_and_whole_needs_no_witness() {
+        let before = [piece(4, 3, 0), piece(5, 4, 100), piece(6, 4, 200)];
+        let hit = ("log", 90, 150);
+        assert!(!is_vouched(&before, &before[..1], hit));
+        assert!(is_vouched(&before, &[], hit), "record 6 says that record 4 was durable");
+    }
+}

@@ -1,0 +1,322 @@
+//! Simulates a node's disk: latency, failures, torn writes and, optionally, false sync acknowledgements.
+
+use crate::hardware::disk::StoredGroups;
+use crate::params::DiskDraw;
+use base::prng::Prng;
+use base::{GroupId, Time};
+use core::time::Duration;
+use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
+use journal::memory::{CrashLosses, MemoryDisk, OpId};
+use std::collections::BTreeMap;
+
+/// How a node crashes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Crash {
+    /// `kill -9`: what was written is seen again, though it was not synced.
+    Kill,
+    /// The power goes: what was not synced is lost, kept or torn.
+    Power,
+}
+
+/// When a node crashes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Moment {
+    /// At once.
+    Now,
+    /// In its next turn, after only some of the turn's actions.
+    InTurn,
+    /// While its next disk operation is under way.
+    InSync,
+    /// Right after its next manifest is durable, possibly before the lane learns of it.
+    InFlip,
+}
+
+/// A temporary disk fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DiskFault {
+    /// Operations take many times as long.
+    Slow,
+    /// Operations do not complete.
+    Hung,
+}
+
+/// How much longer an operation of a slow disk takes, and by how much at the most.
+const SLOW: u32 = 20;
+const SLOW_MAX: Duration = Duration::from_secs(2);
+
+/// What is read takes no longer than this on a disk whose syncs are slow.
+const READ_MAX: Duration = Duration::from_millis(10);
+
+/// An in-memory disk with latency and fault injection.
+#[derive(Clone, Debug)]
+pub struct SimDisk {
+    memory: MemoryDisk,
+    draw: DiskDraw,
+    /// The manifest of each group that was written last.
+    flipped: BTreeMap<String, Flip>,
+    /// Operations until the crash, while a node reads its log back.
+    left: Option<u64>,
+    /// The current fault and its end.
+    sick: Option<(DiskFault, Time)>,
+    /// Reads until one fails, when a node reads its log back.
+    misread: Option<u64>,
+    /// Writes lost or torn by power losses since the last start.
+    pub(crate) toll: CrashLosses,
+}
+
+/// Identifies a manifest write. The two slots alternate, so the file name alone is ambiguous.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Flip {
+    /// Its file.
+    pub file: String,
+    /// How many of its group were written on this disk, with this one.
+    pub number: u64,
+}
+
+/// An operation that was begun.
+#[derive(Clone, Copy, Debug)]
+pub struct PendingDiskOp {
+    /// Its name.
+    pub op_id: OpId,
+    /// The delay until its completion is reported.
+    pub answered: Duration,
+    /// The delay until it really completes, if that is later.
+    pub lie: Option<Duration>,
+    /// It fails.
+    pub fails: bool,
+    /// It makes a checkpoint current.
+    pub flips: bool,
+}
+
+impl SimDisk {
+    /// An empty disk.
+    #[must_use]
+    pub fn new(draw: DiskDraw) -> Self {
+        let (memory, flipped, toll) = (MemoryDisk::new(), BTreeMap::new(), CrashLosses::default());
+        Self { memory, draw, flipped, left: None, sick: None, misread: None, toll }
+    }
+
+    /// Makes the disk slow or hung until `until`.
+    pub const fn degrade_disk(&mut self, sick: DiskFault, until: Time) {
+        self.sick = Some((sick, until));
+    }
+
+    /// Whether nothing that was begun ends now.
+    #[must_use]
+    pub fn hangs(&self, now: Time) -> bool {
+        self.sick.is_some_and(|(sick, until)| sick == DiskFault::Hung && now < until)
+    }
+
+    /// Whether it is slow or hangs.
+    #[must_use]
+    pub fn is_degraded(&self, now: Time) -> bool {
+        self.sick.is_some_and(|(_, until)| now < until)
+    }
+
+    /// Makes one read fail during recovery, after `after` successful reads.
+    pub const fn misread(&mut self, after: u64) {
+        self.misread = Some(after);
+    }
+
+    /// Whether a read is to fail.
+    #[must_use]
+    pub const fn reads_badly(&self) -> bool {
+        self.misread.is_some()
+    }
+
+    /// Cancels the scheduled read failure and returns whether there was one.
+    pub const fn read_well(&mut self) -> bool {
+        self.misread.take().is_some()
+    }
+
+    /// Begins an operation; says when it ends.
+    pub fn begin(&mut self, op: DiskOp, now: Time, prng: &mut Prng) -> PendingDiskOp {
+        let is_slow = self.sick.is_some_and(|(_, until)| now < until);
+        let slow = if is_slow || prng.chance(self.draw.slow, 10_000) { SLOW } else { 1 };
+        let usual = prng.span(self.draw.min, self.draw.max);
+        let reads = matches!(op, DiskOp::Read { .. } | DiskOp::List { .. });
+        let usual = if reads { usual.min(READ_MAX) } else { usual };
+        let answered = (usual * slow).min(usual + SLOW_MAX);
+        let lie = (self.draw.lies && matches!(op, DiskOp::Write { .. })).then(|| answered * 100);
+        let fails = prng.chance(self.draw.fails, 10_000);
+        let flips = self.note_flip(&op);
+        PendingDiskOp { op_id: self.memory.begin(op), answered, lie, fails, flips }
+    }
+
+    fn note_flip(&mut self, op: &DiskOp) -> bool {
+        let DiskOp::Replace { file, .. } = op else { return false };
+        let name = file.strip_suffix(".manifest").and_then(|it| it.rsplit_once('-'));
+        if let Some((group, _)) = name {
+            let number = self.flipped.get(group).map_or(0, |flip| flip.number) + 1;
+            self.flipped.insert(group.into(), Flip { file: file.clone(), number });
+        }
+        name.is_some()
+    }
+
+    /// The manifest of this group that was written last, whether or not it is synced.
+    #[must_use]
+    pub fn flipped(&self, group: GroupId) -> Option<&Flip> {
+        self.flipped.get(&format!("state-{}", group.0))
+    }
+
+    /// Corrupts a file with the given name prefix, by a bit flip or a misdirected write. Returns which file.
+    pub fn corrupt(&mut self, begin: &str, prng: &mut Prng) -> Option<String> {
+        let files: Vec<(String, u64)> = self.memory.list().ok()?;
+        let manifest = self.memory.content(&format!("{begin}.manifest")).unwrap_or_default();
+        // A chunk left by an attempt that ran out of space belongs to no checkpoint, and is never read.
+        let is_read = |name: &str| {
+            let id =
+                name.strip_prefix(begin).and_then(|rest| bytes_of(rest.strip_suffix(".chunk")?));
+            id.is_none_or(|id| manifest.windows(id.len()).any(|window| window == id))
+        };
+        let ours = files.into_iter().filter(|(name, _)| name.starts_with(begin) && is_read(name));
+        let ours: Vec<(String, u64)> = ours.collect();
+        let (file, bytes) = prng.pick(&ours)?.clone();
+        if prng.chance(1, 3) {
+            let others = self.memory.list().ok()?;
+            let (other, _) = prng.pick(&others)?;
+            if self.memory.misplace(other, &file) {
+                return Some(format!("{file} (what belongs to {other})"));
+            }
+        }
+        let (at, bit) = (prng.below(bytes.max(1)), prng.below(8));
+        self.memory.rot(&file, at, 1 << bit).then_some(file)
+    }
+
+    /// Whether its node was ever a voter, and has not lost its disk since.
+    #[must_use]
+    pub fn votes(&self) -> bool {
+        let is_there = |file| self.memory.content(file).is_some();
+        is_there("node.id") && !is_there("node.mute")
+    }
+
+    /// The groups of which it holds something.
+    #[must_use]
+    pub fn held(&self) -> StoredGroups {
+        let (checkpoints, floor) =
+            (self.memory.groups_with_checkpoints(), self.memory.groups_in_floor(0));
+        StoredGroups { checkpoints, floor }
+    }
+
+    /// The underlying files, for injecting corruption.
+    pub(crate) const fn memory(&mut self) -> &mut MemoryDisk {
+        &mut self.memory
+    }
+
+    /// The disk is replaced by an empty one.
+    pub fn lose(&mut self) {
+        self.memory = MemoryDisk::new();
+        self.flipped.clear();
+        (self.sick, self.toll) = (None, CrashLosses::default());
+    }
+
+    /// The files go back to those of an earlier clone.
+    pub fn restore(&mut self, copy: Self) {
+        (self.memory, self.flipped) = (copy.memory, copy.flipped);
+    }
+
+    /// Ends an operation.
+    pub fn finish(&mut self, op_id: OpId) -> DiskDone {
+        self.memory.finish(op_id)
+    }
+
+    /// Ends an operation badly.
+    pub fn fail(&mut self, op_id: OpId) -> DiskDone {
+        self.memory.fail(op_id, "broken")
+    }
+
+    /// No operation that begins from now on fails.
+    pub const fn heal(&mut self) {
+        self.draw.fails = 0;
+        (self.sick, self.misread) = (None, None);
+        self.free();
+    }
+
+    /// Fills the disk, leaving `rest` bytes free.
+    pub fn fill(&mut self, rest: u64) {
+        self.memory.limit(Some(self.memory.used() + rest));
+    }
+
+    /// How many files there are, and their bytes.
+    #[must_use]
+    pub fn size(&self) -> (u32, u64) {
+        let files = self.memory.files();
+        (u32::try_from(files).unwrap_or(u32::MAX), self.memory.used())
+    }
+
+    /// How long a sync takes that is not slow by chance.
+    #[must_use]
+    pub const fn sync(&self) -> Duration {
+        self.draw.max
+    }
+
+    /// Whether its space is limited.
+    #[must_use]
+    pub const fn is_limited(&self) -> bool {
+        self.memory.is_limited()
+    }
+
+    /// Removes the space limit.
+    pub const fn free(&mut self) {
+        self.memory.limit(None);
+    }
+
+    /// The node crashes.
+    pub fn crash(&mut self, crash: Crash, prng: &mut Prng) {
+        if crash == Crash::Power {
+            let CrashLosses { lost, torn } = self.memory.crash(prng);
+            self.toll = CrashLosses { lost: self.toll.lost + lost, torn: self.toll.torn + torn };
+        }
+    }
+
+    /// A process opens the directory.
+    pub fn reopen(&mut self) {
+        self.memory.reopen();
+    }
+
+    /// Limits the number of synchronous operations. The one that reaches the limit is interrupted by a crash.
+    pub fn limit(&mut self, left: Option<u64>) {
+        self.left = left;
+    }
+
+    /// Whether the limit was reached.
+    #[must_use]
+    pub fn ran_out(&self) -> bool {
+        self.left == Some(0)
+    }
+}
+
+impl Disk for SimDisk {
+    fn perform(&mut self, op: DiskOp) -> DiskDone {
+        if let DiskOp::Read { file, .. } = &op
+            && let Some(left) = &mut self.misread
+        {
+            if *left == 0 {
+                self.misread = None;
+                return failed(&format!("read {file}"), "input/output error");
+            }
+            *left -= 1;
+        }
+        match &mut self.left {
+            Some(0) => return failed("disk", "crashed"),
+            Some(left) => *left -= 1,
+            None => {}
+        }
+        let op_id = self.memory.begin(op);
+        if self.left == Some(0) {
+            return self.memory.fail(op_id, "crashed");
+        }
+        self.memory.finish(op_id)
+    }
+}
+
+fn failed(what: &str, why: &str) -> DiskDone {
+    DiskDone::Failed(DiskError { what: what.into(), why: why.into(), full: false })
+}
+/// What hexadecimal digits behind a dash stand for.
+fn bytes_of(name: &str) -> Option<Vec<u8>> {
+    let digits = name.strip_prefix('-')?.as_bytes();
+    let pairs =
+        digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok());
+    pairs.collect()
+}

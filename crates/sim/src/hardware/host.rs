@@ -1,0 +1,312 @@
+//! Simulates one machine: a disk that outlives its processes, a clock and the running lane.
+
+use crate::hardware::disk::{Crash, Moment, SimDisk};
+use crate::params::{DiskDraw, Draw};
+use crate::hardware::corruption::Checkpoints;
+use base::prng::Prng;
+use base::{ClusterId, GroupId, Index, NodeId, Time};
+use consensus::entry::Entry;
+use consensus::quorum::Quorum;
+use core::time::Duration;
+use node::boot::{self, BootOptions, Joining, Timing};
+use node::bootstrap::{MemberSpec, QuorumSpec};
+use node::event::{Action, Event, Member};
+use node::job::Job;
+use node::lane::Lane;
+use std::collections::{BTreeMap, VecDeque};
+
+/// One machine.
+#[derive(Debug)]
+pub(crate) struct Host {
+    options: BootOptions,
+    /// Its id; zero before its first start.
+    pub(crate) id: NodeId,
+    pub(crate) disk: SimDisk,
+    /// What is known of the checkpoints on the disk.
+    pub(crate) checkpoints: Checkpoints,
+    /// An older copy of both.
+    pub(crate) copy: Option<Box<(SimDisk, Checkpoints)>>,
+    /// Incremented on every crash, so that events for an earlier process are ignored.
+    pub(crate) process: u64,
+    /// The process, if it runs.
+    pub(crate) lane: Option<Lane>,
+    /// What happened to it since its last turn.
+    pub(crate) inbox: Vec<Event>,
+    /// Background jobs, run round-robin. The first has a disk operation in flight.
+    pub(crate) works: VecDeque<Job>,
+    /// Whether a turn is on its way.
+    pub(crate) awake: bool,
+    /// Until when it does not run.
+    pub(crate) paused: Time,
+    /// The keyspace's applied index in this process.
+    pub(crate) applied: Index,
+    /// A crash that waits for its trigger.
+    pub(crate) pending_crash: Option<(Crash, Moment)>,
+    /// The last reported state of each group in this process.
+    shown: BTreeMap<GroupId, (Index, u64)>,
+    /// For when a deadline is queued.
+    pub(crate) armed: Option<Time>,
+    /// How far its clock is ahead: clocks of two machines have nothing in common.
+    ahead: Duration,
+    /// How fast its clock runs, in thousandths of the world's.
+    rate: u64,
+    /// A read failed in its last start.
+    pub(crate) misread: bool,
+    /// The lane has halted and waits for a restart.
+    pub(crate) halted: bool,
+    /// Its node was removed and no replacement has joined, so it must not start.
+    pub(crate) vacant: bool,
+    /// Since when its node is a member. Connections to the one before ended with that one.
+    pub(crate) since: Time,
+    /// Which cluster it belongs to.
+    cluster: ClusterId,
+    /// Whether, at the start of the turn, it knew everything that earlier processes had served.
+    pub(crate) remembers: bool,
+}
+
+/// Why a node does not start.
+#[derive(Debug)]
+pub(crate) enum StartError {
+    /// It crashes while it reads its log.
+    Crashed,
+    /// A read failed; another one may not.
+    Misread(String),
+    /// The disk is temporarily full.
+    NoSpace(String),
+    /// It refuses.
+    Error(String),
+}
+
+/// A random offset for a monotonic clock.
+fn any_clock(prng: &mut Prng) -> Duration {
+    Duration::from_secs(prng.below(1 << 20))
+}
+
+/// The time as the machine's own clock has it.
+pub(crate) fn local(now: Time, host: &Host) -> Time {
+    Time(now.0 * host.rate / 1_000) + host.ahead
+}
+
+/// The first moment at which the machine's own clock shows `due`.
+pub(crate) fn to_world_time(due: Time, host: &Host) -> Time {
+    let passed = due.0.saturating_sub((Time::ZERO + host.ahead).0);
+    Time(passed.saturating_mul(1_000).div_ceil(host.rate))
+}
+
+impl Host {
+    /// A machine that is off, with an empty disk.
+    pub(crate) fn new(draw: &Draw, node: usize, prng: &mut Prng) -> Self {
+        Self {
+            options: options(draw, node),
+            id: NodeId::ZERO,
+            disk: SimDisk::new(disk(draw, node)),
+            checkpoints: Checkpoints::default(),
+            copy: None,
+            process: 0,
+            lane: None,
+            inbox: Vec::new(),
+            works: VecDeque::new(),
+            awake: false,
+            paused: Time::ZERO,
+            applied: Index::ZERO,
+            pending_crash: None,
+            shown: BTreeMap::new(),
+            armed: None,
+            ahead: any_clock(prng),
+            rate: prng.between(1_000 - draw.clocks, 1_000 + draw.clocks),
+            misread: false,
+            halted: false,
+            vacant: false,
+            since: Time::ZERO,
+            cluster: ClusterId(0),
+            remembers: false,
+        }
+    }
+
+    /// Starts; returns its id and what recovery found. With a limit it may
+    /// crash in between.
+    pub(crate) fn boot(
+        &mut self,
+        now: Time,
+        seed: u64,
+        limit: Option<u64>,
+    ) -> Result<(NodeId, String), StartError> {
+        self.options.seed = seed;
+        self.options.incarnation = seed;
+        self.disk.reopen();
+        self.disk.limit(limit);
+        let misread = self.disk.reads_badly();
+        let here = local(now, self);
+        let booted = boot::boot(&mut self.disk, &self.options, here);
+        let crashed = self.disk.ran_out();
+        self.disk.limit(None);
+        self.misread = misread && !self.disk.read_well();
+        if crashed {
+            return Err(StartError::Crashed);
+        }
+        let full = self.disk.is_limited();
+        let booted = booted.map_err(|why| match why {
+            _ if self.misread => StartError::Misread(why.to_string()),
+            _ if full && why.is_disk_full() => StartError::NoSpace(why.to_string()),
+            _ => StartError::Error(why.to_string()),
+        })?;
+        (self.id, self.cluster) = (booted.me, booted.cluster);
+        self.lane = Some(booted.lane);
+        Ok((booted.me, booted.report))
+    }
+
+    /// The process ends.
+    pub(crate) fn crash(&mut self, crash: Crash, prng: &mut Prng) {
+        self.lane = None;
+        self.process += 1;
+        self.inbox.clear();
+        self.works.clear();
+        self.awake = false;
+        self.armed = None;
+        self.pending_crash = None;
+        self.applied = Index::ZERO;
+        self.shown.clear();
+        self.paused = Time::ZERO;
+        self.halted = false;
+        self.disk.crash(crash, prng);
+        if crash == Crash::Power {
+            self.ahead = any_clock(prng);
+        }
+    }
+
+    /// Its clock jumps ahead.
+    pub(crate) fn jump(&mut self, span: Duration) {
+        self.ahead += span;
+    }
+
+    /// Its disk is gone, and with it all that it knew.
+    pub(crate) fn lose_disk(&mut self) {
+        self.disk.lose();
+        (self.checkpoints, self.copy) = (Checkpoints::default(), None);
+    }
+
+    /// Configures the host to start as the new member `me`.
+    pub(crate) fn let_in(&mut self, now: Time, me: NodeId, members: &[Member]) {
+        let protocol = self.options.protocol.unwrap_or_default();
+        let (cluster, members) = (self.cluster, members.to_vec());
+        self.options.joining = Some(Joining { cluster, me, protocol, members });
+        (self.vacant, self.since) = (false, now);
+    }
+
+    /// One turn with everything that arrived.
+    pub(crate) fn turn(&mut self, now: Time, actions: &mut Vec<Action>) {
+        let now = local(now, self);
+        self.awake = false;
+        let Some(lane) = &mut self.lane else { return };
+        self.inbox.drain(..).for_each(|event| lane.step(now, event, actions));
+        lane.step(now, Event::TurnEnd, actions);
+    }
+
+    /// Visits the entries applied since the last call, except those covered by an installed checkpoint.
+    pub(crate) fn applied_entries(&mut self, mut visit: impl FnMut(&Entry)) {
+        let Some(lane) = &self.lane else { return };
+        let Some(applied) = lane.applied(GroupId::DEFAULT) else { return };
+        while self.applied < applied {
+            self.applied = self.applied.next();
+            if let Some(entry) = lane.entry(GroupId::DEFAULT, self.applied) {
+                visit(entry);
+            }
+        }
+    }
+
+    /// Visits the states that changed since the last call. The metadata group changes rarely and its hash is not
+    /// cached, so it is hashed only when its applied index moves.
+    pub(crate) fn new_states(&mut self, mut visit: impl FnMut(GroupId, (Index, u64))) {
+        let Some(lane) = &self.lane else { return };
+        for group in [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here()) {
+            let shown = self.shown.get(&group).copied();
+            let applied = lane.applied(group);
+            if group == GroupId::METADATA && shown.map(|(index, _)| index) == applied {
+                continue;
+            }
+            let state = lane.state_hash(group);
+            if let Some(state) = state.filter(|_| state != shown) {
+                self.shown.insert(group, state);
+                visit(group, state);
+            }
+        }
+    }
+
+    /// When the lane must be stepped again, by its own clock.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.lane.as_ref()?.deadline()
+    }
+}
+
+/// Where other nodes reach the one on this machine.
+pub(crate) fn peer_url(node: usize) -> String {
+    format!("http://n{node}:2380")
+}
+
+fn options(draw: &Draw, node: usize) -> BootOptions {
+    let member =
+        |node: usize| MemberSpec { name: format!("n{node}"), peer_urls: vec![peer_url(node)] };
+    BootOptions {
+        name: format!("n{node}"),
+        token: "sim".into(),
+        members: (0..draw.nodes).map(member).collect(),
+        protocol: Some(draw.protocol),
+        quorums: Some(quorums(draw)),
+        joining: None,
+        client_urls: vec![format!("http://n{node}:2379")],
+        timing: Timing { heartbeat: draw.heartbeat, election: draw.election },
+        request_timeout: draw.request_timeout,
+        quota: draw.quota,
+        keep_history: draw.keep_history,
+        replace_after: None,
+        segment_bytes: draw.segment_bytes,
+        checkpoint_bytes: draw.checkpoint_bytes,
+        held_bytes: base::limits::HELD_BYTES,
+        sweep_per_turn: draw.sweep_per_turn,
+        // A disk that hangs is far behind soon.
+        pending_bytes: pending_bytes(draw),
+        seed: 0,
+        incarnation: 0,
+    }
+}
+
+fn disk(draw: &Draw, node: usize) -> DiskDraw {
+    let sync = draw.slower.filter(|(slower, _)| *slower == node).map(|(_, sync)| sync);
+    let (min, max) = sync.map_or((draw.disk.min, draw.disk.max), |it| (it * 3 / 4, it * 5 / 4));
+    DiskDraw { min, max, ..draw.disk.clone() }
+}
+
+fn quorums(draw: &Draw) -> QuorumSpec {
+    let (claim, commit) = (draw.voters.least(Quorum::Claim), draw.voters.least(Quorum::Commit));
+    let votes = draw.voters.votes().iter().enumerate();
+    let votes = votes.map(|(node, (_, weight))| (format!("n{node}"), *weight)).collect();
+    QuorumSpec { claim: Some(claim), commit: Some(commit), votes }
+}
+
+/// Where disks hang, what waits for one must reach the limit in a second. Elsewhere a
+/// disk that is slow now and then must not, nor must a single write that is large.
+fn pending_bytes(draw: &Draw) -> usize {
+    if draw.faults.sick > 0 && draw.callers.large == 0 && !draw.is_far() {
+        draw.segment_bytes as usize / 2
+    } else {
+        base::limits::LOG_PENDING_BYTES_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deadline_is_met_by_clocks_of_any_rate_and_not_before() {
+        let mut prng = Prng::new(1);
+        for seed in 0..200 {
+            let draw = Draw { clocks: 100, ..Draw::new(&mut Prng::new(seed), None, false) };
+            let host = Host::new(&draw, 0, &mut prng);
+            let due = local(Time(prng.below(1 << 40)), &host) + Duration::from_nanos(seed);
+            let at = to_world_time(due, &host);
+            assert!(local(at, &host) >= due);
+            assert!(local(Time(at.0 - 1), &host) < due);
+        }
+    }
+}

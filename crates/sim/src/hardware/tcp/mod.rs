@@ -1,0 +1,588 @@
+//! Simulates TCP between nodes: three connections in each direction, which share the bandwidth of their link.
+//!
+//! A live connection delivers everything once and in order, however late. Unsent data waits in a bounded queue at the
+//! sender. Both ends, one end or neither may notice that a connection broke, the last as when a firewall drops its
+//! state.
+
+mod peer_status;
+
+use crate::params::WireDraw;
+use crate::hardware::net::FrameRoute;
+use crate::record::timeline::FrameEvents;
+use base::Time;
+use base::prng::Prng;
+use bytes::Bytes;
+use core::time::Duration;
+use node::event::Class;
+use peer_status::PeerStatus;
+use std::collections::{BTreeMap, VecDeque};
+
+/// What happens to a connection.
+#[derive(Debug)]
+pub(crate) enum TcpEvent {
+    /// What waits for a link may be sent.
+    Free { way: (usize, usize) },
+    /// What was lost is sent again, if packets arrive by now.
+    Resend { key: ConnectionKey, number: u64, since: Time, pause: Duration },
+    /// The sender learns that its connection has ended.
+    Closed { key: ConnectionKey, number: u64 },
+    /// The receiver learns that the connection has ended.
+    Left { key: ConnectionKey },
+    /// A connection is dialled.
+    Dial { key: ConnectionKey, call: u64 },
+    /// The handshake completes.
+    Opened { key: ConnectionKey, call: u64 },
+    /// The handshake of standby connections completes.
+    Standby { way: (usize, usize), attempt: u64 },
+}
+
+/// What a connection may send before it is another one's turn: at least so much, and what
+/// its link carries in a few milliseconds.
+const PIECE_BYTES_MIN: u64 = 4 << 10;
+const PIECES_PER_SECOND: u64 = 200;
+/// The high and low watermarks of unsent bytes, as in the server.
+const FULL_BYTES: usize = 1 << 20;
+const FREE_BYTES: usize = 256 << 10;
+/// Bytes that are on their way without an acknowledgement, at most.
+const WINDOW_BYTES: usize = 4 << 20;
+
+/// Sender, receiver and traffic class.
+pub(crate) type ConnectionKey = (usize, usize, Class);
+
+/// Which ends are notified when a connection breaks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NotifiedEnds {
+    /// Both ends, soon.
+    Both,
+    /// The node that sends.
+    Sender,
+    /// The node that receives.
+    Receiver,
+    /// Neither: sent data is silently lost.
+    Nobody,
+}
+
+impl NotifiedEnds {
+    /// Every way in which a connection may end.
+    pub const ALL: &[Self] = &[Self::Both, Self::Sender, Self::Receiver, Self::Nobody];
+
+    pub(crate) const fn sender(self) -> bool {
+        matches!(self, Self::Both | Self::Sender)
+    }
+
+    pub(crate) const fn receiver(self) -> bool {
+        matches!(self, Self::Both | Self::Receiver)
+    }
+}
+
+/// A frame that waits or is on its way.
+#[derive(Clone, Debug)]
+pub(crate) struct TcpFrame {
+    pub(crate) way: FrameRoute,
+    pub(crate) frame: Bytes,
+    pub(crate) frame_events: FrameEvents,
+}
+
+/// What became of a frame that was to be sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SendResult {
+    /// It is sent when its turn comes.
+    Queued,
+    /// There is no connection.
+    NotConnected,
+    /// The send queue is full.
+    Full,
+}
+
+/// A notification about a send queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum QueueEvent {
+    /// Earlier frames may be lost; new ones are accepted again.
+    Lost,
+    /// Whether more may be sent.
+    Capacity(bool),
+}
+
+/// One connection, in its direction.
+#[derive(Debug, Default)]
+struct TcpConnection {
+    /// Which connection this is: the first has the number 1, and each further one the next.
+    number: u64,
+    /// Whether the sender believes that it is open.
+    open: bool,
+    /// Whether nothing that is sent arrives.
+    dead: bool,
+    /// What was not sent yet; of the first frame, so many bytes were.
+    waits: VecDeque<TcpFrame>,
+    sent: usize,
+    bytes: usize,
+    /// Frames were dropped since the last loss notification.
+    gap: bool,
+    /// The sender was notified of backpressure.
+    full: bool,
+    /// What arrived nowhere because packets are lost at present: sent again, in order.
+    stalled: VecDeque<TcpFrame>,
+    /// Bytes that arrived and whose acknowledgement did not.
+    unacked_bytes: usize,
+    /// When the last frame arrives that has left.
+    last: Time,
+    /// The id of the current dial attempt. Older attempts are ignored.
+    call: u64,
+}
+
+impl TcpConnection {
+    fn sends(&self) -> bool {
+        self.open && !self.waits.is_empty() && self.stalled.is_empty()
+    }
+}
+
+/// What all connections from one node to another share.
+#[derive(Debug)]
+struct SharedLink {
+    /// From one end to the other.
+    delay: Duration,
+    /// When what was taken has left.
+    free: Time,
+    /// Whether an event is scheduled for when the link is free.
+    armed: bool,
+    /// Whose turn was last.
+    turn: usize,
+}
+
+/// All connections.
+#[derive(Debug)]
+pub(crate) struct Tcp {
+    draw: WireDraw,
+    prng: Prng,
+    nodes: usize,
+    links: BTreeMap<(usize, usize), SharedLink>,
+    /// All that may be, in the order of their keys.
+    connections: Vec<TcpConnection>,
+    /// What the first node knows of the second one.
+    peer_status: BTreeMap<(usize, usize), PeerStatus>,
+    /// Standby connections, dialled because the current ones may be dead.
+    standby: BTreeMap<(usize, usize), Standby>,
+    attempts: u64,
+}
+
+/// New connections beside those from one node to another.
+#[derive(Clone, Copy, Debug, Default)]
+struct Standby {
+    attempt: u64,
+    greeted: bool,
+    /// They are to take the place of the old ones.
+    replaces: bool,
+}
+
+impl Tcp {
+    /// No connection is open.
+    pub(crate) fn new(draw: WireDraw, nodes: usize, mut prng: Prng) -> Self {
+        let mut links = BTreeMap::new();
+        for (one, other) in (0..nodes).flat_map(|it| (0..it).map(move |other| (it, other))) {
+            let delay = prng.span(draw.trip / 4, draw.trip / 2);
+            for way in [(one, other), (other, one)] {
+                links.insert(way, SharedLink { delay, free: Time::ZERO, armed: false, turn: 0 });
+            }
+        }
+        let connections =
+            (0..nodes * nodes * Class::COUNT).map(|_| TcpConnection::default()).collect();
+        let (peer_status, standby) = (BTreeMap::new(), BTreeMap::new());
+        Self { draw, prng, nodes, links, connections, peer_status, standby, attempts: 0 }
+    }
+
+    const fn place(&self, (from, to, class): ConnectionKey) -> usize {
+        (from * self.nodes + to) * Class::COUNT + class as usize
+    }
+
+    fn connection(&self, key: ConnectionKey) -> &TcpConnection {
+        self.connections.get(self.place(key)).expect("the node exists")
+    }
+
+    fn connection_mut(&mut self, key: ConnectionKey) -> &mut TcpConnection {
+        let place = self.place(key);
+        self.connections.get_mut(place).expect("the node exists")
+    }
+
+    /// The connections of which this is true.
+    fn which(&self, is: impl Fn(&TcpConnection) -> bool) -> Vec<ConnectionKey> {
+        let ways = (0..self.nodes).flat_map(|from| (0..self.nodes).map(move |to| (from, to)));
+        let keys = ways.flat_map(|(from, to)| Class::ALL.map(|class| (from, to, class)));
+        keys.filter(|key| is(self.connection(*key))).collect()
+    }
+
+    /// How long a frame is on its way from one node to another, and its answer back.
+    pub(crate) fn trip(&self, from: usize, to: usize) -> Duration {
+        self.links.get(&(from, to)).map_or(Duration::ZERO, |link| link.delay * 2)
+    }
+
+    /// How long a link needs for so many bytes.
+    pub(crate) fn takes(&self, bytes: u64) -> Duration {
+        took(usize::try_from(bytes).unwrap_or(usize::MAX), self.draw.rate.max(1))
+    }
+
+    /// The first pause after which the kernel sends again what was not acknowledged.
+    pub(crate) fn resend_after(&self) -> Duration {
+        self.draw.unit / 5
+    }
+
+    /// The longest pause between two attempts to open a connection.
+    pub(crate) fn dial_again(&self) -> Duration {
+        self.draw.unit / 2
+    }
+
+    /// How soon a connection that broke is dialled again.
+    pub(crate) fn dial_soon(&self) -> Duration {
+        self.draw.unit / 50
+    }
+
+    /// New connections are dialled beside the old ones; returns the number of this attempt.
+    pub(crate) fn dial_standby(&mut self, way: (usize, usize)) -> u64 {
+        self.attempts += 1;
+        self.standby.insert(way, Standby { attempt: self.attempts, ..Standby::default() });
+        self.attempts
+    }
+
+    /// Cancels the standby connections, because the current ones are alive.
+    pub(crate) fn keep(&mut self, way: (usize, usize)) {
+        self.standby.remove(&way);
+    }
+
+    /// Whether this attempt to dial beside the old connections goes on.
+    pub(crate) fn is_dialling_standby(&self, way: (usize, usize), attempt: u64) -> bool {
+        self.standby.get(&way).is_some_and(|it| it.attempt == attempt && !it.greeted)
+    }
+
+    /// Records a completed handshake or a replacement request. Returns `true` once both have happened.
+    pub(crate) fn standby(&mut self, way: (usize, usize), greeted: bool, replaces: bool) -> bool {
+        let Some(standby) = self.standby.get_mut(&way) else { return false };
+        standby.greeted |= greeted;
+        standby.replaces |= replaces;
+        let now = standby.greeted && standby.replaces;
+        if now {
+            self.standby.remove(&way);
+        }
+        now
+    }
+
+    /// How long a connection goes on though nothing that it sends is acknowledged.
+    pub(crate) const fn patience(&self) -> Duration {
+        self.draw.patience
+    }
+
+    /// A frame is to be sent.
+    pub(crate) fn push(&mut self, mut tcp_frame: TcpFrame) -> SendResult {
+        let FrameRoute { from, to, class, .. } = tcp_frame.way;
+        let queue_bytes = self.draw.queue_bytes;
+        let connection = self.connection_mut((from, to, class));
+        if !connection.open {
+            return SendResult::NotConnected;
+        }
+        if connection.bytes + tcp_frame.frame.len() > queue_bytes {
+            connection.gap = true;
+            return SendResult::Full;
+        }
+        tcp_frame.way.connection = connection.number;
+        connection.bytes += tcp_frame.frame.len();
+        connection.waits.push_back(tcp_frame);
+        SendResult::Queued
+    }
+
+    /// Transmits what the link accepts now, round-robin over its connections. Returns the fully sent frames with
+    /// their arrival times, and the time of the next call if one must be scheduled.
+    pub(crate) fn pump(
+        &mut self,
+        now: Time,
+        way: (usize, usize),
+        slow: Duration,
+    ) -> (Vec<(Time, TcpFrame)>, Option<Time>) {
+        let mut left = Vec::new();
+        let place = self.place((way.0, way.1, Class::Urgent));
+        let connections = self.connections.get_mut(place..place + Class::COUNT).unwrap_or_default();
+        let Some(link) = self.links.get_mut(&way) else { return (left, None) };
+        let rate = self.draw.rate.max(1);
+        while link.free <= now {
+            let mut turns = (1..=Class::COUNT).map(|it| (link.turn + it) % Class::COUNT);
+            let sends = |turn: &usize| connections.get(*turn).is_some_and(TcpConnection::sends);
+            let Some(turn) = turns.find(sends) else { break };
+            link.turn = turn;
+            let Some(connection) = connections.get_mut(turn) else { break };
+            let mut piece = PIECE_BYTES_MIN.max(rate / PIECES_PER_SECOND) as usize;
+            let mut bytes = 0;
+            while let Some(tcp_frame) = connection.waits.front().filter(|_| piece > 0) {
+                let rest = tcp_frame.frame.len() - connection.sent;
+                let part = rest.min(piece);
+                (piece, bytes, connection.sent) =
+                    (piece - part, bytes + part, connection.sent + part);
+                if part < rest {
+                    break;
+                }
+                let Some(tcp_frame) = connection.waits.pop_front() else { break };
+                (connection.sent, connection.bytes) = (0, connection.bytes - tcp_frame.frame.len());
+                let leaves = now + took(bytes, rate);
+                let late = self.prng.chance(self.draw.late, 10_000);
+                let late = if late { self.draw.unit / 5 + link.delay * 2 } else { Duration::ZERO };
+                connection.last = (connection.last + Duration::from_nanos(1))
+                    .max(leaves + link.delay + late + slow);
+                left.push((connection.last, tcp_frame));
+            }
+            link.free = now + took(bytes, rate).max(Duration::from_nanos(1));
+        }
+        let waits = connections.iter().any(TcpConnection::sends);
+        let again = (waits && !link.armed).then_some(link.free);
+        link.armed |= waits;
+        (left, again)
+    }
+
+    /// Handles the event scheduled for when the link is free.
+    pub(crate) fn on_free(&mut self, way: (usize, usize)) {
+        self.links.get_mut(&way).into_iter().for_each(|link| link.armed = false);
+    }
+
+    /// What is new about the queue of a connection, in its order.
+    pub(crate) fn queue(&mut self, key: ConnectionKey) -> Vec<QueueEvent> {
+        let connection = self.connection_mut(key);
+        if connection.open && !connection.full && connection.bytes > FULL_BYTES {
+            connection.full = true;
+            return vec![QueueEvent::Capacity(false)];
+        }
+        if !connection.open || !connection.full || connection.bytes >= FREE_BYTES {
+            return Vec::new();
+        }
+        connection.full = false;
+        let lost = core::mem::take(&mut connection.gap).then_some(QueueEvent::Lost);
+        lost.into_iter().chain([QueueEvent::Capacity(true)]).collect()
+    }
+
+    /// Handles an arriving frame. It stalls, with all later ones, if packets are being lost, or if acknowledgements
+    /// are being lost and the window is full. Returns the delivered frame, and whether to schedule a retransmission.
+    pub(crate) fn on_arrival(
+        &mut self,
+        tcp_frame: TcpFrame,
+        (there, back): (bool, bool),
+    ) -> (Option<TcpFrame>, bool) {
+        let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.way;
+        let connection = self.connection_mut((from, to, class));
+        if connection.dead || connection.number != number {
+            return (None, false);
+        }
+        let first = connection.stalled.is_empty() && connection.unacked_bytes == 0;
+        if !connection.stalled.is_empty() || !there || connection.unacked_bytes > WINDOW_BYTES {
+            connection.stalled.push_back(tcp_frame);
+            return (None, first);
+        }
+        connection.unacked_bytes =
+            if back { 0 } else { connection.unacked_bytes + tcp_frame.frame.len().max(1) };
+        (Some(tcp_frame), first && !back)
+    }
+
+    /// Whether what was sent over its connection then still arrives.
+    pub(crate) fn arrives(&self, way: &FrameRoute) -> bool {
+        let connection = self.connection((way.from, way.to, way.class));
+        !connection.dead && connection.number == way.connection
+    }
+
+    /// The number of the newest connection.
+    pub(crate) fn number(&self, key: ConnectionKey) -> u64 {
+        self.connection(key).number
+    }
+
+    /// Whether the connection has this number and the sender considers it open.
+    pub(crate) fn is_current(&self, key: ConnectionKey, number: u64) -> bool {
+        let connection = self.connection(key);
+        connection.open && connection.number == number
+    }
+
+    /// Packets arrive again, and so does all that was sent.
+    pub(crate) fn resume(&mut self, key: ConnectionKey) -> VecDeque<TcpFrame> {
+        let connection = self.connection_mut(key);
+        connection.unacked_bytes = 0;
+        core::mem::take(&mut connection.stalled)
+    }
+
+    /// Nothing that is sent over the connection arrives from now on. Says which one it was,
+    /// if there was one.
+    pub(crate) fn kill(&mut self, key: ConnectionKey) -> Option<u64> {
+        let connection = Some(self.connection_mut(key))
+            .filter(|connection| connection.open && !connection.dead)?;
+        connection.dead = true;
+        connection.stalled.clear();
+        Some(connection.number)
+    }
+
+    /// The sender closes the connection, or learns that it is closed: what waits is lost,
+    /// and what has left may still arrive.
+    pub(crate) fn shut(&mut self, key: ConnectionKey) -> Vec<TcpFrame> {
+        let connection = self.connection_mut(key);
+        (connection.open, connection.sent, connection.bytes) = (false, 0, 0);
+        connection.waits.drain(..).collect()
+    }
+
+    /// A new connection is open.
+    pub(crate) fn open(&mut self, key: ConnectionKey) {
+        let connection = self.connection_mut(key);
+        let (number, last, call) = (connection.number + 1, connection.last, connection.call);
+        *connection = TcpConnection { number, last, call, open: true, ..TcpConnection::default() };
+    }
+
+    /// A connection is to be opened: the number of this attempt, which ends all others.
+    pub(crate) fn call(&mut self, key: ConnectionKey) -> u64 {
+        let connection = self.connection_mut(key);
+        connection.call += 1;
+        connection.call
+    }
+
+    /// Whether this attempt to open a connection goes on.
+    pub(crate) fn is_dialling(&self, key: ConnectionKey, call: u64) -> bool {
+        let connection = self.connection(key);
+        !connection.open && connection.call == call
+    }
+
+    /// What a node knows of another one.
+    pub(crate) fn peer_status(&mut self, node: usize, of: usize) -> &mut PeerStatus {
+        self.peer_status.entry((node, of)).or_default()
+    }
+
+    /// A process has ended, and all that it knew.
+    pub(crate) fn forget(&mut self, node: usize) {
+        self.peer_status.retain(|(knows, _), _| *knows != node);
+        self.standby.retain(|(dials, _), _| *dials != node);
+    }
+
+    /// Whether there is a connection, as the sender believes.
+    pub(crate) fn is_open(&self, key: ConnectionKey) -> bool {
+        self.connection(key).open
+    }
+
+    /// Which connections wait for packets that were lost.
+    pub(crate) fn stalled(&self) -> Vec<ConnectionKey> {
+        self.which(|connection| {
+            connection.open && (!connection.stalled.is_empty() || connection.unacked_bytes > 0)
+        })
+    }
+
+    /// Which connections are open though nothing arrives over them.
+    pub(crate) fn dead(&self) -> Vec<ConnectionKey> {
+        self.which(|connection| connection.open && connection.dead)
+    }
+
+    /// Whether two nodes can write to each other: what is sent arrives.
+    pub(crate) fn carries(&self, one: usize, other: usize) -> bool {
+        let flows = |connection: &TcpConnection| {
+            connection.open && !connection.dead && connection.stalled.is_empty()
+        };
+        let ways = [(one, other), (other, one)];
+        ways.iter().all(|(from, to)| {
+            [Class::Urgent, Class::Bulk]
+                .iter()
+                .all(|class| flows(self.connection((*from, *to, *class))))
+        })
+    }
+}
+
+fn took(bytes: usize, rate: u64) -> Duration {
+    Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / rate)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WAY: (usize, usize) = (0, 1);
+    const BULK: ConnectionKey = (0, 1, Class::Bulk);
+    const URGENT: ConnectionKey = (0, 1, Class::Urgent);
+
+    /// Two nodes with a megabyte a second between them, and connections that are open.
+    fn tcp() -> Tcp {
+        let second = Duration::from_secs(1);
+        let trip = Duration::from_millis(100);
+        let (rate, queue_bytes) = (1_000_000, 2 << 20);
+        let draw = WireDraw { trip, rate, queue_bytes, late: 0, patience: second, unit: second };
+        let mut tcp = Tcp::new(draw, 2, Prng::new(1));
+        [BULK, URGENT].into_iter().for_each(|key| tcp.open(key));
+        tcp
+    }
+
+    fn tcp_frame((from, to, class): ConnectionKey, bytes: usize) -> TcpFrame {
+        let way = FrameRoute { from, to, class, sent: Time::ZERO, connection: 0, sum: None };
+        TcpFrame { way, frame: Bytes::from(vec![0; bytes]), frame_events: FrameEvents::default() }
+    }
+
+    /// Everything that waits is sent; when each frame arrives.
+    fn drain(tcp: &mut Tcp) -> Vec<(Class, Duration)> {
+        let (mut now, mut all) = (Time::ZERO, Vec::new());
+        loop {
+            let (left, again) = tcp.pump(now, WAY, Duration::ZERO);
+            all.extend(left.into_iter().map(|(at, it)| (it.way.class, at.since(Time::ZERO))));
+            let Some(at) = again else { return all };
+            tcp.on_free(WAY);
+            now = at;
+        }
+    }
+
+    #[test]
+    fn a_link_carries_no_more_than_its_width_and_keeps_the_order_of_a_connection() {
+        let mut tcp = tcp();
+        for bytes in [500_000, 1, 500_000] {
+            assert_eq!(tcp.push(tcp_frame(BULK, bytes)), SendResult::Queued);
+        }
+        let arrivals: Vec<Duration> = drain(&mut tcp).into_iter().map(|(_, at)| at).collect();
+        assert_eq!(arrivals.len(), 3);
+        assert!(arrivals.is_sorted());
+        assert!(arrivals[0] >= Duration::from_millis(525), "{arrivals:?}");
+        assert!(arrivals[2] >= Duration::from_millis(1_025), "{arrivals:?}");
+        assert!(arrivals[2] <= Duration::from_millis(1_051), "{arrivals:?}");
+    }
+
+    #[test]
+    fn little_overtakes_much_on_another_connection() {
+        let mut tcp = tcp();
+        tcp.push(tcp_frame(BULK, 1_000_000));
+        tcp.push(tcp_frame(URGENT, 100));
+        let arrivals = drain(&mut tcp);
+        assert_eq!(
+            arrivals.iter().map(|it| it.0).collect::<Vec<_>>(),
+            [Class::Urgent, Class::Bulk]
+        );
+        assert!(arrivals[0].1 < Duration::from_millis(60), "{arrivals:?}");
+    }
+
+    #[test]
+    fn what_finds_no_room_is_lost_and_that_is_told_when_there_is_some() {
+        let mut tcp = tcp();
+        assert_eq!(tcp.push(tcp_frame((1, 0, Class::Bulk), 1)), SendResult::NotConnected);
+        let taken = [(); 5].map(|()| tcp.push(tcp_frame(BULK, 500_000)));
+        assert_eq!(
+            taken,
+            [
+                SendResult::Queued,
+                SendResult::Queued,
+                SendResult::Queued,
+                SendResult::Queued,
+                SendResult::Full
+            ]
+        );
+        assert_eq!(tcp.queue(BULK), [QueueEvent::Capacity(false)]);
+        assert_eq!(tcp.queue(BULK), [], "said once");
+        assert_eq!(drain(&mut tcp).len(), 4);
+        assert_eq!(tcp.queue(BULK), [QueueEvent::Lost, QueueEvent::Capacity(true)]);
+        assert_eq!(tcp.queue(BULK), [], "said once");
+    }
+
+    #[test]
+    fn packets_that_are_lost_hold_up_all_that_is_behind_them() {
+        let mut tcp = tcp();
+        let arrives = |tcp: &mut Tcp, bytes, passes| {
+            let mut tcp_frame = tcp_frame(BULK, bytes);
+            tcp_frame.way.connection = 1;
+            let (read, stalls) = tcp.on_arrival(tcp_frame, passes);
+            (read.map(|it| it.frame.len()), stalls)
+        };
+        assert_eq!(arrives(&mut tcp, 1, (true, true)), (Some(1), false));
+        assert_eq!(arrives(&mut tcp, 2, (false, false)), (None, true), "somebody tries again");
+        assert_eq!(arrives(&mut tcp, 3, (true, true)), (None, false), "it is behind that");
+        let sizes: Vec<usize> = tcp.resume(BULK).iter().map(|it| it.frame.len()).collect();
+        assert_eq!(sizes, [2, 3]);
+        tcp.open(BULK);
+        assert_eq!(arrives(&mut tcp, 4, (true, true)), (None, false), "of an older connection");
+    }
+}

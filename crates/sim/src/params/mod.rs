@@ -1,0 +1,503 @@
+//! Draws the parameters of a run from its seed, and prints them: sizes, latencies and fault rates.
+
+mod far;
+pub(crate) mod quorums;
+mod theme;
+pub(crate) mod network;
+
+use base::prng::Prng;
+pub use consensus::kind::ProtocolKind;
+use consensus::quorum::Voters;
+use core::fmt;
+use core::time::Duration;
+pub use network::{Network, ProgressDeadlines, WireDraw};
+
+/// The focus of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Theme {
+    /// A little of everything.
+    Mixed,
+    /// New leaders fail at once, nodes crash while they persist votes, and logs are too long for one message.
+    Elections,
+    /// Checkpoints all the time, nodes that are away for long, and disks that go
+    /// bad or are lost.
+    Checkpoints,
+    /// Many leases, and leaders who are cut off while their holders renew.
+    Leases,
+    /// A keyspace of several shards beside the default one, whose shards move all the time.
+    Shards,
+    /// A user whose rights come and go, in a keyspace of its own.
+    Users,
+    /// Nodes that are far from each other, over links of any width, and disks that are slow
+    /// from beginning to end.
+    Far,
+    /// The links and disks of `Far` and the user of `Users` in a short run: the next fault comes as soon as
+    /// the cluster has recovered from the last one.
+    Wan,
+}
+
+impl Theme {
+    /// Every theme.
+    pub const ALL: &[Self] = &[
+        Self::Mixed,
+        Self::Elections,
+        Self::Checkpoints,
+        Self::Leases,
+        Self::Shards,
+        Self::Users,
+        Self::Far,
+        Self::Wan,
+    ];
+
+    /// Its display name.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Mixed => "mixed",
+            Self::Elections => "elections",
+            Self::Checkpoints => "checkpoints",
+            Self::Leases => "leases",
+            Self::Shards => "shards",
+            Self::Users => "users",
+            Self::Far => "far",
+            Self::Wan => "wan",
+        }
+    }
+}
+
+/// The parameters of one run. Rates are in parts of 10 000.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Draw {
+    /// The focus of the run.
+    pub theme: Theme,
+    /// The consensus protocol. It is not drawn, so a seed has the same parameters under each protocol.
+    pub protocol: ProtocolKind,
+    /// Nodes of the cluster.
+    pub nodes: usize,
+    /// The quorum configuration. The first node is voter 1.
+    pub voters: Voters,
+    /// How long faults are injected, at the least, before everything heals.
+    pub chaos: Duration,
+    /// The heartbeat of the nodes.
+    pub heartbeat: Duration,
+    /// The minimum election timeout.
+    pub election: Duration,
+    /// The server-side request timeout.
+    pub request_timeout: Duration,
+    /// The size of a log segment: small, so that switches happen.
+    pub segment_bytes: u64,
+    /// Bytes of the log that make a checkpoint due.
+    pub checkpoint_bytes: u64,
+    /// Changes that one turn takes out of a compacted keyspace.
+    pub sweep_per_turn: usize,
+    /// How much faster or slower than the world a node's clock may run, in thousandths.
+    pub clocks: u64,
+    /// Bytes that the keyspace may hold.
+    pub quota: Option<u64>,
+    /// How long history is kept before it is compacted by itself.
+    pub keep_history: Option<Duration>,
+    /// Only history can fill the quota, never live data, so no request may fail for lack of space.
+    pub history_fills_quota: bool,
+    /// The most shards of keyspaces that are made and deleted all the time; 0: there are none.
+    pub churn: u64,
+    /// What the network does.
+    pub net: NetDraw,
+    /// The TCP parameters, if the run simulates TCP.
+    pub wire: Option<WireDraw>,
+    /// The node whose disk is slower than the others', and how long its syncs take.
+    pub slower: Option<(usize, Duration)>,
+    /// What the disks do.
+    pub disk: DiskDraw,
+    /// The longest delay before a node's turn, during which events are batched.
+    pub turn: Duration,
+    /// What the callers do.
+    pub callers: CallerDraw,
+    /// The fault rates and durations.
+    pub faults: FaultDraw,
+}
+
+/// What a network does to frames.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NetDraw {
+    /// The least delay.
+    pub delay_min: Duration,
+    /// The greatest usual delay.
+    pub delay_max: Duration,
+    /// Frames that are lost.
+    pub loss: u64,
+    /// Frames that arrive twice.
+    pub twice: u64,
+    /// Frames that overtake or are overtaken.
+    pub reorder: u64,
+    /// Frames of which some bits change on the way.
+    pub corrupt: u64,
+}
+
+/// How long disks take.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DiskDraw {
+    /// At the least.
+    pub min: Duration,
+    /// Usually at the most.
+    pub max: Duration,
+    /// Operations that take twenty times as long.
+    pub slow: u64,
+    /// Operations that fail, and stop the lane.
+    pub fails: u64,
+    /// The disk says "synced" when a write was only begun.
+    pub lies: bool,
+}
+
+/// What callers do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CallerDraw {
+    /// How many callers put, get and delete.
+    pub callers: usize,
+    /// How many watch.
+    pub watchers: usize,
+    /// How many hold leases.
+    pub holders: usize,
+    /// The rate of clients that number their writes and retry until they know the outcome.
+    pub numbered: u64,
+    /// Writes that compact history.
+    pub compactions: u64,
+    /// How many keys they share.
+    pub keys: u64,
+    /// Of 10 000 values, those that fill most of a message between nodes.
+    pub large: u64,
+    /// Bytes of each other value, at most.
+    pub bytes: u64,
+    /// How long a caller pauses between two requests, at most.
+    pub think: Duration,
+    /// How long a caller waits for an answer.
+    pub patience: Duration,
+}
+
+/// Fault rates and durations.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FaultDraw {
+    /// The time between two faults, on average; zero is no fault at all.
+    pub every: Duration,
+    /// Faults that wait, once they are due, until the cluster has committed something.
+    pub after_commit: u64,
+    /// How long a node stays down, at most.
+    pub down: Duration,
+    /// The minimum election timeout.
+    pub election: Duration,
+    /// How long a cut of the network lasts, at most.
+    pub cut: Duration,
+    /// How long a pause of a process lasts, at most.
+    pub pause: Duration,
+    /// Crashes that are power losses, the others being `kill -9`.
+    pub power: u64,
+    /// Crashes that may take the majority with them.
+    pub majority_crashes: u64,
+    /// Faults that isolate all nodes at once.
+    pub storms: u64,
+    /// Faults that fill a node's disk for a while.
+    pub fills: u64,
+    /// Faults that cut the leader off, if one is known.
+    pub isolated: u64,
+    /// New leaders that are cut off at once.
+    pub coups: u64,
+    /// Faults that make a disk slow, or hang, for a while.
+    pub sick: u64,
+    /// Faults that break TCP connections.
+    pub hang_ups: u64,
+    /// Faults that make a clock jump ahead.
+    pub jumps: u64,
+    /// Starts in which a read fails.
+    pub misreads: u64,
+    /// New leaders with whom figure 8 of the Raft paper is played.
+    pub figure8: u64,
+    /// Crashes after which one checkpoint is corrupted.
+    pub rot: u64,
+    /// Crashes after which both checkpoints are corrupted.
+    pub rot_both: u64,
+    /// Allows data loss on more than a minority of disks, which exceeds the guarantees.
+    pub rotten: bool,
+    /// Crashes after which durable log data is corrupted.
+    pub harm: u64,
+    /// Faults that take a disk away.
+    pub losses: u64,
+    /// Isolated leaders that receive a burst of writes that they cannot replicate.
+    pub floods: u64,
+    /// Nodes that take over a checkpoint and crash when they have it.
+    pub flips: u64,
+    /// The mean time between operator actions; zero disables them.
+    pub operator: Duration,
+    /// The time between two changes of members, on average; zero: there is none.
+    pub members: Duration,
+    /// The time that some messages and writes take.
+    pub moment: Duration,
+    /// The rate at which peers notice that a dead node's sockets closed.
+    pub notice: u64,
+}
+
+const fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+const fn us(count: u64) -> Duration {
+    Duration::from_micros(count)
+}
+
+impl Draw {
+    /// What this seed's generator draws; a theme that is given is not drawn.
+    #[must_use]
+    pub fn new(prng: &mut Prng, theme: Option<Theme>, lying_disk: bool) -> Self {
+        let drawn = match prng.below(16) {
+            0 | 1 => Theme::Elections,
+            2 => Theme::Leases,
+            3..=5 => Theme::Checkpoints,
+            _ => Theme::Mixed,
+        };
+        let theme = theme.unwrap_or(drawn);
+        let heartbeat = prng.span(ms(15), ms(50));
+        let election = heartbeat * some(prng.between(5, 10));
+        let mut draw = Self {
+            theme,
+            protocol: ProtocolKind::default(),
+            nodes: one_of(prng, &[1, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 7]),
+            voters: Voters::majority([]),
+            chaos: prng.span(ms(500), ms(2_000)),
+            heartbeat,
+            election,
+            request_timeout: election * some(prng.between(2, 6)),
+            segment_bytes: one_of(prng, &[16 << 10, 32 << 10, 64 << 10]),
+            checkpoint_bytes: one_of(prng, &[4 << 10, 16 << 10, 1 << 30]),
+            sweep_per_turn: one_of(prng, &[1, 10, 2_048]),
+            clocks: one_of(prng, &[0, 0, 1, 50, 100]),
+            quota: prng.chance(1, 8).then(|| prng.between(40_000, 200_000)),
+            keep_history: prng.chance(1, 8).then(|| prng.span(ms(200), ms(1_500))),
+            history_fills_quota: false,
+            churn: 0,
+            net: NetDraw::new(prng, heartbeat),
+            wire: None,
+            slower: None,
+            disk: DiskDraw::new(prng, lying_disk),
+            turn: one_of(prng, &[us(1), us(50), us(500), us(3_000)]),
+            callers: CallerDraw::new(prng, election),
+            faults: FaultDraw::new(prng, election),
+        };
+        draw.faults.moment = (draw.net.delay_max + draw.disk.max) * 6;
+        draw.shape(prng);
+        draw.count_equally();
+        draw
+    }
+
+    /// Whether authentication is enabled, and the rights of a user change.
+    #[must_use]
+    pub const fn has_users(&self) -> bool {
+        matches!(self.theme, Theme::Users | Theme::Wan)
+    }
+
+    /// Whether live data may exceed the quota.
+    #[must_use]
+    pub const fn is_short(&self) -> bool {
+        self.quota.is_some() && !self.history_fills_quota
+    }
+
+    /// Disables all random faults, including those of the network and disks.
+    pub(crate) fn quiet(&mut self) {
+        self.net.quiet();
+        (self.disk.slow, self.disk.fails) = (0, 0);
+        (self.clocks, self.quota, self.keep_history) = (0, None, None);
+        self.history_fills_quota = false;
+        self.churn = 0;
+        (self.callers.large, self.callers.compactions) = (0, 0);
+        self.faults = FaultDraw { election: self.election, ..FaultDraw::none() };
+    }
+}
+
+fn one_of<T: Copy + Default>(prng: &mut Prng, items: &[T]) -> T {
+    prng.pick(items).copied().unwrap_or_default()
+}
+
+fn some(count: u64) -> u32 {
+    u32::try_from(count).unwrap_or(1)
+}
+
+impl NetDraw {
+    fn new(prng: &mut Prng, heartbeat: Duration) -> Self {
+        let delay_min = prng.span(us(20), ms(2));
+        Self {
+            delay_min,
+            delay_max: delay_min + prng.span(us(10), heartbeat / 3),
+            loss: one_of(prng, &[0, 0, 10, 100, 500]),
+            twice: one_of(prng, &[0, 0, 10, 100]),
+            reorder: one_of(prng, &[0, 0, 100, 1_000]),
+            corrupt: one_of(prng, &[0, 0, 0, 5, 20]),
+        }
+    }
+
+    /// Every frame arrives, once, in order and as it was sent.
+    pub(crate) const fn quiet(&mut self) {
+        (self.loss, self.twice, self.reorder, self.corrupt) = (0, 0, 0, 0);
+    }
+}
+
+impl DiskDraw {
+    fn new(prng: &mut Prng, lies: bool) -> Self {
+        let min = prng.span(us(20), ms(1));
+        let slow = one_of(prng, &[0, 10, 100]);
+        let fails = one_of(prng, &[0, 0, 0, 0, 0, 20]);
+        Self { min, max: min + prng.span(us(10), ms(6)), slow, fails, lies }
+    }
+}
+
+impl CallerDraw {
+    fn new(prng: &mut Prng, election: Duration) -> Self {
+        Self {
+            callers: one_of(prng, &[4, 8, 16]),
+            watchers: one_of(prng, &[0, 1, 2]),
+            holders: one_of(prng, &[0, 0, 1, 3]),
+            numbered: one_of(prng, &[0, 5_000, 10_000]),
+            compactions: one_of(prng, &[0, 100, 1_000]),
+            keys: one_of(prng, &[1, 3, 6]),
+            large: if prng.chance(1, 10) { 100 } else { 0 },
+            bytes: 0,
+            think: prng.span(ms(1), ms(20)),
+            patience: election * some(prng.between(2, 4)),
+        }
+    }
+}
+
+impl FaultDraw {
+    /// No faults; peers notice every closed connection.
+    pub(crate) const fn none() -> Self {
+        let zero = Duration::ZERO;
+        Self {
+            every: zero,
+            after_commit: 0,
+            down: zero,
+            election: zero,
+            cut: zero,
+            pause: zero,
+            power: 0,
+            majority_crashes: 0,
+            storms: 0,
+            fills: 0,
+            isolated: 0,
+            coups: 0,
+            sick: 0,
+            hang_ups: 0,
+            jumps: 0,
+            misreads: 0,
+            figure8: 0,
+            rot: 0,
+            rot_both: 0,
+            harm: 0,
+            rotten: false,
+            losses: 0,
+            floods: 0,
+            flips: 0,
+            operator: zero,
+            members: zero,
+            moment: zero,
+            notice: 10_000,
+        }
+    }
+
+    fn new(prng: &mut Prng, election: Duration) -> Self {
+        let every: u32 = one_of(prng, &[1, 2, 4]);
+        Self {
+            every: election * every,
+            after_commit: 0,
+            election,
+            down: election * some(prng.between(1, 6)),
+            cut: election * some(prng.between(1, 5)),
+            pause: if prng.chance(1, 6) { ms(4_000) } else { election * 4 },
+            power: prng.pick(&[2_000, 5_000, 10_000]).copied().unwrap_or(5_000),
+            majority_crashes: one_of(prng, &[0, 500, 3_000]),
+            storms: 1_500,
+            fills: 0,
+            isolated: 0,
+            figure8: 0,
+            rot: one_of(prng, &[0, 0, 1_000, 3_000]),
+            rot_both: 0,
+            rotten: false,
+            harm: 0,
+            losses: one_of(prng, &[0, 0, 0, 500, 1_500]),
+            floods: 0,
+            flips: one_of(prng, &[0, 3_000]),
+            operator: election * one_of(prng, &[0, 2, 5]),
+            members: Duration::ZERO,
+            moment: Duration::ZERO,
+            coups: one_of(prng, &[0, 0, 0, 2_000, 6_000]),
+            sick: one_of(prng, &[0, 1_000, 2_000]),
+            hang_ups: 0,
+            jumps: one_of(prng, &[0, 1_000]),
+            misreads: one_of(prng, &[0, 0, 1_000, 3_000]),
+            notice: prng.pick(&[0, 5_000, 10_000]).copied().unwrap_or(5_000),
+        }
+    }
+}
+
+impl fmt::Display for Draw {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { theme, nodes, chaos, heartbeat, election, segment_bytes, turn, .. } = self;
+        let Self { clocks, quota, keep_history, checkpoint_bytes, sweep_per_turn, .. } = self;
+        let protocol = self.protocol.name();
+        let weights: Vec<u32> = self.voters.votes().iter().map(|(_, weight)| *weight).collect();
+        writeln!(
+            f,
+            "  {theme:?}: {nodes} nodes running {protocol}, faults for {chaos:.1?}, then recovery"
+        )?;
+        if !self.voters.is_majority() {
+            writeln!(f, "  {}; the votes of {nodes} nodes weigh {:?}", self.voters, weights)?;
+        }
+        writeln!(
+            f,
+            "  heartbeat {heartbeat:.1?}, election {election:.1?}, turn {turn:.1?}, segments of {segment_bytes} bytes"
+        )?;
+        writeln!(
+            f,
+            "  clocks off by {clocks} of 1000, quota {quota:?}, history kept for {keep_history:?}"
+        )?;
+        if self.churn > 0 {
+            writeln!(f, "  keyspaces of up to {} shards are created and deleted", self.churn)?;
+        }
+        let NetDraw { delay_min, delay_max, loss, twice, reorder, corrupt } = self.net;
+        writeln!(
+            f,
+            "  net    delay {delay_min:.1?} to {delay_max:.1?}; of 10000 frames {loss} lost, {twice} duplicated, {reorder} reordered, {corrupt} corrupted"
+        )?;
+        if let Some(WireDraw { trip, rate, queue_bytes, late, patience, .. }) = &self.wire {
+            writeln!(
+                f,
+                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, send queue of {queue_bytes} bytes, {late} of 10000 frames retransmitted by the kernel, timeout {patience:.1?}"
+            )?;
+        }
+        let DiskDraw { min, max, slow, fails, lies } = self.disk;
+        let honest = if lies { "lying" } else { "honest" };
+        writeln!(
+            f,
+            "  disk   {honest}, {min:.1?} to {max:.1?}; {slow} of 10000 slow, {fails} fail"
+        )?;
+        if let Some((node, sync)) = self.slower {
+            writeln!(f, "         that of {} takes {sync:.1?}", crate::record::name(node))?;
+        }
+        let CallerDraw { callers, watchers, keys, large, think, patience, .. } = self.callers;
+        let CallerDraw { holders, numbered, compactions, .. } = self.callers;
+        writeln!(
+            f,
+            "  load   {callers} clients and {watchers} watchers on {keys} keys, {large} of 10000 values large, pause {think:.1?}, timeout {patience:.1?}"
+        )?;
+        writeln!(
+            f,
+            "         {holders} hold leases; of 10000 clients {numbered} number their writes, of 10000 writes {compactions} compact"
+        )?;
+        let FaultDraw { rot, rot_both, harm, losses, operator, .. } = self.faults;
+        writeln!(
+            f,
+            "  disks  of 10000 nodes that are down {rot} find a damaged checkpoint, {rot_both} two of them, {harm} a damaged log, of 10000 faults {losses} lose a disk; checkpoints every {checkpoint_bytes} bytes, sweeps of {sweep_per_turn}; an admin request every {operator:.1?}"
+        )?;
+        let FaultDraw { every, down, cut, pause, power, majority_crashes, .. } = self.faults;
+        let FaultDraw { storms, fills, coups, notice, sick, jumps, misreads, .. } = self.faults;
+        write!(
+            f,
+            "  fault  every {every:.1?}, down {down:.1?}, cut {cut:.1?}, pause {pause:.1?}; of 10000 crashes {power} cut the power, {majority_crashes} may hit a majority, {notice} are noticed; of 10000 faults {storms} isolate all nodes, {fills} fill a disk, {sick} make one slow or hang, {jumps} a clock jump; of 10000 starts {misreads} fail to read; of 10000 new leaders {coups} are isolated"
+        )
+    }
+}

@@ -1,0 +1,332 @@
+//! Records the events of a run that diagrams show.
+
+mod paxos;
+mod raft;
+mod zab;
+
+use crate::record::history;
+use crate::record::history::{History, Outcome};
+use base::{GroupId, Time};
+use bytes::Bytes;
+use consensus::kind::ProtocolKind;
+use consensus::message::ProtocolMessage;
+use node::event::{Answer, Response};
+use node::frame_summary::{MessageSummary, What, frame_summary};
+
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $name:ident $word:literal,)+) => {
+        /// The kind of a recorded event.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum Kind {
+            $($(#[$doc])* $name,)+
+        }
+
+        impl Kind {
+            /// Every kind, in order.
+            pub const ALL: &[Self] = &[$(Self::$name,)+];
+
+            /// Its name in legends and tables.
+            #[must_use]
+            pub const fn word(self) -> &'static str {
+                match self {
+                    $(Self::$name => $word,)+
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// Replicated entries and their responses.
+    Append "AppendEntries",
+    /// AppendEntries without entries, and the answer.
+    Heartbeat "heartbeats",
+    /// Election requests and votes.
+    Vote "RequestVote",
+    /// From which index on a read may be served.
+    Read "reads",
+    /// A client's command on its way to the leader.
+    Forward "forwards",
+    /// A checkpoint transfer to a lagging replica.
+    Transfer "InstallSnapshot",
+    /// Any other message.
+    Other "other messages",
+    /// A node leads.
+    Lead "leaderships",
+    /// A node follows, or knows no leader.
+    Follow "followers",
+    /// A node has applied committed entries.
+    Commit "commits",
+    /// A disk operation of the log.
+    Sync "disk syncs",
+    /// A checkpoint was made or taken over.
+    Checkpoint "checkpoints",
+    /// What a client asked.
+    Call "client calls",
+    /// A process is killed.
+    Crash "crashes",
+    /// The power goes.
+    Power "power losses",
+    /// A process starts.
+    Start "starts",
+    /// A process is paused.
+    Pause "pauses",
+    /// A network fault.
+    Cut "partitions",
+    /// Something is wrong with a disk.
+    Disk "disk faults",
+    /// An informational note or error.
+    Note "notes",
+}
+
+/// One recorded event.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Shot {
+    /// What it is.
+    pub kind: Kind,
+    /// When it was or began.
+    pub at: Time,
+    /// When it ended or arrived; `None`: at once, or never.
+    pub end: Option<Time>,
+    /// It did not arrive, or did not go well.
+    pub lost: bool,
+    /// At which node.
+    pub node: Option<usize>,
+    /// For which node.
+    pub to: Option<usize>,
+    /// Of which group.
+    pub group: Option<GroupId>,
+    /// In which term; 0 is none.
+    pub term: u64,
+    /// The bytes of a message.
+    pub bytes: usize,
+    /// A client's change that was acknowledged.
+    pub wrote: bool,
+    /// Its description.
+    pub content: String,
+}
+
+impl Shot {
+    /// Something at a node.
+    #[must_use]
+    pub const fn new(kind: Kind, at: Time, node: Option<usize>, content: String) -> Self {
+        Self {
+            kind,
+            at,
+            end: None,
+            lost: false,
+            node,
+            to: None,
+            group: None,
+            term: 0,
+            bytes: 0,
+            wrote: false,
+            content,
+        }
+    }
+
+    /// Whether it is of the keyspace, or of no group.
+    #[must_use]
+    pub fn is_ours(&self) -> bool {
+        self.group.is_none_or(|group| group == GroupId::DEFAULT)
+    }
+}
+
+/// A stretch in which a node leads the keyspace, as far as it knows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Leadership {
+    /// Which node.
+    pub node: usize,
+    /// In which term.
+    pub term: u64,
+    /// When it began to lead.
+    pub from: Time,
+    /// When it led no more; `None`: to the end.
+    pub to: Option<Time>,
+}
+
+/// The keyspace's leaderships, ordered by start time.
+#[must_use]
+pub fn leaderships(recording: &[Shot]) -> Vec<Leadership> {
+    let ours = recording.iter().enumerate().filter(|(_, it)| it.kind == Kind::Lead && it.is_ours());
+    let led = ours.filter_map(|(at, shot)| {
+        let ends = |it: &&Shot| {
+            let over = matches!(it.kind, Kind::Lead | Kind::Follow | Kind::Crash | Kind::Power);
+            over && it.node == shot.node && it.is_ours()
+        };
+        let to = recording.iter().skip(at + 1).find(ends).map(|it| it.at);
+        Some(Leadership { node: shot.node?, term: shot.term, from: shot.at, to })
+    });
+    led.collect()
+}
+
+/// The range of events recorded for one frame, used to mark them as lost.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FrameEvents {
+    from: usize,
+    to: usize,
+}
+
+/// The recording of a run, if one is made.
+#[derive(Clone, Debug, Default)]
+pub struct Recording {
+    shots: Option<Vec<Shot>>,
+    protocol: ProtocolKind,
+}
+
+impl Recording {
+    /// Creates a recording, which stores events only if `enabled`.
+    #[must_use]
+    pub fn new(enabled: bool, protocol: ProtocolKind) -> Self {
+        Self { shots: enabled.then(Vec::new), protocol }
+    }
+
+    /// What a leadership's number is called.
+    #[must_use]
+    pub const fn term(&self) -> &'static str {
+        words::term(self.protocol)
+    }
+
+    /// Records an event.
+    pub fn add(&mut self, shot: impl FnOnce() -> Shot) {
+        if let Some(shots) = &mut self.shots {
+            shots.push(shot());
+        }
+    }
+
+    /// A frame leaves; `arrives` is `None` if it is lost at once.
+    pub fn sent(
+        &mut self,
+        (from, to): (usize, usize),
+        (at, arrives): (Time, Option<Time>),
+        frame: &Bytes,
+    ) -> FrameEvents {
+        let Some(shots) = &mut self.shots else { return FrameEvents::default() };
+        let begin = shots.len();
+        shots.extend(frame_summary(frame).into_iter().map(|it| {
+            let (kind, term, content) = described(&it);
+            Shot {
+                end: arrives,
+                lost: arrives.is_none(),
+                to: Some(to),
+                group: Some(it.group),
+                term,
+                bytes: it.bytes,
+                ..Shot::new(kind, at, Some(from), content)
+            }
+        }));
+        FrameEvents { from: begin, to: shots.len() }
+    }
+
+    /// A frame is lost on its way.
+    pub fn lost(&mut self, frame_events: FrameEvents) {
+        let shots =
+            self.shots.iter_mut().flat_map(|all| all.get_mut(frame_events.from..frame_events.to));
+        shots.flatten().for_each(|shot| shot.lost = true);
+    }
+
+    /// Returns all events, including client requests, in time order.
+    #[must_use]
+    pub fn into_events(self, history: &History) -> Vec<Shot> {
+        let Some(mut shots) = self.shots else { return Vec::new() };
+        shots.extend(history.ops.iter().map(|op| {
+            let (lost, came) = match &op.outcome {
+                Outcome::Ok(Response::Service(Answer::Kv(reply))) => match &reply.result {
+                    Ok(_) => (false, format!("done, revision {}", reply.revision.0)),
+                    Err(why) => (true, format!("refused: {why:?}")),
+                },
+                Outcome::Ok(_) => (false, "answered".into()),
+                Outcome::Failed(why) => (true, format!("not done: {why:?}")),
+                Outcome::Unknown => (true, "the outcome is unknown".into()),
+            };
+            let content = match op.client {
+                usize::MAX => format!("{} → {came}", op.what),
+                client => format!("caller {}: {} → {came}", client + 1, op.what),
+            };
+            Shot {
+                end: op.complete.map(|at| at.time),
+                lost,
+                group: Some(GroupId::DEFAULT),
+                wrote: !lost && matches!(op.what, history::What::Write(..)),
+                ..Shot::new(Kind::Call, op.invoke.time, Some(op.node), content)
+            }
+        }));
+        shots.sort_by_key(|shot| shot.at);
+        shots
+    }
+}
+
+fn described(frame_summary: &MessageSummary) -> (Kind, u64, String) {
+    match &frame_summary.what {
+        What::ProtocolMessage(ProtocolMessage::Raft(message)) => raft::message(message),
+        What::ProtocolMessage(ProtocolMessage::Paxos(message)) => paxos::message(message),
+        What::ProtocolMessage(ProtocolMessage::Zab(message)) => zab::message(message),
+        What::Forward { bytes } => {
+            (Kind::Forward, 0, format!("a client's command for the leader, {bytes} bytes"))
+        }
+        What::Forwarded(Some(index)) => {
+            (Kind::Forward, 0, format!("the command is at index {}", index.0))
+        }
+        What::Forwarded(None) => {
+            (Kind::Forward, 0, "this message did not get the command proposed".into())
+        }
+        What::NotProposed => {
+            (Kind::Forward, 0, "the command is not proposed and never will be".into())
+        }
+        What::Lease => (Kind::Forward, 0, "about a lease".into()),
+        What::Offer(index) => {
+            (Kind::Transfer, 0, format!("take my checkpoint of index {}", index.0))
+        }
+        What::Want => (Kind::Transfer, 0, "send me a part of the checkpoint".into()),
+        What::Part { bytes } => {
+            (Kind::Transfer, 0, format!("a part of the checkpoint, {bytes} bytes"))
+        }
+        What::Gone => (Kind::Transfer, 0, "that part is not here any more".into()),
+        What::Heartbeat => (Kind::Heartbeat, 0, "heartbeat: whom I hear, and whom I follow".into()),
+        What::Healing => (Kind::Other, 0, "how far are you?".into()),
+        What::Eligibility => (Kind::Other, 0, "whose disk is this?".into()),
+        What::RemoteRequest { bytes } => {
+            (Kind::Other, 0, format!("for a client elsewhere, {bytes} bytes"))
+        }
+        What::Membership => (Kind::Other, 0, "about who belongs to the cluster".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::raft::message;
+    use super::*;
+    use base::Index;
+    use consensus::entry::Place;
+    use consensus::raft::message::{Content, Message};
+
+    #[test]
+    fn no_recording_no_shots() {
+        let mut recording = Recording::default();
+        recording.add(|| unreachable!("nobody looks"));
+        assert!(recording.into_events(&History::default()).is_empty());
+    }
+
+    #[test]
+    fn messages_have_their_names_from_the_paper() {
+        let place = Place { index: Index(7), ..Place::default() };
+        let content = |content| message(&Message { term: 3, non_voting: false, content });
+        let (kind, term, text) = content(Content::Vote { last: place });
+        assert_eq!((kind, term), (Kind::Vote, 3));
+        assert_eq!(text, "RequestVote: my log ends at 7 (term 0)");
+        let append = Content::Append { prev: place, commit: Index(6), entries: Vec::new() };
+        assert_eq!(content(append).2, "AppendEntries: no entries behind 7 (term 0), commit 6");
+    }
+
+    #[test]
+    fn what_is_lost_on_its_way_is_marked() {
+        let mut recording = Recording::new(true, ProtocolKind::Raft);
+        let shot = |content: &str| Shot::new(Kind::Note, Time(1), Some(0), content.into());
+        recording.add(|| shot("a"));
+        recording.add(|| shot("b"));
+        recording.lost(FrameEvents { from: 1, to: 2 });
+        let lost: Vec<bool> =
+            recording.into_events(&History::default()).iter().map(|shot| shot.lost).collect();
+        assert_eq!(lost, [false, true]);
+    }
+}

@@ -1,0 +1,285 @@
+//! Shrinks a failing run to a minimal schedule that fails in the same way.
+//!
+//! A run is recorded as a script: every fault and every request, with its time.
+//! The script is played again with parts left out, large ones first (delta
+//! debugging: Zeller and Hildebrandt, "Simplifying and isolating
+//! failure-inducing input", 2002); what still fails is kept.
+
+use crate::record::Violation;
+use crate::params::Draw;
+use crate::run::report::Report;
+use crate::run::{Options, run, run_script};
+use crate::world::script::{ScriptAction, Step, Unit, steps, units};
+use crate::world::Keep;
+use core::fmt;
+use core::time::Duration;
+
+/// A minimized failing run.
+#[derive(Clone, Debug)]
+pub struct Shrunk {
+    /// The last run that failed, of what is left.
+    pub report: Report,
+    /// The remaining steps.
+    pub steps: Vec<Step>,
+    /// How many steps there were.
+    pub before: usize,
+    /// How many runs it took.
+    pub runs: usize,
+}
+
+/// Why a run could not be shrunk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum NotShrunk {
+    /// The seed passes.
+    Passes,
+    /// What was recorded does not fail in the same way when it is played again.
+    NotRepeated(Violation),
+}
+
+/// Runs candidate schedules and tests whether the same checker fails.
+struct Shrinker {
+    seed: u64,
+    checker: &'static str,
+    runs: usize,
+    runs_max: usize,
+}
+
+impl Shrinker {
+    fn fails(&mut self, draw: &Draw, units: &[Unit], keep: Keep) -> Option<Report> {
+        if self.runs >= self.runs_max {
+            return None;
+        }
+        self.runs += 1;
+        let report = run_script(self.seed, draw.clone(), keep, steps(units));
+        let same = report.violations.first().is_some_and(|it| it.checker == self.checker);
+        same.then_some(report)
+    }
+}
+
+/// Shrinks a failing run within `runs_max` runs. `on_progress` receives the run count and the size of each candidate.
+pub fn shrink(
+    options: &Options,
+    runs_max: usize,
+    on_progress: &mut dyn FnMut(usize, usize),
+) -> Result<Shrunk, NotShrunk> {
+    let keep = Keep { steps: true, ..Keep::default() };
+    let first = run(Options { keep, ..options.clone() });
+    let Some(violation) = first.violations.first().cloned() else { return Err(NotShrunk::Passes) };
+    let before = first.steps.len();
+    let mut shrinker =
+        Shrinker { seed: options.seed, checker: violation.checker, runs: 1, runs_max };
+    let mut draw = first.draw;
+    let mut left = units(first.steps);
+    if shrinker.fails(&draw, &left, Keep::default()).is_none() {
+        return Err(NotShrunk::NotRepeated(violation));
+    }
+    loop {
+        let count = left.len();
+        for calls in [true, false] {
+            let (tried, kept): (Vec<Unit>, Vec<Unit>) =
+                left.into_iter().partition(|unit| is_call(unit) == calls);
+            let mut fails = |some: &[Unit]| {
+                let all: Vec<Unit> = kept.iter().chain(some).cloned().collect();
+                let fails = shrinker.fails(&draw, &all, Keep::default()).is_some();
+                on_progress(shrinker.runs, all.len());
+                fails
+            };
+            let tried = minimise(tried, &mut fails);
+            left = kept.into_iter().chain(tried).collect();
+        }
+        let simplified = simplify_parameters(&mut draw, &left, &mut shrinker);
+        if (left.len() == count && !simplified) || shrinker.runs >= runs_max {
+            break;
+        }
+    }
+    shrinker.runs_max = usize::MAX;
+    let keep = Keep { recording: true, story: true, ..Keep::default() };
+    let report = shrinker.fails(&draw, &left, keep).ok_or(NotShrunk::NotRepeated(violation))?;
+    Ok(Shrunk { report, steps: steps(&left), before, runs: shrinker.runs })
+}
+
+fn is_call(unit: &Unit) -> bool {
+    unit.first().is_some_and(|step| matches!(step.act, ScriptAction::Call { .. }))
+}
+
+/// Disables the parameters that the failure does not need, and returns whether any changed.
+fn simplify_parameters(draw: &mut Draw, left: &[Unit], shrinker: &mut Shrinker) -> bool {
+    let last = left.iter().flatten().map(|step| step.at.0).max().unwrap_or(0);
+    let changes: [&dyn Fn(&mut Draw); 8] = [
+        &|it| it.nodes = if reaches(left, 3) { it.nodes } else { it.nodes.min(3) },
+        &|it| it.callers.watchers = 0,
+        &|it| it.net.quiet(),
+        &|it| (it.disk.slow, it.disk.fails) = (0, 0),
+        &|it| it.clocks = 0,
+        &|it| it.quota = None,
+        &|it| it.keep_history = None,
+        &|it| it.chaos = it.chaos.min(Duration::from_nanos(last) + it.election),
+    ];
+    let mut any = false;
+    for change in changes {
+        let mut candidate = draw.clone();
+        change(&mut candidate);
+        if candidate != *draw && shrinker.fails(&candidate, left, Keep::default()).is_some() {
+            *draw = candidate;
+            any = true;
+        }
+    }
+    any
+}
+
+/// Whether any step is about a node from this one on.
+fn reaches(left: &[Unit], node: usize) -> bool {
+    use crate::world::script::Intervention;
+    left.iter().flatten().any(|step| match &step.act {
+        ScriptAction::Call { node: it, .. } => *it >= node,
+        ScriptAction::Intervention(Intervention::Move { node: it, to }) => {
+            *it >= node || *to >= node
+        }
+        ScriptAction::Intervention(Intervention::HangUp { one, other, .. }) => {
+            *one >= node || *other >= node
+        }
+        ScriptAction::Intervention(Intervention::Cut { cut, .. }) => {
+            cut.nodes().iter().any(|it| *it >= node)
+        }
+        ScriptAction::Intervention(Intervention::Mend { .. }) => false,
+        ScriptAction::Intervention(
+            Intervention::Crash { node: it, .. }
+            | Intervention::Start { node: it, .. }
+            | Intervention::Pause { node: it, .. }
+            | Intervention::Jump { node: it, .. }
+            | Intervention::DegradeDisk { node: it, .. }
+            | Intervention::Misread { node: it, .. }
+            | Intervention::Fill { node: it, .. }
+            | Intervention::Free { node: it }
+            | Intervention::Lose { node: it }
+            | Intervention::CopyDisk { node: it }
+            | Intervention::RollBack { node: it }
+            | Intervention::Rot { node: it, .. }
+            | Intervention::Leave { node: it }
+            | Intervention::Backup { node: it },
+        ) => *it >= node,
+    })
+}
+
+/// Removes chunks of decreasing size while `fails` stays true. If the input fails, so does the result.
+pub fn minimise<T: Clone>(mut items: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Vec<T> {
+    if items.is_empty() || fails(&[]) {
+        return Vec::new();
+    }
+    let mut chunk = items.len().div_ceil(2);
+    loop {
+        let mut at = 0;
+        let mut went = false;
+        while at < items.len() {
+            let end = (at + chunk).min(items.len());
+            let rest: Vec<T> =
+                items.iter().take(at).chain(items.iter().skip(end)).cloned().collect();
+            if fails(&rest) {
+                items = rest;
+                went = true;
+            } else {
+                at = end;
+            }
+        }
+        if chunk == 1 && !went {
+            return items;
+        }
+        if !went || chunk > items.len() {
+            chunk = chunk.div_ceil(2).min(items.len().max(1));
+        }
+        if items.len() <= 1 && chunk == 1 {
+            return items;
+        }
+    }
+}
+
+impl fmt::Display for NotShrunk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Passes => f.write_str("this seed passes: there is nothing to make small"),
+            Self::NotRepeated(violation) => write!(
+                f,
+                "what was recorded does not fail in the same way when it is played again, so \
+                 nothing can be taken away; the seed itself fails with: {violation}"
+            ),
+        }
+    }
+}
+
+impl fmt::Display for Shrunk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { report, steps, before, runs } = self;
+        let (nodes, count) = (report.draw.nodes, steps.len());
+        let (seed, left) = (report.seed, if count == 1 { "step is" } else { "steps are" });
+        writeln!(f, "seed {seed}: of {before} steps {count} {left} left after {runs} runs")?;
+        writeln!(f, "A cluster of {nodes} nodes; whatever is not said goes well.")?;
+        for step in steps {
+            let at = step.at.0 / 1_000;
+            let text = step.act.to_string();
+            writeln!(f, "  at {:>5}.{:03} ms  {text}", at / 1_000, at % 1_000)?;
+        }
+        writeln!(f, "Then everything heals, and (checkers count from 0: their node 0 is n1):")?;
+        report.violations.iter().try_for_each(|violation| writeln!(f, "  {violation}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::etcd::fixtures::{line, op, put, replay};
+    use crate::check::etcd::linear;
+    use crate::check::etcd::linear::Housekeeping;
+    use crate::record::history::{Op, What};
+    use base::Revision;
+    use kv::command::{OpReply, Reply};
+    use node::event::{Answer, Response};
+
+    /// Writes one after the other, all of them acknowledged; those that are not
+    /// `kept` are in no log.
+    fn judged(writes: &[(&'static str, bool)]) -> Vec<Violation> {
+        let (mut ops, mut lines, mut revision) = (Vec::<Op>::new(), Vec::new(), 1);
+        for (place, (value, kept)) in writes.iter().enumerate() {
+            let at = 10 * (place as u64 + 1);
+            revision += u64::from(*kept);
+            if *kept {
+                lines.push(line(Some(place), None, at + 1, &put(value)));
+            }
+            let result = Ok(OpReply::Put { previous: None });
+            let reply = Reply { revision: Revision(revision), result };
+            ops.push(op(
+                What::Write(put(value), None),
+                at,
+                at + 5,
+                Response::Service(Answer::Kv(reply)),
+            ));
+        }
+        linear::check(&ops, &replay(&lines), Housekeeping::default())
+    }
+
+    #[test]
+    fn of_a_bad_history_the_lost_write_is_left() {
+        let good = [("a", true), ("b", true), ("c", true)];
+        assert_eq!(judged(&good), []);
+        let bad = [good, [("d", true), ("lost", false), ("e", true)], good].concat();
+        let found = judged(&bad);
+        assert!(found.iter().any(|it| it.what.contains("not in the log")), "{found:?}");
+        let left = minimise(bad, &mut |some| {
+            judged(some).iter().any(|it| it.what.contains("not in the log"))
+        });
+        assert_eq!(left, [("lost", false)]);
+    }
+
+    #[test]
+    fn only_what_is_needed_is_left() {
+        let items: Vec<u32> = (0..100).collect();
+        let mut runs = 0;
+        let left = minimise(items, &mut |some| {
+            runs += 1;
+            some.contains(&17) && some.contains(&18) && some.contains(&90)
+        });
+        assert_eq!(left, [17, 18, 90]);
+        assert!(runs < 100, "{runs} runs");
+        assert_eq!(minimise(vec![1, 2, 3], &mut |_| true), Vec::<i32>::new());
+        assert_eq!(minimise(vec![1], &mut |some| !some.is_empty()), [1]);
+    }
+}

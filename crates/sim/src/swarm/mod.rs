@@ -1,0 +1,218 @@
+//! Runs many seeds and aggregates their reports.
+
+pub mod self_test;
+pub mod soak;
+
+use crate::swarm::self_test::Canary;
+use crate::record::Violation;
+use crate::check::live::RecoveryTimes;
+use crate::record::counts::Counts;
+use crate::run::report::{Marks, Report, VERSION, write_result};
+use crate::run::{Options, run};
+use base::checksum::hash64;
+use core::fmt;
+use core::ops::Range;
+use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+/// The aggregated result of many seeds.
+#[derive(Clone, Debug)]
+pub struct SwarmReport {
+    /// The seeds.
+    pub seeds: Range<u64>,
+    /// The options of every run.
+    pub options: Options,
+    /// How much happened in all of them.
+    pub counts: Counts,
+    /// Hit counts of the coverage marks.
+    pub marks: Marks,
+    /// The combined trace hash of all runs.
+    pub trace: u64,
+    /// How late the slowest healed cluster worked again.
+    pub progress: RecoveryTimes,
+    /// What became of the canary: without it a swarm proves nothing.
+    pub canary: Canary,
+    /// The seeds that failed, in order, and what was wrong.
+    pub failed: Vec<(u64, Vec<Violation>)>,
+    /// The seeds whose worlds ended before they had done enough, in order.
+    pub short: Vec<u64>,
+}
+
+impl SwarmReport {
+    /// Whether all seeds passed, the runs tested enough, and the canary was caught.
+    #[must_use]
+    pub fn passed(&self) -> bool {
+        self.failed.is_empty() && self.inconclusive().is_none() && self.canary.caught()
+    }
+
+    /// Why the runs tested too little, if they did. That is a failure of the harness.
+    #[must_use]
+    pub fn inconclusive(&self) -> Option<String> {
+        let planned = self.options.scenario.is_some();
+        match (self.counts.faults(), self.short.as_slice()) {
+            (0, _) if !planned => Some("no fault was injected: this proves nothing".into()),
+            (_, []) => None,
+            (_, [first, ..]) => {
+                let short = self.short.len();
+                Some(format!(
+                    "{short} runs ended with too few operations or faults, starting with seed {first}"
+                ))
+            }
+        }
+    }
+
+    /// One more seed, and how it ended. The order in which they come does not matter.
+    fn add(&mut self, report: Report) -> Ending {
+        self.counts += report.counts;
+        self.progress = self.progress.max(report.progress);
+        let both = [report.seed.to_le_bytes(), report.trace.to_le_bytes()].concat();
+        self.trace = self.trace.wrapping_add(hash64(&both));
+        if !report.passed() {
+            let after = self.failed.partition_point(|(seed, _)| *seed < report.seed);
+            self.failed.insert(after, (report.seed, report.violations));
+            return Ending::Failed;
+        }
+        if report.counts.short == 0 {
+            return Ending::Well;
+        }
+        let after = self.short.partition_point(|seed| *seed < report.seed);
+        self.short.insert(after, report.seed);
+        Ending::Short
+    }
+}
+
+/// How a seed ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ending {
+    /// Nothing was wrong.
+    Well,
+    /// No violation, but too few requests or faults.
+    Short,
+    /// A checker found a violation.
+    Failed,
+}
+
+/// How far a swarm is.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// The seed that ended just now.
+    pub seed: u64,
+    /// How it did.
+    pub ending: Ending,
+    /// Seeds that were run.
+    pub done: u64,
+    /// Seeds that there are.
+    pub all: u64,
+    /// Seeds that failed.
+    pub failed: usize,
+    /// How much happened so far.
+    pub counts: Counts,
+}
+
+/// Runs every seed of the range, one after the other.
+#[must_use]
+pub fn swarm(seeds: Range<u64>) -> SwarmReport {
+    swarm_with(seeds, &Options::default(), 1, &|_| ())
+}
+
+/// Runs the seeds on `jobs` threads and reports progress after each. Every run is single-threaded, so the result does
+/// not depend on `jobs`.
+#[must_use]
+pub fn swarm_with(
+    seeds: Range<u64>,
+    options: &Options,
+    jobs: usize,
+    on_progress: &(dyn Fn(Progress) + Sync),
+) -> SwarmReport {
+    swarm_while(seeds, options, jobs, &|progress| {
+        on_progress(progress);
+        true
+    })
+}
+
+/// Like [`swarm_with`], but starts no further seed once `on_progress` returns `false`.
+#[must_use]
+pub fn swarm_while(
+    seeds: Range<u64>,
+    options: &Options,
+    jobs: usize,
+    on_progress: &(dyn Fn(Progress) -> bool + Sync),
+) -> SwarmReport {
+    let canary = Canary::run_both();
+    let before = Marks::now();
+    let all = seeds.end.saturating_sub(seeds.start);
+    let (next, done) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
+    let goes_on = AtomicBool::new(true);
+    let sum = Mutex::new(SwarmReport {
+        seeds: seeds.clone(),
+        options: options.clone(),
+        counts: Counts::default(),
+        marks: before.clone(),
+        trace: 0,
+        progress: RecoveryTimes::default(),
+        canary,
+        failed: Vec::new(),
+        short: Vec::new(),
+    });
+    let work = || {
+        while goes_on.load(Ordering::Relaxed) {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed >= seeds.end {
+                return;
+            }
+            let report = run(Options { seed, ..options.clone() });
+            let (ending, counts, failed) = {
+                let mut sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
+                let ending = sum.add(report);
+                (ending, sum.counts, sum.failed.len())
+            };
+            let done = done.fetch_add(1, Ordering::Relaxed) + 1;
+            if !on_progress(Progress { seed, ending, done, all, failed, counts }) {
+                goes_on.store(false, Ordering::Relaxed);
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        (1..jobs).for_each(|_| drop(scope.spawn(work)));
+        work();
+    });
+    let sum = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
+    // Every started seed has finished.
+    let seeds = seeds.start..next.into_inner().min(seeds.end);
+    SwarmReport { seeds, marks: Marks::now().since(&before), ..sum }
+}
+
+impl fmt::Display for SwarmReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Range { start, end } = self.seeds;
+        let count = end.saturating_sub(start);
+        writeln!(f, "{count} seeds from {start} on, of trimaran {VERSION}")?;
+        writeln!(f, "counts\n{}", self.counts)?;
+        writeln!(f, "coverage marks\n{}", self.marks)?;
+        writeln!(f, "progress\n{}", self.progress)?;
+        writeln!(f, "trace {:016x}", self.trace)?;
+        for (seed, violations) in &self.failed {
+            write!(f, "seed {seed} ")?;
+            write_result(f, &self.options.again(*seed), violations)?;
+        }
+        writeln!(f, "canary\n{}", self.canary)?;
+        if let Some(why) = self.inconclusive() {
+            writeln!(f, "FAILED: {why}")?;
+        }
+        write!(f, "{} failed", self.failed.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use core::time::Duration;
+
+    #[test]
+    fn threads_do_not_change_the_sum() {
+        let options = Options { time: Some(Duration::from_millis(300)), ..Options::default() };
+        let [one, two] = [1, 2].map(|jobs| swarm_with(20..26, &options, jobs, &|_| ()));
+        assert_eq!((one.counts, one.trace, one.failed), (two.counts, two.trace, two.failed));
+        assert!(one.counts.steps > 1_000);
+    }
+}

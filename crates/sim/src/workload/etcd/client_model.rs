@@ -1,0 +1,260 @@
+//! Models one client: chooses its next request and updates its state from responses.
+//!
+//! Ordinary clients read and write. Lease holders create a lease, attach a key, renew it for a while and let it end.
+//! A client that numbers its writes retries with the same sequence number until it knows the outcome.
+
+use crate::params::CallerDraw;
+use crate::workload::generate;
+use crate::record::history::{Number, Op, Outcome, What};
+use base::Revision;
+use base::prng::Prng;
+use core::time::Duration;
+use kv::command::{Alarm, AlarmChange, Command, Compact, KvError, LeaseGrant, OpReply, Put, Reply};
+use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
+
+/// The longest requested lease TTL, in seconds.
+pub(crate) const TTL_S_MAX: u64 = 2;
+
+/// How many recent lease ids clients remember.
+const LEASES_KNOWN: usize = 6;
+
+/// The state shared by all clients.
+#[derive(Debug)]
+pub(crate) struct SharedClientState {
+    pub(crate) draw: CallerDraw,
+    pub(crate) prng: Prng,
+    /// The newest revision in any response.
+    pub(crate) known: Revision,
+    /// Whether the quota may run out.
+    pub(crate) quota: bool,
+    leases: Vec<i64>,
+    alarms: Vec<Alarm>,
+    /// Grows with every value: none is written twice.
+    pub(crate) values: u64,
+}
+
+/// A lease that a client holds.
+#[derive(Clone, Copy, Debug)]
+struct HeldLease {
+    id: i64,
+    ttl: Duration,
+    key_attached: bool,
+    /// How often it is renewed still.
+    renewals: u64,
+}
+
+/// A caller.
+#[derive(Debug)]
+pub(crate) struct ClientModel {
+    /// The number of its last write, if it numbers them.
+    number: Number,
+    /// The write to retry, because its outcome is unknown.
+    retry: Option<What>,
+    holder: bool,
+    held: Option<HeldLease>,
+}
+
+impl SharedClientState {
+    pub(crate) const fn new(draw: CallerDraw, prng: Prng, quota: bool) -> Self {
+        let known = Revision(1);
+        Self { draw, prng, known, quota, leases: Vec::new(), alarms: Vec::new(), values: 0 }
+    }
+
+    pub(crate) fn value(&mut self) -> String {
+        self.values += 1;
+        let large = self.prng.chance(self.draw.large, 10_000);
+        let length = match self.draw.bytes {
+            _ if large => self.prng.between(300_000, 700_000),
+            0 => 0,
+            most => self.prng.below(most),
+        };
+        format!("v{}{}", self.values, "-".repeat(length as usize))
+    }
+
+    fn learn(&mut self, answer: &Response) {
+        match answer {
+            Response::Service(Answer::Kv(reply)) => {
+                self.known = self.known.max(reply.revision);
+                if let Ok(OpReply::LeaseGrant { id, .. }) = &reply.result {
+                    self.leases.push(*id);
+                    let old = self.leases.len().saturating_sub(LEASES_KNOWN);
+                    self.leases.drain(..old);
+                }
+            }
+            Response::Service(Answer::Alarms(alarms)) => self.alarms.clone_from(alarms),
+            _ => {}
+        }
+    }
+
+    fn write(&mut self) -> Command {
+        let Self { prng, draw, known, .. } = self;
+        if prng.chance(draw.compactions, 10_000) {
+            let oldest = known.0.saturating_sub(20);
+            let near = Revision(prng.between(oldest, known.0));
+            let odd = prng.pick(&[Revision(0), Revision(known.0 + 9)]).copied();
+            let revision = odd.filter(|_| prng.chance(1, 10)).unwrap_or(near);
+            return Command::Compact(Compact { revision, physical: prng.chance(1, 3) });
+        }
+        if self.quota && self.prng.chance(1, 12) {
+            return self.reclaim_space();
+        }
+        if self.draw.holders > 0 && self.prng.chance(1, 20) {
+            let id = self.some_lease();
+            return match self.prng.below(3) {
+                0 => Command::LeaseGrant(LeaseGrant { id, ttl_s: 1 }),
+                _ => Command::LeaseRevoke { id },
+            };
+        }
+        let value = self.value();
+        let command = generate::command(&mut self.prng, self.draw.keys, &value, &self.leases);
+        if self.quota { generate::maybe_swap_branches(&self.prng, command) } else { command }
+    }
+
+    /// A command that an operator would use to recover from a full quota.
+    fn reclaim_space(&mut self) -> Command {
+        match (self.prng.below(3), self.alarms.first()) {
+            (0, _) => Command::Compact(Compact { revision: self.known, physical: false }),
+            (1, Some(alarm)) => Command::Alarm(AlarmChange { alarm: *alarm, raise: false }),
+            _ => Command::DeleteRange(kv::command::DeleteRange {
+                range: generate::everything(),
+                want_previous: false,
+            }),
+        }
+    }
+
+    fn some_lease(&mut self) -> i64 {
+        self.prng.pick(&self.leases).copied().unwrap_or(404)
+    }
+
+    fn next_read(&mut self) -> What {
+        if self.draw.holders > 0 && self.prng.chance(1, 10) {
+            let id = self.some_lease();
+            return match self.prng.below(3) {
+                0 => What::Leases,
+                1 => What::Lease(LeaseQuery { id, renew: true }),
+                _ => What::Lease(LeaseQuery { id, renew: false }),
+            };
+        }
+        if self.quota && self.prng.chance(1, 10) {
+            return What::Alarms;
+        }
+        let query = generate::query(&mut self.prng, self.draw.keys, self.known);
+        let weak = self.prng.chance(1, 3);
+        What::Read(query, if weak { Level::Serializable } else { Level::Linearizable })
+    }
+}
+
+impl ClientModel {
+    pub(crate) fn new(caller: usize, common: &mut SharedClientState) -> Self {
+        let numbers = common.prng.chance(common.draw.numbered, 10_000);
+        let number = numbers.then_some((caller as u64 + 1, 0));
+        Self { number, retry: None, holder: caller >= common.draw.callers, held: None }
+    }
+
+    /// Whether a numbered write still needs a definite outcome.
+    pub(crate) const fn needs_retry(&self) -> bool {
+        self.retry.is_some()
+    }
+
+    pub(crate) fn next_request(&mut self, common: &mut SharedClientState) -> What {
+        if let Some(retry) = &self.retry {
+            return retry.clone();
+        }
+        let what = if self.holder {
+            self.next_lease_request(common)
+        } else if common.prng.chance(3, 5) {
+            What::Write(common.write(), None)
+        } else {
+            common.next_read()
+        };
+        match (what, &mut self.number) {
+            (What::Write(command, _), Some((client, last))) => {
+                *last += 1;
+                let what = What::Write(command, Some((*client, *last)));
+                self.retry = Some(what.clone());
+                what
+            }
+            (what, _) => what,
+        }
+    }
+
+    fn next_lease_request(&mut self, common: &mut SharedClientState) -> What {
+        let Some(held) = &mut self.held else {
+            let (id, ttl_s) = (0, common.prng.between(1, TTL_S_MAX));
+            return What::Write(Command::LeaseGrant(LeaseGrant { id, ttl_s }), None);
+        };
+        let id = held.id;
+        if !core::mem::replace(&mut held.key_attached, true) {
+            let key = format!("k{}", common.prng.below(common.draw.keys)).into();
+            let value = common.value();
+            let put = generate::put(&mut common.prng, key, &value);
+            return What::Write(Command::Put(Put { lease: Some(id), ..put }), None);
+        }
+        if held.renewals > 0 {
+            held.renewals -= 1;
+            return What::Lease(LeaseQuery { id, renew: true });
+        }
+        self.held = None;
+        match common.prng.below(3) {
+            0 => What::Write(Command::LeaseRevoke { id }, None),
+            _ => What::Lease(LeaseQuery { id, renew: false }),
+        }
+    }
+
+    /// How long it waits before it asks again.
+    pub(crate) fn pause(&self, common: &mut SharedClientState) -> Duration {
+        let SharedClientState { prng, draw, .. } = common;
+        match &self.held {
+            Some(held) if held.key_attached && self.retry.is_none() => {
+                // Some are late, and find their lease gone or almost.
+                let late = prng.chance(1, 6);
+                let (low, high) = if late {
+                    (held.ttl * 9 / 10, held.ttl * 11 / 10)
+                } else {
+                    (held.ttl / 5, held.ttl / 2)
+                };
+                prng.span(low, high)
+            }
+            _ => prng.span(Duration::ZERO, draw.think),
+        }
+    }
+
+    /// What it learns from an answer to its last request.
+    pub(crate) fn on_outcome(&mut self, op: &Op, common: &mut SharedClientState) {
+        if op.outcome == Outcome::Failed(RequestError::TooLarge) {
+            // No attempt was accepted, so a smaller write can reuse the sequence number.
+            let free = self.retry.take().and(self.number.as_mut());
+            free.into_iter().for_each(|(_, last)| *last -= 1);
+        }
+        let Outcome::Ok(answer) = &op.outcome else { return };
+        common.learn(answer);
+        // A write rejected because permissions changed does not consume its sequence number.
+        let late = Err(KvError::RightsChanged);
+        let late = matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result == late);
+        if matches!(&op.what, What::Write(_, Some(_))) && !late {
+            self.retry = None;
+        }
+        match answer {
+            Response::Service(Answer::Kv(Reply {
+                result: Ok(OpReply::LeaseGrant { id, ttl_s }),
+                ..
+            })) => {
+                let renewals = common.prng.below(5);
+                let ttl = Duration::from_secs(*ttl_s);
+                self.held = Some(HeldLease { id: *id, ttl, key_attached: false, renewals })
+                    .filter(|_| self.holder);
+            }
+            Response::Service(Answer::Lease { status, .. }) if status.ttl_s == 0 => {
+                self.held = None
+            }
+            Response::Service(Answer::Kv(Reply {
+                result: Err(KvError::SequenceGap { .. }),
+                ..
+            })) => {
+                // The sequence cannot continue, so switch to a new client id.
+                self.number = self.number.map(|(client, _)| (client + 1_000, 0));
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Simulates watch clients. Each follows a key range across crashes, and resumes after the last revision that it
+//! received.
+
+use crate::record::Violation;
+use crate::params::CallerDraw;
+use crate::workload::etcd::wire::connection::ClientConnection;
+use crate::workload::etcd::wire::stream::{WatchClient, WatchMessage};
+use crate::workload::generate;
+use crate::record::history::{History, WatchHistory};
+use crate::world::{Timer, World};
+use base::prng::Prng;
+use base::{Revision, WatchKey};
+use core::time::Duration;
+use kv::command::KeyRange;
+use node::event::WatchEvent;
+
+/// How often a watcher looks after its watch.
+const ROUND: Duration = Duration::from_millis(200);
+
+/// An effectively unlimited flow-control credit, in batches.
+const UNLIMITED_CREDIT: u32 = 1 << 20;
+
+/// An open watch.
+#[derive(Debug)]
+struct OpenWatch {
+    node: usize,
+    key: WatchKey,
+    stream: WatchClient,
+    /// Received batches whose credit has not been returned.
+    owed: u32,
+    /// It needs no history: it was opened at the present, or has had a progress notification. No compaction may
+    /// cancel it, however late its credit comes, unless its node installs a checkpoint.
+    caught_up: bool,
+}
+
+/// All watchers.
+#[derive(Debug)]
+pub struct Watchers {
+    prng: Prng,
+    connection: ClientConnection,
+    open: Vec<Option<OpenWatch>>,
+    /// Where each watcher's present watch history stands in the history.
+    watch_histories: Vec<usize>,
+    /// Whether watches now stay open, with unlimited credit.
+    draining: bool,
+}
+
+impl Watchers {
+    /// Creates the watchers and schedules their first actions.
+    pub fn new(
+        draw: &CallerDraw,
+        mut prng: Prng,
+        world: &mut World,
+        history: &mut History,
+    ) -> Self {
+        for watcher in 0..draw.watchers {
+            history.watch_histories.push(watch_history(watcher, draw.keys, &mut prng));
+            world.set_timer(prng.span(Duration::ZERO, ROUND), Timer::Watcher(watcher));
+        }
+        let watch_histories = (0..draw.watchers).collect();
+        let open = (0..draw.watchers).map(|_| None).collect();
+        Self { prng, connection: ClientConnection::new(), open, watch_histories, draining: false }
+    }
+
+    /// Runs a watcher's periodic action: it opens or closes its watch, returns credit or requests progress.
+    pub fn on_timer(&mut self, watcher: usize, world: &mut World, history: &History) {
+        world.set_timer(ROUND, Timer::Watcher(watcher));
+        let connection = &mut self.connection;
+        let Some(slot) = self.open.get_mut(watcher) else { return };
+        let watch_history =
+            self.watch_histories.get(watcher).and_then(|place| history.watch_histories.get(*place));
+        match slot {
+            Some(open) if self.draining => {
+                world.credit(open.node, open.key, UNLIMITED_CREDIT);
+                open.owed = 0;
+            }
+            Some(_) if self.prng.chance(1, 8) => {
+                let closed = slot.take().into_iter();
+                closed.for_each(|OpenWatch { node, key, stream, .. }| {
+                    stream
+                        .close(connection, key)
+                        .into_iter()
+                        .for_each(|key| world.unwatch(node, key));
+                });
+            }
+            Some(open) if self.prng.chance(1, 4) => {
+                let keys = open.stream.request_progress(connection, open.key);
+                keys.into_iter().for_each(|key| world.progress(open.node, key));
+            }
+            Some(open) => {
+                world.credit(open.node, open.key, open.owed);
+                open.owed = 0;
+            }
+            None => {
+                let node = self.prng.pick(&world.up()).copied();
+                let credit = u32::try_from(self.prng.between(1, 8)).unwrap_or(1);
+                *slot = node.zip(watch_history).and_then(|(node, watch_history)| {
+                    open(connection, watch_history, node, credit, world)
+                });
+            }
+        }
+    }
+
+    /// Opens an extra watch of all keys from a revision on, with unlimited credit. Returns the index of its history.
+    pub fn watch_all(
+        &mut self,
+        node: usize,
+        from: Revision,
+        world: &mut World,
+        history: &mut History,
+    ) -> usize {
+        let watcher = self.open.len();
+        let watch_history = WatchHistory::new(watcher, generate::everything(), Some(from));
+        self.open.push(open(&mut self.connection, &watch_history, node, UNLIMITED_CREDIT, world));
+        self.watch_histories.push(history.watch_histories.len());
+        history.watch_histories.push(watch_history);
+        history.watch_histories.len() - 1
+    }
+
+    /// Stops closing watches and grants unlimited credit. Returns the open watches.
+    pub fn settle(&mut self, world: &mut World) -> Vec<WatchKey> {
+        self.draining = true;
+        let open = self.open.iter().flatten();
+        open.clone().for_each(|it| world.credit(it.node, it.key, UNLIMITED_CREDIT));
+        open.map(|it| it.key).collect()
+    }
+
+    /// The history indexes of those watches in `keys` that are still open.
+    pub fn still_open<'a>(&'a self, keys: &'a [WatchKey]) -> impl Iterator<Item = usize> + 'a {
+        let open = self.open.iter().zip(&self.watch_histories);
+        let ours =
+            |open: &Option<OpenWatch>| open.as_ref().is_some_and(|it| keys.contains(&it.key));
+        open.filter(move |(open, _)| ours(open)).map(|(_, watch_history)| *watch_history)
+    }
+
+    /// Whether any watch is open.
+    #[must_use]
+    pub fn any_open(&self) -> bool {
+        self.open.iter().any(Option::is_some)
+    }
+
+    /// Handles a watch event from a lane.
+    pub fn on_event(
+        &mut self,
+        key: WatchKey,
+        event: WatchEvent,
+        world: &mut World,
+        history: &mut History,
+    ) {
+        let is = |open: &Option<OpenWatch>| open.as_ref().is_some_and(|open| open.key == key);
+        let Some(watcher) = self.open.iter().position(is) else { return };
+        let Some(Some(open)) = self.open.get_mut(watcher) else { return };
+        if matches!(event, WatchEvent::Changes { .. }) {
+            world.counts.batches += 1;
+            open.owed += 1;
+        }
+        match open.stream.translate_response(&mut self.connection, key, event) {
+            Ok(received) => {
+                received.into_iter().for_each(|it| self.on_message(watcher, it, world, history))
+            }
+            Err(what) => world.found.push(Violation::new("api", what)),
+        }
+    }
+
+    /// A watcher reads a message.
+    fn on_message(
+        &mut self,
+        watcher: usize,
+        received: WatchMessage,
+        world: &mut World,
+        history: &mut History,
+    ) {
+        let Some(slot) = self.open.get_mut(watcher) else { return };
+        let Some(place) = self.watch_histories.get_mut(watcher) else { return };
+        let Some(watch_history) = history.watch_histories.get_mut(*place) else { return };
+        let Some(open) = slot.as_mut() else { return };
+        match received {
+            WatchMessage::Created(revision) => {
+                open.caught_up = watch_history.resume().is_none_or(|from| from > revision);
+                watch_history.from = watch_history.from.or(Some(revision.next()))
+            }
+            WatchMessage::Events(batches) => watch_history.batches.extend(batches),
+            WatchMessage::Bookmark(revision) => {
+                open.caught_up = true;
+                watch_history.progress.push((revision, watch_history.batches.len()))
+            }
+            WatchMessage::Compacted(oldest) => {
+                if open.caught_up {
+                    let what =
+                        format!("watcher {watcher} was caught up, and compacted at {oldest}");
+                    world.found.push(Violation::new("watch", what));
+                }
+                watch_history.compacted = Some((oldest, world.applied()));
+                let next = watch_history.after(oldest);
+                *slot = None;
+                *place = history.watch_histories.len();
+                history.watch_histories.push(next);
+            }
+            WatchMessage::Ended => *slot = None,
+        }
+    }
+
+    /// A node has skipped entries. Its watches lack their changes if these are compacted.
+    pub fn on_installed(&mut self, node: usize) {
+        let of_node = self.open.iter_mut().flatten().filter(|open| open.node == node);
+        of_node.for_each(|open| open.caught_up = false);
+    }
+
+    /// A node is gone, and the watches at it.
+    pub fn on_gone(&mut self, node: usize) {
+        for slot in &mut self.open {
+            slot.take_if(|open| open.node == node);
+        }
+    }
+}
+
+fn watch_history(watcher: usize, keys: u64, prng: &mut Prng) -> WatchHistory {
+    let range = some_keys(generate::key_range(prng, keys));
+    WatchHistory {
+        no_put: prng.chance(1, 8),
+        no_delete: prng.chance(1, 8),
+        want_previous: prng.chance(1, 2),
+        ..WatchHistory::new(watcher, range, prng.chance(1, 2).then_some(Revision(2)))
+    }
+}
+
+/// etcd refuses a watch that could never see a key.
+fn some_keys(range: KeyRange) -> KeyRange {
+    match range {
+        KeyRange::Span { start, end } if start == end => KeyRange::One(start),
+        KeyRange::Span { start, end } if start > end => KeyRange::Span { start: end, end: start },
+        range => range,
+    }
+}
+
+fn open(
+    connection: &mut ClientConnection,
+    watch_history: &WatchHistory,
+    node: usize,
+    credit: u32,
+    world: &mut World,
+) -> Option<OpenWatch> {
+    let key = world.watch_key(node)?;
+    match WatchClient::open(connection, watch_history, world.id(node), key, credit) {
+        Ok((stream, open)) => {
+            world.watch(node, key, open);
+            Some(OpenWatch { node, key, stream, owed: 0, caught_up: false })
+        }
+        Err(what) => {
+            world.found.push(Violation::new("api", what));
+            None
+        }
+    }
+}

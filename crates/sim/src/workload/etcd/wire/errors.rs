@@ -1,0 +1,157 @@
+//! Classifies errors as a client does: etcd's status code and text determine whether the request may have taken
+//! effect.
+
+use super::read::Read;
+use crate::record::history::Outcome;
+use api::etcd::error::{Code, Status};
+use base::Revision;
+use core::mem::discriminant;
+use kv::command::{KvError, Reply, RequestError};
+use node::event::{Answer, Response};
+
+/// What a text means.
+#[derive(Clone, Copy)]
+enum Meaning {
+    /// The keyspace looked at the request and changed nothing.
+    Keyspace(KvError),
+    /// The node has no answer of the keyspace.
+    Node(RequestError),
+}
+
+use Meaning::{Keyspace, Node};
+
+/// The error texts that etcd clients recognize. They carry no numeric details.
+const TEXTS: &[(&str, Meaning)] = &[
+    ("key is not provided", Keyspace(KvError::EmptyKey)),
+    ("key not found", Keyspace(KvError::KeyNotFound)),
+    ("requested lease not found", Keyspace(KvError::LeaseNotFound)),
+    ("lease already exists", Keyspace(KvError::LeaseExists)),
+    ("too large lease TTL", Keyspace(KvError::LeaseTtlTooLarge)),
+    ("mvcc: database space exceeded", Keyspace(KvError::NoSpace)),
+    ("corrupt cluster", Keyspace(KvError::Corrupt)),
+    ("too many operations in txn request", Keyspace(KvError::TooManyOps)),
+    (
+        "txn request reads too much data, split it into smaller ones",
+        Keyspace(KvError::TxnTooCostly),
+    ),
+    ("duplicate key given in txn request", Keyspace(KvError::DuplicateKey)),
+    (
+        "mvcc: required revision has been compacted",
+        Keyspace(KvError::Compacted { oldest: Revision::ZERO }),
+    ),
+    ("mvcc: required revision is a future revision", Keyspace(KvError::FutureRevision)),
+    ("sequence number is old", Keyspace(KvError::SequenceOld { last: 0 })),
+    ("sequence number has a gap", Keyspace(KvError::SequenceGap { expected: 0 })),
+    ("revision of auth store is old", Keyspace(KvError::RightsChanged)),
+    ("no leader", Node(RequestError::NoLeader)),
+    ("member cannot confirm permissions", Node(RequestError::RightsUnconfirmed)),
+    ("leader changed", Node(RequestError::LeaderChanged)),
+    ("request timed out", Node(RequestError::TimedOut)),
+    ("request timed out, possibly due to connection lost", Node(RequestError::OutcomeLost)),
+    ("too many requests", Node(RequestError::TooManyRequests)),
+    ("request is too large", Node(RequestError::TooLarge)),
+    ("requested keyspace not found", Node(RequestError::NoSuchKeyspace)),
+    ("server stopped", Node(RequestError::Stopped)),
+];
+
+/// The lane's original error, if any, with the keyspace's revision.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LaneError {
+    keyspace: Option<(Revision, KvError)>,
+    node: Option<RequestError>,
+}
+
+impl LaneError {
+    pub(super) const fn of(answer: &Response) -> Self {
+        match answer {
+            Response::Error(why) => Self { keyspace: None, node: Some(*why) },
+            Response::Service(Answer::Kv(Reply { revision, result: Err(why) })) => {
+                Self { keyspace: Some((*revision, *why)), node: None }
+            }
+            _ => Self { keyspace: None, node: None },
+        }
+    }
+}
+
+/// Converts an error status into an outcome. The checkers need the revision and the error's numeric details, which
+/// the text lacks, so these come from the lane's error.
+pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
+    let text = status.text.strip_prefix("etcdserver: ");
+    let known = TEXTS.iter().find(|(known, _)| text == Some(known));
+    let Some((_, meaning)) = known else {
+        return Err(format!("a refusal that no client knows: {status:?}"));
+    };
+    let certain = nothing_done(status.code);
+    Ok(match *meaning {
+        // A client cannot distinguish a full disk from an exceeded quota.
+        Keyspace(KvError::NoSpace) if certain && lane_error.node == Some(RequestError::NoSpace) => {
+            Outcome::Failed(RequestError::NoSpace)
+        }
+        // Reads and writes that follow a permission change also share one text.
+        Keyspace(KvError::RightsChanged)
+            if lane_error.node == Some(RequestError::RightsChanged) =>
+        {
+            Outcome::Failed(RequestError::RightsChanged)
+        }
+        Keyspace(why) if certain => {
+            let (revision, lane_error) = lane_error.keyspace.unwrap_or((Revision::ZERO, why));
+            let same = discriminant(&lane_error) == discriminant(&why);
+            let result = Err(if same { lane_error } else { why });
+            Outcome::Ok(Response::Service(Answer::Kv(Reply { revision, result })))
+        }
+        Node(why) if certain || why == RequestError::NoLeader => Outcome::Failed(why),
+        _ => Outcome::Unknown,
+    })
+}
+
+/// Whether the code alone guarantees that the request had no effect.
+const fn nothing_done(code: Code) -> bool {
+    matches!(
+        code,
+        Code::InvalidArgument
+            | Code::NotFound
+            | Code::AlreadyExists
+            | Code::PermissionDenied
+            | Code::ResourceExhausted
+            | Code::FailedPrecondition
+            | Code::OutOfRange
+            | Code::Unimplemented
+            | Code::Unauthenticated
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn heard(status: &Status, answer: &Response) -> Outcome {
+        read(status, LaneError::of(answer)).expect("a text that clients know")
+    }
+
+    #[test]
+    fn unknown_is_never_folded_into_failed() {
+        use RequestError::*;
+        for why in [NoLeader, TooManyRequests, TooLarge, NoSpace, NoSuchKeyspace] {
+            assert_eq!(heard(&why.into(), &Response::Error(why)), Outcome::Failed(why));
+        }
+        for why in [LeaderChanged, TimedOut, OutcomeLost, Stopped] {
+            assert_eq!(heard(&why.into(), &Response::Error(why)), Outcome::Unknown);
+            let code = Code::FailedPrecondition;
+            let certain = Status { code, ..why.into() };
+            assert_eq!(heard(&certain, &Response::Error(why)), Outcome::Failed(why));
+        }
+    }
+
+    #[test]
+    fn a_reason_is_the_text_s_and_its_numbers_are_the_lane_s() {
+        let lane_error =
+            |why| Response::Service(Answer::Kv(Reply { revision: Revision(9), result: Err(why) }));
+        let compacted = KvError::Compacted { oldest: Revision(7) };
+        for why in [compacted, KvError::NoSpace, KvError::SequenceOld { last: 3 }] {
+            assert_eq!(heard(&why.into(), &lane_error(why)), Outcome::Ok(lane_error(why)));
+        }
+        let other = heard(&Status::FUTURE_REVISION, &lane_error(compacted));
+        assert_eq!(other, Outcome::Ok(lane_error(KvError::FutureRevision)));
+        assert!(read(&Status::WRONG_ANSWER, LaneError::default()).is_err());
+    }
+}

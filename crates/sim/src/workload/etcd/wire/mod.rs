@@ -1,0 +1,272 @@
+//! Passes client requests and responses through etcd's wire messages and the production API layer.
+//!
+//! A request is built as a client builds it, encoded, decoded and given to `api`, as in the server. The response
+//! returns the same way, and the history records what the client decodes. The checkers therefore detect translation
+//! bugs too: the log differs from the request, or the response differs from the model.
+//!
+//! A write's sequence number and history index travel in the envelope, outside the message. Serializable transactions
+//! with compares, which etcd does not offer, bypass the API layer.
+
+pub(crate) mod connection;
+mod errors;
+mod read;
+mod requests;
+pub(crate) mod stream;
+
+use crate::record::history::{Outcome, What};
+use ::kv::command::{AlarmChange, AlarmKind, Command, Level, Query, Reply, RequestError};
+use api::etcd::error::Status;
+use api::etcd::header::{Header, signed};
+use api::etcd::kv::response;
+use api::etcd::maintenance::alarm;
+use api::etcd::{kv, lease};
+use base::{ClusterId, KeyspaceId, NodeId, Revision};
+use connection::ClientConnection;
+use errors::LaneError;
+use node::event::{self, Answer, Body, LeaseQuery, Request, Response, StateQuery};
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::AlarmType;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use read::Read;
+
+/// The keyspace that callers use.
+pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(1);
+
+/// No minimum TTL applies here, because the node raises short TTLs itself.
+const NO_MIN_TTL_S: u64 = 0;
+
+/// Translates a client operation into a lane request through the API layer. `tag` is logged with a write.
+pub(crate) fn translate_request(
+    connection: &mut ClientConnection,
+    what: &What,
+    tag: u64,
+) -> Result<Request, Status> {
+    let read = |query| request(Body::Read(query));
+    Ok(match what {
+        What::Write(command, sequence) => lane_request(write(connection, command)?, tag, *sequence),
+        What::Read(query, level) if is_etcd_extension(query, *level) => {
+            read(StateQuery::Service(event::Query::Kv(query.clone()))).with(*level)
+        }
+        What::Read(query, level) => {
+            let serializable = *level == Level::Serializable;
+            let ask = match query {
+                Query::Range(it) => {
+                    kv::range(connection.transmit(requests::range(it, serializable)))
+                }
+                Query::Txn(it) => kv::txn(connection.transmit(requests::txn(it, serializable))),
+            };
+            lane_request(ask?, tag, None)
+        }
+        What::Lease(LeaseQuery { id, renew: true }) => {
+            let request = connection.transmit(wire::LeaseKeepAliveRequest { id: *id });
+            read(StateQuery::Service(event::Query::Lease(LeaseQuery {
+                id: request.id,
+                renew: true,
+            })))
+        }
+        What::Lease(LeaseQuery { id, renew: false }) => {
+            let request = connection.transmit(time_to_live_request(*id));
+            read(StateQuery::Service(event::Query::Lease(LeaseQuery {
+                id: request.id,
+                renew: false,
+            })))
+        }
+        What::Leases => read(StateQuery::Service(event::Query::Leases)),
+        What::Alarms => match alarm::alarm(connection.transmit(wire::AlarmRequest::default())) {
+            alarm::AlarmOperation::List(None) => read(StateQuery::Service(event::Query::Alarms)),
+            _ => return Err(Status::WRONG_ANSWER),
+        },
+    })
+}
+
+const fn request(body: Body) -> Request {
+    crate::workload::generate::request(KEYSPACE, body)
+}
+
+/// Whether etcd's API cannot express the query: its transactions with compares are always linearizable.
+fn is_etcd_extension(query: &Query, level: Level) -> bool {
+    let compares = matches!(query, Query::Txn(txn) if !txn.compare.is_empty());
+    compares && level == Level::Serializable
+}
+
+fn write(connection: &mut ClientConnection, command: &Command) -> Result<kv::KvRequest, Status> {
+    match command {
+        Command::Put(it) => kv::put(connection.transmit(requests::put(it))),
+        Command::DeleteRange(it) => kv::delete_range(connection.transmit(requests::delete(it))),
+        Command::Txn(it) => kv::txn(connection.transmit(requests::txn(it, false))),
+        Command::Compact(it) => {
+            let (revision, physical) = (signed(it.revision.0), it.physical);
+            kv::compact(connection.transmit(wire::CompactionRequest { revision, physical }))
+        }
+        Command::LeaseGrant(it) => {
+            let request = wire::LeaseGrantRequest { id: it.id, ttl: signed(it.ttl_s) };
+            lease::grant(connection.transmit(request), NO_MIN_TTL_S)
+        }
+        Command::LeaseRevoke { id } => {
+            Ok(lease::revoke(connection.transmit(wire::LeaseRevokeRequest { id: *id })))
+        }
+        Command::Alarm(it) => match alarm::alarm(connection.transmit(change(it))) {
+            alarm::AlarmOperation::Change(it) => Ok(kv::KvRequest::Write(Command::Alarm(it))),
+            _ => Err(Status::WRONG_ANSWER),
+        },
+        // Leaders alone propose these.
+        Command::LeaseExpire { .. } | Command::LeaseRenew { .. } | Command::Fence { .. } => {
+            Err(Status::UNKNOWN_METHOD)
+        }
+    }
+}
+
+/// The outcome of a request that the API layer itself rejects.
+pub(crate) fn refused(why: &Status) -> Read<Outcome> {
+    errors::read(why, LaneError::default())
+}
+
+/// What the API understood, as the lane's request.
+fn lane_request(ask: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) -> Request {
+    match ask {
+        kv::KvRequest::Write(command) => {
+            Request { wall_ms, sequence, ..request(Body::Write(command.into())) }
+        }
+        kv::KvRequest::Read { query, level } => {
+            request(Body::Read(StateQuery::Service(event::Query::Kv(query)))).with(level)
+        }
+    }
+}
+
+/// Translates a response from `node` into the client's outcome. Fails if the wire message is malformed.
+pub(crate) fn translate_response(
+    connection: &mut ClientConnection,
+    what: &What,
+    answer: Response,
+    node: NodeId,
+) -> Read<Outcome> {
+    if matches!(what, What::Read(query, level) if is_etcd_extension(query, *level)) {
+        return Ok(direct_outcome(answer));
+    }
+    let lane_error = LaneError::of(&answer);
+    match round_trip_response(connection, what, answer, response_header(node)) {
+        Ok(read) => read.map(Outcome::Ok),
+        Err(why) => errors::read(&why, lane_error),
+    }
+}
+
+/// The default response header. A response that has a revision must override the zero.
+const fn response_header(member_id: NodeId) -> Header {
+    Header { cluster_id: ClusterId(7), member_id, revision: Revision::ZERO, raft_term: 3 }
+}
+
+/// The lane's answer as the API translates it and as a client reads it.
+fn round_trip_response(
+    connection: &mut ClientConnection,
+    what: &What,
+    answer: Response,
+    from: Header,
+) -> Result<Read<Response>, Status> {
+    Ok(match (what, answer) {
+        (_, Response::Error(why)) => return Err(why.into()),
+        (What::Write(command, _), Response::Service(Answer::Kv(reply))) => {
+            return round_trip_write_reply(connection, command, reply, from);
+        }
+        (What::Read(Query::Range(_), _), Response::Service(Answer::Kv(reply))) => {
+            let mut it = connection.transmit(response::range(reply, from)?);
+            read::reply(it.header.take(), from, read::range(it))
+        }
+        (What::Read(Query::Txn(_), _), Response::Service(Answer::Kv(reply))) => {
+            read::txn(connection.transmit(response::txn(reply, from)?), from)
+        }
+        (What::Lease(ask), Response::Service(Answer::Lease { status, .. })) if ask.renew => {
+            let it = connection.transmit(lease::kept_alive(ask.id, signed(status.ttl_s), from));
+            read::head(it.header, from).map(|_| read::kept_alive(&it))
+        }
+        (What::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
+            let it = connection.transmit(lease::time_to_live(
+                time_to_live_request(ask.id),
+                status,
+                keys,
+                from,
+            ));
+            read::head(it.header, from).map(|_| read::time_to_live(it))
+        }
+        (What::Leases, Response::Service(Answer::Leases(ids))) => {
+            let it = connection.transmit(lease::leases(ids, from));
+            let ids = it.leases.iter().map(|it| it.id).collect();
+            read::head(it.header, from).map(|_| Response::Service(Answer::Leases(ids)))
+        }
+        (What::Alarms, Response::Service(Answer::Alarms(alarms))) => {
+            let it = connection.transmit(alarm::listed(&alarms, None, from));
+            read::head(it.header, from)
+                .and_then(|_| read::alarms(it))
+                .map(|it| Response::Service(Answer::Alarms(it)))
+        }
+        _ => return Err(Status::WRONG_ANSWER),
+    })
+}
+
+fn round_trip_write_reply(
+    connection: &mut ClientConnection,
+    command: &Command,
+    reply: Reply,
+    from: Header,
+) -> Result<Read<Response>, Status> {
+    use ::kv::command::OpReply;
+    Ok(match command {
+        Command::Put(_) => {
+            let mut it = connection.transmit(response::put(reply, from)?);
+            read::reply(it.header.take(), from, read::put(it))
+        }
+        Command::DeleteRange(_) => {
+            let mut it = connection.transmit(response::delete_range(reply, from)?);
+            read::reply(it.header.take(), from, read::delete(it))
+        }
+        Command::Txn(_) => read::txn(connection.transmit(response::txn(reply, from)?), from),
+        Command::Compact(_) => {
+            let it = connection.transmit(response::compact(reply, from)?);
+            read::reply(it.header, from, OpReply::Compact)
+        }
+        Command::LeaseGrant(_) => {
+            let it = connection.transmit(lease::granted(reply, from)?);
+            let ttl_s = it.ttl.cast_unsigned();
+            read::reply(it.header, from, OpReply::LeaseGrant { id: it.id, ttl_s })
+        }
+        Command::LeaseRevoke { .. } => {
+            let it = connection.transmit(lease::revoked(reply, from)?);
+            read::reply(it.header, from, OpReply::LeaseRevoke)
+        }
+        Command::Alarm(_) => {
+            let mut it = connection.transmit(alarm::changed(reply, from)?);
+            let header = it.header.take();
+            read::alarms(it).and_then(|it| read::reply(header, from, OpReply::Alarm(it)))
+        }
+        Command::LeaseExpire { .. } | Command::LeaseRenew { .. } | Command::Fence { .. } => {
+            return Err(Status::UNKNOWN_METHOD);
+        }
+    })
+}
+
+const fn time_to_live_request(id: i64) -> wire::LeaseTimeToLiveRequest {
+    wire::LeaseTimeToLiveRequest { id, keys: true }
+}
+
+fn change(change: &AlarmChange) -> wire::AlarmRequest {
+    let action = if change.raise { AlarmAction::Activate } else { AlarmAction::Deactivate };
+    let alarm = match change.alarm.kind {
+        AlarmKind::NoSpace => AlarmType::Nospace,
+        AlarmKind::Corrupt => AlarmType::Corrupt,
+    };
+    let (action, alarm) = (action.into(), alarm.into());
+    wire::AlarmRequest { action, alarm, member_id: change.alarm.member }
+}
+
+/// The outcome of a request that bypasses the API layer. "Unknown" is never folded into "failed".
+fn direct_outcome(answer: Response) -> Outcome {
+    match answer {
+        Response::Error(
+            RequestError::LeaderChanged
+            | RequestError::TimedOut
+            | RequestError::OutcomeLost
+            | RequestError::Stopped,
+        ) => Outcome::Unknown,
+        Response::Error(why) => Outcome::Failed(why),
+        answer => Outcome::Ok(answer),
+    }
+}

@@ -1,0 +1,259 @@
+//! Simulates the client of an etcd watch stream.
+
+use super::connection::ClientConnection;
+use super::read::{self, Read, head};
+use super::{requests, response_header};
+use crate::workload::etcd::wire::KEYSPACE;
+use crate::record::history::{Batch, WatchHistory};
+use api::etcd::watch::encoded_events::{EncodedEvents, Response};
+use api::etcd::watch::{self, StreamOut, WatchStream, end_of_stream};
+use base::{NodeId, Revision, WatchKey};
+use kv::command::{Change, Changes};
+use kv::pair::{Fields, Pair};
+use kv::watch::WatchFilter;
+use node::event::{Caller, Filter, WatchChanges};
+use node::event::{WatchEvent, WatchOpen};
+use prost::Message;
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::watch_create_request::FilterType;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::mvccpb;
+use proto::mvccpb::event::EventType;
+use std::sync::Arc;
+
+/// A stream with one watch, and what its client knows of it.
+#[derive(Debug)]
+pub(crate) struct WatchClient {
+    /// The server's end.
+    served: WatchStream,
+    node: NodeId,
+    /// The watch id, once the client has received it.
+    id: Option<i64>,
+}
+
+/// A decoded watch response.
+#[derive(Debug)]
+pub(crate) enum WatchMessage {
+    /// The watch is there, at this revision.
+    Created(Revision),
+    /// Whole revisions.
+    Events(Vec<Batch>),
+    /// All events up to this revision were delivered.
+    Bookmark(Revision),
+    /// The requested revision is compacted; this is the oldest available one.
+    Compacted(Revision),
+    /// The watch is over, or was never opened.
+    Ended,
+}
+
+impl WatchClient {
+    /// Creates a watch that resumes `watch_history`. Also returns the request for the lane.
+    pub(crate) fn open(
+        connection: &mut ClientConnection,
+        watch_history: &WatchHistory,
+        node: NodeId,
+        key: WatchKey,
+        credit: u32,
+    ) -> Read<(Self, WatchOpen)> {
+        let mut stream = Self { served: WatchStream::new(), node, id: None };
+        let asked = stream.send_request(
+            connection,
+            RequestUnion::CreateRequest(create(watch_history)),
+            key,
+        );
+        match <[StreamOut; 1]>::try_from(asked) {
+            Ok([StreamOut::Open { range, no_put, no_delete, want_previous, from, .. }]) => {
+                let keyspace = KEYSPACE;
+                let open = WatchOpen {
+                    caller: Caller::Anonymous,
+                    keyspace,
+                    filter: Filter::Etcd(WatchFilter { range, no_put, no_delete, want_previous }),
+                    from,
+                    credit,
+                };
+                Ok((stream, open))
+            }
+            other => Err(format!("a watch that is in order is not opened: {other:?}")),
+        }
+    }
+
+    /// Sends a progress request and returns the watches that the lane must report on.
+    pub(crate) fn request_progress(
+        &mut self,
+        connection: &mut ClientConnection,
+        key: WatchKey,
+    ) -> Vec<WatchKey> {
+        let asked = RequestUnion::ProgressRequest(wire::WatchProgressRequest {});
+        let progress = |out| match out {
+            StreamOut::Progress { keys } => keys,
+            _ => Vec::new(),
+        };
+        self.send_request(connection, asked, key).into_iter().flat_map(progress).collect()
+    }
+
+    /// Cancels the watch and returns the watches that the lane must close. A client without a watch id closes the
+    /// whole stream.
+    pub(crate) fn close(
+        mut self,
+        connection: &mut ClientConnection,
+        key: WatchKey,
+    ) -> Vec<WatchKey> {
+        let Some(watch_id) = self.id else { return self.served.keys().collect() };
+        let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id });
+        let closed = |out| match out {
+            StreamOut::Close { key } => Some(key),
+            _ => None,
+        };
+        self.send_request(connection, cancel, key).into_iter().filter_map(closed).collect()
+    }
+
+    fn send_request(
+        &mut self,
+        connection: &mut ClientConnection,
+        request: RequestUnion,
+        key: WatchKey,
+    ) -> Vec<StreamOut> {
+        let request = connection.transmit(wire::WatchRequest { request_union: Some(request) });
+        self.served.on_request(request, response_header(self.node), || key)
+    }
+
+    /// Translates a watch event of the lane into what the client receives.
+    pub(crate) fn translate_response(
+        &mut self,
+        connection: &mut ClientConnection,
+        key: WatchKey,
+        event: WatchEvent,
+    ) -> Read<Vec<WatchMessage>> {
+        let mut whole: Arc<[Changes]> = Arc::default();
+        let event = match event {
+            WatchEvent::Opened { revision } => watch::WatchEvent::Opened { revision },
+            WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
+                let encoded = Arc::new(EncodedEvents::new(&batches));
+                whole = batches;
+                watch::WatchEvent::Changes { revision, encoded }
+            }
+            WatchEvent::Changes { changes: WatchChanges::Counter(_), .. } => {
+                return Err("events of another service".into());
+            }
+            WatchEvent::Progress { revision, all } => watch::WatchEvent::Progress { revision, all },
+            WatchEvent::Compacted { oldest } => watch::WatchEvent::Compacted { oldest },
+            WatchEvent::Error(why) if end_of_stream(why).is_some() => {
+                return Ok(vec![WatchMessage::Ended]);
+            }
+            WatchEvent::Error(why) => watch::WatchEvent::Ended(why.into()),
+        };
+        let responses = self.served.on_event(key, event, response_header(self.node));
+        let kept = whole.iter().flat_map(|it| it.changes.iter());
+        self.read(connection, responses, kept)
+    }
+
+    /// Decodes responses and reassembles fragments.
+    fn read<'a>(
+        &mut self,
+        connection: &mut ClientConnection,
+        responses: Vec<Response>,
+        mut kept: impl Iterator<Item = &'a Change>,
+    ) -> Read<Vec<WatchMessage>> {
+        let (mut messages, mut parts) = (Vec::new(), Vec::new());
+        for response in responses {
+            let bytes = connection.bytes(&response);
+            let mut response = wire::WatchResponse::decode(bytes).map_err(|why| why.to_string())?;
+            parts.append(&mut response.events);
+            if response.fragment {
+                continue;
+            }
+            let events = core::mem::take(&mut parts);
+            messages.push(match events.is_empty() {
+                true => self.control_message(&response)?,
+                false => self.events(&response, events, &mut kept)?,
+            });
+        }
+        parts.is_empty().then_some(messages).ok_or_else(|| "a part without the rest".into())
+    }
+
+    /// A message without events.
+    fn control_message(&mut self, response: &wire::WatchResponse) -> Read<WatchMessage> {
+        let revision = head(response.header, response_header(self.node))?;
+        Ok(match response {
+            it if it.canceled && it.compact_revision > 0 => {
+                WatchMessage::Compacted(read::revision(it.compact_revision))
+            }
+            it if it.canceled => WatchMessage::Ended,
+            it if it.created => {
+                self.id = Some(it.watch_id);
+                WatchMessage::Created(revision)
+            }
+            _ => WatchMessage::Bookmark(revision),
+        })
+    }
+
+    /// Groups events by revision. None may be newer than the header.
+    fn events<'a>(
+        &self,
+        response: &wire::WatchResponse,
+        events: Vec<mvccpb::Event>,
+        kept: &mut impl Iterator<Item = &'a Change>,
+    ) -> Read<WatchMessage> {
+        let newest = head(response.header, response_header(self.node))?;
+        let mut batches: Vec<Batch> = Vec::new();
+        for event in events {
+            let change = change(event, kept.next())?;
+            let revision = change.kv.modified();
+            match batches.last_mut() {
+                Some((last, changes)) if *last == revision => changes.push(change),
+                _ => batches.push((revision, vec![change])),
+            }
+        }
+        let ours = self.id == Some(response.watch_id);
+        let behind = batches.last().is_none_or(|(last, _)| *last <= newest);
+        let wrong = || format!("watch {:?} received {response:?}", self.id);
+        (ours && behind).then_some(WatchMessage::Events(batches)).ok_or_else(wrong)
+    }
+}
+
+fn create(watch_history: &WatchHistory) -> wire::WatchCreateRequest {
+    let (key, range_end) = requests::keys(&watch_history.range);
+    let filters = [
+        (watch_history.no_put, FilterType::Noput),
+        (watch_history.no_delete, FilterType::Nodelete),
+    ];
+    let filters = filters.iter().filter(|(wanted, _)| *wanted);
+    wire::WatchCreateRequest {
+        key,
+        range_end,
+        start_revision: watch_history.resume().map_or(0, |it| it.0.cast_signed()),
+        filters: filters.map(|(_, filter)| i32::from(*filter)).collect(),
+        prev_kv: watch_history.want_previous,
+        // Every other watcher accepts fragments.
+        fragment: watch_history.watcher.is_multiple_of(2),
+        ..Default::default()
+    }
+}
+
+/// Decodes an event. If it equals the node's own change, `kept`, their memory is shared.
+fn change(event: mvccpb::Event, kept: Option<&Change>) -> Read<Change> {
+    let kv = event.kv.ok_or("an event without a pair")?;
+    let previous = kept.and_then(|it| it.previous.as_ref());
+    Ok(Change {
+        kv: pair(kv, kept.map(|it| &it.kv)),
+        deleted: event.r#type == i32::from(EventType::Delete),
+        previous: event.prev_kv.map(|it| pair(it, previous)),
+    })
+}
+
+fn pair(kv: mvccpb::KeyValue, kept: Option<&Pair>) -> Pair {
+    let kv = read::pair(kv);
+    let fields = Fields {
+        key: &kv.key,
+        create: kv.create,
+        modified: kv.modified,
+        version: kv.version,
+        lease: kv.lease,
+        value: &kv.value,
+        extension: &[],
+    };
+    match kept.filter(|kept| kept.fields() == fields) {
+        Some(kept) => kept.clone(),
+        None => kv.into(),
+    }
+}

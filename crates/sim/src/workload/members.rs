@@ -1,0 +1,204 @@
+//! A workload that replaces members: it removes a node, waits for it to stop, and adds a new one on the same machine
+//! with an empty disk and a new id.
+//!
+//! ```text
+//!   all are members --> one is to go --> it was told, and stopped --> its machine is empty
+//!          ^                                                                |
+//!          +---------------- another one starts there <-- it is let in -----+
+//! ```
+//!
+//! Each step is retried through all faults, and a replacement in progress is completed after healing. A request whose
+//! response was lost may have succeeded; the member list then shows the new id.
+
+use crate::record::Violation;
+use crate::workload::generate;
+use crate::record::name;
+use crate::hardware::host::peer_url;
+use crate::world::{Timer, World};
+use base::prng::Prng;
+use base::{NodeId, RequestId};
+use core::time::Duration;
+use kv::command::{Level, RequestError};
+use node::event::{Body, Member, MemberChange, MemberError, Request, Response, StateQuery};
+
+/// Within so many election timeouts the last change must be over when all is healed.
+pub(crate) const ELECTIONS_MAX: u32 = 200;
+
+/// What is being done.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ReplacementStage {
+    /// Each machine has its member.
+    Idle,
+    /// This node is being removed.
+    Removing { node: usize, id: NodeId },
+    /// The removal was rejected, possibly by a node that does not know yet that it already happened.
+    RemovalRejected { node: usize, id: NodeId },
+    /// This machine is empty.
+    Empty { node: usize },
+}
+
+/// The member replacement workload.
+#[derive(Debug)]
+pub struct MembershipWorkload {
+    prng: Prng,
+    /// The time between two changes, on average; zero: there are none.
+    every: Duration,
+    /// An election timeout.
+    election_timeout: Duration,
+    stopped: bool,
+    stage: ReplacementStage,
+    /// What was asked last, of which node.
+    waiting: Option<(RequestId, usize)>,
+}
+
+impl MembershipWorkload {
+    /// Creates the workload and schedules the first change.
+    pub fn new(every: Duration, election_timeout: Duration, prng: Prng, world: &mut World) -> Self {
+        let (stopped, stage, waiting) = (false, ReplacementStage::Idle, None);
+        let mut members = Self { prng, every, election_timeout, stopped, stage, waiting };
+        members.schedule_next(world);
+        members
+    }
+
+    /// No new change begins.
+    pub const fn stop(&mut self) {
+        self.stopped = true;
+    }
+
+    /// Whether each machine has its member.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.stage == ReplacementStage::Idle
+    }
+
+    /// Reports the step that is unfinished at the deadline.
+    #[must_use]
+    pub fn late(&self, world: &World) -> Option<Violation> {
+        let what = match self.stage {
+            ReplacementStage::Idle => return None,
+            ReplacementStage::RemovalRejected { node, .. } => {
+                format!("it is unknown whether {} is being removed", name(node))
+            }
+            ReplacementStage::Removing { node, id } => {
+                format!("{} ({id}) was not notified of its removal", name(node))
+            }
+            ReplacementStage::Empty { node } => format!("no member can be added on {}", name(node)),
+        };
+        let there = world.shards();
+        let what = format!("{what} within {ELECTIONS_MAX} election timeouts{there}");
+        Some(Violation::new("members", what))
+    }
+
+    /// Sends the next request.
+    pub fn on_timer(&mut self, world: &mut World) {
+        if self.waiting.is_some() || (self.stopped && self.stage == ReplacementStage::Idle) {
+            return;
+        }
+        let up = world.up();
+        if self.stage == ReplacementStage::Idle && up.len() == world.size() && up.len() > 2 {
+            let node = self.prng.below(up.len() as u64) as usize;
+            self.stage = ReplacementStage::Removing { node, id: world.id(node) };
+        }
+        let request = match self.stage {
+            ReplacementStage::Idle => None,
+            ReplacementStage::Removing { id, .. } => {
+                Some(generate::of_cluster(Body::ChangeMembers(MemberChange::Remove(id))))
+            }
+            ReplacementStage::RemovalRejected { .. } | ReplacementStage::Empty { .. } => Some(
+                generate::of_cluster(Body::Read(StateQuery::Members)).with(Level::Linearizable),
+            ),
+        };
+        self.ask(request, world);
+    }
+
+    /// Sends the request to a random node, or retries later if none is up.
+    fn ask(&mut self, request: Option<Request>, world: &mut World) {
+        let node = self.prng.pick(&world.up()).copied();
+        let asked =
+            request.zip(node).and_then(|(request, node)| Some((world.ask(node, request)?, node)));
+        self.waiting = asked;
+        if asked.is_none() {
+            self.schedule_next(world);
+        }
+    }
+
+    /// Handles a response and returns whether it belongs to this workload.
+    pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
+        if self.waiting.take_if(|(asked, _)| *asked == id).is_none() {
+            return false;
+        }
+        match (self.stage, answer) {
+            // It stays: the others could not do without it.
+            (
+                ReplacementStage::Removing { node, id },
+                Response::Unchanged(
+                    MemberError::LastVoter | MemberError::LastCopy | MemberError::TooFewHolders,
+                ),
+            ) => {
+                self.stage = ReplacementStage::RemovalRejected { node, id };
+            }
+            (ReplacementStage::RemovalRejected { node, id }, Response::Members(members)) => {
+                let stays = members.iter().any(|member| member.id == id);
+                self.stage = if stays {
+                    ReplacementStage::Idle
+                } else {
+                    ReplacementStage::Removing { node, id }
+                };
+            }
+            // A cluster with weighted votes has fixed membership.
+            (ReplacementStage::Removing { .. }, Response::Error(RequestError::Fixed)) => {
+                (self.stage, self.stopped) = (ReplacementStage::Idle, true);
+            }
+            (ReplacementStage::Empty { node }, Response::Joined { node: id, members }) => {
+                self.let_in(node, *id, members, world);
+            }
+            (ReplacementStage::Empty { node }, Response::Members(members)) => {
+                let there = |it: &&Member| it.peer_urls.contains(&peer_url(node));
+                if let Some(id) = members.iter().find(there).map(|it| it.id) {
+                    self.let_in(node, id, members, world);
+                } else {
+                    let add = MemberChange::Add { peer_urls: vec![peer_url(node)], learner: false };
+                    self.ask(Some(generate::of_cluster(Body::ChangeMembers(add))), world);
+                    return true;
+                }
+            }
+            _ => {}
+        }
+        self.schedule_next(world);
+        true
+    }
+
+    fn let_in(&mut self, node: usize, id: NodeId, members: &[Member], world: &mut World) {
+        self.stage = ReplacementStage::Idle;
+        world.let_in(node, id, members);
+    }
+
+    /// A node heard that it is no member any more, and stopped: its machine is empty.
+    pub fn on_removed(&mut self, at: usize, world: &mut World) {
+        let goes = |it| matches!(it, ReplacementStage::Removing { node, .. } | ReplacementStage::RemovalRejected { node, .. } if node == at);
+        if !goes(self.stage) {
+            let what = format!("{} stopped like one that was removed", name(at));
+            world.found.push(Violation::new("members", what));
+        }
+        self.stage = ReplacementStage::Empty { node: at };
+    }
+
+    /// Schedules a retry if the crashed node had the pending request.
+    pub fn on_gone(&mut self, node: usize, world: &mut World) {
+        if self.waiting.take_if(|(_, asked)| *asked == node).is_some() {
+            self.schedule_next(world);
+        }
+    }
+
+    fn schedule_next(&mut self, world: &mut World) {
+        let every = if self.stage == ReplacementStage::Idle {
+            self.every
+        } else {
+            self.election_timeout / 2
+        };
+        if self.every > Duration::ZERO {
+            let wait = self.prng.span(Duration::ZERO, every * 2);
+            world.set_timer(wait, Timer::Members);
+        }
+    }
+}

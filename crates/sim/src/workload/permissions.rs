@@ -1,0 +1,411 @@
+//! A workload that repeatedly grants and revokes a user's permission during faults.
+//!
+//! An administrator creates a keyspace and a user, grants the user a role with access to it, deletes the role, and
+//! grants a new one. The user sends requests all the time, permitted or not. It is the keyspace's only writer, so the
+//! expected state is simple ([`Right`]). After healing, each node must serve the user again.
+//!
+//! ```text
+//!   a new role --> it permits the keyspace --> the user has it --> it is deleted --> the keyspace is read
+//!       ^                                                                            again and again |
+//!       +--------------------------------------------------------------------------------------------+
+//! ```
+//!
+//! An unanswered attempt may take effect late. Role names are therefore never reused, so a late change to a deleted
+//! role has no effect.
+//!
+//! Once authentication is enabled, an intruder without a user sends requests of all kinds, also to nodes that have
+//! just started. The administrator and the user give their writes the same numbers.
+
+use crate::record::Violation;
+use crate::check::etcd::retries as numbers;
+use crate::check::permissions as rights;
+use crate::check::permissions::Right;
+use crate::workload::generate;
+use crate::record::name;
+use crate::world::{Timer, World};
+use base::prng::Prng;
+use base::{GroupId, KeyspaceId, RequestId, Time};
+use bytes::Bytes;
+use core::time::Duration;
+use kv::command::{
+    Command, KeyRange, Level, OpReply, Put, RangeQuery, Reply, RequestError, Txn, TxnOp,
+};
+use node::event::{Answer, Body, Caller, MemberChange, Query, Request, Response, StateQuery};
+use node::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
+use node::users::{Access, Permission, ROOT, Scope, UsersChange, UsersError, UsersQuery};
+use std::collections::BTreeMap;
+
+/// What the keyspace and its user are called.
+const NAME: &str = "ann";
+
+/// The administrator, those who ask as the user, and the intruder.
+const ACTORS: usize = 5;
+const INTRUDER: usize = ACTORS - 1;
+
+/// The deadline of the final checks, in election timeouts.
+pub(crate) const ELECTIONS_MAX: u32 = 200;
+
+/// What the administrator does, in this order and from `Role` on again and again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum AdminStep {
+    /// From now on authentication is enabled. A node that has not applied this serves weak reads to everybody,
+    /// so the keyspace comes after it.
+    Begin,
+    Keyspace,
+    User,
+    Role,
+    Permit,
+    Give,
+    Take,
+    /// The keyspace is read so many times more.
+    Look(u64),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum RightsRequest {
+    /// By the administrator.
+    Step(AdminStep),
+    /// By the user: something that it may do if it has the right.
+    Use { weak: bool },
+    /// By the user: a numbered put, which it may do if it has the right.
+    NumberedPut,
+    /// By the user: something that it may never do.
+    Forbidden,
+    /// By the administrator: a transaction that changes nothing, under the number of one of the user's puts.
+    SameNumber,
+}
+
+/// The administrator and the user.
+#[derive(Debug)]
+pub struct RightsWorkload {
+    prng: Prng,
+    /// An election timeout.
+    election_timeout: Duration,
+    stage: AdminStep,
+    /// The number of the role that is given or taken.
+    role: u64,
+    right: Right,
+    /// Since when authentication is enabled.
+    secured: Option<Time>,
+    /// Grows with every key.
+    last: u64,
+    /// The node, actor, kind and start time of each pending request.
+    waiting: BTreeMap<RequestId, (usize, usize, RightsRequest, Time)>,
+    /// The node of each pending request of the intruder.
+    intrusions: BTreeMap<RequestId, usize>,
+    stopped: bool,
+    /// In the end: how many nodes have served the user.
+    served: Option<usize>,
+}
+
+impl RightsWorkload {
+    /// Creates the workload and schedules its first requests.
+    pub fn new(election_timeout: Duration, prng: Prng, world: &mut World) -> Self {
+        (0..ACTORS).for_each(|actor| world.set_timer(election_timeout, Timer::Rights(actor)));
+        let (right, waiting, intrusions, secured) = Default::default();
+        let (stage, role, last, stopped, served) = (AdminStep::Begin, 0, 0, false, None);
+        Self {
+            prng,
+            election_timeout,
+            stage,
+            role,
+            right,
+            secured,
+            last,
+            waiting,
+            intrusions,
+            stopped,
+            served,
+        }
+    }
+
+    /// Nothing more is asked.
+    pub const fn stop(&mut self) {
+        self.stopped = true;
+    }
+
+    /// Everything is healed: now each node serves the user once more.
+    pub fn finish(&mut self, world: &mut World) {
+        (self.stopped, self.served) = (false, Some(0));
+        (0..ACTORS).for_each(|actor| world.set_timer(Duration::ZERO, Timer::Rights(actor)));
+    }
+
+    /// Whether all nodes have served the user.
+    #[must_use]
+    pub fn is_done(&self, world: &World) -> bool {
+        self.served.is_some_and(|served| served >= world.size())
+    }
+
+    /// Reports the node that has not served the user by the deadline.
+    #[must_use]
+    pub fn late(&self, world: &World) -> Option<Violation> {
+        let node = self.served.filter(|node| *node < world.size())?;
+        let (node, stage) = (name(node), self.stage);
+        let what = format!(
+            "{node} does not serve a user within {ELECTIONS_MAX} election timeouts, at {stage:?}{}",
+            world.shards()
+        );
+        Some(Violation::new("rights", what))
+    }
+
+    /// Sends an actor's next request.
+    pub fn on_timer(&mut self, actor: usize, world: &mut World) {
+        if self.stopped || self.waiting.values().any(|(_, other, ..)| *other == actor) {
+            return;
+        }
+        let Some(any) = self.prng.pick(&world.up()).copied() else {
+            return self.schedule_next(actor, world);
+        };
+        let node = self.served.filter(|node| actor > 0 && *node < world.size()).unwrap_or(any);
+        let (asked, request) = match actor {
+            0 => self.administrate(world),
+            INTRUDER if self.secured.is_none() => return self.schedule_next(actor, world),
+            INTRUDER => {
+                self.intrude(any, world);
+                return self.schedule_next(actor, world);
+            }
+            _ => self.next(),
+        };
+        match world.ask(node, request) {
+            Some(id) => drop(self.waiting.insert(id, (node, actor, asked, world.now()))),
+            None => self.schedule_next(actor, world),
+        }
+    }
+
+    fn schedule_next(&mut self, actor: usize, world: &mut World) {
+        let long = actor == 0 && self.stage == AdminStep::Take;
+        let most = if long { self.election_timeout * 4 } else { self.election_timeout / 4 };
+        // Sometimes keep the permission revoked until even serializable reads must fail.
+        let looks = matches!(self.stage, AdminStep::Look(_)) && actor == 0;
+        let rest = if looks && self.prng.chance(1, 32) { Duration::from_secs(6) } else { most };
+        let wait = self.prng.span(Duration::ZERO, rest);
+        world.set_timer(wait, Timer::Rights(actor));
+    }
+
+    fn role(&self) -> Bytes {
+        format!("role-{}", self.role).into()
+    }
+
+    /// What the administrator asks now.
+    fn administrate(&mut self, world: &World) -> (RightsRequest, Request) {
+        let change = |change| generate::of_cluster(Body::ChangeUsers(change));
+        let request = match self.stage {
+            AdminStep::Keyspace => {
+                // If members can leave, the remaining nodes must be able to hold all replicas.
+                let most = (world.size() - usize::from(world.changes_members())).min(3);
+                let new = NewKeyspace {
+                    name: NAME.into(),
+                    service: ServiceKind::Etcd,
+                    shards: self.prng.between(1, 3) as usize,
+                    replicas: Some(most),
+                    partition: Partition::default(),
+                    protocol: None,
+                };
+                generate::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(new)))
+            }
+            AdminStep::Begin => change(UsersChange::Begin {
+                password: Bytes::from_static(b"hash"),
+                secret: Bytes::from_static(b"secret"),
+            }),
+            AdminStep::User => change(UsersChange::AddUser { name: NAME.into(), password: None }),
+            AdminStep::Role => {
+                // Use a new name for each attempt, because an earlier one may take effect late.
+                self.role += 1;
+                change(UsersChange::AddRole(self.role()))
+            }
+            AdminStep::Permit => {
+                let (key, range_end) = (Bytes::from_static(b"0"), Bytes::from_static(b"a"));
+                let scope = Scope { keyspace: keyspace(), key, range_end };
+                let permission = Permission { scope, access: Access::ReadWrite };
+                change(UsersChange::GrantPermission { role: self.role(), permission })
+            }
+            AdminStep::Give => {
+                self.right.on_given();
+                change(UsersChange::GrantRole { user: NAME.into(), role: self.role() })
+            }
+            AdminStep::Take => change(UsersChange::DeleteRole(self.role())),
+            AdminStep::Look(_) => generate::keys_of(keyspace()),
+        };
+        (RightsRequest::Step(self.stage), request)
+    }
+
+    /// Sends a request without a user. The intruder does not wait for responses: a node that cannot answer now is
+    /// the one that may know least.
+    fn intrude(&mut self, node: usize, world: &mut World) {
+        let read = |query| generate::of_cluster(Body::Read(query));
+        let change = |change| generate::of_cluster(Body::ChangeUsers(change));
+        let snapshot = || Body::Read(StateQuery::Snapshot { partial: false });
+        let other = world.id(self.prng.below(world.size() as u64) as usize);
+        let request = match self.prng.below(12) {
+            0 => change(UsersChange::Disable),
+            1 => change(UsersChange::GrantRole { user: NAME.into(), role: ROOT.into() }),
+            2 => {
+                let peer_urls = vec!["http://intruder:1".into()];
+                generate::of_cluster(Body::ChangeMembers(MemberChange::Add {
+                    peer_urls,
+                    learner: true,
+                }))
+            }
+            3 => generate::of_cluster(Body::ChangeMembers(MemberChange::Remove(other))),
+            4 => generate::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Remove(keyspace()))),
+            5 => generate::of_cluster(Body::MoveLeader(other)),
+            6 => generate::request(KeyspaceId(GroupId::METADATA.0), snapshot()),
+            7 => generate::of_cluster(snapshot()),
+            8 => read(StateQuery::Users(UsersQuery::Users)),
+            9 => read(StateQuery::Members),
+            10 => read(StateQuery::Service(Query::Alarms)),
+            _ => Request { caller: Caller::Anonymous, ..self.same_number() },
+        };
+        if let Some(id) = world.ask_as_it_is(node, request) {
+            self.intrusions.insert(id, node);
+        }
+    }
+
+    /// A write that changes nothing, with the key and the number of one of the user's last or next puts.
+    fn same_number(&mut self) -> Request {
+        let number = self.prng.between(self.last.saturating_sub(4), self.last + 4);
+        let read = TxnOp::Range(RangeQuery::of(KeyRange::One(format!("{number:08}").into())));
+        let txn = Txn { compare: Vec::new(), success: vec![read], failure: Vec::new() };
+        let request = generate::request(keyspace(), Body::Write(Command::Txn(txn).into()));
+        Request { sequence: Some((number, 1)), ..request }
+    }
+
+    /// What the user asks next.
+    fn next(&mut self) -> (RightsRequest, Request) {
+        let caller = Caller::User { name: NAME.into(), since: u64::MAX };
+        self.last += 1;
+        let put = |key: String| Put {
+            key: key.into(),
+            value: Some(Bytes::new()),
+            lease: Some(0),
+            want_previous: false,
+        };
+        let own = put(format!("{:08}", self.last));
+        let write = |command: Command| generate::request(keyspace(), Body::Write(command.into()));
+        let drawn = if self.served.is_some() { 0 } else { self.prng.below(9) };
+        let (asked, request) = match drawn {
+            0 | 1 => (RightsRequest::Use { weak: false }, write(Command::Put(own))),
+            2 | 3 => {
+                let sequence = Some((self.last, 1));
+                (RightsRequest::NumberedPut, Request { sequence, ..write(Command::Put(own)) })
+            }
+            7 => return (RightsRequest::SameNumber, self.same_number()),
+            4 => (RightsRequest::Use { weak: false }, generate::keys_of(keyspace())),
+            5 | 6 => {
+                let read = generate::keys_of(keyspace()).with(Level::Serializable);
+                (RightsRequest::Use { weak: true }, read)
+            }
+            _ => {
+                // Which branch is taken is not known when the caller's rights are looked at.
+                let (own, other) = (vec![TxnOp::Put(own)], vec![TxnOp::Put(put("other".into()))]);
+                let txn = Txn { compare: Vec::new(), success: own, failure: other };
+                (RightsRequest::Forbidden, write(Command::Txn(txn)))
+            }
+        };
+        (asked, Request { caller, ..request })
+    }
+
+    /// Handles a response and returns whether it belongs to this workload.
+    pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
+        if let Some(node) = self.intrusions.remove(&id) {
+            world.counts.intrusions += 1;
+            world.found.extend(rights::check_anonymous(node, answer));
+            return true;
+        }
+        let Some((node, actor, asked, at)) = self.waiting.remove(&id) else { return false };
+        if let Some(what) = self.check_response((node, at), asked, answer, world) {
+            let what = format!("{}, asked for {asked:?}: {}", name(node), what.what);
+            world.found.push(Violation::new("rights", what));
+        }
+        self.schedule_next(actor, world);
+        true
+    }
+
+    /// Handles a node crash: the outcomes of its pending requests stay unknown.
+    pub fn on_gone(&mut self, node: usize, world: &mut World) {
+        self.intrusions.retain(|_, at| *at != node);
+        let lost = self.waiting.iter().filter(|(_, (at, ..))| *at == node);
+        let lost: Vec<(RequestId, usize)> =
+            lost.map(|(id, (_, actor, ..))| (*id, *actor)).collect();
+        for (id, actor) in lost {
+            self.waiting.remove(&id);
+            self.schedule_next(actor, world);
+        }
+    }
+
+    fn check_response(
+        &mut self,
+        (node, at): (usize, Time),
+        asked: RightsRequest,
+        answer: &Response,
+        world: &mut World,
+    ) -> Option<Violation> {
+        let done = match answer {
+            Response::Service(Answer::Kv(Reply { result: Ok(reply), .. })) => Some(reply),
+            _ => None,
+        };
+
+        let wrong = |what: String| Some(Violation::new("rights", what));
+        match (asked, answer) {
+            (RightsRequest::Use { weak }, _) if done.is_some() => {
+                self.served = self.served.map(|served| served + usize::from(served == node));
+                self.right.on_served(at, weak)
+            }
+            (RightsRequest::Use { .. }, _) => None,
+            (RightsRequest::NumberedPut, _) => {
+                numbers::check_own_reply(true, done?).or_else(|| self.right.on_served(at, false))
+            }
+            (RightsRequest::SameNumber, _) => numbers::check_own_reply(false, done?),
+            (RightsRequest::Forbidden, _) => done
+                .filter(|_| self.secured.is_some_and(|secured| at > secured))
+                .and_then(|_| wrong("one branch is not permitted".into())),
+            (RightsRequest::Step(_), Response::Error(RequestError::Denied | RequestError::Unauthenticated)) => {
+                wrong("an administrator may do everything".into())
+            }
+            // It may still be done.
+            (_, Response::Error(_)) => None,
+            (RightsRequest::Step(AdminStep::Look(left)), _) => {
+                let Some(OpReply::Range(found)) = done else { return wrong(format!("{answer:?}")) };
+                self.stage = left.checked_sub(1).map_or(AdminStep::Role, AdminStep::Look);
+                self.right.on_read(at, &generate::numbers(found))
+            }
+            (RightsRequest::Step(stage), Response::Users(Ok(_)) | Response::Keyspaces(_))
+            // An earlier attempt did it.
+            | (RightsRequest::Step(stage @ AdminStep::Keyspace), Response::KeyspaceUnchanged(KeyspaceError::Exists))
+            | (RightsRequest::Step(stage @ AdminStep::User), Response::Users(Err(UsersError::UserExists)))
+            | (RightsRequest::Step(stage @ AdminStep::Take), Response::Users(Err(UsersError::RoleUnknown))) => {
+                self.on_step(stage, world);
+                None
+            }
+            (RightsRequest::Step(AdminStep::Keyspace), Response::KeyspaceUnchanged(_)) => None,
+            (RightsRequest::Step(_), other) => wrong(format!("{other:?}")),
+        }
+    }
+
+    /// The administrator has done this.
+    fn on_step(&mut self, done: AdminStep, world: &mut World) {
+        self.stage = match done {
+            AdminStep::Keyspace => AdminStep::User,
+            AdminStep::Begin => {
+                self.secured = Some(world.now());
+                AdminStep::Keyspace
+            }
+            AdminStep::User => AdminStep::Role,
+            AdminStep::Role => AdminStep::Permit,
+            AdminStep::Permit => AdminStep::Give,
+            // In the end the user keeps its right.
+            AdminStep::Give if self.served.is_some() => AdminStep::Give,
+            AdminStep::Give => AdminStep::Take,
+            AdminStep::Take => {
+                world.counts.revoked += 1;
+                self.right.on_lost(world.now());
+                AdminStep::Look(self.prng.between(1, 4))
+            }
+            AdminStep::Look(left) => AdminStep::Look(left),
+        };
+    }
+}
+
+fn keyspace() -> KeyspaceId {
+    KeyspaceId::named(NAME)
+}

@@ -1,0 +1,448 @@
+//! A workload on a sharded keyspace. One actor creates it and keeps moving shards and draining nodes, while the
+//! others read and write.
+//!
+//! Every write creates a unique key, so a full read must return every key acknowledged before it and none that was
+//! never written. Some keys are attached to a lease that outlasts the faults. After healing, each node must return
+//! all keys, all shard moves must finish, and revoking the lease must delete its keys.
+//!
+//! One key is written repeatedly with sequence numbers. An unanswered write is retried, even if its shard has moved,
+//! and must take effect exactly once.
+
+use crate::record::Violation;
+use crate::workload::generate;
+use crate::record::name;
+use crate::world::{Timer, World};
+use base::prng::Prng;
+use base::{KeyspaceId, NodeId, RequestId};
+use bytes::Bytes;
+use consensus::kind::ProtocolKind;
+use core::time::Duration;
+use kv::command::{Command, KvError, LeaseGrant, OpReply, Put, RangeReply, Reply, RequestError};
+use node::event::{Answer, Body, Request, Response, StateQuery};
+use node::keyspace::{
+    Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+const NAME: &str = "shared";
+
+/// Those who write and read; the last of them moves shards about.
+const ACTORS: usize = 5;
+
+/// The key that is counted, and who writes it.
+const COUNTED: u64 = 0;
+const COUNTER: usize = 1;
+
+/// How long the lease lives that is never renewed: longer than any world.
+const TTL_S: u64 = 1_000_000;
+
+/// The deadline of the final checks, in election timeouts.
+pub(crate) const ELECTIONS_MAX: u32 = 200;
+
+/// What was asked.
+#[derive(Clone, Debug)]
+enum ShardRequest {
+    Make,
+    Grant,
+    Put(u64),
+    /// The nth write of the counted key.
+    Count(u64),
+    /// A read of all keys, with the numbers of keys and counted writes acknowledged before it.
+    Look {
+        known: usize,
+        counted: u64,
+    },
+    Shards,
+    Change,
+    Revoke,
+}
+
+/// The final checks, in order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ShardCheck {
+    /// This node shows all keys.
+    ReadAt(usize),
+    /// The lease can be revoked.
+    Revoke,
+    /// Its keys go, and no others.
+    Gone,
+    /// All shards are where they should be.
+    Stable,
+    Nothing,
+}
+
+/// The sharded keyspace workload.
+#[derive(Debug)]
+pub struct ShardWorkload {
+    prng: Prng,
+    protocol: ProtocolKind,
+    /// An election timeout.
+    election_timeout: Duration,
+    nodes: usize,
+    /// The keyspace as last read from the metadata group.
+    seen: Option<Keyspace>,
+    waiting: BTreeMap<RequestId, (usize, usize, ShardRequest)>,
+    asked: u64,
+    /// What was acknowledged, in this order.
+    known: Vec<u64>,
+    /// How often the counted key was written, as far as that was acknowledged; it may be once more.
+    counted: u64,
+    lease: Option<i64>,
+    /// Keys that are, or may be, attached to the lease.
+    leased: BTreeSet<u64>,
+    /// How often it was to be revoked.
+    revokes: usize,
+    final_check: Option<ShardCheck>,
+}
+
+impl ShardWorkload {
+    /// Creates the workload and schedules its first requests.
+    pub fn new(election_timeout: Duration, mut prng: Prng, world: &mut World) -> Self {
+        let protocol = prng.pick(ProtocolKind::ALL).copied().unwrap_or_default();
+        (0..ACTORS).for_each(|actor| world.set_timer(election_timeout, Timer::Shards(actor)));
+        let (seen, waiting, known, leased) = Default::default();
+        let (lease, final_check, asked, nodes) = (None, None, 0, world.size());
+        let (counted, revokes) = (0, 0);
+        Self {
+            prng,
+            protocol,
+            election_timeout,
+            nodes,
+            seen,
+            waiting,
+            asked,
+            known,
+            counted,
+            lease,
+            leased,
+            revokes,
+            final_check,
+        }
+    }
+
+    /// Nothing new is written or moved.
+    pub const fn stop(&mut self) {
+        if self.final_check.is_none() {
+            self.final_check = Some(ShardCheck::Nothing);
+        }
+    }
+
+    /// Starts the final checks, after healing.
+    pub fn finish(&mut self, world: &mut World) {
+        if self.seen.is_some() {
+            self.final_check = Some(ShardCheck::ReadAt(0));
+            world.set_timer(Duration::ZERO, Timer::Shards(0));
+        }
+    }
+
+    /// Whether the final checks have passed.
+    pub fn is_done(&self) -> bool {
+        self.final_check == Some(ShardCheck::Nothing)
+    }
+
+    /// Reports the final check that is unmet at the deadline.
+    pub fn late(&self, world: &World) -> Option<Violation> {
+        let final_check =
+            self.final_check.filter(|final_check| *final_check != ShardCheck::Nothing)?;
+        let what = match final_check {
+            ShardCheck::ReadAt(node) => format!("{} does not show all keys", name(node)),
+            ShardCheck::Revoke => "the lease cannot be revoked".into(),
+            ShardCheck::Gone => "keys of the lease outlive it".into(),
+            ShardCheck::Stable | ShardCheck::Nothing => "shards are still on their way".into(),
+        };
+        let shards = self.seen.iter().flat_map(|it| &it.shards);
+        let wanted =
+            shards.map(|it| format!("\n  {} wants {:?}, moving {}", it.group, it.nodes, it.moving));
+        let (wanted, there) = (wanted.collect::<String>(), world.shards());
+        let what = format!("{what} within {ELECTIONS_MAX} election timeouts{wanted}{there}");
+        Some(Violation::new("shards", what))
+    }
+
+    /// Sends an actor's next request.
+    pub fn on_timer(&mut self, actor: usize, world: &mut World) {
+        if self.waiting.values().any(|(_, other, _)| *other == actor) {
+            return;
+        }
+        let any = self.prng.pick(&world.up()).copied();
+        let (node, asked, request) = match (self.final_check, any) {
+            (Some(ShardCheck::Nothing), _) => return,
+            (Some(_), _) if actor > 0 => return,
+            (Some(final_check), node) => self.final_check_request(final_check, node.unwrap_or(0)),
+            (None, None) => return self.schedule_next(actor, world),
+            (None, Some(node)) => match self.next(actor, world) {
+                Some((asked, request)) => (node, asked, request),
+                None => return self.schedule_next(actor, world),
+            },
+        };
+        match world.ask(node, request) {
+            Some(id) => drop(self.waiting.insert(id, (node, actor, asked))),
+            None => self.schedule_next(actor, world),
+        }
+    }
+
+    fn schedule_next(&mut self, actor: usize, world: &mut World) {
+        let wait = self.prng.span(Duration::ZERO, self.election_timeout / 2);
+        world.set_timer(wait, Timer::Shards(actor));
+    }
+
+    /// What an actor asks next, if anything makes sense yet.
+    fn next(&mut self, actor: usize, world: &World) -> Option<(ShardRequest, Request)> {
+        if actor + 1 == ACTORS {
+            return Some(self.next_move(world));
+        }
+        self.seen.as_ref()?;
+        if self.lease.is_none() && actor == 0 {
+            let grant = Command::LeaseGrant(LeaseGrant { id: 0, ttl_s: TTL_S });
+            return Some((ShardRequest::Grant, write(grant)));
+        }
+        if self.prng.chance(1, 3) {
+            return Some((self.pending_read(), read_all()));
+        }
+        if actor == COUNTER && self.prng.chance(1, 2) {
+            return Some((ShardRequest::Count(self.counted + 1), count(self.counted + 1)));
+        }
+        self.asked += 1;
+        let (key, lease) = (self.asked, self.lease.filter(|_| self.prng.chance(1, 4)));
+        if lease.is_some() {
+            self.leased.insert(key);
+        }
+        let put = Put {
+            key: format!("{key:08}").into(),
+            value: Some(Bytes::from(vec![7; self.prng.below(300) as usize])),
+            lease: Some(lease.unwrap_or_default()),
+            want_previous: false,
+        };
+        Some((ShardRequest::Put(key), write(Command::Put(put))))
+    }
+
+    /// The keyspace is made; then its shards are moved about.
+    fn next_move(&mut self, world: &World) -> (ShardRequest, Request) {
+        let change = |change| generate::of_cluster(Body::ChangeKeyspaces(change));
+        let nodes = world.size() as u64;
+        let Some(seen) = &self.seen else {
+            if self.prng.chance(1, 2) {
+                // The keyspace may exist already, if a response was lost.
+                return (
+                    ShardRequest::Shards,
+                    generate::of_cluster(Body::Read(StateQuery::Keyspaces)),
+                );
+            }
+            // If members can leave, the remaining nodes must be able to hold all replicas.
+            let most = (nodes - u64::from(world.changes_members())).min(3);
+            let new = NewKeyspace {
+                name: NAME.into(),
+                service: ServiceKind::Etcd,
+                shards: self.prng.between(2, 5) as usize,
+                replicas: Some(self.prng.between(1, most) as usize),
+                partition: Partition::default(),
+                protocol: Some(self.protocol),
+            };
+            return (ShardRequest::Make, change(KeyspaceChange::Create(new)));
+        };
+        let any = |prng: &mut Prng| world.id(prng.below(nodes) as usize);
+        let placement = match self.prng.below(6) {
+            0 => {
+                return (
+                    ShardRequest::Shards,
+                    generate::of_cluster(Body::Read(StateQuery::Keyspaces)),
+                );
+            }
+            1 => KeyspaceChange::Drain { node: any(&mut self.prng), on: true },
+            2 => KeyspaceChange::Drain { node: any(&mut self.prng), on: false },
+            3 if !world.changes_members() => {
+                let replicas = self.prng.between(1, nodes.min(3)) as usize;
+                KeyspaceChange::Replicate { keyspace: id(), replicas }
+            }
+            _ => {
+                let group = self.prng.pick(&seen.shards).map(|shard| shard.group);
+                let mut all: Vec<NodeId> = (0..world.size()).map(|node| world.id(node)).collect();
+                while all.len() > seen.replicas {
+                    all.remove(self.prng.below(all.len() as u64) as usize);
+                }
+                KeyspaceChange::Place { group: group.unwrap_or_default(), nodes: all }
+            }
+        };
+        (ShardRequest::Change, change(placement))
+    }
+
+    fn pending_read(&self) -> ShardRequest {
+        ShardRequest::Look { known: self.known.len(), counted: self.counted }
+    }
+
+    fn final_check_request(
+        &mut self,
+        final_check: ShardCheck,
+        any: usize,
+    ) -> (usize, ShardRequest, Request) {
+        match final_check {
+            ShardCheck::ReadAt(node) => (node, self.pending_read(), read_all()),
+            ShardCheck::Gone => (any, self.pending_read(), read_all()),
+            ShardCheck::Revoke => {
+                let id = self.lease.unwrap_or_default();
+                self.revokes += 1;
+                (any, ShardRequest::Revoke, write(Command::LeaseRevoke { id }))
+            }
+            ShardCheck::Stable | ShardCheck::Nothing => {
+                (any, ShardRequest::Shards, generate::of_cluster(Body::Read(StateQuery::Keyspaces)))
+            }
+        }
+    }
+
+    /// Handles a response and returns whether it belongs to this workload.
+    pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
+        let Some((node, actor, asked)) = self.waiting.remove(&id) else { return false };
+        world.counts.shared += 1;
+        if let Some(what) = self.check_response(&asked, answer, world) {
+            let what = format!("{}, asked for {asked:?}: {what}", name(node));
+            world.found.push(Violation::new("shards", what));
+        }
+        self.schedule_next(actor, world);
+        true
+    }
+
+    /// Handles a node crash: the outcomes of its pending requests stay unknown.
+    pub fn on_gone(&mut self, node: usize, world: &mut World) {
+        let lost = self.waiting.iter().filter(|(_, (at, ..))| *at == node);
+        let lost: Vec<(RequestId, usize)> = lost.map(|(id, (_, actor, _))| (*id, *actor)).collect();
+        for (id, actor) in lost {
+            self.waiting.remove(&id);
+            self.schedule_next(actor, world);
+        }
+    }
+
+    /// Processes a response and describes the violation, if any.
+    fn check_response(
+        &mut self,
+        asked: &ShardRequest,
+        answer: &Response,
+        world: &mut World,
+    ) -> Option<String> {
+        match (asked, answer) {
+            (_, Response::Error(RequestError::NoSuchKeyspace)) => {
+                Some("the keyspace is there".into())
+            }
+            // Any other error is allowed.
+            (_, Response::Error(_)) => None,
+            (_, Response::Keyspaces(all)) => {
+                self.seen = all.iter().find(|it| it.name == NAME).cloned();
+                world.counts.reassigned += u64::from(matches!(asked, ShardRequest::Change));
+                let is_stable = |it: &Keyspace| it.shards.iter().all(|shard| !shard.moving);
+                if self.final_check == Some(ShardCheck::Stable)
+                    && self.seen.as_ref().is_some_and(is_stable)
+                {
+                    self.final_check = Some(ShardCheck::Nothing);
+                }
+                None
+            }
+            (ShardRequest::Make, Response::KeyspaceUnchanged(KeyspaceError::Exists)) => None,
+            (ShardRequest::Make | ShardRequest::Change, Response::KeyspaceUnchanged(_)) => None,
+            (_, Response::Service(Answer::Kv(Reply { result: Ok(reply), .. }))) => {
+                self.check_reply(asked, reply)
+            }
+            (
+                ShardRequest::Revoke,
+                Response::Service(Answer::Kv(Reply {
+                    result: Err(KvError::LeaseNotFound), ..
+                })),
+            ) if self.revokes > 1 => {
+                // An earlier attempt succeeded, but its response was lost.
+                self.final_check = Some(ShardCheck::Gone);
+                None
+            }
+            // It was on its way for so long that its lease is over.
+            (
+                ShardRequest::Put(_),
+                Response::Service(Answer::Kv(Reply {
+                    result: Err(KvError::LeaseNotFound), ..
+                })),
+            ) if self.revokes > 0 => None,
+            (_, other) => Some(format!("{other:?}")),
+        }
+    }
+
+    fn check_reply(&mut self, asked: &ShardRequest, reply: &OpReply) -> Option<String> {
+        match (asked, reply) {
+            (ShardRequest::Put(key), OpReply::Put { .. }) => self.known.push(*key),
+            (ShardRequest::Count(times), OpReply::Put { .. }) => {
+                self.known.extend((*times == 1).then_some(COUNTED));
+                self.counted = *times;
+            }
+            (ShardRequest::Grant, OpReply::LeaseGrant { id, .. }) => self.lease = Some(*id),
+            (ShardRequest::Revoke, OpReply::LeaseRevoke) => {
+                self.final_check = Some(ShardCheck::Gone)
+            }
+            (ShardRequest::Look { known, counted }, OpReply::Range(found)) => {
+                return self.compare((*known, *counted), found);
+            }
+            (_, other) => return Some(format!("{other:?}")),
+        }
+        None
+    }
+
+    /// Checks that each acknowledged key appears once, and that no unwritten key appears.
+    fn compare(&mut self, (known, counted): (usize, u64), found: &RangeReply) -> Option<String> {
+        let numbers = generate::numbers(found);
+        if numbers.len() != found.kvs.len() || numbers.len() as u64 != found.count {
+            return Some(format!("{} keys of {}", numbers.len(), found.count));
+        }
+        if !numbers.is_sorted_by(|one, next| one < next) {
+            return Some(format!("keys twice, or out of order: {numbers:?}"));
+        }
+        if let Some(made_up) = numbers.last().filter(|last| **last > self.asked) {
+            return Some(format!("key {made_up}, which no client wrote"));
+        }
+        let times = found.kvs.first().filter(|_| numbers.first() == Some(&COUNTED));
+        let times = times.map_or(0, |kv| kv.version);
+        if !(counted..=self.counted + 1).contains(&times) {
+            let acknowledged = self.counted;
+            return Some(format!("{times} times counted, {acknowledged} times acknowledged"));
+        }
+        let ends = self.final_check == Some(ShardCheck::Gone);
+        let there = |key: &&u64| numbers.binary_search(key).is_ok();
+        let must = |key: &&u64| !ends || !self.leased.contains(key);
+        let lost = self.known.iter().take(known).filter(must).find(|key| !there(key));
+        if let Some(lost) = lost {
+            return Some(format!("key {lost} was acknowledged and is not there"));
+        }
+        match self.final_check {
+            Some(ShardCheck::ReadAt(node)) => self.final_check = Some(self.check_after(node)),
+            Some(ShardCheck::Gone) if !self.leased.iter().any(|key| there(&key)) => {
+                self.final_check = Some(ShardCheck::Stable);
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// What comes after a node that shows everything.
+    const fn check_after(&self, node: usize) -> ShardCheck {
+        match self.lease {
+            _ if node + 1 < self.nodes => ShardCheck::ReadAt(node + 1),
+            Some(_) => ShardCheck::Revoke,
+            None => ShardCheck::Stable,
+        }
+    }
+}
+
+fn id() -> KeyspaceId {
+    KeyspaceId::named(NAME)
+}
+
+fn write(command: Command) -> Request {
+    generate::request(id(), Body::Write(command.into()))
+}
+
+/// The counted key is written for the `times`th time.
+fn count(times: u64) -> Request {
+    let put = Put {
+        key: format!("{COUNTED:08}").into(),
+        value: Some(Bytes::new()),
+        lease: Some(0),
+        want_previous: false,
+    };
+    Request { sequence: Some((1, times)), ..write(Command::Put(put)) }
+}
+
+fn read_all() -> Request {
+    generate::keys_of(id())
+}

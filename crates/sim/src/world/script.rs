@@ -1,0 +1,361 @@
+//! Represents faults and requests as data: recorded from a run, hand-written, or produced by shrinking.
+
+use crate::hardware::disk::{Crash, DiskFault, Moment};
+use crate::record::history::What;
+use crate::record::name;
+use crate::hardware::net::Cut;
+use crate::hardware::corruption::Rot;
+use crate::hardware::tcp::NotifiedEnds;
+use base::Time;
+use core::fmt;
+use core::time::Duration;
+use node::event::Class;
+
+/// A fault, the end of a fault, or an operator action.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Intervention {
+    /// A node crashes.
+    Crash {
+        /// Which node.
+        node: usize,
+        /// What is left of what it wrote.
+        crash: Crash,
+        /// When, exactly.
+        moment: Moment,
+    },
+    /// A node starts; with a limit it crashes again after so many disk operations.
+    Start {
+        /// Which node.
+        node: usize,
+        /// After how many operations.
+        limit: Option<u64>,
+    },
+    /// A process stops for a while.
+    Pause {
+        /// Which node.
+        node: usize,
+        /// For how long.
+        span: Duration,
+    },
+    /// A clock jumps ahead.
+    Jump {
+        /// Which node.
+        node: usize,
+        /// By how much.
+        span: Duration,
+    },
+    /// A disk is slow or hangs for a while.
+    DegradeDisk {
+        /// Which node.
+        node: usize,
+        /// How.
+        sick: DiskFault,
+        /// For how long.
+        span: Duration,
+    },
+    /// A read fails when a node starts the next time.
+    Misread {
+        /// Which node.
+        node: usize,
+        /// After how many successful reads.
+        after: u64,
+    },
+    /// The network is cut.
+    Cut {
+        /// What the cut is called.
+        name: u64,
+        /// What does not come through.
+        cut: Cut,
+    },
+    /// A cut ends.
+    Mend {
+        /// What it is called.
+        name: u64,
+    },
+    /// Connections between two nodes end.
+    HangUp {
+        /// One of them.
+        one: usize,
+        /// The other.
+        other: usize,
+        /// Those of one class, or all.
+        class: Option<Class>,
+        /// Which ends are notified.
+        notified: NotifiedEnds,
+    },
+    /// A disk is full, up to so many bytes.
+    Fill {
+        /// Which node.
+        node: usize,
+        /// How many bytes are left.
+        rest: u64,
+    },
+    /// A disk has free space again.
+    Free {
+        /// Which node.
+        node: usize,
+    },
+    /// A disk is gone, and all that it held.
+    Lose {
+        /// Which node.
+        node: usize,
+    },
+    /// A disk is copied.
+    CopyDisk {
+        /// Which node.
+        node: usize,
+    },
+    /// A node is killed, and its disk goes back to that copy.
+    RollBack {
+        /// Which node.
+        node: usize,
+    },
+    /// A checkpoint goes bad on the disk of a node that is down.
+    Rot {
+        /// Which node.
+        node: usize,
+        /// Which checkpoint.
+        rot: Rot,
+    },
+    /// A node shuts down gracefully.
+    Leave {
+        /// Which node.
+        node: usize,
+    },
+    /// A node is asked to hand leadership to another one.
+    Move {
+        /// Which node is asked.
+        node: usize,
+        /// The new leader.
+        to: usize,
+    },
+    /// A backup is taken.
+    Backup {
+        /// At which node.
+        node: usize,
+    },
+}
+
+/// An intervention or a client request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ScriptAction {
+    /// An intervention.
+    Intervention(Intervention),
+    /// A request.
+    Call {
+        /// Which client.
+        client: usize,
+        /// At which node.
+        node: usize,
+        /// What is asked.
+        what: What,
+    },
+}
+
+/// An action and its time.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Step {
+    /// When.
+    pub at: Time,
+    /// Its position in the script, which orders simultaneous steps.
+    pub place: usize,
+    /// The action.
+    pub act: ScriptAction,
+}
+
+/// Steps that belong together, like a cut and its end.
+pub type Unit = Vec<Step>;
+
+/// Pairs each crash, cut and full disk with the step that ends it.
+#[must_use]
+pub fn units(steps: Vec<Step>) -> Vec<Unit> {
+    let mut units: Vec<Unit> = Vec::new();
+    for step in steps {
+        let open = units.iter_mut().rev().find(|unit| {
+            unit.len() == 1 && unit.first().is_some_and(|first| ends(&first.act, &step.act))
+        });
+        match open {
+            Some(unit) => unit.push(step),
+            None => units.push(vec![step]),
+        }
+    }
+    units
+}
+
+/// Whether the second act ends what the first began.
+fn ends(first: &ScriptAction, second: &ScriptAction) -> bool {
+    let (ScriptAction::Intervention(first), ScriptAction::Intervention(second)) = (first, second)
+    else {
+        return false;
+    };
+    match (first, second) {
+        (
+            Intervention::Crash { node, .. }
+            | Intervention::Lose { node }
+            | Intervention::RollBack { node },
+            Intervention::Start { node: again, .. },
+        )
+        | (Intervention::Fill { node, .. }, Intervention::Free { node: again }) => node == again,
+        (Intervention::Cut { name, .. }, Intervention::Mend { name: again }) => name == again,
+        _ => false,
+    }
+}
+
+/// All steps of the units, in their order.
+#[must_use]
+pub fn steps<'a>(units: impl IntoIterator<Item = &'a Unit>) -> Vec<Step> {
+    let mut steps: Vec<Step> = units.into_iter().flatten().cloned().collect();
+    steps.sort_by_key(|step| step.place);
+    steps
+}
+
+impl fmt::Display for Intervention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Crash { node, crash, moment } => {
+                let how = match crash {
+                    Crash::Kill => "is killed",
+                    Crash::Power => "loses its power",
+                };
+                let when = match moment {
+                    Moment::Now => "",
+                    Moment::InTurn => " in the middle of its next turn",
+                    Moment::InSync => " during its next disk operation",
+                    Moment::InFlip => " as its next checkpoint becomes current",
+                };
+                write!(f, "{} {how}{when}", name(*node))
+            }
+            Self::Start { node, limit: None } => write!(f, "{} starts", name(*node)),
+            Self::Start { node, limit: Some(_) } => {
+                write!(f, "{} starts, and may crash while it reads its log", name(*node))
+            }
+            Self::Pause { node, span } => write!(f, "{} is paused for {span:.1?}", name(*node)),
+            Self::Jump { node, span } => {
+                write!(f, "the clock of {} jumps ahead by {span:.1?}", name(*node))
+            }
+            Self::DegradeDisk { node, sick: DiskFault::Slow, span } => {
+                write!(f, "the disk of {} is slow for {span:.1?}", name(*node))
+            }
+            Self::DegradeDisk { node, sick: DiskFault::Hung, span } => {
+                write!(f, "the disk of {} hangs for {span:.1?}", name(*node))
+            }
+            Self::Misread { node, .. } => {
+                write!(f, "a read fails when {} starts the next time", name(*node))
+            }
+            Self::Cut { cut, .. } => cut.fmt(f),
+            Self::Mend { .. } => f.write_str("a cut is mended"),
+            Self::HangUp { one, other, class, notified } => {
+                let which = class.map_or("all".into(), |class| format!("{class:?}"));
+                let (one, other) = (name(*one), name(*other));
+                write!(f, "connections of {one} and {other} end ({which}), told to {notified:?}")
+            }
+            Self::Fill { node, .. } => write!(f, "the disk of {} is full", name(*node)),
+            Self::Free { node } => write!(f, "the disk of {} has free space again", name(*node)),
+            Self::Lose { node } => write!(f, "the disk of {} is lost", name(*node)),
+            Self::CopyDisk { node } => write!(f, "the disk of {} is copied", name(*node)),
+            Self::RollBack { node } => {
+                write!(f, "the disk of {} goes back to its copy", name(*node))
+            }
+            Self::Rot { node, rot } => {
+                let which = match rot {
+                    Rot::Newest => "the newest checkpoint",
+                    Rot::Older => "the older checkpoint",
+                    Rot::Both => "both checkpoints",
+                    Rot::Log => "some of the log",
+                    Rot::Tail => "the last records of the log",
+                };
+                write!(f, "{which} on the disk of {} rot", name(*node))
+            }
+            Self::Leave { node } => write!(f, "{} is to stop in good order", name(*node)),
+            Self::Move { node, to } => {
+                write!(f, "{} is asked to let {} lead", name(*node), name(*to))
+            }
+            Self::Backup { node } => write!(f, "a backup is taken at {}", name(*node)),
+        }
+    }
+}
+
+impl fmt::Display for Cut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Isolate(node) => write!(f, "{} is cut off", name(node)),
+            Self::OneWay(from, to) => {
+                write!(f, "nothing gets from {} to {}", name(from), name(to))
+            }
+            Self::Links(links) => {
+                let text: Vec<String> = links
+                    .all()
+                    .map(|(from, to)| format!("{} to {}", name(from), name(to)))
+                    .collect();
+                write!(f, "nothing gets from {}", text.join(", "))
+            }
+            Self::Flap(one, other, turn) => {
+                write!(f, "the link of {} and {} flaps every {turn:.1?}", name(one), name(other))
+            }
+            Self::Slow(one, other, late) => {
+                write!(f, "the link of {} and {} is late by {late:.1?}", name(one), name(other))
+            }
+        }
+    }
+}
+
+impl fmt::Display for ScriptAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Intervention(intervention) => intervention.fmt(f),
+            Self::Call { client, node, what } => {
+                let who = match *client {
+                    usize::MAX => "somebody".into(),
+                    client => format!("caller {}", client + 1),
+                };
+                write!(f, "{who} asks {}: {what}", name(*node))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn step(at: u64, intervention: Intervention) -> Step {
+        Step { at: Time(at), place: 0, act: ScriptAction::Intervention(intervention) }
+    }
+
+    fn number(mut steps: Vec<Step>) -> Vec<Step> {
+        steps.iter_mut().enumerate().for_each(|(place, step)| step.place = place);
+        steps
+    }
+
+    #[test]
+    fn what_belongs_together_stays_together() {
+        let crash = |node| Intervention::Crash { node, crash: Crash::Kill, moment: Moment::Now };
+        let start = |node| Intervention::Start { node, limit: None };
+        let cut = |name| Intervention::Cut { name, cut: Cut::Isolate(0) };
+        let all = number(vec![
+            step(1, crash(0)),
+            step(2, cut(7)),
+            step(3, start(0)),
+            step(4, crash(0)),
+            step(5, Intervention::Mend { name: 7 }),
+            step(6, start(0)),
+        ]);
+        let units = units(all.clone());
+        let times: Vec<Vec<u64>> =
+            units.iter().map(|unit| unit.iter().map(|it| it.at.0).collect()).collect();
+        assert_eq!(times, [vec![1, 3], vec![2, 5], vec![4, 6]]);
+        assert_eq!(steps(&units), all);
+    }
+    /// A read that was to fail in a start failed in the next one, because its own unit
+    /// began later than that of the start: what was recorded did not fail again.
+    #[test]
+    fn what_is_done_at_one_time_keeps_its_order() {
+        let crash = Intervention::Crash { node: 0, crash: Crash::Kill, moment: Moment::Now };
+        let misread = Intervention::Misread { node: 0, after: 3 };
+        let start = Intervention::Start { node: 0, limit: None };
+        let all = number(vec![step(1, crash), step(2, misread), step(2, start)]);
+        let units = units(all.clone());
+        assert_eq!(units.len(), 2);
+        assert_eq!(steps(&units), all);
+    }
+}

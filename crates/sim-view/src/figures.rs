@@ -1,7 +1,7 @@
 //! Computes cost and latency statistics from the recording of a run.
 
-use sim::record::timeline::{Kind, Leadership, Shot, leaderships};
 use base::Time;
+use sim::record::timeline::{EventKind, Leadership, TimelineEvent, leaderships};
 
 use core::time::Duration;
 use serde_json::{Value, json};
@@ -33,18 +33,20 @@ pub struct Figures {
 impl Figures {
     /// The figures of a recording up to `until`.
     #[must_use]
-    pub fn of(recording: &[Shot], until: Time) -> Self {
-        let seen =
-            recording.get(..recording.partition_point(|it| it.at < until)).unwrap_or_default();
-        let count =
-            |wanted: &dyn Fn(&Shot) -> bool| seen.iter().filter(|it| wanted(it)).count() as u64;
-        let messages = |it: &Shot| it.kind < Kind::Lead && it.group.is_some() && it.is_ours();
+    pub fn of(timeline: &[TimelineEvent], until: Time) -> Self {
+        let seen = timeline.get(..timeline.partition_point(|it| it.at < until)).unwrap_or_default();
+        let count = |wanted: &dyn Fn(&TimelineEvent) -> bool| {
+            seen.iter().filter(|it| wanted(it)).count() as u64
+        };
+        let messages = |it: &TimelineEvent| {
+            it.kind < EventKind::Lead && it.group.is_some() && it.is_of_default_group()
+        };
         let sent = seen.iter().filter(|it| messages(it));
-        let leads = leaderships(recording);
+        let leads = leaderships(timeline);
         // Reads make no entries, so they are in no write's way.
-        let is_read = |it: &Shot| !it.wrote && !it.lost;
-        let calls = seen.iter().filter(|it| it.kind == Kind::Call && !is_read(it));
-        let calls: Vec<&Shot> = calls.collect();
+        let is_read = |it: &TimelineEvent| !it.wrote && !it.lost;
+        let calls = seen.iter().filter(|it| it.kind == EventKind::Call && !is_read(it));
+        let calls: Vec<&TimelineEvent> = calls.collect();
         let writes = calls.iter().filter(|it| it.wrote);
         let took = writes.clone().filter_map(|it| Some(it.end?.since(it.at)));
         let alone = writes.filter(|it| is_alone(it, &calls) && leads_at(&leads, it));
@@ -52,12 +54,12 @@ impl Figures {
             writes: count(&|it| it.wrote),
             messages: count(&messages),
             bytes: sent.map(|it| it.bytes as u64).sum(),
-            syncs: count(&|it| it.kind == Kind::Sync),
+            syncs: count(&|it| it.kind == EventKind::Sync),
             write: median(took.collect()),
             trips: median(alone.map(|it| trips(it, seen)).collect()),
             first: leads.first().map(|it| it.from.since(Time::ZERO)),
             leaderless: leaderless(&leads, until),
-            silent: seen.iter().filter_map(|it| silence(it, recording)).max(),
+            silent: seen.iter().filter_map(|it| silence(it, timeline)).max(),
         }
     }
 
@@ -106,12 +108,12 @@ fn median<T: Ord + Copy>(mut all: Vec<T>) -> Option<T> {
 }
 
 /// Whether nothing else was to be written meanwhile.
-fn is_alone(call: &Shot, calls: &[&Shot]) -> bool {
-    let end = |it: &Shot| it.end.unwrap_or(Time(u64::MAX));
+fn is_alone(call: &TimelineEvent, calls: &[&TimelineEvent]) -> bool {
+    let end = |it: &TimelineEvent| it.end.unwrap_or(Time(u64::MAX));
     calls.iter().filter(|it| it.at <= end(call) && end(it) >= call.at).count() == 1
 }
 
-fn leads_at(leads: &[Leadership], call: &Shot) -> bool {
+fn leads_at(leads: &[Leadership], call: &TimelineEvent) -> bool {
     let end = call.end.unwrap_or(call.at);
     let mut here = leads.iter().filter(|it| Some(it.node) == call.node);
     here.any(|it| it.from <= call.at && it.to.is_none_or(|to| to >= end))
@@ -119,15 +121,14 @@ fn leads_at(leads: &[Leadership], call: &Shot) -> bool {
 
 /// Counts round trips by walking back from the response, from each message to the last one that its sender had
 /// received.
-fn trips(call: &Shot, recording: &[Shot]) -> u64 {
-    let begin = recording.partition_point(|it| it.at < call.at);
-    let later = recording.get(begin..).unwrap_or_default();
+fn trips(call: &TimelineEvent, timeline: &[TimelineEvent]) -> u64 {
+    let begin = timeline.partition_point(|it| it.at < call.at);
+    let later = timeline.get(begin..).unwrap_or_default();
     let (mut node, mut time, mut messages) = (call.node, call.end.unwrap_or(call.at), 0_u64);
     let before = |node: Option<usize>, time: Time| {
-        let came = later
-            .iter()
-            .take_while(|it| it.at <= time)
-            .filter(|it| it.kind == Kind::Append && it.is_ours() && it.to == node && !it.lost);
+        let came = later.iter().take_while(|it| it.at <= time).filter(|it| {
+            it.kind == EventKind::Append && it.is_of_default_group() && it.to == node && !it.lost
+        });
         came.filter(|it| it.end.is_some_and(|end| end <= time)).max_by_key(|it| it.end)
     };
     while let Some(message) = before(node, time) {
@@ -148,10 +149,13 @@ fn leaderless(leads: &[Leadership], until: Time) -> Duration {
 }
 
 /// How long it takes from a fault to the first answer to a write that was asked for later.
-fn silence(fault: &Shot, recording: &[Shot]) -> Option<Duration> {
-    let struck = matches!(fault.kind, Kind::Crash | Kind::Power | Kind::Pause | Kind::Cut);
-    fault.node.filter(|_| struck)?;
-    let later = recording.get(recording.partition_point(|it| it.at < fault.at)..)?;
+fn silence(fault: &TimelineEvent, timeline: &[TimelineEvent]) -> Option<Duration> {
+    let is_fault = matches!(
+        fault.kind,
+        EventKind::Crash | EventKind::Power | EventKind::Pause | EventKind::Cut
+    );
+    fault.node.filter(|_| is_fault)?;
+    let later = timeline.get(timeline.partition_point(|it| it.at < fault.at)..)?;
     let first = later.iter().filter(|it| it.wrote).filter_map(|it| it.end).min();
     Some(first?.since(fault.at))
 }
@@ -160,24 +164,24 @@ fn silence(fault: &Shot, recording: &[Shot]) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn shot(kind: Kind, at: u64, node: usize) -> Shot {
-        Shot::new(kind, Time(at), Some(node), String::new())
+    fn event(kind: EventKind, at: u64, node: usize) -> TimelineEvent {
+        TimelineEvent::new(kind, Time(at), Some(node), String::new())
     }
 
-    fn message(at: u64, end: u64, (from, to): (usize, usize)) -> Shot {
+    fn message(at: u64, end: u64, (from, to): (usize, usize)) -> TimelineEvent {
         let group = Some(base::GroupId::DEFAULT);
         let end = Some(Time(end));
-        Shot { to: Some(to), end, group, bytes: 10, ..shot(Kind::Append, at, from) }
+        TimelineEvent { to: Some(to), end, group, bytes: 10, ..event(EventKind::Append, at, from) }
     }
 
-    fn write(at: u64, end: u64, node: usize) -> Shot {
-        Shot { end: Some(Time(end)), wrote: true, ..shot(Kind::Call, at, node) }
+    fn write(at: u64, end: u64, node: usize) -> TimelineEvent {
+        TimelineEvent { end: Some(Time(end)), wrote: true, ..event(EventKind::Call, at, node) }
     }
 
     #[test]
     fn a_write_waits_for_who_completes_the_majority_and_for_nobody_else() {
-        let recording = [
-            shot(Kind::Lead, 1, 0),
+        let timeline = [
+            event(EventKind::Lead, 1, 0),
             message(5, 12, (0, 1)), // was under way before
             write(10, 30, 0),
             message(11, 20, (0, 1)),
@@ -185,24 +189,24 @@ mod tests {
             message(22, 29, (1, 0)),
             message(31, 35, (0, 1)),
         ];
-        let figures = Figures::of(&recording, Time(100));
+        let figures = Figures::of(&timeline, Time(100));
         assert_eq!((figures.trips, figures.writes), (Some(1), 1));
         assert_eq!((figures.messages, figures.bytes), (5, 50));
-        assert_eq!(Figures::of(&recording, Time(10)).messages, 1);
+        assert_eq!(Figures::of(&timeline, Time(10)).messages, 1);
     }
 
     #[test]
     fn time_without_a_leader_and_without_writes() {
-        let recording = [
-            shot(Kind::Lead, 10, 0),
-            shot(Kind::Crash, 20, 0),
+        let timeline = [
+            event(EventKind::Lead, 10, 0),
+            event(EventKind::Crash, 20, 0),
             write(15, 24, 1), // asked for before: the answer was under way
             write(25, 60, 1),
-            shot(Kind::Lead, 50, 1),
+            event(EventKind::Lead, 50, 1),
         ];
-        let mut recording = recording.to_vec();
-        recording.sort_by_key(|it| it.at);
-        let figures = Figures::of(&recording, Time(100));
+        let mut timeline = timeline.to_vec();
+        timeline.sort_by_key(|it| it.at);
+        let figures = Figures::of(&timeline, Time(100));
         assert_eq!(figures.first, Some(Duration::from_nanos(10)));
         assert_eq!(figures.leaderless, Duration::from_nanos(30));
         assert_eq!(figures.silent, Some(Duration::from_nanos(40)));

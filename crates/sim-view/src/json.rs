@@ -1,11 +1,11 @@
 //! Formats reports as JSON. Callers may add their own fields.
 
+use crate::side_by_side::SideBySide;
+use serde_json::{Map, Value, json};
 use sim::record::Violation;
 use sim::record::counts::Counts;
 use sim::run::report::{Marks, Report, VERSION};
-use crate::side_by_side::SideBySide;
 use sim::swarm::SwarmReport;
-use serde_json::{Map, Value, json};
 
 /// The report of one seed.
 #[must_use]
@@ -23,7 +23,7 @@ pub fn report(report: &Report) -> Value {
 #[must_use]
 pub fn side_by_side(side_by_side: &SideBySide) -> Value {
     let sides = side_by_side.reports.iter().zip(side_by_side.figures()).map(|(side, figures)| {
-        let protocol = side.draw.protocol.name();
+        let protocol = side.params.protocol.name();
         json!({ "protocol": protocol, "figures": figures.json(), "report": report(side) })
     });
     json!({
@@ -45,7 +45,7 @@ pub fn swarm(report: &SwarmReport) -> Value {
         "to": report.seeds.end,
         "trace": format!("{:016x}", report.trace),
         "passed": report.passed(),
-        "canary": report.canary.caught(),
+        "self_test": report.self_test.caught(),
         "failed": failed.collect::<Vec<_>>(),
     });
     object(rest, &report.counts, &report.marks)

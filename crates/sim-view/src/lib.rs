@@ -1,8 +1,7 @@
-//! FIXME: what belongs here, and what it may use.
+//! Presents the simulator's results: diagrams, protocol comparisons and JSON. Nothing here affects a run.
 
 pub mod figures;
 pub mod json;
 pub mod picture;
-pub mod words;
 pub mod side_by_side;
-
+pub mod words;

@@ -3,15 +3,15 @@
 //! The initial parameters are the same for all: sizes, latencies, fault rates and clients. Random choices during a
 //! run depend on its events, and so differ.
 
-use sim::record::counts::Counts;
 use crate::figures::Figures;
 use crate::words;
-use sim::run::report::{Report, VERSION, write_result};
-use sim::run::{Options, run};
 use base::Time;
 use consensus::kind::ProtocolKind;
 use core::fmt;
 use core::time::Duration;
+use sim::record::counts::Counts;
+use sim::run::report::{Report, VERSION, write_result};
+use sim::run::{Options, run};
 
 /// The runs, side by side.
 #[derive(Clone, Debug)]
@@ -27,11 +27,11 @@ pub struct SideBySide {
 pub fn side_by_side(options: &Options, protocols: &[ProtocolKind]) -> SideBySide {
     let one = |protocol: &ProtocolKind| {
         let mut options = Options { protocol: *protocol, ..options.clone() };
-        options.keep.recording = true;
+        options.keep.timeline = true;
         run(options)
     };
     let reports: Vec<Report> = protocols.iter().map(one).collect();
-    let until = reports.iter().map(|it| it.draw.chaos).min().unwrap_or_default();
+    let until = reports.iter().map(|it| it.params.fault_time).min().unwrap_or_default();
     SideBySide { reports, until }
 }
 
@@ -52,16 +52,16 @@ impl SideBySide {
 
     /// What was drawn for all of them.
     #[must_use]
-    pub fn draw(&self) -> String {
-        let Some(draw) = self.reports.first().map(|it| &it.draw) else { return String::new() };
-        draw.to_string().replace(&format!(" that speak {}", draw.protocol.name()), "")
+    pub fn params(&self) -> String {
+        let Some(params) = self.reports.first().map(|it| &it.params) else { return String::new() };
+        params.to_string().replace(&format!(" that speak {}", params.protocol.name()), "")
     }
 
     /// The figures of each run.
     #[must_use]
     pub fn figures(&self) -> Vec<Figures> {
         let until = Time::ZERO + self.until;
-        self.reports.iter().map(|it| Figures::of(&it.recording, until)).collect()
+        self.reports.iter().map(|it| Figures::of(&it.timeline, until)).collect()
     }
 
     /// A row for each figure: its name, and what it was in each run.
@@ -79,17 +79,17 @@ impl SideBySide {
 impl fmt::Display for SideBySide {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(first) = self.reports.first() else { return Ok(()) };
-        writeln!(f, "seed {} of trimaran {VERSION}\n{}", first.seed, self.draw())?;
+        writeln!(f, "seed {} of trimaran {VERSION}\n{}", first.seed, self.params())?;
         let head = format!("the first {:.1} s", self.until.as_secs_f64());
         write!(f, "{head:<30}")?;
-        let titles = self.reports.iter().map(|it| words::title(it.draw.protocol));
+        let titles = self.reports.iter().map(|it| words::title(it.params.protocol));
         titles.into_iter().try_for_each(|title| write!(f, "{title:>14}"))?;
         for (name, sides) in self.rows() {
             write!(f, "\n  {name:<28}")?;
             sides.iter().try_for_each(|side| write!(f, "{side:>14}"))?;
         }
         for report in &self.reports {
-            write!(f, "\n{}: ", words::title(report.draw.protocol))?;
+            write!(f, "\n{}: ", words::title(report.params.protocol))?;
             write_result(f, &report.again, &report.violations)?;
         }
         Ok(())

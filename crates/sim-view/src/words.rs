@@ -1,8 +1,8 @@
 //! Maps concepts to each protocol's terminology, for a diagram's legends, tables and glossary. docs/reference/glossary.md has
 //! the terms that are not messages.
 
-use sim::record::timeline::Kind;
 use consensus::kind::ProtocolKind;
+use sim::record::timeline::EventKind;
 
 /// Its name in titles.
 #[must_use]
@@ -11,16 +11,6 @@ pub const fn title(protocol: ProtocolKind) -> &'static str {
         ProtocolKind::Raft => "Raft",
         ProtocolKind::Paxos => "Multi-Paxos",
         ProtocolKind::Zab => "Zab",
-    }
-}
-
-/// What it numbers leaderships by.
-#[must_use]
-pub const fn term(protocol: ProtocolKind) -> &'static str {
-    match protocol {
-        ProtocolKind::Raft => "term",
-        ProtocolKind::Paxos => "ballot",
-        ProtocolKind::Zab => "epoch",
     }
 }
 
@@ -48,18 +38,18 @@ pub const fn paper(protocol: ProtocolKind) -> &'static str {
 
 /// The protocol's name for an event kind, or a neutral name if `protocol` is `None`.
 #[must_use]
-pub const fn kind(kind: Kind, protocol: Option<ProtocolKind>) -> &'static str {
+pub const fn kind(kind: EventKind, protocol: Option<ProtocolKind>) -> &'static str {
     match (kind, protocol) {
         (_, Some(ProtocolKind::Raft)) => kind.word(),
-        (Kind::Append, Some(ProtocolKind::Paxos)) => "accept",
-        (Kind::Append, Some(ProtocolKind::Zab)) => "PROPOSAL",
-        (Kind::Append, None) => "replication",
-        (Kind::Heartbeat, Some(ProtocolKind::Paxos)) => "learn",
-        (Kind::Heartbeat, Some(ProtocolKind::Zab)) => "PING",
-        (Kind::Vote, Some(ProtocolKind::Paxos)) => "prepare",
-        (Kind::Vote, Some(ProtocolKind::Zab)) => "NEWEPOCH",
-        (Kind::Vote, None) => "claims",
-        (Kind::Transfer, _) => "checkpoints sent",
+        (EventKind::Append, Some(ProtocolKind::Paxos)) => "accept",
+        (EventKind::Append, Some(ProtocolKind::Zab)) => "PROPOSAL",
+        (EventKind::Append, None) => "replication",
+        (EventKind::Heartbeat, Some(ProtocolKind::Paxos)) => "learn",
+        (EventKind::Heartbeat, Some(ProtocolKind::Zab)) => "PING",
+        (EventKind::Vote, Some(ProtocolKind::Paxos)) => "prepare",
+        (EventKind::Vote, Some(ProtocolKind::Zab)) => "NEWEPOCH",
+        (EventKind::Vote, None) => "claims",
+        (EventKind::Transfer, _) => "checkpoints sent",
         _ => kind.word(),
     }
 }

@@ -3,7 +3,7 @@
 use sim::Options;
 use sim::params::{Network, ProtocolKind, Theme};
 use sim::swarm::soak::{Soak, progress};
-use sim::swarm::{Ending, swarm_while};
+use sim::swarm::{SeedOutcome, swarm_while};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::ops::Range;
@@ -123,7 +123,7 @@ fn soak(args: &SoakArgs) -> Soak {
     let swarm = swarm_while(args.seeds.clone(), &options, args.jobs, &|now| {
         let passed = begun.elapsed();
         // Report the seed now, so that it can be investigated while the run continues.
-        if now.ending != Ending::Well {
+        if now.ending != SeedOutcome::Passed {
             let again = options.again(now.seed);
             let _ = writeln!(io::stderr(), "{:?}: trimaran sim run {again}", now.ending);
         }

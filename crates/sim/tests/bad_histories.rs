@@ -19,16 +19,18 @@ use kv::command::{
     LeaseGrant, LeaseStatus, OpReply, Put, Query, RangeQuery, Reply, Txn, TxnOp,
 };
 use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
-use sim::record::applied_log::AppliedEntry;
 use sim::check::etcd::evidence::Evidence;
 use sim::check::etcd::lease::ExpiryBounds;
 use sim::check::etcd::linear::Housekeeping;
 use sim::check::etcd::model::Model;
 use sim::check::etcd::replay;
-use sim::record::history::{At, History, Number, Op, Outcome, WatchHistory, What};
+use sim::record::applied_log::AppliedEntry;
+use sim::record::history::{
+    History, Op, Operation, Outcome, SequenceNumber, Timestamp, WatchHistory,
+};
 
-fn at(millis: u64) -> At {
-    At { time: Time(millis * 1_000_000), order: millis }
+fn at(millis: u64) -> Timestamp {
+    Timestamp { time: Time(millis * 1_000_000), order: millis }
 }
 
 fn put(key: &'static str, value: &'static str) -> Put {
@@ -55,21 +57,21 @@ const GRANT: Command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
 
 /// A history that grows, with the answers of the naive keyspace.
 #[derive(Default)]
-struct Scribe {
+struct HistoryBuilder {
     model: Model,
-    lines: Vec<AppliedEntry>,
+    log: Vec<AppliedEntry>,
     ops: Vec<Op>,
 }
 
-impl Scribe {
-    fn op(&mut self, what: What, from: u64, to: u64, answer: Response) {
+impl HistoryBuilder {
+    fn op(&mut self, what: Operation, from: u64, to: u64, answer: Response) {
         let (complete, outcome) = (Some(at(to)), Outcome::Ok(answer));
-        let (client, node, process, top) = (0, 0, None, self.lines.len());
+        let (client, node, process, applied_then) = (0, 0, None, self.log.len());
         let invoke = at(from);
-        self.ops.push(Op { client, node, process, what, invoke, complete, top, outcome });
+        self.ops.push(Op { client, node, process, what, invoke, complete, applied_then, outcome });
     }
 
-    fn line(&mut self, asked: Option<usize>, number: Number, time: u64, command: &Command) {
+    fn line(&mut self, asked: Option<usize>, number: SequenceNumber, time: u64, command: &Command) {
         let envelope = Envelope {
             keyspace: KeyspaceId(1),
             wall_ms: asked.map_or(0, replay::tag),
@@ -77,22 +79,22 @@ impl Scribe {
             ..Envelope::default()
         };
         let entry = Entry {
-            index: Index(self.lines.len() as u64 + 1),
+            index: Index(self.log.len() as u64 + 1),
             ballot: Ballot::new(1, NodeId(1)),
             kind: EntryKind::Command,
             clock: time,
             body: kv::encode::encode(&envelope, command),
         };
-        self.lines.push(AppliedEntry { entry, at: at(time) });
+        self.log.push(AppliedEntry { entry, at: at(time) });
     }
 
     /// A write that is asked, done 5 ms later and answered 10 ms later.
-    fn write(&mut self, number: Number, from: u64, command: Command) {
+    fn write(&mut self, number: SequenceNumber, from: u64, command: Command) {
         let asked = self.ops.len();
         self.line(Some(asked), number, from + 5, &command);
         let reply = self.model.apply(number, from + 5, &command);
         self.op(
-            What::Write(command, number),
+            Operation::Write(command, number),
             from,
             from + 10,
             Response::Service(Answer::Kv(reply)),
@@ -102,12 +104,17 @@ impl Scribe {
     fn read(&mut self, from: u64, query: RangeQuery, level: Level) {
         let query = Query::Range(query);
         let reply = self.model.read(self.model.revision(), &self.model.unversioned(), &query);
-        self.op(What::Read(query, level), from, from + 10, Response::Service(Answer::Kv(reply)));
+        self.op(
+            Operation::Read(query, level),
+            from,
+            from + 10,
+            Response::Service(Answer::Kv(reply)),
+        );
     }
 
     fn lease(&mut self, from: u64, ttl_s: u64) {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
-        let what = What::Lease(LeaseQuery { id: 7, renew: true });
+        let what = Operation::Lease(LeaseQuery { id: 7, renew: true });
         self.op(
             what,
             from,
@@ -131,7 +138,7 @@ const READ_ALL: usize = 12;
 const LOST: usize = 13;
 
 fn good() -> Evidence {
-    let mut scribe = Scribe::default();
+    let mut scribe = HistoryBuilder::default();
     let (k, all) = (KeyRange::One("k".into()), KeyRange::From("\0".into()));
     let strict = Level::Linearizable;
     scribe.write(None, 10, Command::Put(put("k", "a")));
@@ -160,20 +167,20 @@ fn good() -> Evidence {
     let mut ours = WatchHistory::new(1, KeyRange::One("lock".into()), Some(Revision(2)));
     ours.batches = vec![(Revision(4), vec![watch_history.batches[2].1[0].clone()])];
     Evidence {
-        held: vec![Index(scribe.lines.len() as u64); 3],
+        applied_indexes: vec![Index(scribe.log.len() as u64); 3],
         history: History { ops: scribe.ops, watch_histories: vec![watch_history, ours] },
-        lines: scribe.lines,
-        whole: vec![0, 1],
-        rules: Housekeeping::default(),
-        fast: 1_000,
-        late: ExpiryBounds {
+        log: scribe.log,
+        complete_watches: vec![0, 1],
+        housekeeping: Housekeeping::default(),
+        clock_rate_max: 1_000,
+        expiry: ExpiryBounds {
             quiet: Time::ZERO,
-            strays: Vec::new(),
+            late_arrivals: Vec::new(),
             slow: 1_000,
             slack: Duration::from_millis(100),
             failover: None,
         },
-        filled: false,
+        disk_was_full: false,
     }
 }
 
@@ -181,7 +188,7 @@ fn good() -> Evidence {
 fn says(damage: impl FnOnce(&mut Evidence)) -> String {
     let mut evidence = good();
     damage(&mut evidence);
-    evidence.judge().iter().map(|it| format!("{it}\n")).collect()
+    evidence.check_all().iter().map(|it| format!("{it}\n")).collect()
 }
 
 fn answer(evidence: &mut Evidence, op: usize) -> &mut Reply {
@@ -200,8 +207,8 @@ fn pairs(evidence: &mut Evidence, op: usize) -> &mut Vec<KeyValue> {
 
 /// The log without one of its entries.
 fn lose(evidence: &mut Evidence, place: usize) {
-    drop(evidence.lines.remove(place));
-    evidence.held = vec![Index(evidence.lines.len() as u64); 3];
+    drop(evidence.log.remove(place));
+    evidence.applied_indexes = vec![Index(evidence.log.len() as u64); 3];
 }
 
 fn pair(evidence: &mut Evidence, batch: usize, with: impl FnOnce(&mut KeyValue)) {
@@ -231,7 +238,7 @@ fn a_lost_write() {
 
 #[test]
 fn a_write_that_one_node_does_not_hold_in_the_end() {
-    assert!(says(|it| it.held[1] = Index(3)).contains("durable: n2 holds i3"));
+    assert!(says(|it| it.applied_indexes[1] = Index(3)).contains("durable: n2 holds i3"));
 }
 
 #[test]
@@ -248,16 +255,16 @@ fn a_stale_read() {
 fn a_dirty_read() {
     let dirty = says(|it| pairs(it, READ_B)[0].value = "never".into());
     assert!(dirty.contains("no state gives this answer"), "{dirty}");
-    let early = says(|it| it.history.ops[READ_B].top = 1);
+    let early = says(|it| it.history.ops[READ_B].applied_then = 1);
     assert!(early.contains("no state gives this answer"), "nobody had applied it: {early}");
 }
 
 #[test]
 fn a_write_that_is_done_twice() {
     let twice = says(|it| {
-        let again = it.lines[WROTE_B].clone();
-        it.lines.insert(2, again);
-        it.held = vec![Index(it.lines.len() as u64); 3];
+        let again = it.log[WROTE_B].clone();
+        it.log.insert(2, again);
+        it.applied_indexes = vec![Index(it.log.len() as u64); 3];
     });
     assert!(twice.contains("linear") && twice.contains("in the log twice"), "{twice}");
 }
@@ -281,15 +288,15 @@ fn a_write_that_was_said_not_to_be_done() {
 
 #[test]
 fn a_write_that_nobody_asked_for() {
-    let there = says(|it| it.lines[0].entry.body = it.lines[1].entry.body.clone());
+    let there = says(|it| it.log[0].entry.body = it.log[1].entry.body.clone());
     assert!(there.contains("no client requested"), "{there}");
-    let before = says(|it| it.lines[0].at = at(5));
+    let before = says(|it| it.log[0].at = at(5));
     assert!(before.contains("no client requested"), "{before}");
 }
 
 #[test]
 fn writes_against_real_time() {
-    let turned = says(|it| it.lines.swap(0, 1));
+    let turned = says(|it| it.log.swap(0, 1));
     assert!(turned.contains("linear"), "{turned}");
 }
 
@@ -411,14 +418,14 @@ fn progress_that_is_told_too_early() {
 #[test]
 fn the_early_death_of_a_lease() {
     let last = |it: &mut Evidence, millis| {
-        let line = it.lines.last_mut().expect("the end of the lease");
+        let line = it.log.last_mut().expect("the end of the lease");
         (line.at, line.entry.clock) = (at(millis), millis);
     };
     assert_eq!(says(|it| last(it, 1_500)), "");
     assert!(says(|it| last(it, 1_499)).contains("lease: it ended at"));
     let perhaps = says(|it| {
         it.history.ops[RENEWED].outcome = Outcome::Unknown;
-        it.late.quiet = at(510).time;
+        it.expiry.quiet = at(510).time;
     });
     assert_eq!(perhaps, "", "a renewal of unknown fate may have been one");
 }
@@ -428,7 +435,7 @@ fn a_lease_that_never_dies_or_too_late() {
     let left = says(|it| lose(it, 9));
     assert!(left.contains("lease: never ended"), "{left}");
     let late = says(|it| {
-        let line = it.lines.last_mut().expect("the end of the lease");
+        let line = it.log.last_mut().expect("the end of the lease");
         (line.at, line.entry.clock) = (at(1_620), 1_620);
     });
     assert!(late.contains("later than"), "{late}");
@@ -438,10 +445,11 @@ fn a_lease_that_never_dies_or_too_late() {
 fn a_lease_that_is_renewed_after_its_end() {
     let renewed = says(|it| {
         let mut late = it.history.ops[RENEWED].clone();
-        (late.invoke, late.complete, late.top) = (at(1_600), Some(at(1_610)), it.lines.len());
+        (late.invoke, late.complete, late.applied_then) =
+            (at(1_600), Some(at(1_610)), it.log.len());
         let mut seen = late.clone();
         (seen.invoke, seen.complete) = (at(1_520), Some(at(1_530)));
-        seen.what = What::Leases;
+        seen.what = Operation::Leases;
         seen.outcome = Outcome::Ok(Response::Service(Answer::Leases(Vec::new())));
         it.history.ops.extend([seen, late]);
     });
@@ -451,8 +459,8 @@ fn a_lease_that_is_renewed_after_its_end() {
 
 #[test]
 fn log_time_that_goes_back_or_is_too_fast() {
-    assert!(says(|it| it.lines[4].entry.clock = 1).contains("clock: "));
-    assert!(says(|it| it.lines[0].entry.clock = 20).contains("clock: "));
+    assert!(says(|it| it.log[4].entry.clock = 1).contains("clock: "));
+    assert!(says(|it| it.log[0].entry.clock = 20).contains("clock: "));
 }
 
 #[test]

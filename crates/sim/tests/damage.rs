@@ -17,8 +17,8 @@ use node::event::{Answer, Level, RequestError, Response};
 use sim::check::etcd::evidence::Evidence;
 use sim::check::etcd::replay::Replay;
 use sim::params::Theme;
-use sim::record::history::{Op, Outcome, What};
-use sim::world::Keep;
+use sim::record::history::{Op, Operation, Outcome};
+use sim::world::Capture;
 use sim::{Options, run};
 use std::io::Write;
 
@@ -30,22 +30,22 @@ const TRIES: u64 = 8;
 /// Damages something; says whether it found anything to damage.
 type Damage = fn(&mut Evidence, &mut Prng) -> bool;
 
-struct Kind {
+struct EventKind {
     name: &'static str,
     damage: Damage,
     /// Why some of it cannot be seen.
     unseen: Option<&'static str>,
 }
 
-const fn always(name: &'static str, damage: Damage) -> Kind {
-    Kind { name, damage, unseen: None }
+const fn always(name: &'static str, damage: Damage) -> EventKind {
+    EventKind { name, damage, unseen: None }
 }
 
-const fn mostly(name: &'static str, unseen: &'static str, damage: Damage) -> Kind {
-    Kind { name, damage, unseen: Some(unseen) }
+const fn mostly(name: &'static str, unseen: &'static str, damage: Damage) -> EventKind {
+    EventKind { name, damage, unseen: Some(unseen) }
 }
 
-fn kinds() -> Vec<Kind> {
+fn kinds() -> Vec<EventKind> {
     vec![
         always("an acknowledged write is lost", |it, prng| lose(it, prng, true)),
         mostly("a write of unknown fate is lost", "nobody may have seen it", |it, prng| {
@@ -54,8 +54,8 @@ fn kinds() -> Vec<Kind> {
         always("an entry is there twice", |it, prng| {
             let places = written(it, true);
             let Some(place) = prng.pick(&places).copied() else { return false };
-            let again = it.lines[place].clone();
-            it.lines.insert(place + 1, again);
+            let again = it.log[place].clone();
+            it.log.insert(place + 1, again);
             level(it)
         }),
         mostly("two writes are swapped", "they may have overlapped, and commute", swap),
@@ -71,7 +71,7 @@ fn kinds() -> Vec<Kind> {
             reply(
                 it,
                 prng,
-                |op, _| matches!(op.what, What::Write(..)),
+                |op, _| matches!(op.what, Operation::Write(..)),
                 |reply, prng| {
                     let back = prng.chance(1, 2);
                     reply.revision =
@@ -110,7 +110,8 @@ fn kinds() -> Vec<Kind> {
             "a retry is answered otherwise",
             "it is the only one that was answered",
             |it, prng| {
-                let numbered = |op: &Op, _: &Response| matches!(op.what, What::Write(_, Some(_)));
+                let numbered =
+                    |op: &Op, _: &Response| matches!(op.what, Operation::Write(_, Some(_)));
                 reply(it, prng, numbered, |reply, _| {
                     reply.result = Err(KvError::LeaseTtlTooLarge);
                     true
@@ -140,8 +141,10 @@ fn kinds() -> Vec<Kind> {
             })
         }),
         always("a revision is torn", |it, prng| {
-            let whole: Vec<(usize, usize)> = places(it, |batch| batch.1.len() > 1);
-            let Some((watch_history, place)) = prng.pick(&whole).copied() else { return false };
+            let complete_watches: Vec<(usize, usize)> = places(it, |batch| batch.1.len() > 1);
+            let Some((watch_history, place)) = prng.pick(&complete_watches).copied() else {
+                return false;
+            };
             it.history.watch_histories[watch_history].batches[place].1.pop();
             true
         }),
@@ -161,17 +164,17 @@ fn kinds() -> Vec<Kind> {
         }),
         mostly("a lease ends half a second sooner", "it may have ended late", |it, prng| {
             let ends = |it: &Evidence, place: usize| {
-                let body = it.lines[place].entry.body.clone();
+                let body = it.log[place].entry.body.clone();
                 let command = kv::encode::decode(body).map(|(_, command)| command);
                 matches!(command, Ok(Command::LeaseExpire { .. }))
             };
-            let all: Vec<usize> = (0..it.lines.len()).filter(|place| ends(it, *place)).collect();
+            let all: Vec<usize> = (0..it.log.len()).filter(|place| ends(it, *place)).collect();
             let Some(place) = prng.pick(&all).copied() else { return false };
             // Nothing else is out of order by that.
-            for line in it.lines.iter_mut().skip(place) {
+            for line in it.log.iter_mut().skip(place) {
                 line.at.time += Duration::from_millis(1);
             }
-            let line = &mut it.lines[place];
+            let line = &mut it.log[place];
             line.at.time = base::Time(line.at.time.0.saturating_sub(501_000_000));
             line.entry.clock = line.entry.clock.saturating_sub(500);
             true
@@ -199,14 +202,14 @@ fn kinds() -> Vec<Kind> {
             },
         ),
         always("log time goes back", |it, prng| {
-            let place = prng.between(1, it.lines.len() as u64 - 1) as usize;
-            it.lines[place - 1].entry.clock += 1;
-            it.lines[place].entry.clock = 0;
+            let place = prng.between(1, it.log.len() as u64 - 1) as usize;
+            it.log[place - 1].entry.clock += 1;
+            it.log[place].entry.clock = 0;
             true
         }),
         always("a node holds less than the others", |it, prng| {
-            let node = prng.below(it.held.len() as u64) as usize;
-            it.held[node] = it.held[node].prev();
+            let node = prng.below(it.applied_indexes.len() as u64) as usize;
+            it.applied_indexes[node] = it.applied_indexes[node].prev();
             true
         }),
         always("a refusal has no reason", |it, prng| {
@@ -220,7 +223,7 @@ fn kinds() -> Vec<Kind> {
 
 /// Which request an entry is for.
 fn asked(it: &Evidence, line: usize) -> Option<usize> {
-    let (envelope, _) = kv::encode::decode(it.lines[line].entry.body.clone()).ok()?;
+    let (envelope, _) = kv::encode::decode(it.log[line].entry.body.clone()).ok()?;
     usize::try_from(envelope.wall_ms).ok()?.checked_sub(1)
 }
 
@@ -230,19 +233,19 @@ fn written(it: &Evidence, acknowledged: bool) -> Vec<usize> {
         let op = asked(it, *line).and_then(|place| it.history.ops.get(place));
         op.is_some_and(|op| op.answered().is_some() == acknowledged)
     };
-    (0..it.lines.len()).filter(of).collect()
+    (0..it.log.len()).filter(of).collect()
 }
 
 /// Nobody may notice it by counting entries.
 fn level(it: &mut Evidence) -> bool {
-    it.held.fill(Index(it.lines.len() as u64));
+    it.applied_indexes.fill(Index(it.log.len() as u64));
     true
 }
 
 fn lose(it: &mut Evidence, prng: &mut Prng, acknowledged: bool) -> bool {
     let places = written(it, acknowledged);
     let Some(place) = prng.pick(&places).copied() else { return false };
-    it.lines.remove(place);
+    it.log.remove(place);
     level(it)
 }
 
@@ -251,10 +254,10 @@ fn swap(it: &mut Evidence, prng: &mut Prng) -> bool {
     let pairs: Vec<usize> =
         places.windows(2).filter(|two| two[0] + 1 == two[1]).map(|two| two[0]).collect();
     let Some(place) = prng.pick(&pairs).copied() else { return false };
-    it.lines.swap(place, place + 1);
-    let (one, two) = (it.lines[place].clone(), it.lines[place + 1].clone());
-    (it.lines[place].at, it.lines[place].entry.clock) = (two.at, two.entry.clock);
-    (it.lines[place + 1].at, it.lines[place + 1].entry.clock) = (one.at, one.entry.clock);
+    it.log.swap(place, place + 1);
+    let (one, two) = (it.log[place].clone(), it.log[place + 1].clone());
+    (it.log[place].at, it.log[place].entry.clock) = (two.at, two.entry.clock);
+    (it.log[place + 1].at, it.log[place + 1].entry.clock) = (one.at, one.entry.clock);
     true
 }
 
@@ -291,13 +294,15 @@ fn read_pairs(op: &Op, answer: &Response) -> bool {
     else {
         return false;
     };
-    matches!(op.what, What::Read(..)) && !range.kvs.is_empty()
+    matches!(op.what, Operation::Read(..)) && !range.kvs.is_empty()
 }
 
 fn read_old(op: &Op, answer: &Response) -> bool {
     let Response::Service(Answer::Kv(reply)) = answer else { return false };
     match &op.what {
-        What::Read(Query::Range(query), _) => query.revision.is_some_and(|at| at < reply.revision),
+        Operation::Read(Query::Range(query), _) => {
+            query.revision.is_some_and(|at| at < reply.revision)
+        }
         _ => false,
     }
 }
@@ -317,10 +322,10 @@ fn pair(it: &mut Evidence, prng: &mut Prng, change: fn(&mut KeyValue)) -> bool {
 
 /// A linearizable read is answered as it would have been one revision before.
 fn stale(it: &mut Evidence, prng: &mut Prng) -> bool {
-    let replay = Replay::new(&it.lines).expect("a log");
+    let replay = Replay::new(&it.log).expect("a log");
     let mut before = Vec::new();
     for (place, op) in it.history.ops.iter().enumerate() {
-        let What::Read(query @ Query::Range(range), Level::Linearizable) = &op.what else {
+        let Operation::Read(query @ Query::Range(range), Level::Linearizable) = &op.what else {
             continue;
         };
         let Some((_, Response::Service(Answer::Kv(reply)))) = op.answered() else { continue };
@@ -378,7 +383,7 @@ fn event(it: &mut Evidence, prng: &mut Prng, change: fn(&mut KeyValue)) -> bool 
 
 #[test]
 fn what_is_damaged_in_a_good_run_is_seen() {
-    let keep = Keep { evidence: true, ..Keep::default() };
+    let keep = Capture { evidence: true, ..Capture::default() };
     let runs: Vec<Evidence> = SEEDS
         .iter()
         .map(|(seed, theme)| {
@@ -392,14 +397,14 @@ fn what_is_damaged_in_a_good_run_is_seen() {
     let (mut prng, mut out, mut missed) = (Prng::new(1), std::io::stdout(), Vec::new());
     writeln!(out, "damage that was seen, of {} tries each", TRIES * SEEDS.len() as u64)
         .expect("room");
-    for Kind { name, damage, unseen } in kinds() {
+    for EventKind { name, damage, unseen } in kinds() {
         let (mut tried, mut seen) = (0, 0);
         for good in &runs {
             for _ in 0..TRIES {
                 let mut bad = good.clone();
                 if damage(&mut bad, &mut prng) {
                     tried += 1;
-                    seen += u64::from(!bad.judge().is_empty());
+                    seen += u64::from(!bad.check_all().is_empty());
                 }
             }
         }

@@ -5,10 +5,10 @@
 //! in which world each died last, and there the hunt begins.
 //! `TRIMARAN_MUTANT=Name,Name` hunts those alone.
 
-mod lair;
+mod run_id;
 
 use base::mutant::Mutant;
-use lair::Lair;
+use run_id::RunId;
 use sim::run::shrink::{NotShrunk, shrink};
 use sim::{Options, run};
 use std::io::Write;
@@ -30,7 +30,7 @@ fn every_mutant_is_caught() {
     let named: Vec<&str> = named.split(',').filter(|name| !name.is_empty()).collect();
     let survived: Vec<&str> = match &named[..] {
         [] if !can_be_switched_on() => return,
-        [] => hunt_apart(&lair::table().map(|(name, _)| name).collect::<Vec<_>>()),
+        [] => hunt_apart(&run_id::table().map(|(name, _)| name).collect::<Vec<_>>()),
         [name] => Some(*name).filter(|name| !hunt(mutant(name))).into_iter().collect(),
         names => hunt_apart(names),
     };
@@ -50,9 +50,9 @@ fn can_be_switched_on() -> bool {
         mutant.on()
     });
     let on = on.count();
-    let (name, lair) = lair::table().next().expect("a line");
+    let (name, run_id) = run_id::table().next().expect("a line");
     mutant(name).choose();
-    assert!(on > 0 || run(lair.options()).passed(), "{name} is there and cannot be seen");
+    assert!(on > 0 || run(run_id.options()).passed(), "{name} is there and cannot be seen");
     Mutant::None.choose();
     assert!([0, Mutant::ALL.len()].contains(&on), "some are built in and some are not");
     on > 0
@@ -90,18 +90,18 @@ fn hunt(mutant: Mutant) -> bool {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     std::panic::set_hook(Box::new(|_| ()));
     let name = format!("{mutant:?}");
-    let caught = Lair::all(&name).find_map(|lair| {
+    let caught = RunId::all(&name).find_map(|run_id| {
         mutant.choose();
-        let report = run(lair.options());
+        let report = run(run_id.options());
         Mutant::None.choose();
         let violation = report.violations.into_iter().next()?;
-        run(lair.options()).passed().then_some((lair, violation))
+        run(run_id.options()).passed().then_some((run_id, violation))
     });
     drop(std::panic::take_hook());
-    let Some((lair, violation)) = &caught else { return false };
+    let Some((run_id, violation)) = &caught else { return false };
     let what: String = violation.to_string().chars().take(200).collect();
-    println!("{name}: caught in {lair}\n  {}", what.replace('\n', " "));
-    killed(&name, &format!("seed {lair}: {}", violation.checker));
+    println!("{name}: caught in {run_id}\n  {}", what.replace('\n', " "));
+    killed(&name, &format!("seed {run_id}: {}", violation.checker));
     true
 }
 
@@ -120,14 +120,14 @@ fn what_a_mutant_breaks_is_made_small() {
     let bug = Mutant::ReadWithoutQuorum;
     bug.choose();
     // In a long run, 400 attempts do not get rid of what precedes a late failure.
-    let short = |lair: &Lair<'_>| Options {
+    let short = |run_id: &RunId<'_>| Options {
         time: Some(Duration::from_secs(1)),
         nodes: Some(3),
-        ..lair.options()
+        ..run_id.options()
     };
-    let fails = |lair: &Lair<'_>| !bug.on() || !run(short(lair)).passed();
-    let lair = Lair::all("ReadWithoutQuorum").find(fails).expect("some world reads what is old");
-    let shrunk = shrink(&short(&lair), 400, &mut |_, _| ());
+    let fails = |run_id: &RunId<'_>| !bug.on() || !run(short(run_id)).passed();
+    let run_id = RunId::all("ReadWithoutQuorum").find(fails).expect("some world reads what is old");
+    let shrunk = shrink(&short(&run_id), 400, &mut |_, _| ());
     let on = bug.on();
     Mutant::None.choose();
     match shrunk {

@@ -2,9 +2,9 @@
 //! `TRIMARAN_SEEDS=from..to` chooses other seeds, `TRIMARAN_PROTOCOL=zab` whom; a
 //! table is printed.
 
-use sim::params::ProtocolKind;
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
+use sim::params::ProtocolKind;
 use sim::{Options, run};
 use std::io::Write;
 use std::ops::Range;
@@ -44,19 +44,19 @@ fn protocol() -> ProtocolKind {
 /// How one shape ended: how long it took each seed, in hundredths of an election
 /// timeout, and what was wrong with others.
 #[derive(Default)]
-struct Sum {
+struct Totals {
     took: Vec<u64>,
     elections: u64,
     failed: Vec<(u64, String)>,
 }
 
-fn shape(name: &str, nodes: usize) -> Sum {
+fn shape(name: &str, nodes: usize) -> Totals {
     let text = scenario::text(name).expect("a named scenario");
     let mut scenario = Scenario::parse(text).expect("a scenario that can be read");
     scenario.name = name.into();
     let (nodes, scenario, protocol) = (Some(nodes), Some(scenario), protocol());
     let options = Options { nodes, scenario, protocol, ..Options::default() };
-    let (range, sum) = (seeds(), Mutex::new(Sum::default()));
+    let (range, sum) = (seeds(), Mutex::new(Totals::default()));
     let next = AtomicU64::new(range.start);
     let work = || {
         loop {
@@ -93,7 +93,7 @@ fn a_partial_partition_ends_with_a_leader_who_stays() {
     writeln!(out, "\n{head}\n|---|---|---|---|---|---|").expect("a place to write to");
     for (name, sizes) in SHAPES {
         for nodes in *sizes {
-            let Sum { mut took, elections: terms, failed: seeds } = shape(name, *nodes);
+            let Totals { mut took, elections: terms, failed: seeds } = shape(name, *nodes);
             took.sort_unstable();
             let median = elections(took.get(took.len() / 2).copied().unwrap_or_default());
             let worst = elections(took.last().copied().unwrap_or_default());

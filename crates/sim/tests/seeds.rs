@@ -1,9 +1,9 @@
 //! One seed is one world; what once failed passes; and a disk that lies is found out.
 
-use sim::record::Violation;
-use sim::params::{Network, ProtocolKind, Theme};
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
+use sim::params::{Network, ProtocolKind, Theme};
+use sim::record::Violation;
 use sim::{Options, run};
 
 fn trace(seed: u64) -> u64 {
@@ -95,8 +95,9 @@ fn leases_of_dead_holders_end_though_leaders_change_all_the_time() {
 /// a promise, and what was acknowledged is never contradicted.
 #[test]
 fn damage_on_a_majority_halts_the_group_and_lies_to_nobody() {
-    let rotten = |seed| run(Options { seed, rotten_disk: true, ..Options::default() });
-    let caught: Vec<_> = (0..36).map(rotten).filter(|report| !report.passed()).collect();
+    let excess_corruption =
+        |seed| run(Options { seed, excess_corruption: true, ..Options::default() });
+    let caught: Vec<_> = (0..36).map(excess_corruption).filter(|report| !report.passed()).collect();
     let halted = |it: &Violation| {
         let refused = it.checker == "start" && it.what.contains("is damaged");
         refused

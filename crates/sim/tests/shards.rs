@@ -2,9 +2,9 @@
 //! everything else goes wrong.
 
 use base::check::Mark;
-use sim::params::{ProtocolKind, Theme};
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
+use sim::params::{ProtocolKind, Theme};
 use sim::swarm::{SwarmReport, swarm_with};
 use sim::{Options, run};
 use std::io::Write;

@@ -19,9 +19,10 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("diagnosis", &["proto"]),
     ("server", &["base", "kv", "journal", "node", "api", "proto", "tls", "diagnosis"]),
     ("sim", &["base", "consensus", "kv", "journal", "service", "node", "api", "proto"]),
+    ("sim-view", &["base", "consensus", "sim"]),
     ("explore", &["base", "consensus"]),
     ("client", &["base", "proto", "cluster", "tls"]),
-    ("cli", &["cluster", "diagnosis", "server", "sim", "client", "tls"]),
+    ("cli", &["cluster", "diagnosis", "server", "sim", "sim-view", "client", "tls"]),
     ("xtask", &[]),
 ];
 
@@ -69,7 +70,7 @@ const OUTSIDE: &[(&str, &[&str])] = &[
     ("api", &["bytes", "prost"]),
     ("service", &["bytes"]),
     ("node", &["bytes"]),
-    ("sim", &["bytes", "prost", "serde_json", "tikv-jemallocator"]),
+    ("sim", &["bytes", "prost", "tikv-jemallocator"]),
     ("explore", &["bytes"]),
 ];
 

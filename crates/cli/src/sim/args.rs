@@ -4,8 +4,8 @@ use crate::args::duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use core::ops::Range;
 use sim::params::{Network, ProtocolKind, Theme};
-use sim_view::picture::Window;
 use sim::run::report::VERSION;
+use sim_view::picture::Window;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -10,14 +10,14 @@ use args::{Protocols, ReplayArgs, RunArgs, ShrinkArgs, SimArgs, SimVerb, WorldAr
 use clap::Parser;
 use progress::{CpuTimer, Ticker};
 use sim::Options;
-use sim::params::{Network, ProtocolKind, Theme};
-use sim_view::picture;
-use sim_view::picture::Window;
-use sim::run::report::Report;
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
+use sim::params::{Network, ProtocolKind, Theme};
+use sim::run::report::Report;
+use sim::world::Capture;
+use sim_view::picture;
+use sim_view::picture::Window;
 use sim_view::side_by_side::side_by_side;
-use sim::world::Keep;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Write;
@@ -42,7 +42,7 @@ fn options(
     seed: u64,
     scenario: Option<&str>,
     world: &WorldArgs,
-    keep: Keep,
+    keep: Capture,
 ) -> Result<Options, Failure> {
     Ok(Options {
         seed,
@@ -81,8 +81,8 @@ fn read(name: &str) -> Result<Scenario, Failure> {
 }
 
 fn one(args: &RunArgs) -> Result<(), Failure> {
-    let recording = args.html.is_some() || args.svg.is_some();
-    let keep = Keep { story: args.story, recording, ..Keep::default() };
+    let timeline = args.html.is_some() || args.svg.is_some();
+    let keep = Capture { trace: args.story, timeline, ..Capture::default() };
     let seed = args.seed.unwrap_or(1);
     let options = options(seed, args.scenario.as_deref(), &args.world, keep)?;
     let [html, svg] = pages(args)?;
@@ -106,7 +106,7 @@ fn several(args: &RunArgs) -> Result<(), Failure> {
     let protocols = &args.world.protocol.0;
     let world =
         WorldArgs { protocol: Protocols(vec![ProtocolKind::default()]), ..args.world.clone() };
-    let keep = Keep { recording: true, ..Keep::default() };
+    let keep = Capture { timeline: true, ..Capture::default() };
     let options = options(args.seed.unwrap_or(1), args.scenario.as_deref(), &world, keep)?;
     let [html, svg] = pages(args)?;
     let timer = CpuTimer::begin();
@@ -127,7 +127,7 @@ fn several(args: &RunArgs) -> Result<(), Failure> {
 fn many(args: &RunArgs) -> Result<(), Failure> {
     let text = args.seeds.as_deref().unwrap_or_default();
     let seeds = args::seeds(text, args.seed).map_err(Failure::arguments)?;
-    let options = options(0, args.scenario.as_deref(), &args.world, Keep::default())?;
+    let options = options(0, args.scenario.as_deref(), &args.world, Capture::default())?;
     let jobs = usize::try_from(args.jobs).unwrap_or(1);
     let (timer, ticker) = (CpuTimer::begin(), Ticker::new());
     let report =
@@ -144,7 +144,7 @@ fn many(args: &RunArgs) -> Result<(), Failure> {
 }
 
 fn replay(args: &ReplayArgs) -> Result<(), Failure> {
-    let keep = Keep { recording: true, ..Keep::default() };
+    let keep = Capture { timeline: true, ..Capture::default() };
     let report = sim::run(options(args.seed, args.scenario.as_deref(), &args.world, keep)?);
     print(&trace::render(&report, args.all))?;
     if report.passed() { Ok(()) } else { Err(Failure::error(BROKEN)) }
@@ -157,7 +157,7 @@ fn ls() -> Result<(), Failure> {
 }
 
 fn shrink(args: &ShrinkArgs) -> Result<(), Failure> {
-    let options = options(args.seed, None, &args.world, Keep::default())?;
+    let options = options(args.seed, None, &args.world, Capture::default())?;
     let html = args.html.as_deref().map(open).transpose()?;
     let ticker = Ticker::new();
     let shrunk = sim::run::shrink::shrink(&options, args.runs, &mut |runs, left| {

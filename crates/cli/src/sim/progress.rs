@@ -121,12 +121,12 @@ fn line(Progress { done, all, failed, .. }: Progress, passed: Duration) -> Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sim::swarm::Ending;
+    use sim::swarm::SeedOutcome;
 
     #[test]
     fn a_line_says_how_far_it_is() {
         let counts = Counts::default();
-        let (seed, ending) = (7, Ending::Well);
+        let (seed, ending) = (7, SeedOutcome::Passed);
         let progress = Progress { seed, ending, done: 100, all: 1_000, failed: 1, counts };
         let output = line(progress, Duration::from_secs(10));
         assert_eq!(output, "100 of 1000 seeds, 10.0 seeds/s, 1 min 30 s left, 1 FAILED");

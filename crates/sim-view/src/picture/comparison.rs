@@ -1,15 +1,15 @@
 //! Renders the statistics and glossary tables of a protocol comparison.
 
 use super::window::escaped;
-use crate::words::{GLOSSARY, Row, title};
 use crate::side_by_side::SideBySide;
+use crate::words::{GLOSSARY, Row, title};
 use consensus::kind::ProtocolKind;
 use core::fmt::Write;
 
 /// Both tables.
 pub(super) fn tables(side_by_side: &SideBySide) -> String {
     let protocols: Vec<ProtocolKind> =
-        side_by_side.reports.iter().map(|it| it.draw.protocol).collect();
+        side_by_side.reports.iter().map(|it| it.params.protocol).collect();
     let titles: String = protocols.iter().map(|it| format!("<th>{}</th>", title(*it))).collect();
     format!(
         "<div class=\"beside\">\n<section><h2>What it cost</h2>\n\

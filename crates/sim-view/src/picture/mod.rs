@@ -5,39 +5,40 @@ mod svg;
 mod window;
 
 use crate::json::quoted;
+use crate::side_by_side::SideBySide;
 use crate::words;
 use crate::words::GLOSSARY;
-use sim::record::timeline::{Kind, Shot};
-use sim::run::report::{Report, VERSION};
-use crate::side_by_side::SideBySide;
 use base::Time;
 use consensus::kind::ProtocolKind;
 use core::fmt::Write;
 use core::slice;
+use sim::record::timeline::{EventKind, TimelineEvent, term_word};
+use sim::run::report::{Report, VERSION};
 pub use svg::svg;
 pub use window::Window;
 use window::escaped;
 
 /// The most events on a page: more would make it slow to open.
-const SHOTS_MAX: usize = 30_000;
+const EVENTS_MAX: usize = 30_000;
 
 /// What is left out first if there are too many.
-const DISPENSABLE: &[Kind] = &[Kind::Heartbeat, Kind::Sync, Kind::Forward, Kind::Read];
+const DISPENSABLE: &[EventKind] =
+    &[EventKind::Heartbeat, EventKind::Sync, EventKind::Forward, EventKind::Read];
 
 /// The page of a run whose recording was kept. It loads nothing from anywhere.
 #[must_use]
 pub fn html(report: &Report, window: Window) -> String {
-    page(slice::from_ref(report), &report.draw.to_string(), "", window)
+    page(slice::from_ref(report), &report.params.to_string(), "", window)
 }
 
 /// One page for all: a band for each protocol, on one axis of time.
 #[must_use]
 pub fn html_side_by_side(side_by_side: &SideBySide, window: Window) -> String {
-    page(&side_by_side.reports, &side_by_side.draw(), &comparison::tables(side_by_side), window)
+    page(&side_by_side.reports, &side_by_side.params(), &comparison::tables(side_by_side), window)
 }
 
-fn page(reports: &[Report], draw: &str, beside: &str, window: Window) -> String {
-    let protocols: Vec<ProtocolKind> = reports.iter().map(|it| it.draw.protocol).collect();
+fn page(reports: &[Report], params: &str, beside: &str, window: Window) -> String {
+    let protocols: Vec<ProtocolKind> = reports.iter().map(|it| it.params.protocol).collect();
     let each = |word: &dyn Fn(ProtocolKind) -> &'static str| {
         let all: Vec<&str> = protocols.iter().map(|it| word(*it)).collect();
         match all.split_last() {
@@ -46,7 +47,7 @@ fn page(reports: &[Report], draw: &str, beside: &str, window: Window) -> String 
             None => String::new(),
         }
     };
-    let text = |kind: Kind| each(&|protocol| words::kind(kind, Some(protocol)));
+    let text = |kind: EventKind| each(&|protocol| words::kind(kind, Some(protocol)));
     let papers = protocols.iter().map(|it| format!("<li>{}</li>", escaped(words::paper(*it))));
     let seed = reports.first().map_or(0, |it| it.seed);
     let under = if reports.len() > 1 { " under each protocol" } else { "" };
@@ -57,10 +58,10 @@ fn page(reports: &[Report], draw: &str, beside: &str, window: Window) -> String 
         ("{{TITLE}}", escaped(&title).as_str()),
         ("{{PASSED}}", passed),
         ("{{VERDICT}}", &escaped(&result(reports))),
-        ("{{DRAW}}", &escaped(draw)),
-        ("{{TERM}}", &each(&words::term)),
-        ("{{CLAIM}}", &text(Kind::Vote)),
-        ("{{CARRY}}", &text(Kind::Append)),
+        ("{{DRAW}}", &escaped(params)),
+        ("{{TERM}}", &each(&term_word)),
+        ("{{CLAIM}}", &text(EventKind::Vote)),
+        ("{{CARRY}}", &text(EventKind::Append)),
         ("{{PAPER}}", &papers.collect::<Vec<_>>().join("\n")),
         ("{{BESIDE}}", beside),
         ("{{CSS}}", include_str!("page.css").trim()),
@@ -77,7 +78,7 @@ fn result(reports: &[Report]) -> String {
     for report in reports {
         let whose = match reports {
             [_] => String::new(),
-            _ => format!("{}: ", words::title(report.draw.protocol)),
+            _ => format!("{}: ", words::title(report.params.protocol)),
         };
         lines.extend(report.violations.iter().map(|it| format!("{whose}{it}")));
     }
@@ -85,38 +86,38 @@ fn result(reports: &[Report]) -> String {
 }
 
 /// The events that fit on a page, and a note about the omitted ones.
-fn cut(recording: &[Shot], most: usize) -> (Vec<&Shot>, Option<String>) {
-    let mut shots: Vec<&Shot> = recording.iter().collect();
+fn cut(timeline: &[TimelineEvent], most: usize) -> (Vec<&TimelineEvent>, Option<String>) {
+    let mut events: Vec<&TimelineEvent> = timeline.iter().collect();
     let mut left = Vec::new();
     for kind in DISPENSABLE {
-        if shots.len() > most {
-            shots.retain(|shot| shot.kind != *kind);
+        if events.len() > most {
+            events.retain(|event| event.kind != *kind);
             left.push(format!("all {}", kind.word()));
         }
     }
-    if let Some(shot) = shots.get(most) {
-        left.push(format!("everything after {}", shot.at));
-        shots.truncate(most);
+    if let Some(event) = events.get(most) {
+        left.push(format!("everything after {}", event.at));
+        events.truncate(most);
     }
     let note = || {
-        let (all, left) = (recording.len(), left.join(", "));
+        let (all, left) = (timeline.len(), left.join(", "));
         format!("This run has {all} events, too many for a page. Left out: {left}.")
     };
     let note = (!left.is_empty()).then(note);
-    (shots, note)
+    (events, note)
 }
 
 fn data(reports: &[Report], window: Window) -> String {
-    let (mut shots, mut left) = (Vec::new(), Vec::new());
+    let (mut events, mut left) = (Vec::new(), Vec::new());
     for (band, report) in reports.iter().enumerate() {
-        let (kept, cut) = cut(&report.recording, SHOTS_MAX / reports.len());
-        shots.extend(kept.into_iter().map(|shot| (band, shot)));
-        let name = words::title(report.draw.protocol);
+        let (kept, cut) = cut(&report.timeline, EVENTS_MAX / reports.len());
+        events.extend(kept.into_iter().map(|event| (band, event)));
+        let name = words::title(report.params.protocol);
         left.extend(cut.map(|it| if reports.len() > 1 { format!("{name}: {it}") } else { it }));
     }
-    shots.sort_by_key(|(_, shot)| shot.at);
-    let end = shots.iter().map(|(_, shot)| shot.end.unwrap_or(shot.at).max(shot.at)).max();
-    let nodes = reports.first().map_or(0, |it| it.draw.nodes);
+    events.sort_by_key(|(_, event)| event.at);
+    let end = events.iter().map(|(_, event)| event.end.unwrap_or(event.at).max(event.at)).max();
+    let nodes = reports.first().map_or(0, |it| it.params.nodes);
     let mut json = format!(
         "{{\"nodes\":{nodes},\"end\":{},\"view\":[{},{}],\"left\":{},{},\"shots\":[",
         micros(end.unwrap_or_default()),
@@ -125,7 +126,7 @@ fn data(reports: &[Report], window: Window) -> String {
         if left.is_empty() { "null".into() } else { quoted(&left.join(" ")) },
         names(reports)
     );
-    for (number, (band, shot)) in shots.into_iter().enumerate() {
+    for (number, (band, event)) in events.into_iter().enumerate() {
         let comma = if number > 0 { ",\n" } else { "\n" };
         let place = |node: Option<usize>| {
             node.map_or_else(|| "-1".into(), |it| (band * nodes + it).to_string())
@@ -134,15 +135,15 @@ fn data(reports: &[Report], window: Window) -> String {
         let _ = write!(
             json,
             "{comma}[{},{},{},{},{},{},{},{},{},{band}]",
-            shot.kind as usize,
-            micros(shot.at),
-            shot.end.map_or_else(|| "-1".into(), |end| micros(end).to_string()),
-            u8::from(shot.lost),
-            place(shot.node),
-            place(shot.to),
-            shot.group.map_or_else(|| "-1".into(), |group| group.0.to_string()),
-            shot.term,
-            quoted(&shot.content)
+            event.kind as usize,
+            micros(event.at),
+            event.end.map_or_else(|| "-1".into(), |end| micros(end).to_string()),
+            u8::from(event.lost),
+            place(event.node),
+            place(event.to),
+            event.group.map_or_else(|| "-1".into(), |group| group.0.to_string()),
+            event.term,
+            quoted(&event.content)
         );
     }
     json.push_str("]}");
@@ -153,19 +154,19 @@ fn data(reports: &[Report], window: Window) -> String {
 fn names(reports: &[Report]) -> String {
     let list = |all: Vec<String>| format!("[{}]", all.join(","));
     let one = match reports {
-        [report] => Some(report.draw.protocol),
+        [report] => Some(report.params.protocol),
         _ => None,
     };
-    let kinds = Kind::ALL.iter().map(|kind| quoted(kind.word())).collect();
-    let names = Kind::ALL.iter().map(|kind| quoted(words::kind(*kind, one))).collect();
+    let kinds = EventKind::ALL.iter().map(|kind| quoted(kind.word())).collect();
+    let names = EventKind::ALL.iter().map(|kind| quoted(words::kind(*kind, one))).collect();
     let band = |report: &Report| {
-        let protocol = report.draw.protocol;
-        let (title, term) = (quoted(words::title(protocol)), quoted(words::term(protocol)));
+        let protocol = report.params.protocol;
+        let (title, term) = (quoted(words::title(protocol)), quoted(term_word(protocol)));
         format!("{{\"title\":{title},\"term\":{term}}}")
     };
     let row = |row: &words::Row| {
         let side = |report: &Report| {
-            list(row.of(report.draw.protocol).0.iter().map(|it| quoted(it)).collect())
+            list(row.of(report.params.protocol).0.iter().map(|it| quoted(it)).collect())
         };
         list(reports.iter().map(side).collect())
     };
@@ -185,13 +186,13 @@ const fn micros(time: Time) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sim::run::{Options, run};
     use crate::side_by_side::side_by_side;
-    use sim::world::Keep;
     use core::time::Duration;
+    use sim::run::{Options, run};
+    use sim::world::Capture;
 
     fn report() -> Report {
-        let keep = Keep { recording: true, ..Keep::default() };
+        let keep = Capture { timeline: true, ..Capture::default() };
         let time = Some(Duration::from_millis(600));
         run(Options { seed: 7, time, keep, ..Options::default() })
     }
@@ -230,11 +231,11 @@ mod tests {
             ["CEPOCH", "NEWEPOCH", "ACK", "UPTODATE"],
         ]) {
             let row = |word: &str| {
-                let protocol = report.draw.protocol;
+                let protocol = report.params.protocol;
                 GLOSSARY.iter().position(|row| row.of(protocol).0.contains(&word))
             };
             for word in words {
-                let text = report.recording.iter().any(|it| words::first(&it.content) == word);
+                let text = report.timeline.iter().any(|it| words::first(&it.content) == word);
                 assert!(text && row(word).is_some(), "{word}");
             }
         }
@@ -242,17 +243,17 @@ mod tests {
 
     #[test]
     fn what_is_too_much_is_left_out_and_said() {
-        let shot = |kind, at| Shot::new(kind, Time(at), Some(0), String::new());
-        let mut recording: Vec<Shot> =
-            (0..SHOTS_MAX as u64).map(|at| shot(Kind::Append, at * 1_000_000)).collect();
-        assert_eq!(cut(&recording, SHOTS_MAX).1, None);
-        recording.push(shot(Kind::Heartbeat, 0));
-        let (shots, left) = cut(&recording, SHOTS_MAX);
-        assert_eq!(shots.len(), SHOTS_MAX);
+        let event = |kind, at| TimelineEvent::new(kind, Time(at), Some(0), String::new());
+        let mut timeline: Vec<TimelineEvent> =
+            (0..EVENTS_MAX as u64).map(|at| event(EventKind::Append, at * 1_000_000)).collect();
+        assert_eq!(cut(&timeline, EVENTS_MAX).1, None);
+        timeline.push(event(EventKind::Heartbeat, 0));
+        let (events, left) = cut(&timeline, EVENTS_MAX);
+        assert_eq!(events.len(), EVENTS_MAX);
         assert!(left.expect("said").ends_with("Left out: all heartbeats."));
-        recording.extend([shot(Kind::Vote, 1 << 50), shot(Kind::Vote, 1 << 51)]);
-        let (shots, left) = cut(&recording, SHOTS_MAX);
-        assert_eq!(shots.len(), SHOTS_MAX);
+        timeline.extend([event(EventKind::Vote, 1 << 50), event(EventKind::Vote, 1 << 51)]);
+        let (events, left) = cut(&timeline, EVENTS_MAX);
+        assert_eq!(events.len(), EVENTS_MAX);
         assert!(
             left.expect("said").contains("all disk syncs, all forwards, all reads, everything")
         );

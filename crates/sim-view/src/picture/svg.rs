@@ -1,13 +1,13 @@
 //! Renders part of a run as a static SVG, for documents.
 
 use super::window::{Window, escaped};
-use sim::record::name;
-use sim::record::timeline::{Kind, Shot, leaderships};
 use crate::words;
-use sim::run::report::{Report, VERSION};
 use base::Time;
 use consensus::kind::ProtocolKind;
 use core::fmt::Write;
+use sim::record::name;
+use sim::record::timeline::{EventKind, TimelineEvent, leaderships, term_word};
+use sim::run::report::{Report, VERSION};
 
 const WIDTH: f64 = 1100.0;
 const LEFT: f64 = 44.0;
@@ -66,7 +66,7 @@ impl Scale {
 #[must_use]
 pub fn svg(reports: &[Report], window: Window) -> String {
     let Some(first) = reports.first() else { return String::new() };
-    let mut scale = Scale { window, nodes: first.draw.nodes, band: 0, bands: reports.len() };
+    let mut scale = Scale { window, nodes: first.params.nodes, band: 0, bands: reports.len() };
     let height = scale.height();
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n\
@@ -78,36 +78,36 @@ pub fn svg(reports: &[Report], window: Window) -> String {
     rule(&mut out, &scale);
     for (band, report) in reports.iter().enumerate() {
         scale.band = band;
-        draw(&mut out, &scale, report);
+        params(&mut out, &scale, report);
     }
-    let one = Some(first.draw.protocol).filter(|_| reports.len() == 1);
+    let one = Some(first.params.protocol).filter(|_| reports.len() == 1);
     legend(&mut out, height, one);
     out.push_str("</svg>\n");
     out
 }
 
-fn draw(out: &mut String, scale: &Scale, report: &Report) {
-    let (window, protocol) = (scale.window, report.draw.protocol);
+fn params(out: &mut String, scale: &Scale, report: &Report) {
+    let (window, protocol) = (scale.window, report.params.protocol);
     if scale.bands > 1 {
         let (y, title) = (scale.top() + 6.0, words::title(protocol));
         put(out, format_args!("<text class=\"b h\" x=\"12\" y=\"{y}\">{title}</text>"));
     }
-    leads(out, scale, &report.recording, words::term(protocol));
+    leads(out, scale, &report.timeline, term_word(protocol));
     lanes(out, scale);
-    let inside = |shot: &&Shot| {
-        shot.is_ours()
-            && shot.at <= window.to
-            && shot.end.unwrap_or(shot.at).max(shot.at) >= window.from
+    let inside = |event: &&TimelineEvent| {
+        event.is_of_default_group()
+            && event.at <= window.to
+            && event.end.unwrap_or(event.at).max(event.at) >= window.from
     };
-    let shots: Vec<&Shot> = report.recording.iter().filter(inside).collect();
-    let few = shots.iter().filter(|it| it.kind < Kind::Lead).count() <= WORDS_MAX;
+    let events: Vec<&TimelineEvent> = report.timeline.iter().filter(inside).collect();
+    let few = events.iter().filter(|it| it.kind < EventKind::Lead).count() <= WORDS_MAX;
     out.push_str("<g clip-path=\"url(#run)\">\n");
-    for shot in shots {
-        match (shot.node, shot.to) {
-            (Some(from), Some(to)) if shot.kind < Kind::Lead => {
-                arrow(out, scale, shot, (from, to), few || shot.kind == Kind::Vote);
+    for event in events {
+        match (event.node, event.to) {
+            (Some(from), Some(to)) if event.kind < EventKind::Lead => {
+                arrow(out, scale, event, (from, to), few || event.kind == EventKind::Vote);
             }
-            (Some(node), None) => mark(out, scale, shot, node),
+            (Some(node), None) => mark(out, scale, event, node),
             _ => {}
         }
     }
@@ -164,8 +164,8 @@ fn lanes(out: &mut String, scale: &Scale) {
 }
 
 /// A band for as long as a node leads.
-fn leads(out: &mut String, scale: &Scale, recording: &[Shot], word: &str) {
-    for lead in leaderships(recording) {
+fn leads(out: &mut String, scale: &Scale, timeline: &[TimelineEvent], word: &str) {
+    for lead in leaderships(timeline) {
         let end = lead.to.unwrap_or(scale.window.to).min(scale.window.to);
         if end < scale.window.from || lead.from > scale.window.to {
             continue;
@@ -192,37 +192,43 @@ fn leads(out: &mut String, scale: &Scale, recording: &[Shot], word: &str) {
 }
 
 /// The colour of a kind of message.
-const fn ink(kind: Kind) -> &'static str {
+const fn ink(kind: EventKind) -> &'static str {
     match kind {
-        Kind::Append => "#2a83b5",
-        Kind::Heartbeat => "#85929e",
-        Kind::Vote => "#d55e00",
-        Kind::Read => "#56a8d8",
-        Kind::Forward => "#b57b00",
-        Kind::Transfer => "#b8568e",
+        EventKind::Append => "#2a83b5",
+        EventKind::Heartbeat => "#85929e",
+        EventKind::Vote => "#d55e00",
+        EventKind::Read => "#56a8d8",
+        EventKind::Forward => "#b57b00",
+        EventKind::Transfer => "#b8568e",
         _ => "#777777",
     }
 }
 
-fn arrow(out: &mut String, scale: &Scale, shot: &Shot, (from, to): (usize, usize), named: bool) {
-    let (x, y) = (scale.x(shot.at), scale.y(from));
-    let (mut end_x, mut end_y) = match shot.end {
+fn arrow(
+    out: &mut String,
+    scale: &Scale,
+    event: &TimelineEvent,
+    (from, to): (usize, usize),
+    named: bool,
+) {
+    let (x, y) = (scale.x(event.at), scale.y(from));
+    let (mut end_x, mut end_y) = match event.end {
         Some(end) => (scale.x(end), scale.y(to)),
         None => (x + 16.0, scale.y(to)),
     };
-    if shot.end.is_none() {
+    if event.end.is_none() {
         (end_x, end_y) = (x.midpoint(end_x), y.midpoint(end_y));
     }
-    let ink = ink(shot.kind);
-    let dash = if shot.lost { " stroke-dasharray=\"5 4\"" } else { "" };
-    let title = escaped(&shot.content);
+    let ink = ink(event.kind);
+    let dash = if event.lost { " stroke-dasharray=\"5 4\"" } else { "" };
+    let title = escaped(&event.content);
     put(
         out,
         format_args!(
             "<g stroke=\"{ink}\"><title>{title}</title><line x1=\"{x:.1}\" y1=\"{y:.1}\" x2=\"{end_x:.1}\" y2=\"{end_y:.1}\"{dash}/>"
         ),
     );
-    if shot.lost {
+    if event.lost {
         put(
             out,
             format_args!("<path d=\"M{:.1} {:.1}l8 8m0 -8l-8 8\"/></g>", end_x - 4.0, end_y - 4.0),
@@ -239,7 +245,7 @@ fn arrow(out: &mut String, scale: &Scale, shot: &Shot, (from, to): (usize, usize
         );
     }
     // What is longer than its arrow would lie across its neighbours.
-    let word = words::first(&shot.content);
+    let word = words::first(&event.content);
     if named && CHAR_WIDTH * word.len() as f64 <= (end_x - x).hypot(end_y - y) {
         let (at_x, at_y) = (x.midpoint(end_x), y.midpoint(end_y));
         let turn = (end_y - y).atan2(end_x - x).to_degrees();
@@ -253,13 +259,13 @@ fn arrow(out: &mut String, scale: &Scale, shot: &Shot, (from, to): (usize, usize
     }
 }
 
-fn mark(out: &mut String, scale: &Scale, shot: &Shot, node: usize) {
-    let (x, y) = (scale.x(shot.at), scale.y(node));
-    let end = shot.end.map_or(x + 14.0, |end| scale.x(end));
-    let title = escaped(&shot.content);
-    let good = if shot.lost { "#d55e00" } else { "#009e73" };
-    match shot.kind {
-        Kind::Sync => put(
+fn mark(out: &mut String, scale: &Scale, event: &TimelineEvent, node: usize) {
+    let (x, y) = (scale.x(event.at), scale.y(node));
+    let end = event.end.map_or(x + 14.0, |end| scale.x(end));
+    let title = escaped(&event.content);
+    let good = if event.lost { "#d55e00" } else { "#009e73" };
+    match event.kind {
+        EventKind::Sync => put(
             out,
             format_args!(
                 "<rect x=\"{x:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"4\" fill=\"#777777\"><title>{title}</title></rect>",
@@ -267,7 +273,7 @@ fn mark(out: &mut String, scale: &Scale, shot: &Shot, node: usize) {
                 (end - x).max(1.0)
             ),
         ),
-        Kind::Commit => put(
+        EventKind::Commit => put(
             out,
             format_args!(
                 "<path style=\"fill:#009e73\" d=\"M{:.1} {:.1}h8l-4 8Z\"><title>{title}</title></path>",
@@ -275,8 +281,8 @@ fn mark(out: &mut String, scale: &Scale, shot: &Shot, node: usize) {
                 y - 9.0
             ),
         ),
-        Kind::Call => {
-            let close = if shot.end.is_some() { "v-7" } else { "" };
+        EventKind::Call => {
+            let close = if event.end.is_some() { "v-7" } else { "" };
             put(
                 out,
                 format_args!(
@@ -285,20 +291,20 @@ fn mark(out: &mut String, scale: &Scale, shot: &Shot, node: usize) {
                 ),
             );
         }
-        Kind::Pause => put(
+        EventKind::Pause => put(
             out,
             format_args!(
                 "<line x1=\"{x:.1}\" y1=\"{y}\" x2=\"{end:.1}\" y2=\"{y}\" stroke=\"#8a8a8a\" style=\"stroke-width:9\"><title>{title}</title></line>"
             ),
         ),
-        Kind::Lead | Kind::Follow | Kind::Note => {}
+        EventKind::Lead | EventKind::Follow | EventKind::Note => {}
         kind => {
             let sign = match kind {
-                Kind::Crash => "✕",
-                Kind::Power => "ϟ",
-                Kind::Start => "▸",
-                Kind::Checkpoint => "◆",
-                Kind::Cut => "▨",
+                EventKind::Crash => "✕",
+                EventKind::Power => "ϟ",
+                EventKind::Start => "▸",
+                EventKind::Checkpoint => "◆",
+                EventKind::Cut => "▨",
                 _ => "!",
             };
             put(
@@ -315,7 +321,13 @@ fn mark(out: &mut String, scale: &Scale, shot: &Shot, node: usize) {
 fn legend(out: &mut String, height: f64, protocol: Option<ProtocolKind>) {
     let y = height - 14.0;
     let mut x = LEFT;
-    for kind in [Kind::Vote, Kind::Append, Kind::Heartbeat, Kind::Read, Kind::Forward] {
+    for kind in [
+        EventKind::Vote,
+        EventKind::Append,
+        EventKind::Heartbeat,
+        EventKind::Read,
+        EventKind::Forward,
+    ] {
         put(
             out,
             format_args!(

@@ -1,9 +1,9 @@
 //! Selects the time range that a diagram shows initially.
 
-use sim::record::timeline::{Kind, Shot};
-use sim::run::report::Report;
 use base::{GroupId, Time};
 use core::time::Duration;
+use sim::record::timeline::{EventKind, TimelineEvent};
+use sim::run::report::Report;
 
 /// A part of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,9 +24,10 @@ impl Window {
     /// The first election of the keyspace, and a little of what comes after it.
     #[must_use]
     pub fn first_election(report: &Report) -> Self {
-        let ours = |it: &&Shot| it.kind == Kind::Lead && it.group == Some(GroupId::DEFAULT);
-        let lead = report.recording.iter().find(ours).map_or(Time::ZERO, |shot| shot.at);
-        let election = report.draw.election;
+        let ours =
+            |it: &&TimelineEvent| it.kind == EventKind::Lead && it.group == Some(GroupId::DEFAULT);
+        let lead = report.timeline.iter().find(ours).map_or(Time::ZERO, |event| event.at);
+        let election = report.params.election;
         Self { from: lead, to: lead + election / 3 }.earlier(election / 5)
     }
 

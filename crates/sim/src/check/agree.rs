@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// The states, checkpoints and leaders observed so far, across restarts.
 #[derive(Clone, Debug, Default)]
-pub struct Agree {
+pub struct AgreementChecker {
     hashes: BTreeMap<(GroupId, Index), (u64, usize)>,
     checkpoints: BTreeMap<(GroupId, Index), (u64, usize)>,
     leaders: BTreeMap<(GroupId, u64), usize>,
@@ -16,7 +16,7 @@ pub struct Agree {
     compared: u64,
 }
 
-impl Agree {
+impl AgreementChecker {
     /// Checks a replica's state hash at an applied index.
     pub fn state(
         &mut self,
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn two_states_at_one_index_are_seen() {
-        let mut agree = Agree::default();
+        let mut agree = AgreementChecker::default();
         assert_eq!(agree.state(1, GROUP, (Index(5), 7)), None);
         assert_eq!(agree.state(2, GROUP, (Index(5), 7)), None);
         assert_eq!(agree.state(2, GROUP, (Index(6), 8)), None);
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn two_checkpoints_of_one_place_are_seen() {
-        let mut agree = Agree::default();
+        let mut agree = AgreementChecker::default();
         assert_eq!(agree.checkpoint(1, GROUP, (Index(5), 7)), None);
         assert_eq!(agree.checkpoint(2, GROUP, (Index(5), 7)), None);
         assert_eq!(agree.checkpoint(2, GROUP, (Index(6), 8)), None);
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn two_leaders_of_one_term_are_seen() {
-        let mut agree = Agree::default();
+        let mut agree = AgreementChecker::default();
         assert_eq!(agree.leader(1, GROUP, 3, 1), None);
         assert_eq!(agree.leader(2, GROUP, 3, 1), None);
         assert_eq!(agree.leader(2, GROUP, 4, 2), None);

@@ -1,5 +1,6 @@
 //! Checks that a deleted keyspace leaves nothing behind, and is empty when re-created under the same name.
 
+use crate::hardware::disk::StoredGroups;
 use crate::record::Violation;
 use crate::record::name;
 use base::GroupId;
@@ -16,7 +17,7 @@ pub struct ExpectedContents {
 
 impl ExpectedContents {
     /// The keyspace was made: it is empty.
-    pub fn on_made(&mut self) {
+    pub fn on_created(&mut self) {
         self.acknowledged.clear();
     }
 
@@ -50,15 +51,6 @@ impl ExpectedContents {
     }
 }
 
-/// The groups that still have data on a node's disk.
-#[derive(Clone, Debug, Default)]
-pub struct StoredGroups {
-    /// Groups with checkpoints.
-    pub checkpoints: BTreeSet<GroupId>,
-    /// Groups named in the log start offset file.
-    pub floor: BTreeSet<GroupId>,
-}
-
 /// Checks that a node has removed every group that is not in `living`.
 #[must_use]
 pub fn leftovers(
@@ -89,7 +81,7 @@ mod tests {
         assert!(contents.check(&[2]).is_some(), "it was acknowledged");
         assert!(contents.check_count(1).is_none() && contents.check_count(2).is_none());
         assert!(contents.check_count(0).is_some() && contents.check_count(3).is_some());
-        contents.on_made();
+        contents.on_created();
         contents.on_write(3, true);
         assert!(contents.check(&[2, 3]).is_none(), "it may have come late");
         assert!(contents.check(&[1, 3]).is_some(), "it was deleted");

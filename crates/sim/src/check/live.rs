@@ -11,7 +11,7 @@ use core::time::Duration;
 pub const COMMIT_ELECTIONS_MAX: u32 = 10;
 
 /// How many election timeouts the healed nodes may take to converge without new requests.
-pub const CALM_ELECTIONS_MAX: u32 = 20;
+pub const CONVERGENCE_ELECTIONS_MAX: u32 = 20;
 
 /// How many election timeouts it may take for all of it: a write
 /// acknowledged at every node, and all states the same.
@@ -68,7 +68,7 @@ impl fmt::Display for RecoveryTimes {
         };
         write!(
             f,
-            "  after the faults ended, in election timeouts: replicas converged {} (at most {CALM_ELECTIONS_MAX}); then first commit {} (at most {COMMIT_ELECTIONS_MAX}) · all nodes {} (at most {ELECTIONS_MAX})",
+            "  after the faults ended, in election timeouts: replicas converged {} (at most {CONVERGENCE_ELECTIONS_MAX}); then first commit {} (at most {COMMIT_ELECTIONS_MAX}) · all nodes {} (at most {ELECTIONS_MAX})",
             describe(self.level),
             describe(self.commit),
             describe(self.all)
@@ -81,7 +81,7 @@ pub type States = Vec<(GroupId, Option<(Index, u64)>)>;
 
 /// What one node showed after the healing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Healed {
+pub struct NodeRecovery {
     /// Whether it acknowledged a write.
     pub wrote: bool,
     /// Whether it has repaired any data loss.
@@ -92,13 +92,13 @@ pub struct Healed {
 
 /// Whether the cluster has fully recovered.
 #[must_use]
-pub fn done(nodes: &[Healed]) -> bool {
+pub fn done(nodes: &[NodeRecovery]) -> bool {
     check(nodes, Duration::ZERO).is_empty()
 }
 
 /// Reports the recovery conditions that are unmet after `waited`.
 #[must_use]
-pub fn check(nodes: &[Healed], waited: Duration) -> Vec<Violation> {
+pub fn check(nodes: &[NodeRecovery], waited: Duration) -> Vec<Violation> {
     let mut found = Vec::new();
     let mut late =
         |what: String| found.push(Violation::new("live", format!("{what} within {waited:.1?}")));
@@ -131,8 +131,12 @@ pub fn uneven(states: &[States], waited: Duration) -> Vec<Violation> {
 mod tests {
     use super::*;
 
-    fn healed(wrote: bool, applied: u64) -> Healed {
-        Healed { wrote, whole: true, states: vec![(GroupId::DEFAULT, Some((Index(applied), 1)))] }
+    fn healed(wrote: bool, applied: u64) -> NodeRecovery {
+        NodeRecovery {
+            wrote,
+            whole: true,
+            states: vec![(GroupId::DEFAULT, Some((Index(applied), 1)))],
+        }
     }
 
     #[test]
@@ -165,8 +169,10 @@ mod tests {
 
     #[test]
     fn a_node_that_is_not_healed_is_seen() {
-        let found =
-            check(&[healed(true, 5), Healed { whole: false, ..healed(true, 5) }], Duration::ZERO);
+        let found = check(
+            &[healed(true, 5), NodeRecovery { whole: false, ..healed(true, 5) }],
+            Duration::ZERO,
+        );
         assert!(found[0].what.contains("n2 has not repaired its log"));
     }
 

@@ -16,14 +16,14 @@ const WEAK: Duration = Duration::from_secs(5);
 
 /// Tracks the only write permission of a keyspace.
 #[derive(Clone, Debug, Default)]
-pub struct Right {
+pub struct ExpectedPermission {
     /// When its revocation was acknowledged; `None` while it may be granted.
     lost: Option<Time>,
     /// What the keyspace held after that.
     held: Option<Vec<u64>>,
 }
 
-impl Right {
+impl ExpectedPermission {
     /// Records that the revocation was acknowledged.
     pub const fn on_lost(&mut self, now: Time) {
         self.lost = Some(now);
@@ -88,25 +88,31 @@ mod tests {
 
     #[test]
     fn what_is_served_too_late_is_seen() {
-        let mut right = Right::default();
-        assert!(right.on_served(at(9), false).is_none(), "it was never lost");
-        right.on_lost(at(10));
-        assert!(right.on_served(at(9), false).is_none(), "it was asked for before");
-        assert!(right.on_served(at(11), false).is_some());
-        assert!(right.on_served(at(14), true).is_none() && right.on_served(at(16), true).is_some());
-        right.on_given();
-        assert!(right.on_served(at(17), false).is_none());
+        let mut permission = ExpectedPermission::default();
+        assert!(permission.on_served(at(9), false).is_none(), "it was never lost");
+        permission.on_lost(at(10));
+        assert!(permission.on_served(at(9), false).is_none(), "it was asked for before");
+        assert!(permission.on_served(at(11), false).is_some());
+        assert!(
+            permission.on_served(at(14), true).is_none()
+                && permission.on_served(at(16), true).is_some()
+        );
+        permission.on_given();
+        assert!(permission.on_served(at(17), false).is_none());
     }
 
     #[test]
     fn what_changes_though_nobody_may_change_it_is_seen() {
-        let mut right = Right::default();
-        assert!(right.on_read(at(1), &[1]).is_none() && right.on_read(at(2), &[1, 2]).is_none());
-        right.on_lost(at(10));
-        assert!(right.on_read(at(9), &[1]).is_none(), "it was read before");
-        assert!(right.on_read(at(11), &[1, 2]).is_none());
-        assert!(right.on_read(at(12), &[1, 2, 3]).is_some());
-        right.on_given();
-        assert!(right.on_read(at(13), &[1, 2, 3]).is_none());
+        let mut permission = ExpectedPermission::default();
+        assert!(
+            permission.on_read(at(1), &[1]).is_none()
+                && permission.on_read(at(2), &[1, 2]).is_none()
+        );
+        permission.on_lost(at(10));
+        assert!(permission.on_read(at(9), &[1]).is_none(), "it was read before");
+        assert!(permission.on_read(at(11), &[1, 2]).is_none());
+        assert!(permission.on_read(at(12), &[1, 2, 3]).is_some());
+        permission.on_given();
+        assert!(permission.on_read(at(13), &[1, 2, 3]).is_none());
     }
 }

@@ -1,11 +1,11 @@
 //! Checks progress during faults. While a quorum is healthy and fully connected, it must elect a leader and commit
 //! writes within a bound derived from disk and network latency.
 
-use crate::record::Violation;
+use crate::hardware::net::Links;
 use crate::params::ProgressDeadlines;
 use crate::params::quorums::voter;
+use crate::record::Violation;
 use crate::record::name;
-use crate::hardware::net::Links;
 use base::{Index, Time};
 use consensus::quorum::{Quorum, Voters};
 use core::time::Duration;
@@ -17,7 +17,7 @@ pub struct ClusterSample {
     /// By node: it runs.
     pub runs: Vec<bool>,
     /// By node: it runs, may vote, and its disk works.
-    pub well: Vec<bool>,
+    pub healthy: Vec<bool>,
     /// Which nodes reach each other, in both directions.
     pub joined: Links,
     /// The nodes that consider themselves leader of the keyspace.
@@ -31,10 +31,10 @@ pub struct ClusterSample {
 
 /// Checks periodic samples of the cluster for stalls.
 #[derive(Debug)]
-pub struct Monitor {
+pub struct ProgressChecker {
     limits: ProgressDeadlines,
     voters: Voters,
-    well: Vec<Option<Time>>,
+    healthy: Vec<Option<Time>>,
     joined: BTreeMap<(usize, usize), Time>,
     /// When any node or link last failed or came back.
     changed: Time,
@@ -48,13 +48,23 @@ pub struct Monitor {
     transfer: Duration,
 }
 
-impl Monitor {
+impl ProgressChecker {
     /// Nothing was seen yet.
     #[must_use]
     pub fn new(limits: ProgressDeadlines, voters: Voters) -> Self {
-        let (well, joined, committed) = (Vec::new(), BTreeMap::new(), Index::ZERO);
+        let (healthy, joined, committed) = (Vec::new(), BTreeMap::new(), Index::ZERO);
         let (led, wrote, transfer) = (Time::ZERO, Time::ZERO, Duration::ZERO);
-        Self { limits, voters, well, joined, changed: Time::ZERO, led, wrote, committed, transfer }
+        Self {
+            limits,
+            voters,
+            healthy,
+            joined,
+            changed: Time::ZERO,
+            led,
+            wrote,
+            committed,
+            transfer,
+        }
     }
 
     /// Records a sample, and reports an overdue election or commit.
@@ -70,29 +80,29 @@ impl Monitor {
             // excuses one election, however often it happens.
             let most =
                 most + self.transfer + self.changed.since(last.max(since)).min(self.limits.lead);
-            let (took, well) = (now.since(last.max(since)), now.since(since));
+            let (took, healthy) = (now.since(last.max(since)), now.since(since));
             let who = who.join(", ");
             let describe = || {
                 format!(
-                    "{what} for {took:.1?}, more than {most:.1?}, though {who} were well and reached each other for {well:.1?}"
+                    "{what} for {took:.1?}, more than {most:.1?}, though {who} were well and reached each other for {healthy:.1?}"
                 )
             };
             (took > most).then(|| Violation::new("progress", describe()))
         };
-        let unled = late(self.led, self.limits.lead, "nobody led");
-        unled.or_else(|| late(self.wrote, self.limits.commit, "nothing was committed"))
+        let no_leader = late(self.led, self.limits.lead, "nobody led");
+        no_leader.or_else(|| late(self.wrote, self.limits.commit, "nothing was committed"))
     }
 
     fn note(&mut self, now: Time, sample: &ClusterSample) {
-        self.well.resize(sample.well.len(), None);
-        for (since, well) in self.well.iter_mut().zip(&sample.well) {
-            if since.is_some() != *well {
+        self.healthy.resize(sample.healthy.len(), None);
+        for (since, healthy) in self.healthy.iter_mut().zip(&sample.healthy) {
+            if since.is_some() != *healthy {
                 self.changed = now;
             }
-            *since = well.then(|| since.unwrap_or(now));
+            *since = healthy.then(|| since.unwrap_or(now));
         }
         let joined = |one, other| sample.joined.has(one, other) && sample.joined.has(other, one);
-        for one in 0..sample.well.len() {
+        for one in 0..sample.healthy.len() {
             for other in 0..one {
                 if joined(one, other) != self.joined.contains_key(&(other, one)) {
                     self.changed = now;
@@ -105,7 +115,7 @@ impl Monitor {
             }
         }
         let reaches = |leader: usize| {
-            let all = 0..sample.well.len();
+            let all = 0..sample.healthy.len();
             // A leader whose disk hangs can go on with the disks of the others.
             let there = |node: &usize| sample.runs.get(*node) == Some(&true);
             let near = all.filter(there).filter(|it| *it == leader || joined(leader, *it));
@@ -122,7 +132,7 @@ impl Monitor {
 
     /// The quorum for both election and commit that has been healthy the longest, and since when.
     fn quorum(&self) -> Option<(Time, Vec<usize>)> {
-        let nodes = self.well.len();
+        let nodes = self.healthy.len();
         let sets = (0_u32..1 << nodes)
             .map(|set| (0..nodes).filter(|it| set & (1 << it) != 0).collect::<Vec<_>>());
         let sets = sets.filter(|set| are_enough(&self.voters, Quorum::Lead, set));
@@ -132,7 +142,7 @@ impl Monitor {
     fn since(&self, set: &[usize]) -> Option<Time> {
         let mut since = Time::ZERO;
         for (place, node) in set.iter().enumerate() {
-            since = since.max((*self.well.get(*node)?)?);
+            since = since.max((*self.healthy.get(*node)?)?);
             for other in set.iter().take(place) {
                 since = since.max(*self.joined.get(&(*other, *node))?);
             }
@@ -153,26 +163,26 @@ mod tests {
 
     /// Three nodes for so many seconds, of which one leads and something is committed as long as said; the first
     /// one is cut off, or its disk hangs, from the third second on.
-    fn watch(seconds: u64, led: u64, wrote: u64, well: [bool; 3]) -> Option<Violation> {
+    fn watch(seconds: u64, led: u64, wrote: u64, healthy: [bool; 3]) -> Option<Violation> {
         let voters = Voters::majority((0..3).map(voter));
-        watch_voters(voters, seconds, (led, wrote), well, Duration::ZERO)
+        watch_voters(voters, seconds, (led, wrote), healthy, Duration::ZERO)
     }
 
     fn watch_voters(
         voters: Voters,
         seconds: u64,
         (led, wrote): (u64, u64),
-        well: [bool; 3],
+        healthy: [bool; 3],
         transfer: Duration,
     ) -> Option<Violation> {
         let limit = Duration::from_secs(5);
         let mut monitor =
-            Monitor::new(ProgressDeadlines { lead: limit, commit: limit * 2 }, voters);
+            ProgressChecker::new(ProgressDeadlines { lead: limit, commit: limit * 2 }, voters);
         (0..seconds).find_map(|second| {
             let joined = ALL.iter().filter(|(one, other)| second < 3 || *one > 0 && *other > 0);
             let sample = ClusterSample {
                 runs: vec![true; 3],
-                well: if second < 3 { vec![true; 3] } else { well.to_vec() },
+                healthy: if second < 3 { vec![true; 3] } else { healthy.to_vec() },
                 joined: joined
                     .fold(Links::default(), |links, (one, other)| links.and(*one, *other)),
                 leads: if second < 3 { vec![0] } else { vec![0, 1] }
@@ -201,7 +211,7 @@ mod tests {
     #[test]
     fn a_node_that_fails_all_the_time_excuses_one_election() {
         let lead = Duration::from_secs(5);
-        let mut monitor = Monitor::new(
+        let mut monitor = ProgressChecker::new(
             ProgressDeadlines { lead, commit: lead * 2 },
             Voters::majority((0..3).map(voter)),
         );
@@ -209,7 +219,7 @@ mod tests {
             ALL.iter().fold(Links::default(), |links, (one, other)| links.and(*one, *other));
         let found = (0..60).find(|second| {
             let sample = ClusterSample {
-                well: vec![second % 2 == 0, true, true],
+                healthy: vec![second % 2 == 0, true, true],
                 joined,
                 ..ClusterSample::default()
             };
@@ -232,9 +242,9 @@ mod tests {
     #[test]
     fn nobody_leads_without_those_who_commit() {
         let votes = || (0..3).map(|node| (voter(node), 1)).collect();
-        let watch = |claim, commit, well| {
+        let watch = |claim, commit, healthy| {
             let voters = Voters::weighted(votes(), Some(claim), Some(commit)).expect("quorums");
-            watch_voters(voters, 60, (2, 60), well, Duration::ZERO)
+            watch_voters(voters, 60, (2, 60), healthy, Duration::ZERO)
         };
         assert_eq!(watch(1, 3, [false, true, true]), None, "three commit, two are well");
         assert!(watch(2, 2, [false, true, true]).is_some(), "two are enough");

@@ -5,7 +5,7 @@
 //! linearizability", 2017): call by call as they end, with all the states that
 //! are possible then.
 
-use crate::record::history::At;
+use crate::record::history::Timestamp;
 use std::collections::BTreeSet;
 
 /// The search gives up above this many states.
@@ -17,7 +17,7 @@ pub enum RegisterOp {
     /// Read this value.
     Read(bool),
     /// Inverted the value.
-    Flip {
+    CheckpointSwitch {
         /// The previous value.
         from: bool,
     },
@@ -36,9 +36,9 @@ pub struct RegisterCall {
     /// The operation.
     pub act: RegisterOp,
     /// When it began.
-    pub begin: At,
+    pub begin: Timestamp,
     /// When it was answered, if it was.
-    pub end: Option<At>,
+    pub end: Option<Timestamp>,
 }
 
 /// The register's value, and the pending calls that are already linearized.
@@ -78,7 +78,7 @@ impl SlotSet {
 pub fn first_non_linearizable(calls: &[RegisterCall], drift: bool) -> Option<RegisterCall> {
     let begins = calls.iter().enumerate().map(|(it, call)| (call.begin, false, it));
     let ends = calls.iter().enumerate().filter_map(|(it, call)| Some((call.end?, true, it)));
-    let mut moments: Vec<(At, bool, usize)> = begins.chain(ends).collect();
+    let mut moments: Vec<(Timestamp, bool, usize)> = begins.chain(ends).collect();
     moments.sort_unstable();
     // Each pending call occupies a slot, which is reused when the call ends.
     let mut pending: [Option<usize>; SLOTS_MAX] = [None; SLOTS_MAX];
@@ -136,16 +136,16 @@ fn ending(
 fn apply_op(act: RegisterOp, there: bool) -> Option<bool> {
     match act {
         RegisterOp::Read(seen) => (seen == there).then_some(there),
-        RegisterOp::Flip { from } => (from == there).then_some(!there),
+        RegisterOp::CheckpointSwitch { from } => (from == there).then_some(!there),
         RegisterOp::MaybeWrite { to } => Some(to),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixtures::at;
     use super::*;
-    use RegisterOp::{Flip, MaybeWrite, Read};
+    use crate::check::etcd::fixtures::at;
+    use RegisterOp::{CheckpointSwitch, MaybeWrite, Read};
 
     fn call(act: RegisterOp, begin: u64, end: u64) -> RegisterCall {
         let end = (end > 0).then(|| at(end));
@@ -158,16 +158,19 @@ mod tests {
 
     #[test]
     fn what_came_is_there_until_it_goes() {
-        let came = call(Flip { from: false }, 1, 2);
+        let came = call(CheckpointSwitch { from: false }, 1, 2);
         assert!(good(&[came, call(Read(true), 3, 4), call(Read(false), 5, 6)]));
         assert!(!good(&[call(Read(true), 1, 2)]), "nothing came");
         assert!(!good(&[came, call(Read(false), 3, 4), call(Read(true), 5, 6)]), "it came back");
-        assert!(!good(&[call(Read(true), 3, 4), call(Flip { from: false }, 5, 6)]), "too late");
+        assert!(
+            !good(&[call(Read(true), 3, 4), call(CheckpointSwitch { from: false }, 5, 6)]),
+            "too late"
+        );
     }
 
     #[test]
     fn what_overlaps_may_be_in_any_order() {
-        let came = call(Flip { from: false }, 1, 9);
+        let came = call(CheckpointSwitch { from: false }, 1, 9);
         assert!(good(&[came, call(Read(false), 2, 3), call(Read(true), 4, 5)]));
         assert!(!good(&[
             came,
@@ -175,7 +178,7 @@ mod tests {
             call(Read(false), 4, 5),
             call(Read(true), 6, 7)
         ]));
-        let gone = call(Flip { from: true }, 10, 20);
+        let gone = call(CheckpointSwitch { from: true }, 10, 20);
         assert!(good(&[came, gone, call(Read(true), 11, 30), call(Read(false), 12, 13)]));
     }
 
@@ -195,7 +198,7 @@ mod tests {
     #[test]
     fn what_comes_by_itself_goes_when_it_is_sent_away() {
         let alarm = |calls: &[RegisterCall]| first_non_linearizable(calls, true).is_none();
-        let gone = call(Flip { from: true }, 3, 4);
+        let gone = call(CheckpointSwitch { from: true }, 3, 4);
         assert!(alarm(&[call(Read(true), 1, 2), gone, call(Read(false), 5, 6)]));
         assert!(!alarm(&[call(Read(true), 1, 2), call(Read(false), 5, 6)]));
     }

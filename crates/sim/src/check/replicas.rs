@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Tracks the replicas of each shard. Every voter counts as a full copy.
 #[derive(Clone, Debug, Default)]
-pub struct Copies {
+pub struct ReplicaCountChecker {
     shards: BTreeMap<GroupId, ShardReplicas>,
     /// Members that were removed because they were dead.
     given_up: BTreeSet<NodeId>,
@@ -21,7 +21,7 @@ struct ShardReplicas {
     holders: Vec<NodeId>,
 }
 
-impl Copies {
+impl ReplicaCountChecker {
     /// Records that a member was declared dead, and may be removed whatever it holds.
     pub fn on_given_up(&mut self, node: NodeId) {
         self.given_up.insert(node);
@@ -60,7 +60,7 @@ mod tests {
 
     /// Whether a shard may have these holders one after the other, where 4 was dead.
     fn allowed(history: &[&[u64]]) -> bool {
-        let mut copies = Copies::default();
+        let mut copies = ReplicaCountChecker::default();
         copies.on_given_up(NodeId(4));
         let members = |ids: &[u64]| Members::new(Voters::majority(ids.iter().copied().map(NodeId)));
         history.iter().all(|ids| copies.on_members(GROUP, &members(ids)).is_none())
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_shard_that_is_first_seen_on_its_way_may_get_there() {
-        let mut copies = Copies::default();
+        let mut copies = ReplicaCountChecker::default();
         let voters = |ids: &[u64]| Voters::majority(ids.iter().copied().map(NodeId));
         let two = Members::new(voters(&[1, 2])).since(5);
         let third = two.changed(Change::Add(NodeId(3), 9)).unwrap();

@@ -24,7 +24,7 @@ type Purpose = (GroupId, bool, u64);
 
 /// What was sent from one node to another since the connections between them were new.
 #[derive(Debug, Default)]
-struct Account {
+struct LinkTraffic {
     seen: BTreeSet<(Purpose, Index)>,
     once: u64,
     again: u64,
@@ -34,36 +34,36 @@ struct Account {
 /// Counts the entry bytes sent between each pair of nodes.
 #[derive(Debug, Default)]
 pub struct RetransmissionChecker {
-    accounts: BTreeMap<(usize, usize), Account>,
+    accounts: BTreeMap<(usize, usize), LinkTraffic>,
     /// The first violation. The run continues, so that other checkers can see its consequences.
     pub found: Option<Violation>,
 }
 
 impl RetransmissionChecker {
     /// Resets the count after a reconnect or queue overflow, which may have lost messages.
-    pub fn on_lost(&mut self, way: (usize, usize)) {
-        self.accounts.remove(&way);
+    pub fn on_lost(&mut self, route: (usize, usize)) {
+        self.accounts.remove(&route);
     }
 
     /// A frame is sent from one node to another.
-    pub fn on_sent(&mut self, way: (usize, usize), class: Class, frame: &Bytes) {
+    pub fn on_sent(&mut self, route: (usize, usize), class: Class, frame: &Bytes) {
         if class != Class::Bulk || self.found.is_some() {
             return;
         }
         self.found = frame_summary(frame).into_iter().find_map(|seen| {
             let What::ProtocolMessage(message) = seen.what else { return None };
             let (fetched, round, entries) = entries(&message)?;
-            self.on_entries(way, (seen.group, fetched, round), entries)
+            self.on_entries(route, (seen.group, fetched, round), entries)
         });
     }
 
     fn on_entries(
         &mut self,
-        way: (usize, usize),
+        route: (usize, usize),
         purpose: Purpose,
         entries: &[Entry],
     ) -> Option<Violation> {
-        let account = self.accounts.entry(way).or_default();
+        let account = self.accounts.entry(route).or_default();
         let mut message = 0;
         for entry in entries {
             let bytes = entry.body.len() as u64 + ENTRY_BYTES;
@@ -72,10 +72,10 @@ impl RetransmissionChecker {
             *(if new { &mut account.once } else { &mut account.again }) += bytes;
         }
         account.largest = account.largest.max(message);
-        let Account { once, again, largest, .. } = *account;
+        let LinkTraffic { once, again, largest, .. } = *account;
         let free = AGAIN_BYTES_FREE + largest + once * AGAIN_PERCENT_MAX / 100;
         (again > free).then(|| {
-            let (from, to) = (name(way.0), name(way.1));
+            let (from, to) = (name(route.0), name(route.1));
             let what = format!(
                 "{from} sent {to} {again} bytes of entries again that were on their way or there, and {once} once"
             );

@@ -1,7 +1,6 @@
-//! FIXME: what belongs here, and what it may use.
+//! Decides which faults happen and when: at random, or as a scenario says. Uses `workload` and the folders below it.
 
-pub mod random;
 pub mod figure8;
-pub mod scenario_runner;
+pub mod random;
 pub mod scenario;
-
+pub mod scenario_runner;

@@ -1,12 +1,12 @@
 //! Injects random faults and schedules their end.
 
-use crate::hardware::disk::{Crash, DiskFault, Moment};
-use crate::params::FaultDraw;
 use crate::faults::figure8::Figure8;
+use crate::hardware::corruption::Corruption;
+use crate::hardware::disk::{Crash, DiskFault, Moment};
 use crate::hardware::net::{Cut, Links};
-use crate::hardware::corruption::Rot;
-use crate::world::script::{Intervention, ScriptAction};
 use crate::hardware::tcp::NotifiedEnds;
+use crate::params::FaultParams;
+use crate::world::script::{Intervention, ScriptAction};
 use crate::world::{Timer, World};
 use base::prng::Prng;
 use core::time::Duration;
@@ -14,11 +14,11 @@ use node::event::Class;
 
 /// The random fault injector.
 #[derive(Debug)]
-pub struct Chaos {
-    draw: FaultDraw,
+pub struct RandomFaults {
+    params: FaultParams,
     prng: Prng,
     /// Decides which logs are corrupted. It is a separate stream, so that runs without log corruption are unaffected.
-    harm: Prng,
+    log_corruption: Prng,
     stopped: bool,
     figure8: Option<Figure8>,
     /// The node that most recently reported itself leader.
@@ -29,27 +29,27 @@ pub struct Chaos {
     copied: Option<usize>,
 }
 
-impl Chaos {
+impl RandomFaults {
     /// Creates the injector and schedules the first fault.
-    pub fn new(draw: FaultDraw, prng: Prng, world: &mut World) -> Self {
-        let harm = prng.clone().fork();
-        let mut chaos = Self {
-            draw,
+    pub fn new(params: FaultParams, prng: Prng, world: &mut World) -> Self {
+        let log_corruption = prng.clone().fork();
+        let mut fault_time = Self {
+            params,
             prng,
-            harm,
+            log_corruption,
             stopped: false,
             figure8: None,
             leader: None,
             waits: None,
             copied: None,
         };
-        chaos.schedule_next(world);
-        chaos
+        fault_time.schedule_next(world);
+        fault_time
     }
 
     /// A disabled injector, for runs whose faults come from a scenario or script.
     pub fn none(world: &mut World) -> Self {
-        Self { stopped: true, ..Self::new(FaultDraw::none(), Prng::new(0), world) }
+        Self { stopped: true, ..Self::new(FaultParams::none(), Prng::new(0), world) }
     }
 
     /// Stops injecting faults, and abandons a figure 8 sequence in progress.
@@ -60,7 +60,7 @@ impl Chaos {
 
     /// The next fault is due.
     pub fn on_fault(&mut self, world: &mut World) {
-        if self.draw.after_commit > 0 && self.prng.chance(self.draw.after_commit, 10_000) {
+        if self.params.after_commit > 0 && self.prng.chance(self.params.after_commit, 10_000) {
             self.waits = Some(world.applied());
         } else if !self.stopped {
             self.inject_fault(world);
@@ -82,38 +82,39 @@ impl Chaos {
         if self.stopped || self.figure8.is_some() {
             return;
         }
-        if self.copied.is_none() && self.harm.chance(self.draw.harm, 10_000) {
-            let node = self.harm.below(world.size() as u64) as usize;
+        if self.copied.is_none() && self.log_corruption.chance(self.params.log_corruption, 10_000) {
+            let node = self.log_corruption.below(world.size() as u64) as usize;
             if world.copy_disk(node) {
                 self.copied = Some(node);
                 world.set_timer(
-                    self.harm.span(Duration::ZERO, self.draw.election * 4),
+                    self.log_corruption.span(Duration::ZERO, self.params.election * 4),
                     Timer::RollBack,
                 );
             }
         }
-        if self.prng.chance(self.draw.losses, 10_000) {
+        if self.prng.chance(self.params.losses, 10_000) {
             return self.lose_one(world);
         }
-        if self.prng.chance(self.draw.storms, 10_000) {
-            return self.storm(world);
+        if self.prng.chance(self.params.total_partitions, 10_000) {
+            return self.isolate_all(world);
         }
-        if self.draw.fills > 0 && self.prng.chance(self.draw.fills, 10_000) {
+        if self.params.fills > 0 && self.prng.chance(self.params.fills, 10_000) {
             return self.fill(world);
         }
-        if self.prng.chance(self.draw.sick, 10_000) {
+        if self.prng.chance(self.params.disk_fault, 10_000) {
             return self.degrade_disk(world);
         }
-        if self.draw.hang_ups > 0 && self.prng.chance(self.draw.hang_ups, 10_000) {
+        if self.params.hang_ups > 0 && self.prng.chance(self.params.hang_ups, 10_000) {
             return self.hang_up(world);
         }
-        if self.prng.chance(self.draw.jumps, 10_000) {
+        if self.prng.chance(self.params.jumps, 10_000) {
             return self.jump(world);
         }
-        if let Some(leader) = self.leader.filter(|_| self.prng.chance(self.draw.isolated, 10_000)) {
+        if let Some(leader) = self.leader.filter(|_| self.prng.chance(self.params.isolated, 10_000))
+        {
             return self.isolate(leader, world);
         }
-        let majority_crashes = self.prng.chance(self.draw.majority_crashes, 10_000);
+        let majority_crashes = self.prng.chance(self.params.majority_crashes, 10_000);
         match self.prng.below(12) {
             5 if majority_crashes => self.crash_all(world),
             6 if majority_crashes => self.crash_majority(world),
@@ -127,7 +128,7 @@ impl Chaos {
     pub fn on_roll_back(&mut self, world: &mut World) {
         self.copied.take_if(|node| self.stopped || world.roll_back(*node));
         if self.copied.is_some() {
-            world.set_timer(self.draw.election / 50, Timer::RollBack);
+            world.set_timer(self.params.election / 50, Timer::RollBack);
         }
     }
 
@@ -136,7 +137,7 @@ impl Chaos {
         if self.stopped || world.up().contains(&node) {
             return;
         }
-        if self.prng.chance(self.draw.misreads, 10_000) {
+        if self.prng.chance(self.params.misreads, 10_000) {
             world.misread(node, self.prng.below(24));
         }
         let limit = self.prng.chance(1, 5).then(|| self.prng.between(1, 12));
@@ -150,15 +151,18 @@ impl Chaos {
 
     /// Schedules the restart of a crashed node, and may corrupt its disk first.
     pub fn on_gone(&mut self, node: usize, world: &mut World) {
-        if self.prng.chance(self.draw.rot_both, 10_000) {
-            world.rot(node, Rot::Both);
-        } else if self.harm.chance(self.draw.harm, 10_000) {
-            world.rot(node, if self.harm.chance(1, 2) { Rot::Log } else { Rot::Tail });
-        } else if self.prng.chance(self.draw.rot, 10_000) {
+        if self.prng.chance(self.params.double_corruption, 10_000) {
+            world.corrupt(node, Corruption::Both);
+        } else if self.log_corruption.chance(self.params.log_corruption, 10_000) {
+            world.corrupt(
+                node,
+                if self.log_corruption.chance(1, 2) { Corruption::Log } else { Corruption::Tail },
+            );
+        } else if self.prng.chance(self.params.corruption, 10_000) {
             let older = self.prng.chance(1, 4);
-            world.rot(node, if older { Rot::Older } else { Rot::Newest });
+            world.corrupt(node, if older { Corruption::Older } else { Corruption::Newest });
         }
-        let most = if self.prng.chance(1, 3) { self.draw.down / 50 } else { self.draw.down };
+        let most = if self.prng.chance(1, 3) { self.params.down / 50 } else { self.params.down };
         let wait = self.prng.span(Duration::from_millis(1), most);
         world.set_timer(wait, Timer::Restart(node));
     }
@@ -168,18 +172,18 @@ impl Chaos {
         self.leader = Some(node);
         if let Some(figure8) = &mut self.figure8 {
             if figure8.on_leader(node, world) {
-                let soon = self.prng.span(Duration::ZERO, self.draw.moment);
+                let soon = self.prng.span(Duration::ZERO, self.params.moment);
                 world.set_timer(soon, Timer::Figure8Turn);
             }
             return;
         }
-        if !self.stopped && self.prng.chance(self.draw.figure8, 10_000) {
+        if !self.stopped && self.prng.chance(self.params.figure8, 10_000) {
             self.figure8 = Some(Figure8::begin(node, world));
-            return world.set_timer(self.draw.election * 12, Timer::Figure8End);
+            return world.set_timer(self.params.election * 12, Timer::Figure8End);
         }
-        if !self.stopped && self.prng.chance(self.draw.coups, 10_000) {
-            world.counts.coups += 1;
-            let soon = self.prng.span(Duration::ZERO, self.draw.election / 4);
+        if !self.stopped && self.prng.chance(self.params.new_leader_isolations, 10_000) {
+            world.counts.new_leader_isolations += 1;
+            let soon = self.prng.span(Duration::ZERO, self.params.election / 4);
             let soon = if self.prng.chance(1, 2) { Duration::ZERO } else { soon };
             world.set_timer(soon, Timer::Isolate(node));
         }
@@ -204,17 +208,17 @@ impl Chaos {
         if !self.stopped {
             world.counts.isolations += 1;
             let name = world.cut(Cut::Isolate(node));
-            if self.leader == Some(node) && self.prng.chance(self.draw.floods, 10_000) {
-                world.set_timer(self.draw.election / 2, Timer::Flood(node));
+            if self.leader == Some(node) && self.prng.chance(self.params.write_bursts, 10_000) {
+                world.set_timer(self.params.election / 2, Timer::WriteBurst(node));
             }
-            world.set_timer(self.prng.span(Duration::ZERO, self.draw.cut), Timer::Mend(name));
+            world.set_timer(self.prng.span(Duration::ZERO, self.params.cut), Timer::Mend(name));
         }
     }
 
     /// May schedule a crash for the moment when `node` has installed a checkpoint.
     pub fn on_behind(&mut self, node: usize, world: &mut World) {
-        if !self.stopped && self.prng.chance(self.draw.flips, 10_000) {
-            world.crash(node, self.power_or_kill(), Moment::InFlip);
+        if !self.stopped && self.prng.chance(self.params.switch_crashes, 10_000) {
+            world.crash(node, self.power_or_kill(), Moment::InCheckpointSwitch);
         }
     }
 
@@ -239,8 +243,8 @@ impl Chaos {
         };
         world.counts.isolations += 1;
         let name = world.cut(Cut::Isolate(away));
-        world.set_timer(self.draw.election, Timer::Mend(name));
-        world.set_timer(self.draw.election * 9 / 10, Timer::Loss(node));
+        world.set_timer(self.params.election, Timer::Mend(name));
+        world.set_timer(self.params.election * 9 / 10, Timer::Loss(node));
     }
 
     /// A node crashes when it next writes, if enough others are up.
@@ -251,8 +255,8 @@ impl Chaos {
     }
 
     fn schedule_next(&mut self, world: &mut World) {
-        if self.draw.every > Duration::ZERO {
-            let wait = self.prng.span(Duration::ZERO, self.draw.every * 2);
+        if self.params.every > Duration::ZERO {
+            let wait = self.prng.span(Duration::ZERO, self.params.every * 2);
             world.set_timer(wait, Timer::Fault);
         }
     }
@@ -261,7 +265,7 @@ impl Chaos {
         let up = world.up();
         let minority = (world.size() - 1) / 2;
         let few = world.size() - up.len() < minority.max(1);
-        let allowed = few || self.prng.chance(self.draw.majority_crashes, 10_000);
+        let allowed = few || self.prng.chance(self.params.majority_crashes, 10_000);
         if let Some(node) = self.prng.pick(&up).copied().filter(|_| allowed) {
             self.crash(node, world);
         }
@@ -290,14 +294,14 @@ impl Chaos {
     }
 
     fn power_or_kill(&mut self) -> Crash {
-        let power = self.prng.chance(self.draw.power, 10_000);
+        let power = self.prng.chance(self.params.power, 10_000);
         if power { Crash::Power } else { Crash::Kill }
     }
 
     /// Isolates all nodes until they lose their leader, then crashes some while they persist their votes.
-    fn storm(&mut self, world: &mut World) {
-        world.counts.storms += 1;
-        let calm = self.prng.span(self.draw.election, self.draw.election * 3);
+    fn isolate_all(&mut self, world: &mut World) {
+        world.counts.total_partitions += 1;
+        let calm = self.prng.span(self.params.election, self.params.election * 3);
         for node in 0..world.size() {
             let name = world.cut(Cut::Isolate(node));
             world.set_timer(calm, Timer::Mend(name));
@@ -320,7 +324,7 @@ impl Chaos {
         let all = self.prng.chance(1, 4);
         let one = self.prng.pick(&world.up()).copied();
         let up = world.up().into_iter().filter(|node| all || Some(*node) == one);
-        let span = self.draw.election * 2;
+        let span = self.params.election * 2;
         for node in up {
             world.fill(node, self.prng.below(24 << 10));
             world.set_timer(self.prng.span(span / 2, span * 3), Timer::Free(node));
@@ -336,7 +340,7 @@ impl Chaos {
 
     fn pause(&mut self, world: &mut World) {
         if let Some(node) = self.prng.pick(&world.up()).copied() {
-            world.pause(node, self.prng.span(Duration::ZERO, self.draw.pause));
+            world.pause(node, self.prng.span(Duration::ZERO, self.params.pause));
         }
     }
 
@@ -345,8 +349,12 @@ impl Chaos {
         let any = self.prng.pick(&world.up()).copied();
         let leader = self.leader.filter(|_| self.prng.chance(1, 2));
         if let Some(node) = leader.or(any) {
-            let sick = if self.prng.chance(1, 2) { DiskFault::Slow } else { DiskFault::Hung };
-            world.degrade_disk(node, sick, self.prng.span(self.draw.election, self.draw.cut * 2));
+            let disk_fault = if self.prng.chance(1, 2) { DiskFault::Slow } else { DiskFault::Hung };
+            world.degrade_disk(
+                node,
+                disk_fault,
+                self.prng.span(self.params.election, self.params.cut * 2),
+            );
         }
     }
 
@@ -363,7 +371,7 @@ impl Chaos {
     fn jump(&mut self, world: &mut World) {
         if let Some(node) = self.prng.pick(&world.up()).copied() {
             let far = self.prng.chance(1, 4);
-            let most = if far { Duration::from_secs(3_600) } else { self.draw.election * 4 };
+            let most = if far { Duration::from_secs(3_600) } else { self.params.election * 4 };
             world.jump(node, self.prng.span(Duration::ZERO, most));
         }
     }
@@ -379,11 +387,19 @@ impl Chaos {
             }
             6 => {
                 world.counts.flaps += 1;
-                Cut::Flap(one, other, self.prng.span(self.draw.election / 8, self.draw.election))
+                Cut::Flap(
+                    one,
+                    other,
+                    self.prng.span(self.params.election / 8, self.params.election),
+                )
             }
             7 => {
                 world.counts.slow_links += 1;
-                Cut::Slow(one, other, self.prng.span(self.draw.election / 8, self.draw.election))
+                Cut::Slow(
+                    one,
+                    other,
+                    self.prng.span(self.params.election / 8, self.params.election),
+                )
             }
             _ => {
                 world.counts.cuts += 1;
@@ -391,7 +407,7 @@ impl Chaos {
             }
         };
         let name = world.cut(cut);
-        world.set_timer(self.prng.span(Duration::ZERO, self.draw.cut), Timer::Mend(name));
+        world.set_timer(self.prng.span(Duration::ZERO, self.params.cut), Timer::Mend(name));
     }
 
     /// A random subset of the links, usually symmetric.

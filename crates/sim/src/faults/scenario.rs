@@ -26,35 +26,35 @@
 //! shards. `leases 2 elections` requires an unrenewed lease to expire despite leader changes: at most one TTL late,
 //! plus that many election timeouts per new leader.
 
-use crate::params::{Draw, Theme};
+use crate::params::{Params, Theme};
 use core::fmt;
 use core::time::Duration;
 
 /// The scenarios that are part of the program.
 const NAMED: &[(&str, &str)] = &[
-    ("chained", include_str!("../scenarios/chained.txt")),
-    ("constrained", include_str!("../scenarios/constrained.txt")),
-    ("crash-recovery", include_str!("../scenarios/crash-recovery.txt")),
-    ("full-disk", include_str!("../scenarios/full-disk.txt")),
-    ("deaf-follower", include_str!("../scenarios/deaf-follower.txt")),
-    ("deaf-leader", include_str!("../scenarios/deaf-leader.txt")),
-    ("deleted-keyspaces", include_str!("../scenarios/deleted-keyspaces.txt")),
-    ("forgotten-users", include_str!("../scenarios/forgotten-users.txt")),
-    ("hand-over", include_str!("../scenarios/hand-over.txt")),
-    ("hung-disk", include_str!("../scenarios/hung-disk.txt")),
-    ("lost-disk", include_str!("../scenarios/lost-disk.txt")),
-    ("lost-heir", include_str!("../scenarios/lost-heir.txt")),
-    ("minority-leader", include_str!("../scenarios/minority-leader.txt")),
-    ("missed-users", include_str!("../scenarios/missed-users.txt")),
-    ("non-voting-leader", include_str!("../scenarios/non-voting-leader.txt")),
-    ("one-way", include_str!("../scenarios/one-way.txt")),
-    ("power-cut", include_str!("../scenarios/power-cut.txt")),
-    ("quick-successors", include_str!("../scenarios/quick-successors.txt")),
-    ("quiet", include_str!("../scenarios/quiet.txt")),
-    ("quorum-loss", include_str!("../scenarios/quorum-loss.txt")),
-    ("silent-leader", include_str!("../scenarios/silent-leader.txt")),
-    ("slow-leader", include_str!("../scenarios/slow-leader.txt")),
-    ("split-vote", include_str!("../scenarios/split-vote.txt")),
+    ("chained", include_str!("../../scenarios/chained.txt")),
+    ("constrained", include_str!("../../scenarios/constrained.txt")),
+    ("crash-recovery", include_str!("../../scenarios/crash-recovery.txt")),
+    ("full-disk", include_str!("../../scenarios/full-disk.txt")),
+    ("deaf-follower", include_str!("../../scenarios/deaf-follower.txt")),
+    ("deaf-leader", include_str!("../../scenarios/deaf-leader.txt")),
+    ("deleted-keyspaces", include_str!("../../scenarios/deleted-keyspaces.txt")),
+    ("forgotten-users", include_str!("../../scenarios/forgotten-users.txt")),
+    ("hand-over", include_str!("../../scenarios/hand-over.txt")),
+    ("hung-disk", include_str!("../../scenarios/hung-disk.txt")),
+    ("lost-disk", include_str!("../../scenarios/lost-disk.txt")),
+    ("lost-heir", include_str!("../../scenarios/lost-heir.txt")),
+    ("minority-leader", include_str!("../../scenarios/minority-leader.txt")),
+    ("missed-users", include_str!("../../scenarios/missed-users.txt")),
+    ("non-voting-leader", include_str!("../../scenarios/non-voting-leader.txt")),
+    ("one-way", include_str!("../../scenarios/one-way.txt")),
+    ("power-cut", include_str!("../../scenarios/power-cut.txt")),
+    ("quick-successors", include_str!("../../scenarios/quick-successors.txt")),
+    ("quiet", include_str!("../../scenarios/quiet.txt")),
+    ("quorum-loss", include_str!("../../scenarios/quorum-loss.txt")),
+    ("silent-leader", include_str!("../../scenarios/silent-leader.txt")),
+    ("slow-leader", include_str!("../../scenarios/slow-leader.txt")),
+    ("split-vote", include_str!("../../scenarios/split-vote.txt")),
 ];
 
 /// The numbers of nodes that a cluster may have.
@@ -74,11 +74,11 @@ pub struct Scenario {
     pub theme: Option<Theme>,
     nodes: Option<usize>,
     time: Option<Duration>,
-    callers: Option<usize>,
+    clients: Option<usize>,
     watchers: Option<usize>,
     holders: Option<usize>,
     keys: Option<u64>,
-    think: Option<Duration>,
+    think_time: Option<Duration>,
     /// The most shards of keyspaces that are made and deleted all the time.
     churn: Option<u64>,
     /// Within how many election timeouts of the last cut there must be a leader
@@ -87,7 +87,7 @@ pub struct Scenario {
     /// How many election timeouts a new leader may cost a lease that nobody renews.
     pub leases: Option<u32>,
     /// The steps, in order.
-    pub scenes: Vec<ScenarioStep>,
+    pub steps: Vec<ScenarioStep>,
 }
 
 /// A command and its time.
@@ -204,7 +204,7 @@ impl Scenario {
                 self.theme = Some(theme.ok_or_else(why)?);
             }
             "time" => self.time = Some(words.time()?),
-            "pause" => self.think = Some(words.time()?),
+            "pause" => self.think_time = Some(words.time()?),
             "churn" => self.churn = Some(words.shards()?),
             "settle" => self.settle = Some(words.elections()?),
             "leases" => self.leases = Some(words.elections()?),
@@ -216,7 +216,7 @@ impl Scenario {
             "at" => {
                 let at = words.time()?;
                 let order = order(words, self.nodes.unwrap_or(3))?;
-                self.scenes.push(ScenarioStep { at, order });
+                self.steps.push(ScenarioStep { at, order });
             }
             _ => {
                 let known = "nodes, theme, time, calls, pause, churn, settle, leases or at";
@@ -231,7 +231,7 @@ impl Scenario {
         let few = usize::try_from(count).ok().filter(|count| *count <= 64);
         let few = few.ok_or_else(|| words.bad("64 is the most"))?;
         match words.next("callers, watchers, holders or keys")? {
-            "callers" => self.callers = Some(few),
+            "callers" => self.clients = Some(few),
             "watchers" => self.watchers = Some(few),
             "holders" => self.holders = Some(few),
             "keys" if few > 0 => self.keys = Some(count),
@@ -243,8 +243,8 @@ impl Scenario {
     /// The time of the last cut, pause or hung disk.
     #[must_use]
     pub fn last_cut(&self) -> Option<Duration> {
-        let cuts = self.scenes.iter().filter(|scene| {
-            let order = &scene.order;
+        let cuts = self.steps.iter().filter(|step| {
+            let order = &step.order;
             let cut = matches!(
                 order,
                 ScenarioCommand::Isolate(_)
@@ -253,22 +253,22 @@ impl Scenario {
             );
             cut || matches!(order, ScenarioCommand::Hang(..) | ScenarioCommand::Pause(..))
         });
-        cuts.map(|scene| scene.at).max()
+        cuts.map(|step| step.at).max()
     }
 
     /// Disables the drawn faults and applies the scenario's settings.
-    pub(crate) fn set(&self, draw: &mut Draw) {
-        draw.quiet();
-        draw.nodes = self.nodes.unwrap_or(draw.nodes);
-        draw.chaos = self.time.unwrap_or(draw.chaos);
-        let callers = &mut draw.callers;
-        callers.callers = self.callers.unwrap_or(callers.callers);
-        callers.watchers = self.watchers.unwrap_or(callers.watchers);
-        callers.holders = self.holders.unwrap_or(callers.holders);
-        callers.keys = self.keys.unwrap_or(callers.keys);
-        callers.think = self.think.unwrap_or(callers.think);
+    pub(crate) fn set(&self, params: &mut Params) {
+        params.quiet();
+        params.nodes = self.nodes.unwrap_or(params.nodes);
+        params.fault_time = self.time.unwrap_or(params.fault_time);
+        let load = &mut params.load;
+        load.clients = self.clients.unwrap_or(load.clients);
+        load.watchers = self.watchers.unwrap_or(load.watchers);
+        load.holders = self.holders.unwrap_or(load.holders);
+        load.keys = self.keys.unwrap_or(load.keys);
+        load.think_time = self.think_time.unwrap_or(load.think_time);
         if let Some(shards) = self.churn {
-            draw.make_and_delete(shards);
+            params.enable_churn(shards);
         }
     }
 }
@@ -429,7 +429,7 @@ mod tests {
             let scenario = Scenario::parse(text(name).expect("it is named")).expect(name);
             assert!(sentence.ends_with('.') && sentence.len() > 30, "{name}: {sentence}");
             let end = scenario.time.expect("a time");
-            assert!(scenario.scenes.iter().all(|scene| scene.at < end), "{name} ends too early");
+            assert!(scenario.steps.iter().all(|step| step.at < end), "{name} ends too early");
         }
     }
 
@@ -439,7 +439,7 @@ mod tests {
             "# A.\nnodes 5\nat 1s cut n1 to n2 # so\n\nat 1500ms pause leader 200ms\nat 2s mend";
         let scenario = Scenario::parse(text).expect("a scenario");
         let orders: Vec<ScenarioCommand> =
-            scenario.scenes.into_iter().map(|scene| scene.order).collect();
+            scenario.steps.into_iter().map(|step| step.order).collect();
         let wanted = [
             ScenarioCommand::OneWay(NodeSelector::Node(0), NodeSelector::Node(1)),
             ScenarioCommand::Pause(NodeSelector::Leader, Duration::from_millis(200)),

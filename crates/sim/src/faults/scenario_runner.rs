@@ -1,16 +1,16 @@
 //! Executes the steps of a scenario on the nodes that they select.
 
+use crate::faults::scenario::{NodeSelector, Scenario, ScenarioCommand, ScenarioStep};
 use crate::hardware::disk::{Crash, DiskFault, Moment};
 use crate::hardware::net::Cut;
 use crate::workload::operator::Operator;
-use crate::faults::scenario::{NodeSelector, Scenario, ScenarioCommand, ScenarioStep};
 use crate::world::script::{Intervention, ScriptAction};
 use crate::world::{Timer, World};
 
 /// Executes a scenario.
 #[derive(Debug)]
 pub struct ScenarioRunner {
-    scenes: Vec<ScenarioStep>,
+    steps: Vec<ScenarioStep>,
     over: bool,
     /// The node that most recently reported itself leader.
     leader: Option<usize>,
@@ -21,10 +21,10 @@ pub struct ScenarioRunner {
 impl ScenarioRunner {
     /// Schedules all steps of the scenario.
     pub fn new(scenario: Scenario, world: &mut World) -> Self {
-        for (number, scene) in scenario.scenes.iter().enumerate() {
-            world.set_timer_at(base::Time::ZERO + scene.at, Timer::ScenarioStep(number));
+        for (number, step) in scenario.steps.iter().enumerate() {
+            world.set_timer_at(base::Time::ZERO + step.at, Timer::ScenarioStep(number));
         }
-        Self { scenes: scenario.scenes, over: false, leader: None, cuts: Vec::new() }
+        Self { steps: scenario.steps, over: false, leader: None, cuts: Vec::new() }
     }
 
     /// Nothing more is done.
@@ -38,9 +38,9 @@ impl ScenarioRunner {
     }
 
     /// Executes the step with this index.
-    pub fn on_scene(&mut self, number: usize, world: &mut World, operator: &mut Operator) {
-        let Some(scene) = self.scenes.get(number).cloned().filter(|_| !self.over) else { return };
-        match scene.order {
+    pub fn on_step(&mut self, number: usize, world: &mut World, operator: &mut Operator) {
+        let Some(step) = self.steps.get(number).cloned().filter(|_| !self.over) else { return };
+        match step.order {
             ScenarioCommand::Kill(selector) => self.crash(&selector, Crash::Kill, world),
             ScenarioCommand::Power(selector) => self.crash(&selector, Crash::Power, world),
             ScenarioCommand::Start(selector) => self.each(&selector, world, |node, world| {

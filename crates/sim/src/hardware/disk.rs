@@ -1,13 +1,21 @@
 //! Simulates a node's disk: latency, failures, torn writes and, optionally, false sync acknowledgements.
 
-use crate::hardware::disk::StoredGroups;
-use crate::params::DiskDraw;
+use crate::params::DiskParams;
 use base::prng::Prng;
 use base::{GroupId, Time};
 use core::time::Duration;
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::memory::{CrashLosses, MemoryDisk, OpId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The groups that still have data on a node's disk.
+#[derive(Clone, Debug, Default)]
+pub struct StoredGroups {
+    /// Groups with checkpoints.
+    pub checkpoints: BTreeSet<GroupId>,
+    /// Groups named in the log start offset file.
+    pub floor: BTreeSet<GroupId>,
+}
 
 /// How a node crashes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +36,7 @@ pub enum Moment {
     /// While its next disk operation is under way.
     InSync,
     /// Right after its next manifest is durable, possibly before the lane learns of it.
-    InFlip,
+    InCheckpointSwitch,
 }
 
 /// A temporary disk fault.
@@ -51,22 +59,22 @@ const READ_MAX: Duration = Duration::from_millis(10);
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     memory: MemoryDisk,
-    draw: DiskDraw,
+    params: DiskParams,
     /// The manifest of each group that was written last.
-    flipped: BTreeMap<String, Flip>,
+    switched: BTreeMap<String, CheckpointSwitch>,
     /// Operations until the crash, while a node reads its log back.
     left: Option<u64>,
     /// The current fault and its end.
-    sick: Option<(DiskFault, Time)>,
+    disk_fault: Option<(DiskFault, Time)>,
     /// Reads until one fails, when a node reads its log back.
     misread: Option<u64>,
     /// Writes lost or torn by power losses since the last start.
-    pub(crate) toll: CrashLosses,
+    pub(crate) crash_losses: CrashLosses,
 }
 
 /// Identifies a manifest write. The two slots alternate, so the file name alone is ambiguous.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Flip {
+pub struct CheckpointSwitch {
     /// Its file.
     pub file: String,
     /// How many of its group were written on this disk, with this one.
@@ -85,32 +93,34 @@ pub struct PendingDiskOp {
     /// It fails.
     pub fails: bool,
     /// It makes a checkpoint current.
-    pub flips: bool,
+    pub switches: bool,
 }
 
 impl SimDisk {
     /// An empty disk.
     #[must_use]
-    pub fn new(draw: DiskDraw) -> Self {
-        let (memory, flipped, toll) = (MemoryDisk::new(), BTreeMap::new(), CrashLosses::default());
-        Self { memory, draw, flipped, left: None, sick: None, misread: None, toll }
+    pub fn new(params: DiskParams) -> Self {
+        let (memory, switched, crash_losses) =
+            (MemoryDisk::new(), BTreeMap::new(), CrashLosses::default());
+        Self { memory, params, switched, left: None, disk_fault: None, misread: None, crash_losses }
     }
 
     /// Makes the disk slow or hung until `until`.
-    pub const fn degrade_disk(&mut self, sick: DiskFault, until: Time) {
-        self.sick = Some((sick, until));
+    pub const fn degrade_disk(&mut self, disk_fault: DiskFault, until: Time) {
+        self.disk_fault = Some((disk_fault, until));
     }
 
     /// Whether nothing that was begun ends now.
     #[must_use]
     pub fn hangs(&self, now: Time) -> bool {
-        self.sick.is_some_and(|(sick, until)| sick == DiskFault::Hung && now < until)
+        self.disk_fault
+            .is_some_and(|(disk_fault, until)| disk_fault == DiskFault::Hung && now < until)
     }
 
     /// Whether it is slow or hangs.
     #[must_use]
     pub fn is_degraded(&self, now: Time) -> bool {
-        self.sick.is_some_and(|(_, until)| now < until)
+        self.disk_fault.is_some_and(|(_, until)| now < until)
     }
 
     /// Makes one read fail during recovery, after `after` successful reads.
@@ -131,32 +141,32 @@ impl SimDisk {
 
     /// Begins an operation; says when it ends.
     pub fn begin(&mut self, op: DiskOp, now: Time, prng: &mut Prng) -> PendingDiskOp {
-        let is_slow = self.sick.is_some_and(|(_, until)| now < until);
-        let slow = if is_slow || prng.chance(self.draw.slow, 10_000) { SLOW } else { 1 };
-        let usual = prng.span(self.draw.min, self.draw.max);
+        let is_slow = self.disk_fault.is_some_and(|(_, until)| now < until);
+        let slow = if is_slow || prng.chance(self.params.slow, 10_000) { SLOW } else { 1 };
+        let usual = prng.span(self.params.min, self.params.max);
         let reads = matches!(op, DiskOp::Read { .. } | DiskOp::List { .. });
         let usual = if reads { usual.min(READ_MAX) } else { usual };
         let answered = (usual * slow).min(usual + SLOW_MAX);
-        let lie = (self.draw.lies && matches!(op, DiskOp::Write { .. })).then(|| answered * 100);
-        let fails = prng.chance(self.draw.fails, 10_000);
-        let flips = self.note_flip(&op);
-        PendingDiskOp { op_id: self.memory.begin(op), answered, lie, fails, flips }
+        let lie = (self.params.lies && matches!(op, DiskOp::Write { .. })).then(|| answered * 100);
+        let fails = prng.chance(self.params.fails, 10_000);
+        let switches = self.note_switch(&op);
+        PendingDiskOp { op_id: self.memory.begin(op), answered, lie, fails, switches }
     }
 
-    fn note_flip(&mut self, op: &DiskOp) -> bool {
+    fn note_switch(&mut self, op: &DiskOp) -> bool {
         let DiskOp::Replace { file, .. } = op else { return false };
         let name = file.strip_suffix(".manifest").and_then(|it| it.rsplit_once('-'));
         if let Some((group, _)) = name {
-            let number = self.flipped.get(group).map_or(0, |flip| flip.number) + 1;
-            self.flipped.insert(group.into(), Flip { file: file.clone(), number });
+            let number = self.switched.get(group).map_or(0, |switch| switch.number) + 1;
+            self.switched.insert(group.into(), CheckpointSwitch { file: file.clone(), number });
         }
         name.is_some()
     }
 
     /// The manifest of this group that was written last, whether or not it is synced.
     #[must_use]
-    pub fn flipped(&self, group: GroupId) -> Option<&Flip> {
-        self.flipped.get(&format!("state-{}", group.0))
+    pub fn switched(&self, group: GroupId) -> Option<&CheckpointSwitch> {
+        self.switched.get(&format!("state-{}", group.0))
     }
 
     /// Corrupts a file with the given name prefix, by a bit flip or a misdirected write. Returns which file.
@@ -206,13 +216,13 @@ impl SimDisk {
     /// The disk is replaced by an empty one.
     pub fn lose(&mut self) {
         self.memory = MemoryDisk::new();
-        self.flipped.clear();
-        (self.sick, self.toll) = (None, CrashLosses::default());
+        self.switched.clear();
+        (self.disk_fault, self.crash_losses) = (None, CrashLosses::default());
     }
 
     /// The files go back to those of an earlier clone.
     pub fn restore(&mut self, copy: Self) {
-        (self.memory, self.flipped) = (copy.memory, copy.flipped);
+        (self.memory, self.switched) = (copy.memory, copy.switched);
     }
 
     /// Ends an operation.
@@ -227,8 +237,8 @@ impl SimDisk {
 
     /// No operation that begins from now on fails.
     pub const fn heal(&mut self) {
-        self.draw.fails = 0;
-        (self.sick, self.misread) = (None, None);
+        self.params.fails = 0;
+        (self.disk_fault, self.misread) = (None, None);
         self.free();
     }
 
@@ -247,7 +257,7 @@ impl SimDisk {
     /// How long a sync takes that is not slow by chance.
     #[must_use]
     pub const fn sync(&self) -> Duration {
-        self.draw.max
+        self.params.max
     }
 
     /// Whether its space is limited.
@@ -265,7 +275,10 @@ impl SimDisk {
     pub fn crash(&mut self, crash: Crash, prng: &mut Prng) {
         if crash == Crash::Power {
             let CrashLosses { lost, torn } = self.memory.crash(prng);
-            self.toll = CrashLosses { lost: self.toll.lost + lost, torn: self.toll.torn + torn };
+            self.crash_losses = CrashLosses {
+                lost: self.crash_losses.lost + lost,
+                torn: self.crash_losses.torn + torn,
+            };
         }
     }
 

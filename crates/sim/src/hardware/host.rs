@@ -1,8 +1,8 @@
 //! Simulates one machine: a disk that outlives its processes, a clock and the running lane.
 
-use crate::hardware::disk::{Crash, Moment, SimDisk};
-use crate::params::{DiskDraw, Draw};
 use crate::hardware::corruption::Checkpoints;
+use crate::hardware::disk::{Crash, Moment, SimDisk};
+use crate::params::{DiskParams, Params};
 use base::prng::Prng;
 use base::{ClusterId, GroupId, Index, NodeId, Time};
 use consensus::entry::Entry;
@@ -33,7 +33,7 @@ pub(crate) struct Host {
     /// What happened to it since its last turn.
     pub(crate) inbox: Vec<Event>,
     /// Background jobs, run round-robin. The first has a disk operation in flight.
-    pub(crate) works: VecDeque<Job>,
+    pub(crate) jobs: VecDeque<Job>,
     /// Whether a turn is on its way.
     pub(crate) awake: bool,
     /// Until when it does not run.
@@ -55,7 +55,7 @@ pub(crate) struct Host {
     /// The lane has halted and waits for a restart.
     pub(crate) halted: bool,
     /// Its node was removed and no replacement has joined, so it must not start.
-    pub(crate) vacant: bool,
+    pub(crate) wiped: bool,
     /// Since when its node is a member. Connections to the one before ended with that one.
     pub(crate) since: Time,
     /// Which cluster it belongs to.
@@ -95,17 +95,17 @@ pub(crate) fn to_world_time(due: Time, host: &Host) -> Time {
 
 impl Host {
     /// A machine that is off, with an empty disk.
-    pub(crate) fn new(draw: &Draw, node: usize, prng: &mut Prng) -> Self {
+    pub(crate) fn new(params: &Params, node: usize, prng: &mut Prng) -> Self {
         Self {
-            options: options(draw, node),
+            options: options(params, node),
             id: NodeId::ZERO,
-            disk: SimDisk::new(disk(draw, node)),
+            disk: SimDisk::new(disk(params, node)),
             checkpoints: Checkpoints::default(),
             copy: None,
             process: 0,
             lane: None,
             inbox: Vec::new(),
-            works: VecDeque::new(),
+            jobs: VecDeque::new(),
             awake: false,
             paused: Time::ZERO,
             applied: Index::ZERO,
@@ -113,10 +113,10 @@ impl Host {
             shown: BTreeMap::new(),
             armed: None,
             ahead: any_clock(prng),
-            rate: prng.between(1_000 - draw.clocks, 1_000 + draw.clocks),
+            rate: prng.between(1_000 - params.clocks, 1_000 + params.clocks),
             misread: false,
             halted: false,
-            vacant: false,
+            wiped: false,
             since: Time::ZERO,
             cluster: ClusterId(0),
             remembers: false,
@@ -160,7 +160,7 @@ impl Host {
         self.lane = None;
         self.process += 1;
         self.inbox.clear();
-        self.works.clear();
+        self.jobs.clear();
         self.awake = false;
         self.armed = None;
         self.pending_crash = None;
@@ -186,11 +186,11 @@ impl Host {
     }
 
     /// Configures the host to start as the new member `me`.
-    pub(crate) fn let_in(&mut self, now: Time, me: NodeId, members: &[Member]) {
+    pub(crate) fn join(&mut self, now: Time, me: NodeId, members: &[Member]) {
         let protocol = self.options.protocol.unwrap_or_default();
         let (cluster, members) = (self.cluster, members.to_vec());
         self.options.joining = Some(Joining { cluster, me, protocol, members });
-        (self.vacant, self.since) = (false, now);
+        (self.wiped, self.since) = (false, now);
     }
 
     /// One turn with everything that arrived.
@@ -243,51 +243,51 @@ pub(crate) fn peer_url(node: usize) -> String {
     format!("http://n{node}:2380")
 }
 
-fn options(draw: &Draw, node: usize) -> BootOptions {
+fn options(params: &Params, node: usize) -> BootOptions {
     let member =
         |node: usize| MemberSpec { name: format!("n{node}"), peer_urls: vec![peer_url(node)] };
     BootOptions {
         name: format!("n{node}"),
         token: "sim".into(),
-        members: (0..draw.nodes).map(member).collect(),
-        protocol: Some(draw.protocol),
-        quorums: Some(quorums(draw)),
+        members: (0..params.nodes).map(member).collect(),
+        protocol: Some(params.protocol),
+        quorums: Some(quorums(params)),
         joining: None,
         client_urls: vec![format!("http://n{node}:2379")],
-        timing: Timing { heartbeat: draw.heartbeat, election: draw.election },
-        request_timeout: draw.request_timeout,
-        quota: draw.quota,
-        keep_history: draw.keep_history,
+        timing: Timing { heartbeat: params.heartbeat, election: params.election },
+        request_timeout: params.request_timeout,
+        quota: params.quota,
+        keep_history: params.keep_history,
         replace_after: None,
-        segment_bytes: draw.segment_bytes,
-        checkpoint_bytes: draw.checkpoint_bytes,
+        segment_bytes: params.segment_bytes,
+        checkpoint_bytes: params.checkpoint_bytes,
         held_bytes: base::limits::HELD_BYTES,
-        sweep_per_turn: draw.sweep_per_turn,
+        sweep_per_turn: params.sweep_per_turn,
         // A disk that hangs is far behind soon.
-        pending_bytes: pending_bytes(draw),
+        pending_bytes: pending_bytes(params),
         seed: 0,
         incarnation: 0,
     }
 }
 
-fn disk(draw: &Draw, node: usize) -> DiskDraw {
-    let sync = draw.slower.filter(|(slower, _)| *slower == node).map(|(_, sync)| sync);
-    let (min, max) = sync.map_or((draw.disk.min, draw.disk.max), |it| (it * 3 / 4, it * 5 / 4));
-    DiskDraw { min, max, ..draw.disk.clone() }
+fn disk(params: &Params, node: usize) -> DiskParams {
+    let sync = params.slower.filter(|(slower, _)| *slower == node).map(|(_, sync)| sync);
+    let (min, max) = sync.map_or((params.disk.min, params.disk.max), |it| (it * 3 / 4, it * 5 / 4));
+    DiskParams { min, max, ..params.disk.clone() }
 }
 
-fn quorums(draw: &Draw) -> QuorumSpec {
-    let (claim, commit) = (draw.voters.least(Quorum::Claim), draw.voters.least(Quorum::Commit));
-    let votes = draw.voters.votes().iter().enumerate();
+fn quorums(params: &Params) -> QuorumSpec {
+    let (claim, commit) = (params.voters.least(Quorum::Claim), params.voters.least(Quorum::Commit));
+    let votes = params.voters.votes().iter().enumerate();
     let votes = votes.map(|(node, (_, weight))| (format!("n{node}"), *weight)).collect();
     QuorumSpec { claim: Some(claim), commit: Some(commit), votes }
 }
 
 /// Where disks hang, what waits for one must reach the limit in a second. Elsewhere a
 /// disk that is slow now and then must not, nor must a single write that is large.
-fn pending_bytes(draw: &Draw) -> usize {
-    if draw.faults.sick > 0 && draw.callers.large == 0 && !draw.is_far() {
-        draw.segment_bytes as usize / 2
+fn pending_bytes(params: &Params) -> usize {
+    if params.faults.disk_fault > 0 && params.load.large == 0 && !params.is_far() {
+        params.segment_bytes as usize / 2
     } else {
         base::limits::LOG_PENDING_BYTES_MAX
     }
@@ -301,8 +301,8 @@ mod tests {
     fn a_deadline_is_met_by_clocks_of_any_rate_and_not_before() {
         let mut prng = Prng::new(1);
         for seed in 0..200 {
-            let draw = Draw { clocks: 100, ..Draw::new(&mut Prng::new(seed), None, false) };
-            let host = Host::new(&draw, 0, &mut prng);
+            let params = Params { clocks: 100, ..Params::new(&mut Prng::new(seed), None, false) };
+            let host = Host::new(&params, 0, &mut prng);
             let due = local(Time(prng.below(1 << 40)), &host) + Duration::from_nanos(seed);
             let at = to_world_time(due, &host);
             assert!(local(at, &host) >= due);

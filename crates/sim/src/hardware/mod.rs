@@ -1,8 +1,7 @@
-//! FIXME: what belongs here, and what it may use.
+//! Simulated machines, disks and networks. They schedule no events; `world` does. Uses `record` and `params`.
 
+pub mod corruption;
 pub mod disk;
 pub(crate) mod host;
 pub mod net;
-pub mod corruption;
 pub(crate) mod tcp;
-

@@ -3,8 +3,8 @@
 //! A class of frames between two nodes is a connection of its own, in order
 //! unless a frame is drawn to overtake.
 
+use crate::params::NetParams;
 use crate::record::counts::Counts;
-use crate::params::NetDraw;
 use base::Time;
 use base::prng::Prng;
 use bytes::Bytes;
@@ -107,7 +107,7 @@ pub(crate) struct FrameRoute {
 /// The network.
 #[derive(Debug)]
 pub struct SimNetwork {
-    draw: NetDraw,
+    params: NetParams,
     prng: Prng,
     /// How long a frame may be held back by a cut.
     hold: Duration,
@@ -120,9 +120,9 @@ pub struct SimNetwork {
 impl SimNetwork {
     /// A network without partitions.
     #[must_use]
-    pub fn new(draw: NetDraw, hold: Duration, prng: Prng) -> Self {
+    pub fn new(params: NetParams, hold: Duration, prng: Prng) -> Self {
         let (cuts, last, ended) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { draw, prng, hold, cuts, last, ended }
+        Self { params, prng, hold, cuts, last, ended }
     }
 
     /// When a frame that is sent now arrives: never, once or twice.
@@ -136,12 +136,12 @@ impl SimNetwork {
         if !self.passes(now, from, to) {
             return self.stopped(now, counts);
         }
-        if self.prng.chance(self.draw.loss, 10_000) {
+        if self.prng.chance(self.params.loss, 10_000) {
             counts.lost += 1;
             return Vec::new();
         }
         let mut arrivals = vec![self.arrival(now, (from, to, class), counts)];
-        if self.prng.chance(self.draw.twice, 10_000) {
+        if self.prng.chance(self.params.twice, 10_000) {
             counts.twice += 1;
             arrivals.push(self.arrival(now, (from, to, class), counts));
         }
@@ -156,7 +156,7 @@ impl SimNetwork {
 
     /// Sometimes returns a copy of the frame with a few bits flipped.
     pub(crate) fn corrupt(&mut self, frame: &Bytes) -> Option<Bytes> {
-        if self.draw.corrupt == 0 || !self.prng.chance(self.draw.corrupt, 10_000) {
+        if self.params.corrupt == 0 || !self.prng.chance(self.params.corrupt, 10_000) {
             return None;
         }
         let mut bytes = frame.to_vec();
@@ -168,14 +168,14 @@ impl SimNetwork {
     }
 
     /// A connection ends.
-    pub(crate) fn end(&mut self, now: Time, way: &FrameRoute) {
-        self.ended.insert((way.from, way.to, way.class), now);
+    pub(crate) fn end(&mut self, now: Time, route: &FrameRoute) {
+        self.ended.insert((route.from, route.to, route.class), now);
     }
 
     /// Whether the connection has ended since this was sent.
-    pub(crate) fn ended(&self, way: &FrameRoute) -> bool {
-        let ended = self.ended.get(&(way.from, way.to, way.class));
-        ended.is_some_and(|ended| *ended >= way.sent)
+    pub(crate) fn ended(&self, route: &FrameRoute) -> bool {
+        let ended = self.ended.get(&(route.from, route.to, route.class));
+        ended.is_some_and(|ended| *ended >= route.sent)
     }
 
     /// Cuts until [`SimNetwork::mend`] is called with this name.
@@ -191,7 +191,8 @@ impl SimNetwork {
     /// From now on everything arrives, once and in order.
     pub fn heal(&mut self) {
         self.cuts.clear();
-        self.draw = NetDraw { loss: 0, twice: 0, reorder: 0, corrupt: 0, ..self.draw.clone() };
+        self.params =
+            NetParams { loss: 0, twice: 0, reorder: 0, corrupt: 0, ..self.params.clone() };
     }
 
     /// A connection that hangs may deliver late what it took before.
@@ -216,8 +217,8 @@ impl SimNetwork {
 
     fn arrival(&mut self, now: Time, link: (usize, usize, Class), counts: &mut Counts) -> Time {
         let late = self.late(link.0, link.1);
-        let delay = late + self.prng.span(self.draw.delay_min, self.draw.delay_max);
-        if self.prng.chance(self.draw.reorder, 10_000) {
+        let delay = late + self.prng.span(self.params.delay_min, self.params.delay_max);
+        if self.prng.chance(self.params.reorder, 10_000) {
             counts.reordered += 1;
             return now + delay * u32::try_from(self.prng.below(8)).unwrap_or(1);
         }
@@ -235,8 +236,9 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     fn net(corrupt: u64) -> SimNetwork {
-        let draw = NetDraw { delay_min: MS, delay_max: MS, loss: 0, twice: 0, reorder: 0, corrupt };
-        SimNetwork::new(draw, MS, Prng::new(1))
+        let params =
+            NetParams { delay_min: MS, delay_max: MS, loss: 0, twice: 0, reorder: 0, corrupt };
+        SimNetwork::new(params, MS, Prng::new(1))
     }
 
     #[test]

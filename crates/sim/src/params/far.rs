@@ -1,7 +1,8 @@
 //! Draws runs with permanently high network and disk latency, and derives their election deadlines.
 
 use super::{
-    Draw, NetDraw, Network, ProgressDeadlines, ProtocolKind, Theme, WireDraw, ms, one_of, some, us,
+    NetParams, Network, Params, ProgressDeadlines, ProtocolKind, TcpParams, Theme, ms, one_of,
+    some, us,
 };
 use base::limits::FRAME_BYTES_MAX;
 use base::prng::Prng;
@@ -13,7 +14,7 @@ const SYNCS_MAX: u32 = 6;
 /// Election timeouts allowed for failure detection and split votes.
 const ELECTIONS_MAX: u32 = 4;
 
-impl Draw {
+impl Params {
     /// The longest usual sync of any disk.
     #[must_use]
     pub fn sync(&self) -> Duration {
@@ -22,7 +23,7 @@ impl Draw {
 
     /// The longest round trip, where it is part of the world.
     fn trip(&self) -> Duration {
-        self.wire.as_ref().map_or(Duration::ZERO, |wire| wire.trip)
+        self.tcp.as_ref().map_or(Duration::ZERO, |wire| wire.trip)
     }
 
     /// How long a majority that is well may be without a leader, and without a write.
@@ -33,7 +34,7 @@ impl Draw {
             + self.election * ELECTIONS_MAX;
         ProgressDeadlines {
             lead,
-            commit: lead + self.sync() * 2 + self.trip() * 4 + self.callers.patience,
+            commit: lead + self.sync() * 2 + self.trip() * 4 + self.load.timeout,
         }
     }
 
@@ -70,11 +71,11 @@ impl Draw {
         }
         let usual = self.net.delay_max * 2;
         let trip = one_of(&mut prng, &[usual, usual, self.heartbeat * 2]);
-        let narrow = if self.callers.large > 0 { 12_500_000 } else { 1_000_000 };
+        let narrow = if self.load.large > 0 { 12_500_000 } else { 1_000_000 };
         let rate = one_of(&mut prng, &[narrow, 12_500_000, 125_000_000]);
-        let (queue_bytes, late, patience) = (32 << 20, self.net.loss, self.election * 5);
-        self.wire = Some(WireDraw { trip, rate, queue_bytes, late, patience, unit: self.election });
-        self.net = NetDraw { loss: 0, twice: 0, reorder: 0, ..self.net.clone() };
+        let (queue_bytes, late, timeout) = (32 << 20, self.net.loss, self.election * 5);
+        self.tcp = Some(TcpParams { trip, rate, queue_bytes, late, timeout, unit: self.election });
+        self.net = NetParams { loss: 0, twice: 0, reorder: 0, ..self.net.clone() };
         self.faults.hang_ups = one_of(&mut prng, &[0, 1_000]);
     }
 
@@ -86,12 +87,12 @@ impl Draw {
         let rate = one_of(prng, &[100_000, 1_000_000, 3_000_000, 12_500_000, 125_000_000]);
         let late = one_of(prng, &[0, 0, 10, 100]);
         let queue_bytes = one_of(prng, &[FRAME_BYTES_MAX, 4 * FRAME_BYTES_MAX]);
-        self.wire = Some(WireDraw {
+        self.tcp = Some(TcpParams {
             trip,
             rate,
             queue_bytes,
             late,
-            patience: ms(5_000),
+            timeout: ms(5_000),
             unit: self.election,
         });
         self.net.quiet();
@@ -104,11 +105,17 @@ impl Draw {
         (faults.every, faults.election) = (lead * one_of(prng, &[1, 2]), self.election);
         faults.down = lead * one_of(prng, &[1, 2]);
         (faults.cut, faults.pause) = (one_of(prng, &[ms(1_000), ms(4_000), ms(20_000)]), ms(4_000));
-        (faults.storms, faults.majority_crashes, faults.coups, faults.jumps) = (500, 0, 0, 0);
-        (faults.losses, faults.floods, faults.rot, faults.misreads) = (0, 0, 0, 0);
-        (faults.sick, faults.hang_ups) = (one_of(prng, &[0, 2_000]), one_of(prng, &[0, 1_000]));
+        (
+            faults.total_partitions,
+            faults.majority_crashes,
+            faults.new_leader_isolations,
+            faults.jumps,
+        ) = (500, 0, 0, 0);
+        (faults.losses, faults.write_bursts, faults.corruption, faults.misreads) = (0, 0, 0, 0);
+        (faults.disk_fault, faults.hang_ups) =
+            (one_of(prng, &[0, 2_000]), one_of(prng, &[0, 1_000]));
         faults.operator = lead * one_of(prng, &[0, 2]);
-        self.chaos = faults.every * some(prng.between(10, 16));
+        self.fault_time = faults.every * some(prng.between(10, 16));
     }
 
     /// Keeps links and disks, and leaves out what takes most of the time of a run: quiet periods between faults,
@@ -117,17 +124,17 @@ impl Draw {
         (self.segment_bytes, self.checkpoint_bytes) =
             (256 << 10, one_of(prng, &[64 << 10, 16 << 20]));
         self.nodes = if prng.chance(1, 8) { 5 } else { 3 };
-        self.chaos = self.election;
-        let rate = self.wire.as_ref().map_or(0, |wire| wire.rate);
-        let Self { faults, callers, .. } = self;
+        self.fault_time = self.election;
+        let rate = self.tcp.as_ref().map_or(0, |wire| wire.rate);
+        let Self { faults, load, .. } = self;
         (faults.every, faults.after_commit) = (self.election * 3 / 2, 7_500);
         faults.down = self.election * one_of(prng, &[1, 4]);
         faults.cut = one_of(prng, &[ms(1_000), ms(4_000), ms(12_000)]);
         // The callers need about as long for their requests as the faults take.
-        callers.callers = 160;
-        callers.think = ms(4_000);
+        load.clients = 160;
+        load.think_time = ms(4_000);
         // They fill at most a quarter of a link.
-        callers.bytes = one_of(prng, &[0, 200, 2_000]).min(rate / 250);
+        load.bytes = one_of(prng, &[0, 200, 2_000]).min(rate / 250);
     }
 
     fn slow_down(&mut self, prng: &mut Prng) {
@@ -143,13 +150,13 @@ impl Draw {
     /// Sizes the workload to the bandwidth: all pending writes together occupy a link for a few hundred milliseconds
     /// at most.
     fn size_workload(&mut self, prng: &mut Prng, rate: u64) {
-        let callers = &mut self.callers;
-        callers.callers = if self.disk.max > ms(100) { 32 } else { one_of(prng, &[8, 16]) };
+        let clients = &mut self.load;
+        clients.clients = if self.disk.max > ms(100) { 32 } else { one_of(prng, &[8, 16]) };
         let waits: u64 = one_of(prng, &[1, 20, 100, 300]);
-        callers.bytes = (rate * waits / 1_000 / callers.callers as u64).min(100_000);
-        callers.think = ms(20).max(ms(waits * 2));
-        (callers.large, callers.holders, callers.watchers) = (0, 0, 1);
+        clients.bytes = (rate * waits / 1_000 / clients.clients as u64).min(100_000);
+        clients.think_time = ms(20).max(ms(waits * 2));
+        (clients.large, clients.holders, clients.watchers) = (0, 0, 1);
         let most = ms(5_000) + self.disk.max * 3;
-        (callers.patience, self.request_timeout) = (most, most);
+        (clients.timeout, self.request_timeout) = (most, most);
     }
 }

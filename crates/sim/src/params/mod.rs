@@ -1,16 +1,16 @@
-//! Draws the parameters of a run from its seed, and prints them: sizes, latencies and fault rates.
+//! The parameters of a run, drawn from its seed: sizes, latencies and fault rates. Uses `record`.
 
 mod far;
+pub(crate) mod network;
 pub(crate) mod quorums;
 mod theme;
-pub(crate) mod network;
 
 use base::prng::Prng;
 pub use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
 use core::fmt;
 use core::time::Duration;
-pub use network::{Network, ProgressDeadlines, WireDraw};
+pub use network::{Network, ProgressDeadlines, TcpParams};
 
 /// The focus of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,7 +67,7 @@ impl Theme {
 
 /// The parameters of one run. Rates are in parts of 10 000.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Draw {
+pub struct Params {
     /// The focus of the run.
     pub theme: Theme,
     /// The consensus protocol. It is not drawn, so a seed has the same parameters under each protocol.
@@ -77,7 +77,7 @@ pub struct Draw {
     /// The quorum configuration. The first node is voter 1.
     pub voters: Voters,
     /// How long faults are injected, at the least, before everything heals.
-    pub chaos: Duration,
+    pub fault_time: Duration,
     /// The heartbeat of the nodes.
     pub heartbeat: Duration,
     /// The minimum election timeout.
@@ -101,24 +101,24 @@ pub struct Draw {
     /// The most shards of keyspaces that are made and deleted all the time; 0: there are none.
     pub churn: u64,
     /// What the network does.
-    pub net: NetDraw,
+    pub net: NetParams,
     /// The TCP parameters, if the run simulates TCP.
-    pub wire: Option<WireDraw>,
+    pub tcp: Option<TcpParams>,
     /// The node whose disk is slower than the others', and how long its syncs take.
     pub slower: Option<(usize, Duration)>,
     /// What the disks do.
-    pub disk: DiskDraw,
+    pub disk: DiskParams,
     /// The longest delay before a node's turn, during which events are batched.
     pub turn: Duration,
     /// What the callers do.
-    pub callers: CallerDraw,
+    pub load: LoadParams,
     /// The fault rates and durations.
-    pub faults: FaultDraw,
+    pub faults: FaultParams,
 }
 
 /// What a network does to frames.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NetDraw {
+pub struct NetParams {
     /// The least delay.
     pub delay_min: Duration,
     /// The greatest usual delay.
@@ -135,7 +135,7 @@ pub struct NetDraw {
 
 /// How long disks take.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DiskDraw {
+pub struct DiskParams {
     /// At the least.
     pub min: Duration,
     /// Usually at the most.
@@ -150,9 +150,9 @@ pub struct DiskDraw {
 
 /// What callers do.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CallerDraw {
+pub struct LoadParams {
     /// How many callers put, get and delete.
-    pub callers: usize,
+    pub clients: usize,
     /// How many watch.
     pub watchers: usize,
     /// How many hold leases.
@@ -168,14 +168,14 @@ pub struct CallerDraw {
     /// Bytes of each other value, at most.
     pub bytes: u64,
     /// How long a caller pauses between two requests, at most.
-    pub think: Duration,
+    pub think_time: Duration,
     /// How long a caller waits for an answer.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 /// Fault rates and durations.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FaultDraw {
+pub struct FaultParams {
     /// The time between two faults, on average; zero is no fault at all.
     pub every: Duration,
     /// Faults that wait, once they are due, until the cluster has committed something.
@@ -193,15 +193,15 @@ pub struct FaultDraw {
     /// Crashes that may take the majority with them.
     pub majority_crashes: u64,
     /// Faults that isolate all nodes at once.
-    pub storms: u64,
+    pub total_partitions: u64,
     /// Faults that fill a node's disk for a while.
     pub fills: u64,
     /// Faults that cut the leader off, if one is known.
     pub isolated: u64,
     /// New leaders that are cut off at once.
-    pub coups: u64,
+    pub new_leader_isolations: u64,
     /// Faults that make a disk slow, or hang, for a while.
-    pub sick: u64,
+    pub disk_fault: u64,
     /// Faults that break TCP connections.
     pub hang_ups: u64,
     /// Faults that make a clock jump ahead.
@@ -211,19 +211,19 @@ pub struct FaultDraw {
     /// New leaders with whom figure 8 of the Raft paper is played.
     pub figure8: u64,
     /// Crashes after which one checkpoint is corrupted.
-    pub rot: u64,
+    pub corruption: u64,
     /// Crashes after which both checkpoints are corrupted.
-    pub rot_both: u64,
+    pub double_corruption: u64,
     /// Allows data loss on more than a minority of disks, which exceeds the guarantees.
-    pub rotten: bool,
+    pub excess_corruption: bool,
     /// Crashes after which durable log data is corrupted.
-    pub harm: u64,
+    pub log_corruption: u64,
     /// Faults that take a disk away.
     pub losses: u64,
     /// Isolated leaders that receive a burst of writes that they cannot replicate.
-    pub floods: u64,
+    pub write_bursts: u64,
     /// Nodes that take over a checkpoint and crash when they have it.
-    pub flips: u64,
+    pub switch_crashes: u64,
     /// The mean time between operator actions; zero disables them.
     pub operator: Duration,
     /// The time between two changes of members, on average; zero: there is none.
@@ -242,7 +242,7 @@ const fn us(count: u64) -> Duration {
     Duration::from_micros(count)
 }
 
-impl Draw {
+impl Params {
     /// What this seed's generator draws; a theme that is given is not drawn.
     #[must_use]
     pub fn new(prng: &mut Prng, theme: Option<Theme>, lying_disk: bool) -> Self {
@@ -255,12 +255,12 @@ impl Draw {
         let theme = theme.unwrap_or(drawn);
         let heartbeat = prng.span(ms(15), ms(50));
         let election = heartbeat * some(prng.between(5, 10));
-        let mut draw = Self {
+        let mut params = Self {
             theme,
             protocol: ProtocolKind::default(),
             nodes: one_of(prng, &[1, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 7]),
             voters: Voters::majority([]),
-            chaos: prng.span(ms(500), ms(2_000)),
+            fault_time: prng.span(ms(500), ms(2_000)),
             heartbeat,
             election,
             request_timeout: election * some(prng.between(2, 6)),
@@ -272,18 +272,18 @@ impl Draw {
             keep_history: prng.chance(1, 8).then(|| prng.span(ms(200), ms(1_500))),
             history_fills_quota: false,
             churn: 0,
-            net: NetDraw::new(prng, heartbeat),
-            wire: None,
+            net: NetParams::new(prng, heartbeat),
+            tcp: None,
             slower: None,
-            disk: DiskDraw::new(prng, lying_disk),
+            disk: DiskParams::new(prng, lying_disk),
             turn: one_of(prng, &[us(1), us(50), us(500), us(3_000)]),
-            callers: CallerDraw::new(prng, election),
-            faults: FaultDraw::new(prng, election),
+            load: LoadParams::new(prng, election),
+            faults: FaultParams::new(prng, election),
         };
-        draw.faults.moment = (draw.net.delay_max + draw.disk.max) * 6;
-        draw.shape(prng);
-        draw.count_equally();
-        draw
+        params.faults.moment = (params.net.delay_max + params.disk.max) * 6;
+        params.shape(prng);
+        params.count_equally();
+        params
     }
 
     /// Whether authentication is enabled, and the rights of a user change.
@@ -294,7 +294,7 @@ impl Draw {
 
     /// Whether live data may exceed the quota.
     #[must_use]
-    pub const fn is_short(&self) -> bool {
+    pub const fn may_exceed_quota(&self) -> bool {
         self.quota.is_some() && !self.history_fills_quota
     }
 
@@ -305,8 +305,8 @@ impl Draw {
         (self.clocks, self.quota, self.keep_history) = (0, None, None);
         self.history_fills_quota = false;
         self.churn = 0;
-        (self.callers.large, self.callers.compactions) = (0, 0);
-        self.faults = FaultDraw { election: self.election, ..FaultDraw::none() };
+        (self.load.large, self.load.compactions) = (0, 0);
+        self.faults = FaultParams { election: self.election, ..FaultParams::none() };
     }
 }
 
@@ -318,7 +318,7 @@ fn some(count: u64) -> u32 {
     u32::try_from(count).unwrap_or(1)
 }
 
-impl NetDraw {
+impl NetParams {
     fn new(prng: &mut Prng, heartbeat: Duration) -> Self {
         let delay_min = prng.span(us(20), ms(2));
         Self {
@@ -337,7 +337,7 @@ impl NetDraw {
     }
 }
 
-impl DiskDraw {
+impl DiskParams {
     fn new(prng: &mut Prng, lies: bool) -> Self {
         let min = prng.span(us(20), ms(1));
         let slow = one_of(prng, &[0, 10, 100]);
@@ -346,10 +346,10 @@ impl DiskDraw {
     }
 }
 
-impl CallerDraw {
+impl LoadParams {
     fn new(prng: &mut Prng, election: Duration) -> Self {
         Self {
-            callers: one_of(prng, &[4, 8, 16]),
+            clients: one_of(prng, &[4, 8, 16]),
             watchers: one_of(prng, &[0, 1, 2]),
             holders: one_of(prng, &[0, 0, 1, 3]),
             numbered: one_of(prng, &[0, 5_000, 10_000]),
@@ -357,13 +357,13 @@ impl CallerDraw {
             keys: one_of(prng, &[1, 3, 6]),
             large: if prng.chance(1, 10) { 100 } else { 0 },
             bytes: 0,
-            think: prng.span(ms(1), ms(20)),
-            patience: election * some(prng.between(2, 4)),
+            think_time: prng.span(ms(1), ms(20)),
+            timeout: election * some(prng.between(2, 4)),
         }
     }
 }
 
-impl FaultDraw {
+impl FaultParams {
     /// No faults; peers notice every closed connection.
     pub(crate) const fn none() -> Self {
         let zero = Duration::ZERO;
@@ -376,22 +376,22 @@ impl FaultDraw {
             pause: zero,
             power: 0,
             majority_crashes: 0,
-            storms: 0,
+            total_partitions: 0,
             fills: 0,
             isolated: 0,
-            coups: 0,
-            sick: 0,
+            new_leader_isolations: 0,
+            disk_fault: 0,
             hang_ups: 0,
             jumps: 0,
             misreads: 0,
             figure8: 0,
-            rot: 0,
-            rot_both: 0,
-            harm: 0,
-            rotten: false,
+            corruption: 0,
+            double_corruption: 0,
+            log_corruption: 0,
+            excess_corruption: false,
             losses: 0,
-            floods: 0,
-            flips: 0,
+            write_bursts: 0,
+            switch_crashes: 0,
             operator: zero,
             members: zero,
             moment: zero,
@@ -410,22 +410,22 @@ impl FaultDraw {
             pause: if prng.chance(1, 6) { ms(4_000) } else { election * 4 },
             power: prng.pick(&[2_000, 5_000, 10_000]).copied().unwrap_or(5_000),
             majority_crashes: one_of(prng, &[0, 500, 3_000]),
-            storms: 1_500,
+            total_partitions: 1_500,
             fills: 0,
             isolated: 0,
             figure8: 0,
-            rot: one_of(prng, &[0, 0, 1_000, 3_000]),
-            rot_both: 0,
-            rotten: false,
-            harm: 0,
+            corruption: one_of(prng, &[0, 0, 1_000, 3_000]),
+            double_corruption: 0,
+            excess_corruption: false,
+            log_corruption: 0,
             losses: one_of(prng, &[0, 0, 0, 500, 1_500]),
-            floods: 0,
-            flips: one_of(prng, &[0, 3_000]),
+            write_bursts: 0,
+            switch_crashes: one_of(prng, &[0, 3_000]),
             operator: election * one_of(prng, &[0, 2, 5]),
             members: Duration::ZERO,
             moment: Duration::ZERO,
-            coups: one_of(prng, &[0, 0, 0, 2_000, 6_000]),
-            sick: one_of(prng, &[0, 1_000, 2_000]),
+            new_leader_isolations: one_of(prng, &[0, 0, 0, 2_000, 6_000]),
+            disk_fault: one_of(prng, &[0, 1_000, 2_000]),
             hang_ups: 0,
             jumps: one_of(prng, &[0, 1_000]),
             misreads: one_of(prng, &[0, 0, 1_000, 3_000]),
@@ -434,15 +434,15 @@ impl FaultDraw {
     }
 }
 
-impl fmt::Display for Draw {
+impl fmt::Display for Params {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { theme, nodes, chaos, heartbeat, election, segment_bytes, turn, .. } = self;
+        let Self { theme, nodes, fault_time, heartbeat, election, segment_bytes, turn, .. } = self;
         let Self { clocks, quota, keep_history, checkpoint_bytes, sweep_per_turn, .. } = self;
         let protocol = self.protocol.name();
         let weights: Vec<u32> = self.voters.votes().iter().map(|(_, weight)| *weight).collect();
         writeln!(
             f,
-            "  {theme:?}: {nodes} nodes running {protocol}, faults for {chaos:.1?}, then recovery"
+            "  {theme:?}: {nodes} nodes running {protocol}, faults for {fault_time:.1?}, then recovery"
         )?;
         if !self.voters.is_majority() {
             writeln!(f, "  {}; the votes of {nodes} nodes weigh {:?}", self.voters, weights)?;
@@ -458,18 +458,18 @@ impl fmt::Display for Draw {
         if self.churn > 0 {
             writeln!(f, "  keyspaces of up to {} shards are created and deleted", self.churn)?;
         }
-        let NetDraw { delay_min, delay_max, loss, twice, reorder, corrupt } = self.net;
+        let NetParams { delay_min, delay_max, loss, twice, reorder, corrupt } = self.net;
         writeln!(
             f,
             "  net    delay {delay_min:.1?} to {delay_max:.1?}; of 10000 frames {loss} lost, {twice} duplicated, {reorder} reordered, {corrupt} corrupted"
         )?;
-        if let Some(WireDraw { trip, rate, queue_bytes, late, patience, .. }) = &self.wire {
+        if let Some(TcpParams { trip, rate, queue_bytes, late, timeout, .. }) = &self.tcp {
             writeln!(
                 f,
-                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, send queue of {queue_bytes} bytes, {late} of 10000 frames retransmitted by the kernel, timeout {patience:.1?}"
+                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, send queue of {queue_bytes} bytes, {late} of 10000 frames retransmitted by the kernel, timeout {timeout:.1?}"
             )?;
         }
-        let DiskDraw { min, max, slow, fails, lies } = self.disk;
+        let DiskParams { min, max, slow, fails, lies } = self.disk;
         let honest = if lies { "lying" } else { "honest" };
         writeln!(
             f,
@@ -478,26 +478,36 @@ impl fmt::Display for Draw {
         if let Some((node, sync)) = self.slower {
             writeln!(f, "         that of {} takes {sync:.1?}", crate::record::name(node))?;
         }
-        let CallerDraw { callers, watchers, keys, large, think, patience, .. } = self.callers;
-        let CallerDraw { holders, numbered, compactions, .. } = self.callers;
+        let LoadParams { clients, watchers, keys, large, think_time, timeout, .. } = self.load;
+        let LoadParams { holders, numbered, compactions, .. } = self.load;
         writeln!(
             f,
-            "  load   {callers} clients and {watchers} watchers on {keys} keys, {large} of 10000 values large, pause {think:.1?}, timeout {patience:.1?}"
+            "  load   {clients} clients and {watchers} watchers on {keys} keys, {large} of 10000 values large, pause {think_time:.1?}, timeout {timeout:.1?}"
         )?;
         writeln!(
             f,
             "         {holders} hold leases; of 10000 clients {numbered} number their writes, of 10000 writes {compactions} compact"
         )?;
-        let FaultDraw { rot, rot_both, harm, losses, operator, .. } = self.faults;
+        let FaultParams { corruption, double_corruption, log_corruption, losses, operator, .. } =
+            self.faults;
         writeln!(
             f,
-            "  disks  of 10000 nodes that are down {rot} find a damaged checkpoint, {rot_both} two of them, {harm} a damaged log, of 10000 faults {losses} lose a disk; checkpoints every {checkpoint_bytes} bytes, sweeps of {sweep_per_turn}; an admin request every {operator:.1?}"
+            "  disks  of 10000 nodes that are down {corruption} find a damaged checkpoint, {double_corruption} two of them, {log_corruption} a damaged log, of 10000 faults {losses} lose a disk; checkpoints every {checkpoint_bytes} bytes, sweeps of {sweep_per_turn}; an admin request every {operator:.1?}"
         )?;
-        let FaultDraw { every, down, cut, pause, power, majority_crashes, .. } = self.faults;
-        let FaultDraw { storms, fills, coups, notice, sick, jumps, misreads, .. } = self.faults;
+        let FaultParams { every, down, cut, pause, power, majority_crashes, .. } = self.faults;
+        let FaultParams {
+            total_partitions,
+            fills,
+            new_leader_isolations,
+            notice,
+            disk_fault,
+            jumps,
+            misreads,
+            ..
+        } = self.faults;
         write!(
             f,
-            "  fault  every {every:.1?}, down {down:.1?}, cut {cut:.1?}, pause {pause:.1?}; of 10000 crashes {power} cut the power, {majority_crashes} may hit a majority, {notice} are noticed; of 10000 faults {storms} isolate all nodes, {fills} fill a disk, {sick} make one slow or hang, {jumps} a clock jump; of 10000 starts {misreads} fail to read; of 10000 new leaders {coups} are isolated"
+            "  fault  every {every:.1?}, down {down:.1?}, cut {cut:.1?}, pause {pause:.1?}; of 10000 crashes {power} cut the power, {majority_crashes} may hit a majority, {notice} are noticed; of 10000 faults {total_partitions} isolate all nodes, {fills} fill a disk, {disk_fault} make one slow or hang, {jumps} a clock jump; of 10000 starts {misreads} fail to read; of 10000 new leaders {new_leader_isolations} are isolated"
         )
     }
 }

@@ -18,7 +18,7 @@ impl ProgressDeadlines {
 
 /// The parameters of simulated TCP connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WireDraw {
+pub struct TcpParams {
     /// The longest round trip: each pair of nodes has one between half of this and all.
     pub trip: Duration,
     /// Bytes that a link carries in a second, in each direction.
@@ -28,7 +28,7 @@ pub struct WireDraw {
     /// Frames of which a part is sent again by the kernel, and comes later.
     pub late: u64,
     /// How long a connection goes on though nothing that is sent is acknowledged.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// The unit of retransmission and redial delays: an election timeout.
     pub unit: Duration,
 }

@@ -1,6 +1,6 @@
 //! Draws flexible and weighted quorums.
 
-use super::{Draw, one_of};
+use super::{Params, one_of};
 use base::NodeId;
 use base::prng::Prng;
 use consensus::quorum::Voters;
@@ -10,7 +10,7 @@ const THREE: &[(u32, u32, u32)] = &[(2, 2, 1), (1, 3, 1), (2, 3, 2)];
 const FIVE: &[(u32, u32, u32)] = &[(3, 3, 1), (4, 2, 1), (2, 4, 1), (4, 3, 2), (3, 4, 2)];
 const SEVEN: &[(u32, u32, u32)] = &[(4, 4, 1), (5, 3, 1), (3, 5, 1), (6, 3, 2)];
 
-impl Draw {
+impl Params {
     /// Gives each node one vote, with majority quorums.
     pub(crate) fn count_equally(&mut self) {
         self.voters = Voters::majority((0..self.nodes).map(voter));

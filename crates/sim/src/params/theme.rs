@@ -1,10 +1,10 @@
 //! Adapts the drawn parameters to a theme.
 
-use super::{Draw, Theme, ms, one_of, some};
+use super::{Params, Theme, ms, one_of, some};
 use base::prng::Prng;
 use core::time::Duration;
 
-impl Draw {
+impl Params {
     /// Applies the theme and removes useless parameter combinations.
     pub(super) fn shape(&mut self, prng: &mut Prng) {
         match self.theme {
@@ -36,19 +36,19 @@ impl Draw {
     /// Draws corruption rates from a separate random stream.
     fn draw_corruption(&mut self, prng: &Prng) {
         let mut prng = prng.clone().fork().fork().fork();
-        self.faults.harm = one_of(&mut prng, &[0, 1_000, 3_000]);
-        self.faults.rot_both = one_of(&mut prng, &[0, 0, 0, 300]);
+        self.faults.log_corruption = one_of(&mut prng, &[0, 1_000, 3_000]);
+        self.faults.double_corruption = one_of(&mut prng, &[0, 0, 0, 300]);
     }
 
     /// Avoids useless or slow combinations: clock jumps where time matters, many nodes with few clients, and a
     /// checkpoint after every large value.
     fn keep_in_proportion(&mut self) {
-        self.callers.callers += 2 * self.nodes.saturating_sub(3);
-        if self.callers.holders > 0 || self.keep_history.is_some() {
+        self.load.clients += 2 * self.nodes.saturating_sub(3);
+        if self.load.holders > 0 || self.keep_history.is_some() {
             // Nothing is promised of time when clocks jump.
             self.faults.jumps = 0;
         }
-        if self.callers.large > 0 {
+        if self.load.large > 0 {
             self.checkpoint_bytes = self.checkpoint_bytes.max(4 << 20);
         }
     }
@@ -67,18 +67,19 @@ impl Draw {
             // Leave space for the writes that arrive while a compaction goes through the log.
             self.quota = Some(prng.between(160_000, 320_000));
             self.keep_history = Some(Duration::from_secs(3_600));
-            (self.callers.callers, self.callers.think) = (6, prng.span(ms(2), ms(10)));
-            (self.callers.compactions, self.callers.large, self.callers.holders) = (0, 0, 0);
+            (self.load.clients, self.load.think_time) = (6, prng.span(ms(2), ms(10)));
+            (self.load.compactions, self.load.large, self.load.holders) = (0, 0, 0);
         }
     }
 
     /// Three nodes with true clocks, of which one after the other is cut off.
     fn stress_leases(&mut self, prng: &mut Prng) {
         (self.nodes, self.clocks, self.quota) = (3, 0, None);
-        (self.net.loss, self.callers.large) = (0, 0);
-        (self.callers.callers, self.callers.holders) = (8, 12);
+        (self.net.loss, self.load.large) = (0, 0);
+        (self.load.clients, self.load.holders) = (8, 12);
         self.faults.every = self.election * some(prng.between(2, 6));
-        (self.faults.storms, self.faults.coups, self.faults.isolated) = (0, 0, 9_000);
+        (self.faults.total_partitions, self.faults.new_leader_isolations, self.faults.isolated) =
+            (0, 0, 9_000);
         (self.faults.cut, self.faults.jumps) = (self.election * 5, 0);
     }
 
@@ -86,8 +87,9 @@ impl Draw {
     fn prepare_for_shards(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 4, 5]);
         (self.quota, self.keep_history) = (None, None);
-        (self.callers.callers, self.callers.large, self.callers.holders) = (4, 0, 0);
-        (self.faults.rot, self.faults.rot_both, self.faults.harm) = (0, 0, 0);
+        (self.load.clients, self.load.large, self.load.holders) = (4, 0, 0);
+        (self.faults.corruption, self.faults.double_corruption, self.faults.log_corruption) =
+            (0, 0, 0);
         (self.faults.losses, self.faults.fills, self.faults.jumps) = (0, 0, 0);
         // A separate random stream leaves the other parameters unchanged.
         let mut beside = prng.clone().fork();
@@ -97,19 +99,19 @@ impl Draw {
         if self.theme == Theme::Users && self.nodes == 3 && self.faults.members.is_zero() {
             // Every node holds every shard, so one may forget the users with its disk or its log.
             self.faults.losses = one_of(&mut beside, &[0, 1_000]);
-            self.faults.harm = one_of(&mut beside, &[0, 3_000]);
+            self.faults.log_corruption = one_of(&mut beside, &[0, 3_000]);
         }
         // Nodes notice either all connection changes or none.
         self.faults.notice = one_of(prng, &[0, 10_000]);
         // Another separate random stream.
         let mut beside = prng.clone().fork().fork();
         if self.theme == Theme::Shards && beside.chance(1, 3) {
-            self.make_and_delete(one_of(&mut beside, &[2, 8, 24]));
+            self.enable_churn(one_of(&mut beside, &[2, 8, 24]));
         }
     }
 
     /// Enables keyspace churn. Segments are small, because a log forgets deleted groups when it drops a segment.
-    pub(crate) const fn make_and_delete(&mut self, shards_max: u64) {
+    pub(crate) const fn enable_churn(&mut self, shards_max: u64) {
         self.churn = shards_max;
         (self.segment_bytes, self.checkpoint_bytes) = (16 << 10, 16 << 10);
     }
@@ -118,15 +120,15 @@ impl Draw {
     fn stress_checkpoints(&mut self, prng: &mut Prng) {
         self.nodes = 3;
         self.checkpoint_bytes = 4 << 10;
-        (self.disk.fails, self.net.loss, self.callers.large) = (0, 0, 0);
-        self.callers.think = prng.span(ms(2), ms(10));
-        (self.callers.callers, self.callers.watchers) = (8, 2);
+        (self.disk.fails, self.net.loss, self.load.large) = (0, 0, 0);
+        self.load.think_time = prng.span(ms(2), ms(10));
+        (self.load.clients, self.load.watchers) = (8, 2);
         self.faults.every = self.election * some(prng.between(2, 6));
         self.faults.down = self.election * some(prng.between(4, 12));
-        self.faults.rot = one_of(prng, &[0, 3_000, 10_000]);
+        self.faults.corruption = one_of(prng, &[0, 3_000, 10_000]);
         self.faults.losses = one_of(prng, &[0, 2_000, 5_000]);
-        self.faults.floods = one_of(prng, &[0, 5_000, 10_000]);
-        if self.faults.floods > 0 {
+        self.faults.write_bursts = one_of(prng, &[0, 5_000, 10_000]);
+        if self.faults.write_bursts > 0 {
             (self.faults.isolated, self.faults.cut) = (5_000, self.election * 8);
         }
     }
@@ -137,11 +139,11 @@ impl Draw {
         (self.clocks, self.disk.fails) = (0, 0);
         (self.quota, self.keep_history) = (None, None);
         self.net.loss = 0;
-        (self.callers.holders, self.callers.numbered, self.callers.compactions) = (0, 0, 0);
-        self.callers.large = one_of(prng, &[0, 300]);
+        (self.load.holders, self.load.numbered, self.load.compactions) = (0, 0, 0);
+        self.load.large = one_of(prng, &[0, 300]);
         self.faults.every = self.election * some(prng.between(3, 6));
-        self.faults.storms = 8_000;
-        self.faults.coups = one_of(prng, &[0, 2_000, 8_000]);
+        self.faults.total_partitions = 8_000;
+        self.faults.new_leader_isolations = one_of(prng, &[0, 2_000, 8_000]);
         self.faults.figure8 = one_of(prng, &[0, 5_000]);
         self.faults.cut = self.election * 4;
     }

@@ -4,7 +4,7 @@
 //! state machine safety (Raft, figure 3).
 
 use crate::record::Violation;
-use crate::record::history::At;
+use crate::record::history::Timestamp;
 use crate::record::name;
 use base::Index;
 use consensus::entry::Entry;
@@ -15,7 +15,7 @@ pub struct AppliedEntry {
     /// The entry.
     pub entry: Entry,
     /// When any node had applied it.
-    pub at: At,
+    pub at: Timestamp,
 }
 
 /// All entries that any node has applied, in order.
@@ -26,7 +26,7 @@ pub struct AppliedLog {
 
 impl AppliedLog {
     /// Records that `node` applied `entry`. A conflicting entry or a gap is a violation.
-    pub fn record(&mut self, node: usize, entry: &Entry, at: At) -> Option<Violation> {
+    pub fn record(&mut self, node: usize, entry: &Entry, at: Timestamp) -> Option<Violation> {
         let place = usize::try_from(entry.index.prev().0).unwrap_or(usize::MAX);
         match self.lines.get(place) {
             Some(line) if line.entry == *entry => None,
@@ -77,7 +77,7 @@ mod tests {
     fn what_was_applied_stays() {
         let mut applied_log = AppliedLog::default();
         let mut record =
-            |node, index, body| applied_log.record(node, &entry(index, body), At::default());
+            |node, index, body| applied_log.record(node, &entry(index, body), Timestamp::default());
         assert_eq!(record(0, 1, "a"), None);
         assert_eq!(record(0, 2, "b"), None);
         assert_eq!(record(1, 1, "a"), None);

@@ -4,10 +4,10 @@ use core::fmt;
 use core::ops::AddAssign;
 
 /// The minimum number of requests per swarm run. A shorter run tests too little.
-pub const OPERATIONS_LEAST: u64 = 1_000;
+pub const OPERATIONS_MIN: u64 = 1_000;
 
 /// The minimum number of faults per swarm run.
-pub const FAULTS_LEAST: u64 = 10;
+pub const FAULTS_MIN: u64 = 10;
 
 macro_rules! counts {
     ($($(#[$doc:meta])* $name:ident $label:literal,)+) => {
@@ -67,7 +67,7 @@ counts! {
     /// Disk operations.
     disk_ops "disk operations",
     /// Background jobs: checkpoints, chunks, log files.
-    works "jobs",
+    jobs "jobs",
     /// Crashes that left the page cache.
     kills "kills",
     /// Crashes that lost the page cache.
@@ -77,7 +77,7 @@ counts! {
     /// Crashes in the middle of a disk operation.
     in_sync "crashes in a sync",
     /// Crashes between writing a checkpoint and recording it in the log.
-    in_flip "crashes at a checkpoint",
+    in_checkpoint_switch "crashes at a checkpoint",
     /// Crashes while a node read its log back.
     in_recovery "crashes in recovery",
     /// Crashes of all nodes at once.
@@ -103,9 +103,9 @@ counts! {
     /// Disks that were lost.
     losses "lost disks",
     /// Corrupted checkpoints.
-    rots "corrupted checkpoints",
+    corrupted_checkpoints "corrupted checkpoints",
     /// Corrupted logs.
-    harms "corrupted log records",
+    corrupted_logs "corrupted log records",
     /// Logs that lost their durable end.
     lost_ends "logs that lost their end",
     /// Disks that went back to an older copy.
@@ -127,9 +127,9 @@ counts! {
     /// Nodes cut off for a while.
     isolations "isolations",
     /// New leaders that were cut off at once.
-    coups "new leaders isolated",
+    new_leader_isolations "new leaders isolated",
     /// Times at which all nodes were isolated.
-    storms "total partitions",
+    total_partitions "total partitions",
     /// Links cut in one direction for a while.
     cuts "one-way cuts",
     /// Times at which some links of some nodes were cut.
@@ -192,14 +192,14 @@ impl Counts {
             + self.hung_disks
             + self.jumps
             + self.losses
-            + self.rots
-            + self.harms
+            + self.corrupted_checkpoints
+            + self.corrupted_logs
             + self.lost_ends
             + self.rollbacks
             + self.pauses
             + self.fills
             + self.isolations
-            + self.storms
+            + self.total_partitions
             + self.cuts
             + self.partitions
             + self.flaps
@@ -210,7 +210,7 @@ impl Counts {
     /// Whether this is enough to prove something.
     #[must_use]
     pub const fn are_enough(&self) -> bool {
-        self.operations() >= OPERATIONS_LEAST && self.faults() >= FAULTS_LEAST
+        self.operations() >= OPERATIONS_MIN && self.faults() >= FAULTS_MIN
     }
 }
 

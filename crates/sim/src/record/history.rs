@@ -1,19 +1,14 @@
 //! Records client requests, responses and watch events for the checkers.
 
+use super::name;
 use base::{Revision, Time};
 use core::fmt;
 use kv::command::{Change, Command, KeyRange, Query};
 use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
 
-/// A node's display name, numbered from 1.
-#[must_use]
-pub fn name(node: usize) -> String {
-    format!("n{}", node + 1)
-}
-
 /// A totally ordered timestamp: simultaneous events are ordered by execution.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct At {
+pub struct Timestamp {
     /// The time.
     pub time: Time,
     /// How many things happened before, in the whole run.
@@ -21,13 +16,13 @@ pub struct At {
 }
 
 /// The client id and sequence number of a write, if its client numbers writes.
-pub type Number = Option<(u64, u64)>;
+pub type SequenceNumber = Option<(u64, u64)>;
 
 /// A client operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum What {
+pub enum Operation {
     /// A write.
-    Write(Command, Number),
+    Write(Command, SequenceNumber),
     /// A read.
     Read(Query, Level),
     /// A lease renewal or TTL query.
@@ -38,7 +33,7 @@ pub enum What {
     Alarms,
 }
 
-impl fmt::Display for What {
+impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Write(command, number) => {
@@ -121,24 +116,27 @@ pub struct Op {
     /// The node's process number, if that process does not know what earlier ones served.
     pub process: Option<u64>,
     /// What was asked.
-    pub what: What,
+    pub what: Operation,
     /// When it was asked.
-    pub invoke: At,
+    pub invoke: Timestamp,
     /// When the caller knew its outcome; an unknown one stays open for ever.
-    pub complete: Option<At>,
+    pub complete: Option<Timestamp>,
     /// How much of the log was applied somewhere at that moment.
-    pub top: usize,
+    pub applied_then: usize,
     /// What came of it.
     pub outcome: Outcome,
 }
 
 impl fmt::Debug for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { client, node, process, what, invoke, complete, top, outcome } = self;
+        let Self { client, node, process, what, invoke, complete, applied_then, outcome } = self;
         let mut out = f.debug_struct("Op");
         out.field("client", client).field("node", &format_args!("{}", name(*node)));
         out.field("life", process).field("what", what).field("invoke", invoke);
-        out.field("complete", complete).field("top", top).field("outcome", outcome).finish()
+        out.field("complete", complete)
+            .field("top", applied_then)
+            .field("outcome", outcome)
+            .finish()
     }
 }
 
@@ -147,14 +145,14 @@ impl Op {
     #[must_use]
     pub fn compacted(&self) -> bool {
         let Outcome::Ok(Response::Service(Answer::Kv(reply))) = &self.outcome else { return false };
-        matches!(self.what, What::Write(Command::Compact(_), _)) && reply.result.is_ok()
+        matches!(self.what, Operation::Write(Command::Compact(_), _)) && reply.result.is_ok()
     }
 }
 
 impl Op {
     /// The completion time and response, if the request succeeded.
     #[must_use]
-    pub const fn answered(&self) -> Option<(At, &Response)> {
+    pub const fn answered(&self) -> Option<(Timestamp, &Response)> {
         match (&self.outcome, self.complete) {
             (Outcome::Ok(answer), Some(at)) => Some((at, answer)),
             _ => None,

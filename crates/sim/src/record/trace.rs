@@ -76,9 +76,9 @@ mod tests {
     #[test]
     fn the_hash_is_of_the_numbers_and_their_order() {
         let tell = |numbers: &[u64]| {
-            let mut story = Trace::new(false);
-            numbers.iter().for_each(|it| story.add(Time(1), &[*it], String::new));
-            story.hash()
+            let mut trace = Trace::new(false);
+            numbers.iter().for_each(|it| trace.add(Time(1), &[*it], String::new));
+            trace.hash()
         };
         assert_eq!(tell(&[1, 2]), tell(&[1, 2]));
         assert_ne!(tell(&[1, 2]), tell(&[2, 1]));

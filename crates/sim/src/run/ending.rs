@@ -5,15 +5,15 @@ use crate::check::etcd::evidence::Evidence;
 use crate::check::etcd::lease;
 use crate::check::etcd::lease::ExpiryBounds;
 use crate::check::etcd::linear::Housekeeping;
-use crate::check::live::{self, Healed, RecoveryTimes};
 use crate::check::etcd::replay::Replay;
-use crate::workload::churn;
-use crate::workload::churn::Churn;
-use crate::workload::etcd::client_model::TTL_S_MAX;
-use crate::params::Draw;
+use crate::check::live::{self, NodeRecovery, RecoveryTimes};
+use crate::params::Params;
 use crate::record::history::Outcome;
+use crate::workload::churn;
+use crate::workload::churn::ChurnWorkload;
+use crate::workload::etcd::client_model::TTL_S_MAX;
 use crate::workload::members;
-use crate::workload::permissions as rights;
+use crate::workload::permissions;
 use crate::workload::shards;
 use crate::workload::shards::ShardWorkload;
 use crate::world::Timer;
@@ -43,9 +43,9 @@ impl Simulation {
     /// Completes a member replacement in progress, so that each machine has a member.
     pub(super) fn finish_member_change(&mut self, election: Duration) {
         let end = self.world.now() + election * members::ELECTIONS_MAX;
-        while self.world.found.is_empty() && !self.members.is_idle() {
+        while self.world.violations.is_empty() && !self.members.is_idle() {
             if self.step(end).is_none() {
-                return self.world.found.extend(self.members.late(&self.world));
+                return self.world.violations.extend(self.members.late(&self.world));
             }
         }
     }
@@ -54,7 +54,7 @@ impl Simulation {
     /// deadline includes transfer time.
     pub(super) fn await_convergence(&mut self, election: Duration) {
         let healed = self.world.now();
-        let limit = election * live::CALM_ELECTIONS_MAX + self.world.transfer_time();
+        let limit = election * live::CONVERGENCE_ELECTIONS_MAX + self.world.transfer_time();
         let level = |simulation: &Self| {
             if !simulation.all_caught_up() {
                 return false;
@@ -68,7 +68,7 @@ impl Simulation {
             if self.step(healed + limit).is_none() {
                 let states: Vec<_> =
                     (0..self.world.size()).map(|it| self.world.states(it)).collect();
-                return self.world.found.extend(live::uneven(&states, limit));
+                return self.world.violations.extend(live::uneven(&states, limit));
             }
         }
         self.progress.level =
@@ -93,7 +93,7 @@ impl Simulation {
             }
             if wrote && live::done(&self.healed(&probes)) && self.callers.idle() {
                 self.progress.all = Some(waited);
-                self.world.found.extend(self.progress.late(transfer));
+                self.world.violations.extend(self.progress.late(transfer));
                 self.quiet = now;
                 return;
             }
@@ -111,8 +111,8 @@ impl Simulation {
             }
         }
         let found = live::check(&self.healed(&probes), limit);
-        self.world.found.extend(found);
-        self.world.found.extend(self.progress.late(transfer));
+        self.world.violations.extend(found);
+        self.world.violations.extend(self.progress.late(transfer));
     }
 
     /// Requires every node to serve all sharded keys, and all shard moves to finish.
@@ -120,29 +120,29 @@ impl Simulation {
         let Self { world, shards: Some(shards), .. } = self else { return };
         shards.finish(world);
         let end = world.now() + election * shards::ELECTIONS_MAX;
-        while self.world.found.is_empty() && !self.shards.iter().all(ShardWorkload::is_done) {
+        while self.world.violations.is_empty() && !self.shards.iter().all(ShardWorkload::is_done) {
             if self.step(end).is_none() {
                 break;
             }
         }
         let late = self.shards.as_ref().and_then(|shards| shards.late(&self.world));
-        self.world.found.extend(late);
+        self.world.violations.extend(late);
     }
 
     /// Keyspaces that came and went leave nothing behind: neither on the disks of nodes that were down
     /// meanwhile, nor in the logs, which drop their files as others are written.
     pub(super) fn check_deleted(&mut self, election: Duration) {
         let Self { world, churn: Some(churn), .. } = self else { return };
-        if !world.found.is_empty() {
+        if !world.violations.is_empty() {
             return;
         }
         churn.finish(world);
         let end = world.now() + election * churn::ELECTIONS_MAX;
         let mut asked = None;
-        while self.world.found.is_empty() && !self.churn.iter().all(Churn::is_done) {
+        while self.world.violations.is_empty() && !self.churn.iter().all(ChurnWorkload::is_done) {
             let Self { world, callers, churn, history, .. } = self;
             let idle = asked.is_none_or(|id| !callers.waits(id));
-            if idle && churn.iter().any(Churn::wants_writes) {
+            if idle && churn.iter().any(ChurnWorkload::wants_writes) {
                 asked = world.up().first().and_then(|node| callers.fill_log(*node, world, history));
             }
             if self.step(end).is_none() {
@@ -150,18 +150,20 @@ impl Simulation {
             }
         }
         let late = self.churn.as_ref().and_then(|churn| churn.late(&self.world));
-        self.world.found.extend(late);
+        self.world.violations.extend(late);
     }
 
     /// Requires every node to serve the user whose permissions changed.
     pub(super) fn check_user_access(&mut self, election: Duration) {
         let Self { world, rights: Some(rights), .. } = self else { return };
-        if !world.found.is_empty() {
+        if !world.violations.is_empty() {
             return;
         }
         rights.finish(world);
-        let end = world.now() + election * rights::ELECTIONS_MAX;
-        while self.world.found.is_empty() && !self.rights.iter().all(|it| it.is_done(&self.world)) {
+        let end = world.now() + election * permissions::ELECTIONS_MAX;
+        while self.world.violations.is_empty()
+            && !self.rights.iter().all(|it| it.is_done(&self.world))
+        {
             if self.step(end).is_none() {
                 break;
             }
@@ -170,7 +172,7 @@ impl Simulation {
             rights.stop();
             rights.late(&self.world)
         });
-        self.world.found.extend(late);
+        self.world.violations.extend(late);
     }
 
     /// Every node that has acknowledged nothing yet is asked, again and again.
@@ -184,10 +186,10 @@ impl Simulation {
         }
     }
 
-    fn healed(&self, probes: &[WriteProbe]) -> Vec<Healed> {
-        let healed = |(node, probe): (usize, &WriteProbe)| Healed {
+    fn healed(&self, probes: &[WriteProbe]) -> Vec<NodeRecovery> {
+        let healed = |(node, probe): (usize, &WriteProbe)| NodeRecovery {
             wrote: probe.wrote,
-            whole: self.world.is_whole(node),
+            whole: self.world.is_repaired(node),
             states: self.world.states(node),
         };
         probes.iter().enumerate().map(healed).collect()
@@ -195,14 +197,14 @@ impl Simulation {
 
     /// Waits for all leases to expire. A new leader resets their TTLs, and a stalled connection can cause an election
     /// even after healing.
-    pub(super) fn await_lease_expiry(&mut self, draw: &Draw) {
-        if draw.callers.holders == 0 {
+    pub(super) fn await_lease_expiry(&mut self, params: &Params) {
+        if params.load.holders == 0 {
             return;
         }
-        let longest = lease::least(TTL_S_MAX, 1_000 - draw.clocks);
+        let longest = lease::least(TTL_S_MAX, 1_000 - params.clocks);
         let mut quiet = self.world.now();
         for _ in 0..NEW_LEADERS_MAX {
-            let end = quiet + longest + draw.election_budget() * (live::ELECTIONS_MAX / 2);
+            let end = quiet + longest + params.election_budget() * (live::ELECTIONS_MAX / 2);
             while self.step(end).is_some() {}
             if self.world.led() <= quiet {
                 return;
@@ -218,11 +220,11 @@ impl Simulation {
     }
 
     /// Watches the retained history on every node, replays the log and runs the checkers.
-    pub(super) fn judge(&mut self, draw: &Draw) {
+    pub(super) fn check_all(&mut self, params: &Params) {
         // A node rejects watches until it has confirmed the users' permissions.
-        let end = self.world.now() + draw.election_budget() * live::ELECTIONS_MAX;
-        while draw.has_users()
-            && !self.world.knows_rights(draw.election)
+        let end = self.world.now() + params.election_budget() * live::ELECTIONS_MAX;
+        while params.has_users()
+            && !self.world.knows_rights(params.election)
             && self.step(end).is_some()
         {}
         let Self { world, watchers, history, .. } = self;
@@ -232,30 +234,33 @@ impl Simulation {
         let mut whole: Vec<usize> =
             (0..world.size()).map(|node| watchers.watch_all(node, from, world, history)).collect();
         let settled = watchers.settle(world);
-        let end = self.world.now() + draw.election * 2;
+        let end = self.world.now() + params.election * 2;
         while self.step(end).is_some() {}
         // What a node itself proposed just now is on its way to the others.
-        let end = end + draw.election_budget() * live::ELECTIONS_MAX;
+        let end = end + params.election_budget() * live::ELECTIONS_MAX;
         while !self.all_caught_up() && self.step(end).is_some() {}
         whole.extend(self.watchers.still_open(&settled));
         let world = &mut self.world;
         let evidence = Evidence {
-            held: (0..world.size()).map(|node| world.applied_by(node)).collect(),
-            lines: world.take_applied_log(),
+            applied_indexes: (0..world.size()).map(|node| world.applied_by(node)).collect(),
+            log: world.take_applied_log(),
             history: core::mem::take(&mut self.history),
-            whole,
-            rules: Housekeeping { quota: draw.is_short(), keeps: draw.keep_history.is_some() },
-            fast: if world.counts.jumps > 0 { ANY_RATE } else { 1_000 + draw.clocks },
-            late: ExpiryBounds {
+            complete_watches: whole,
+            housekeeping: Housekeeping {
+                quota: params.may_exceed_quota(),
+                keeps: params.keep_history.is_some(),
+            },
+            clock_rate_max: if world.counts.jumps > 0 { ANY_RATE } else { 1_000 + params.clocks },
+            expiry: ExpiryBounds {
                 quiet: self.quiet.max(world.led()),
-                strays: world.strays(),
-                slow: 1_000 - draw.clocks,
-                slack: draw.election_budget() * lease::LATE_ELECTIONS_MAX,
+                late_arrivals: world.late_arrivals(),
+                slow: 1_000 - params.clocks,
+                slack: params.election_budget() * lease::LATE_ELECTIONS_MAX,
                 failover: self.failover,
             },
-            filled: world.counts.fills > 0,
+            disk_was_full: world.counts.fills > 0,
         };
-        world.found.extend(evidence.judge());
+        world.violations.extend(evidence.check_all());
         self.evidence = Some(evidence);
     }
 }

@@ -1,37 +1,37 @@
-//! Runs one seed: injects faults, heals them, requires recovery, then runs the checkers.
+//! Runs one seed: injects faults, heals them, requires recovery, then runs the checkers. Uses all folders but `swarm`.
 
 mod ending;
 pub mod report;
 pub mod shrink;
 
-use crate::workload::etcd::clients::SimClients;
-use crate::faults::random::Chaos;
-use crate::record::Violation;
 use crate::check::etcd::evidence::Evidence;
 use crate::check::live::RecoveryTimes;
-use crate::check::progress::Monitor;
-use crate::workload::churn::Churn;
-use crate::record::counts::OPERATIONS_LEAST;
-use crate::params::{Draw, Network, ProtocolKind, Theme};
+use crate::check::progress::ProgressChecker;
+use crate::faults::random::RandomFaults;
+use crate::faults::scenario::Scenario;
+use crate::faults::scenario_runner::ScenarioRunner;
+use crate::params::{Network, Params, ProtocolKind, Theme};
+use crate::record::Violation;
+use crate::record::counts::OPERATIONS_MIN;
 use crate::record::history::{History, Op};
+use crate::run::report::{Marks, Report, VERSION};
+use crate::workload::churn::ChurnWorkload;
+use crate::workload::etcd::clients::SimClients;
+use crate::workload::etcd::settle::StabilityCheck;
+use crate::workload::etcd::watchers::Watchers;
 use crate::workload::members::MembershipWorkload;
 use crate::workload::operator::Operator;
-use crate::run::report::{Marks, Report, VERSION};
-use crate::workload::permissions::RightsWorkload;
-use crate::faults::scenario_runner::ScenarioRunner;
-use crate::faults::scenario::Scenario;
-use crate::world::script::{ScriptAction, Step};
-use crate::workload::etcd::settle::Settle;
+use crate::workload::permissions::PermissionWorkload;
 use crate::workload::shards::ShardWorkload;
-use crate::workload::etcd::watchers::Watchers;
-use crate::world::{Keep, Observed, Timer, World};
+use crate::world::script::{ScriptAction, Step};
+use crate::world::{Capture, Observed, Timer, World};
 use base::prng::Prng;
 use base::{RequestId, Time};
 use core::time::Duration;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The writes in a burst at an isolated leader: more than the other nodes commit meanwhile.
-const FLOOD: usize = 80;
+const BURST_WRITES: usize = 80;
 /// How much longer than was drawn a world goes on that has not done enough.
 const LONGER_MAX: Duration = Duration::from_secs(600);
 
@@ -52,7 +52,7 @@ pub struct Options {
     /// A deliberate bug of the world: its disks say "synced" too early.
     pub lying_disk: bool,
     /// Corruption that exceeds the guarantees: a node loses both checkpoints.
-    pub rotten_disk: bool,
+    pub excess_corruption: bool,
     /// The network model; `None` lets the seed choose, or selects the lossy network for a scenario.
     pub network: Option<Network>,
     /// Nodes of the cluster; `None` lets the seed choose.
@@ -62,7 +62,7 @@ pub struct Options {
     /// A hand-written fault schedule that replaces the random faults.
     pub scenario: Option<Scenario>,
     /// What is kept beside the counts.
-    pub keep: Keep,
+    pub keep: Capture,
 }
 
 impl Options {
@@ -92,27 +92,27 @@ impl Options {
 
     /// Draws the parameters and applies these options as overrides.
     #[must_use]
-    pub fn draw(&self, prng: &mut Prng) -> Draw {
+    pub fn params(&self, prng: &mut Prng) -> Params {
         let theme = self.scenario.as_ref().and_then(|it| it.theme).or(self.theme);
-        let mut draw = Draw::new(prng, theme, self.lying_disk);
-        draw.protocol = self.protocol;
-        if self.rotten_disk {
-            draw.faults.rotten = true;
-            draw.faults.rot_both = 3_000;
-            draw.faults.harm = 5_000;
+        let mut params = Params::new(prng, theme, self.lying_disk);
+        params.protocol = self.protocol;
+        if self.excess_corruption {
+            params.faults.excess_corruption = true;
+            params.faults.double_corruption = 3_000;
+            params.faults.log_corruption = 5_000;
         }
         if let Some(scenario) = &self.scenario {
-            scenario.set(&mut draw);
+            scenario.set(&mut params);
         }
         let usual = self.scenario.as_ref().map(|_| Network::Lossy);
-        draw.connect(self.network.or(usual), prng);
-        draw.nodes = self.nodes.unwrap_or(draw.nodes);
-        draw.count_equally();
-        if self.flexible && draw.protocol.takes_any_quorums() {
-            draw.count_flexibly(prng);
+        params.connect(self.network.or(usual), prng);
+        params.nodes = self.nodes.unwrap_or(params.nodes);
+        params.count_equally();
+        if self.flexible && params.protocol.takes_any_quorums() {
+            params.count_flexibly(prng);
         }
-        draw.chaos = self.time.unwrap_or(draw.chaos);
-        draw
+        params.fault_time = self.time.unwrap_or(params.fault_time);
+        params
     }
 }
 
@@ -121,20 +121,20 @@ impl Options {
 #[must_use]
 pub fn run(options: Options) -> Report {
     let mut prng = Prng::new(options.seed);
-    let draw = options.draw(&mut prng);
+    let params = options.params(&mut prng);
     let again = options.again(options.seed);
     let least = options.time.is_none() && options.scenario.is_none();
     let plan = RunPlan { keep: options.keep, scenario: options.scenario, script: None, least };
-    Report { again, ..play(options.seed, draw, prng, plan) }
+    Report { again, ..play(options.seed, params, prng, plan) }
 }
 
 /// Runs a script with previously drawn parameters. The script replaces the random faults and requests.
 #[must_use]
-pub fn run_script(seed: u64, draw: Draw, keep: Keep, script: Vec<Step>) -> Report {
+pub fn run_script(seed: u64, params: Params, keep: Capture, script: Vec<Step>) -> Report {
     let mut prng = Prng::new(seed);
     // Advance the generator to the state that it had in the original run.
-    drop(Draw::new(&mut prng, Some(draw.theme), draw.disk.lies));
-    play(seed, draw, prng, RunPlan { keep, script: Some(script), ..RunPlan::default() })
+    drop(Params::new(&mut prng, Some(params.theme), params.disk.lies));
+    play(seed, params, prng, RunPlan { keep, script: Some(script), ..RunPlan::default() })
 }
 
 /// The settings of a run that are not drawn.
@@ -142,40 +142,40 @@ pub fn run_script(seed: u64, draw: Draw, keep: Keep, script: Vec<Step>) -> Repor
 struct RunPlan {
     /// Whether it goes on until it has done enough to prove something.
     least: bool,
-    keep: Keep,
+    keep: Capture,
     scenario: Option<Scenario>,
     script: Option<Vec<Step>>,
 }
 
-fn play(seed: u64, mut draw: Draw, prng: Prng, plan: RunPlan) -> Report {
+fn play(seed: u64, mut params: Params, prng: Prng, plan: RunPlan) -> Report {
     let before = Marks::now();
     let keeps_evidence = plan.keep.evidence;
-    let mut simulation = Simulation::new(&draw, prng, plan);
-    let ended = catch_unwind(AssertUnwindSafe(|| simulation.play(&draw)));
+    let mut simulation = Simulation::new(&params, prng, plan);
+    let ended = catch_unwind(AssertUnwindSafe(|| simulation.play(&params)));
     if let Err(panic) = ended {
-        simulation.world.found.push(Violation::new("invariant", words(panic.as_ref())));
+        simulation.world.violations.push(Violation::new("invariant", words(panic.as_ref())));
     }
-    draw.chaos = simulation.lasted;
+    params.fault_time = simulation.lasted;
     let mut counts = simulation.world.counts;
     (counts.elections, counts.states, counts.checkpoints) = simulation.world.agreed();
     let history = simulation.evidence.as_ref().map_or(&simulation.history, |it| &it.history);
     counts.millis =
         u64::try_from(simulation.world.now().since(Time::ZERO).as_millis()).unwrap_or(0);
-    let (trace, steps) = (simulation.world.story.hash(), simulation.world.take_done());
+    let (trace, steps) = (simulation.world.trace.hash(), simulation.world.take_done());
     Report {
         seed,
         again: format!("--seed {VERSION}-{seed}"),
-        draw,
+        params,
         counts,
         marks: Marks::now().since(&before),
         trace,
         steps,
         settled: simulation.settle.and_then(|settle| settle.percent()),
-        recording: simulation.world.recording.into_events(history),
+        timeline: simulation.world.timeline.into_events(history),
         progress: simulation.progress,
         evidence: simulation.evidence.filter(|_| keeps_evidence),
-        story: simulation.world.story.into_lines(),
-        violations: simulation.world.found,
+        trace_lines: simulation.world.trace.into_lines(),
+        violations: simulation.world.violations,
     }
 }
 
@@ -189,21 +189,21 @@ struct Simulation {
     world: World,
     callers: SimClients,
     watchers: Watchers,
-    chaos: Chaos,
+    fault_time: RandomFaults,
     operator: Operator,
     runner: ScenarioRunner,
-    settle: Option<Settle>,
+    settle: Option<StabilityCheck>,
     /// Checks progress during faults.
-    monitor: Option<Monitor>,
+    monitor: Option<ProgressChecker>,
     /// What a new leader may cost a lease that nobody renews, if the scenario demands that.
     failover: Option<Duration>,
     /// The keyspace of several shards, if the world is about one.
     shards: Option<ShardWorkload>,
     members: MembershipWorkload,
     /// Keyspaces that come and go, if there are any.
-    churn: Option<Churn>,
+    churn: Option<ChurnWorkload>,
     /// A user whose rights come and go, if the world is about one.
-    rights: Option<RightsWorkload>,
+    rights: Option<PermissionWorkload>,
     history: History,
     /// What is done instead of what would be drawn.
     script: Option<Vec<Step>>,
@@ -220,34 +220,36 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn new(draw: &Draw, mut prng: Prng, plan: RunPlan) -> Self {
+    fn new(params: &Params, mut prng: Prng, plan: RunPlan) -> Self {
         let mut history = History::default();
-        let mut world = World::new(draw, prng.fork(), plan.keep);
-        let quota = draw.is_short();
-        let callers = SimClients::new(draw.callers.clone(), quota, prng.fork(), &mut world);
-        let watchers = Watchers::new(&draw.callers, prng.fork(), &mut world, &mut history);
-        let mut chaos = Chaos::new(draw.faults.clone(), prng.fork(), &mut world);
+        let mut world = World::new(params, prng.fork(), plan.keep);
+        let quota = params.may_exceed_quota();
+        let callers = SimClients::new(params.load.clone(), quota, prng.fork(), &mut world);
+        let watchers = Watchers::new(&params.load, prng.fork(), &mut world, &mut history);
+        let mut fault_time = RandomFaults::new(params.faults.clone(), prng.fork(), &mut world);
         if plan.scenario.is_some() {
             // A crashed node stays down until the scenario starts it.
-            chaos = Chaos::none(&mut world);
+            fault_time = RandomFaults::none(&mut world);
         }
-        let operator = Operator::new(draw.faults.operator, prng.fork(), &mut world);
+        let operator = Operator::new(params.faults.operator, prng.fork(), &mut world);
         let scenario = plan.scenario.unwrap_or_default();
-        let settle = Settle::new(&scenario, draw.election, &mut world);
-        let failover = scenario.leases.map(|elections| draw.election * elections);
+        let settle = StabilityCheck::new(&scenario, params.election, &mut world);
+        let failover = scenario.leases.map(|elections| params.election * elections);
         let runner = ScenarioRunner::new(scenario, &mut world);
-        let shared = draw.theme == Theme::Shards;
-        let shards = shared.then(|| ShardWorkload::new(draw.election, prng.fork(), &mut world));
-        let every = draw.faults.members;
-        let members = MembershipWorkload::new(every, draw.election, prng.fork(), &mut world);
-        let churn = (draw.churn > 0)
-            .then(|| Churn::new(draw.churn, draw.election, prng.fork(), &mut world));
-        let rights =
-            draw.has_users().then(|| RightsWorkload::new(draw.election, prng.fork(), &mut world));
-        let (script, least, lasted) = (plan.script, plan.least, draw.chaos);
+        let shared = params.theme == Theme::Shards;
+        let shards = shared.then(|| ShardWorkload::new(params.election, prng.fork(), &mut world));
+        let every = params.faults.members;
+        let members = MembershipWorkload::new(every, params.election, prng.fork(), &mut world);
+        let churn = (params.churn > 0)
+            .then(|| ChurnWorkload::new(params.churn, params.election, prng.fork(), &mut world));
+        let rights = params
+            .has_users()
+            .then(|| PermissionWorkload::new(params.election, prng.fork(), &mut world));
+        let (script, least, lasted) = (plan.script, plan.least, params.fault_time);
         let (progress, evidence) = (RecoveryTimes::default(), None);
-        let monitor =
-            draw.is_far().then(|| Monitor::new(draw.protocol_limits(), draw.voters.clone()));
+        let monitor = params
+            .is_far()
+            .then(|| ProgressChecker::new(params.protocol_limits(), params.voters.clone()));
         if monitor.is_some() {
             world.set_timer(SAMPLE_INTERVAL, Timer::SampleProgress);
         }
@@ -255,7 +257,7 @@ impl Simulation {
             world,
             callers,
             watchers,
-            chaos,
+            fault_time,
             operator,
             runner,
             settle,
@@ -280,7 +282,7 @@ impl Simulation {
     /// Disables random faults and requests, and schedules the steps of the script.
     fn follow_script(&mut self) {
         let Some(steps) = &self.script else { return };
-        self.chaos = Chaos::none(&mut self.world);
+        self.fault_time = RandomFaults::none(&mut self.world);
         self.operator.stop();
         self.callers.stop();
         self.callers.number_apart();
@@ -303,36 +305,36 @@ impl Simulation {
         }
     }
 
-    fn play(&mut self, draw: &Draw) {
+    fn play(&mut self, params: &Params) {
         (0..self.world.size()).for_each(|node| self.world.start(node, None));
-        let end = self.run_faults(draw);
+        let end = self.run_faults(params);
         let unsettled = self.settle.as_mut().and_then(|settle| settle.end(end));
-        self.world.found.extend(unsettled);
+        self.world.violations.extend(unsettled);
         self.monitor = None;
-        self.chaos.stop();
+        self.fault_time.stop();
         self.runner.stop();
         self.operator.stop();
         self.callers.stop();
         self.members.stop();
         self.shards.iter_mut().for_each(ShardWorkload::stop);
-        self.churn.iter_mut().for_each(Churn::stop);
-        self.rights.iter_mut().for_each(RightsWorkload::stop);
-        if self.world.found.is_empty() {
+        self.churn.iter_mut().for_each(ChurnWorkload::stop);
+        self.rights.iter_mut().for_each(PermissionWorkload::stop);
+        if self.world.violations.is_empty() {
             self.world.heal();
-            self.finish_member_change(draw.election_budget());
-            self.await_convergence(draw.election_budget());
-            self.recover(draw.election_budget());
-            self.check_shards(draw.election_budget());
-            self.check_deleted(draw.election_budget());
-            self.check_user_access(draw.election_budget());
+            self.finish_member_change(params.election_budget());
+            self.await_convergence(params.election_budget());
+            self.recover(params.election_budget());
+            self.check_shards(params.election_budget());
+            self.check_deleted(params.election_budget());
+            self.check_user_access(params.election_budget());
         }
-        if self.world.found.is_empty() {
-            self.await_lease_expiry(draw);
-            self.judge(draw);
+        if self.world.violations.is_empty() {
+            self.await_lease_expiry(params);
+            self.check_all(params);
         }
         let wasted =
             self.world.retransmission.take().and_then(|retransmission| retransmission.found);
-        self.world.found.extend(wasted);
+        self.world.violations.extend(wasted);
     }
 
     /// Processes one event, if there is one, and passes its responses to the stability check.
@@ -349,11 +351,11 @@ impl Simulation {
 
     /// Injects faults for the drawn duration, extended within a bound until there were enough requests and faults.
     /// Returns the end time.
-    fn run_faults(&mut self, draw: &Draw) -> Time {
+    fn run_faults(&mut self, params: &Params) -> Time {
         let begun = self.world.now();
-        let mut end = begun + draw.chaos;
+        let mut end = begun + params.fault_time;
         let most = end + LONGER_MAX;
-        while self.world.found.is_empty() {
+        while self.world.violations.is_empty() {
             if self.advance(end) {
                 continue;
             }
@@ -363,11 +365,11 @@ impl Simulation {
                 break;
             }
             // Under the progress checker, the cluster needs time to recover between faults.
-            if self.world.counts.operations() >= OPERATIONS_LEAST && self.monitor.is_none() {
+            if self.world.counts.operations() >= OPERATIONS_MIN && self.monitor.is_none() {
                 // Only the fault count is too low, so inject one now.
-                self.chaos.inject_fault(&mut self.world);
+                self.fault_time.inject_fault(&mut self.world);
             }
-            end += draw.election;
+            end += params.election;
         }
         self.lasted = end.since(begun);
         end
@@ -376,47 +378,47 @@ impl Simulation {
     /// Processes one event and returns the completed requests.
     fn step(&mut self, end: Time) -> Option<Vec<(RequestId, usize)>> {
         let timer = self.world.step(end)?;
-        let Self { world, callers, watchers, chaos, operator, runner, .. } = self;
+        let Self { world, callers, watchers, fault_time, operator, runner, .. } = self;
         let Self { settle, shards, members, churn, rights, history, .. } = self;
         match timer {
             Some(Timer::Step(number)) => self.on_step(number),
-            Some(Timer::Settle) => {
+            Some(Timer::StabilityCheck) => {
                 if let Some(settle) = settle {
                     settle.on_timer(callers, world, history);
                 }
             }
-            Some(Timer::RollBack) => chaos.on_roll_back(world),
+            Some(Timer::RollBack) => fault_time.on_roll_back(world),
             Some(Timer::SampleProgress) => {
                 if let Some(monitor) = &mut self.monitor {
-                    world.found.extend(monitor.on_sample(world.now(), &world.sample()));
+                    world.violations.extend(monitor.on_sample(world.now(), &world.sample()));
                     world.set_timer(SAMPLE_INTERVAL, Timer::SampleProgress);
-                    chaos.maybe_inject_fault(world);
+                    fault_time.maybe_inject_fault(world);
                 }
             }
-            Some(Timer::ScenarioStep(number)) => runner.on_scene(number, world, operator),
+            Some(Timer::ScenarioStep(number)) => runner.on_step(number, world, operator),
             Some(Timer::Caller(caller)) => callers.on_timer(caller, world, history),
             Some(Timer::ClientTimeout(id)) => callers.on_timeout(id, world, history),
             Some(Timer::Watcher(watcher)) => watchers.on_timer(watcher, world, history),
-            Some(Timer::Fault) => chaos.on_fault(world),
-            Some(Timer::Restart(node)) => chaos.on_restart(node, world),
+            Some(Timer::Fault) => fault_time.on_fault(world),
+            Some(Timer::Restart(node)) => fault_time.on_restart(node, world),
             Some(Timer::Mend(name)) => world.mend(name),
             Some(Timer::Free(node)) => world.free(node),
-            Some(Timer::CrashInSync(node)) => chaos.crash_in_sync(node, world),
-            Some(Timer::Figure8Turn) => chaos.on_figure8_turn(world),
-            Some(Timer::Figure8End) => chaos.on_figure8_end(world),
-            Some(Timer::Isolate(node)) => chaos.isolate(node, world),
+            Some(Timer::CrashInSync(node)) => fault_time.crash_in_sync(node, world),
+            Some(Timer::Figure8Turn) => fault_time.on_figure8_turn(world),
+            Some(Timer::Figure8End) => fault_time.on_figure8_end(world),
+            Some(Timer::Isolate(node)) => fault_time.isolate(node, world),
             Some(Timer::Operator) => operator.on_timer(world),
-            Some(Timer::Flood(node)) => {
-                for _ in 0..FLOOD {
+            Some(Timer::WriteBurst(node)) => {
+                for _ in 0..BURST_WRITES {
                     callers.send_probe(usize::MAX, node, world, history);
                 }
             }
-            Some(Timer::Loss(node)) => chaos.on_loss(node, world),
+            Some(Timer::Loss(node)) => fault_time.on_loss(node, world),
             Some(Timer::Shards(actor)) => {
                 shards.iter_mut().for_each(|shards| shards.on_timer(actor, world));
             }
             Some(Timer::Members) => members.on_timer(world),
-            Some(Timer::Churn(tenant)) => {
+            Some(Timer::ChurnWorkload(tenant)) => {
                 churn.iter_mut().for_each(|churn| churn.on_timer(tenant, world));
             }
             Some(Timer::Rights(actor)) => {
@@ -429,7 +431,7 @@ impl Simulation {
 
     /// Dispatches the world's observations to the workloads, and returns the completed requests.
     fn dispatch_observed(&mut self) -> Vec<(RequestId, usize)> {
-        let Self { world, callers, watchers, chaos, operator, runner, .. } = self;
+        let Self { world, callers, watchers, fault_time, operator, runner, .. } = self;
         let Self { settle, shards, members, churn, rights, history, .. } = self;
         let mut answered = Vec::new();
         for observed in world.take_observed() {
@@ -457,10 +459,10 @@ impl Simulation {
                     if let Some(settle) = settle {
                         settle.on_leader(world.now());
                     }
-                    chaos.on_leader(node, world);
+                    fault_time.on_leader(node, world);
                 }
                 Observed::Installed { node } => watchers.on_installed(node),
-                Observed::Behind { node } => chaos.on_behind(node, world),
+                Observed::Behind { node } => fault_time.on_behind(node, world),
                 Observed::Left { node } => operator.on_left(node, world),
                 Observed::Gone { node } => {
                     callers.on_gone(node, world, history);
@@ -469,7 +471,7 @@ impl Simulation {
                     rights.iter_mut().for_each(|rights| rights.on_gone(node, world));
                     members.on_gone(node, world);
                     watchers.on_gone(node);
-                    chaos.on_gone(node, world);
+                    fault_time.on_gone(node, world);
                 }
                 Observed::Removed { node } => members.on_removed(node, world),
             }

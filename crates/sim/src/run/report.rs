@@ -1,11 +1,11 @@
 //! Holds and formats the result of a run.
 
-use crate::record::Violation;
 use crate::check::etcd::evidence::Evidence;
 use crate::check::live::RecoveryTimes;
+use crate::params::Params;
+use crate::record::Violation;
 use crate::record::counts::Counts;
-use crate::params::Draw;
-use crate::record::timeline::Shot;
+use crate::record::timeline::TimelineEvent;
 use crate::world::script::Step;
 use base::check::Mark;
 use core::fmt;
@@ -21,7 +21,7 @@ pub struct Report {
     /// The command-line arguments that reproduce the run.
     pub again: String,
     /// The drawn parameters.
-    pub draw: Draw,
+    pub params: Params,
     /// How much happened.
     pub counts: Counts,
     /// Hit counts of the coverage marks. Correct only if the process runs one simulation at a time.
@@ -34,9 +34,9 @@ pub struct Report {
     /// The faults and requests before healing, if kept.
     pub steps: Vec<Step>,
     /// The events for diagrams, if kept.
-    pub recording: Vec<Shot>,
+    pub timeline: Vec<TimelineEvent>,
     /// What happened, line by line, if that was asked for.
-    pub story: Vec<String>,
+    pub trace_lines: Vec<String>,
     /// How soon the healed cluster worked again.
     pub progress: RecoveryTimes,
     /// The input of the checkers, if kept.
@@ -55,8 +55,8 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.story.iter().try_for_each(|line| writeln!(f, "{line}"))?;
-        writeln!(f, "seed {} of trimaran {VERSION}\n{}", self.seed, self.draw)?;
+        self.trace_lines.iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        writeln!(f, "seed {} of trimaran {VERSION}\n{}", self.seed, self.params)?;
         writeln!(f, "counts\n{}", self.counts)?;
         writeln!(f, "coverage marks\n{}", self.marks)?;
         writeln!(f, "progress\n{}", self.progress)?;
@@ -66,7 +66,7 @@ impl fmt::Display for Report {
 }
 
 /// Says what is wrong, and the command that shows it again.
-pub(crate) fn write_result(
+pub fn write_result(
     f: &mut fmt::Formatter<'_>,
     again: &str,
     violations: &[Violation],

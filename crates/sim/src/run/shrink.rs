@@ -5,12 +5,12 @@
 //! debugging: Zeller and Hildebrandt, "Simplifying and isolating
 //! failure-inducing input", 2002); what still fails is kept.
 
+use crate::params::Params;
 use crate::record::Violation;
-use crate::params::Draw;
 use crate::run::report::Report;
 use crate::run::{Options, run, run_script};
+use crate::world::Capture;
 use crate::world::script::{ScriptAction, Step, Unit, steps, units};
-use crate::world::Keep;
 use core::fmt;
 use core::time::Duration;
 
@@ -45,12 +45,12 @@ struct Shrinker {
 }
 
 impl Shrinker {
-    fn fails(&mut self, draw: &Draw, units: &[Unit], keep: Keep) -> Option<Report> {
+    fn fails(&mut self, params: &Params, units: &[Unit], keep: Capture) -> Option<Report> {
         if self.runs >= self.runs_max {
             return None;
         }
         self.runs += 1;
-        let report = run_script(self.seed, draw.clone(), keep, steps(units));
+        let report = run_script(self.seed, params.clone(), keep, steps(units));
         let same = report.violations.first().is_some_and(|it| it.checker == self.checker);
         same.then_some(report)
     }
@@ -62,15 +62,15 @@ pub fn shrink(
     runs_max: usize,
     on_progress: &mut dyn FnMut(usize, usize),
 ) -> Result<Shrunk, NotShrunk> {
-    let keep = Keep { steps: true, ..Keep::default() };
+    let keep = Capture { steps: true, ..Capture::default() };
     let first = run(Options { keep, ..options.clone() });
     let Some(violation) = first.violations.first().cloned() else { return Err(NotShrunk::Passes) };
     let before = first.steps.len();
     let mut shrinker =
         Shrinker { seed: options.seed, checker: violation.checker, runs: 1, runs_max };
-    let mut draw = first.draw;
+    let mut params = first.params;
     let mut left = units(first.steps);
-    if shrinker.fails(&draw, &left, Keep::default()).is_none() {
+    if shrinker.fails(&params, &left, Capture::default()).is_none() {
         return Err(NotShrunk::NotRepeated(violation));
     }
     loop {
@@ -80,21 +80,21 @@ pub fn shrink(
                 left.into_iter().partition(|unit| is_call(unit) == calls);
             let mut fails = |some: &[Unit]| {
                 let all: Vec<Unit> = kept.iter().chain(some).cloned().collect();
-                let fails = shrinker.fails(&draw, &all, Keep::default()).is_some();
+                let fails = shrinker.fails(&params, &all, Capture::default()).is_some();
                 on_progress(shrinker.runs, all.len());
                 fails
             };
             let tried = minimise(tried, &mut fails);
             left = kept.into_iter().chain(tried).collect();
         }
-        let simplified = simplify_parameters(&mut draw, &left, &mut shrinker);
+        let simplified = simplify_parameters(&mut params, &left, &mut shrinker);
         if (left.len() == count && !simplified) || shrinker.runs >= runs_max {
             break;
         }
     }
     shrinker.runs_max = usize::MAX;
-    let keep = Keep { recording: true, story: true, ..Keep::default() };
-    let report = shrinker.fails(&draw, &left, keep).ok_or(NotShrunk::NotRepeated(violation))?;
+    let keep = Capture { timeline: true, trace: true, ..Capture::default() };
+    let report = shrinker.fails(&params, &left, keep).ok_or(NotShrunk::NotRepeated(violation))?;
     Ok(Shrunk { report, steps: steps(&left), before, runs: shrinker.runs })
 }
 
@@ -103,24 +103,24 @@ fn is_call(unit: &Unit) -> bool {
 }
 
 /// Disables the parameters that the failure does not need, and returns whether any changed.
-fn simplify_parameters(draw: &mut Draw, left: &[Unit], shrinker: &mut Shrinker) -> bool {
+fn simplify_parameters(params: &mut Params, left: &[Unit], shrinker: &mut Shrinker) -> bool {
     let last = left.iter().flatten().map(|step| step.at.0).max().unwrap_or(0);
-    let changes: [&dyn Fn(&mut Draw); 8] = [
+    let changes: [&dyn Fn(&mut Params); 8] = [
         &|it| it.nodes = if reaches(left, 3) { it.nodes } else { it.nodes.min(3) },
-        &|it| it.callers.watchers = 0,
+        &|it| it.load.watchers = 0,
         &|it| it.net.quiet(),
         &|it| (it.disk.slow, it.disk.fails) = (0, 0),
         &|it| it.clocks = 0,
         &|it| it.quota = None,
         &|it| it.keep_history = None,
-        &|it| it.chaos = it.chaos.min(Duration::from_nanos(last) + it.election),
+        &|it| it.fault_time = it.fault_time.min(Duration::from_nanos(last) + it.election),
     ];
     let mut any = false;
     for change in changes {
-        let mut candidate = draw.clone();
+        let mut candidate = params.clone();
         change(&mut candidate);
-        if candidate != *draw && shrinker.fails(&candidate, left, Keep::default()).is_some() {
-            *draw = candidate;
+        if candidate != *params && shrinker.fails(&candidate, left, Capture::default()).is_some() {
+            *params = candidate;
             any = true;
         }
     }
@@ -154,7 +154,7 @@ fn reaches(left: &[Unit], node: usize) -> bool {
             | Intervention::Lose { node: it }
             | Intervention::CopyDisk { node: it }
             | Intervention::RollBack { node: it }
-            | Intervention::Rot { node: it, .. }
+            | Intervention::Corruption { node: it, .. }
             | Intervention::Leave { node: it }
             | Intervention::Backup { node: it },
         ) => *it >= node,
@@ -209,7 +209,7 @@ impl fmt::Display for NotShrunk {
 impl fmt::Display for Shrunk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { report, steps, before, runs } = self;
-        let (nodes, count) = (report.draw.nodes, steps.len());
+        let (nodes, count) = (report.params.nodes, steps.len());
         let (seed, left) = (report.seed, if count == 1 { "step is" } else { "steps are" });
         writeln!(f, "seed {seed}: of {before} steps {count} {left} left after {runs} runs")?;
         writeln!(f, "A cluster of {nodes} nodes; whatever is not said goes well.")?;
@@ -229,14 +229,14 @@ mod tests {
     use crate::check::etcd::fixtures::{line, op, put, replay};
     use crate::check::etcd::linear;
     use crate::check::etcd::linear::Housekeeping;
-    use crate::record::history::{Op, What};
+    use crate::record::history::{Op, Operation};
     use base::Revision;
     use kv::command::{OpReply, Reply};
     use node::event::{Answer, Response};
 
     /// Writes one after the other, all of them acknowledged; those that are not
     /// `kept` are in no log.
-    fn judged(writes: &[(&'static str, bool)]) -> Vec<Violation> {
+    fn violations_of(writes: &[(&'static str, bool)]) -> Vec<Violation> {
         let (mut ops, mut lines, mut revision) = (Vec::<Op>::new(), Vec::new(), 1);
         for (place, (value, kept)) in writes.iter().enumerate() {
             let at = 10 * (place as u64 + 1);
@@ -247,7 +247,7 @@ mod tests {
             let result = Ok(OpReply::Put { previous: None });
             let reply = Reply { revision: Revision(revision), result };
             ops.push(op(
-                What::Write(put(value), None),
+                Operation::Write(put(value), None),
                 at,
                 at + 5,
                 Response::Service(Answer::Kv(reply)),
@@ -259,12 +259,12 @@ mod tests {
     #[test]
     fn of_a_bad_history_the_lost_write_is_left() {
         let good = [("a", true), ("b", true), ("c", true)];
-        assert_eq!(judged(&good), []);
+        assert_eq!(violations_of(&good), []);
         let bad = [good, [("d", true), ("lost", false), ("e", true)], good].concat();
-        let found = judged(&bad);
+        let found = violations_of(&bad);
         assert!(found.iter().any(|it| it.what.contains("not in the log")), "{found:?}");
         let left = minimise(bad, &mut |some| {
-            judged(some).iter().any(|it| it.what.contains("not in the log"))
+            violations_of(some).iter().any(|it| it.what.contains("not in the log"))
         });
         assert_eq!(left, [("lost", false)]);
     }

@@ -1,14 +1,14 @@
-//! Runs many seeds and aggregates their reports.
+//! Runs many seeds and aggregates their reports. Uses `run` and the folders below it.
 
 pub mod self_test;
 pub mod soak;
 
-use crate::swarm::self_test::Canary;
-use crate::record::Violation;
 use crate::check::live::RecoveryTimes;
+use crate::record::Violation;
 use crate::record::counts::Counts;
 use crate::run::report::{Marks, Report, VERSION, write_result};
 use crate::run::{Options, run};
+use crate::swarm::self_test::SelfTest;
 use base::checksum::hash64;
 use core::fmt;
 use core::ops::Range;
@@ -30,8 +30,8 @@ pub struct SwarmReport {
     pub trace: u64,
     /// How late the slowest healed cluster worked again.
     pub progress: RecoveryTimes,
-    /// What became of the canary: without it a swarm proves nothing.
-    pub canary: Canary,
+    /// What became of the self-test: without it a swarm proves nothing.
+    pub self_test: SelfTest,
     /// The seeds that failed, in order, and what was wrong.
     pub failed: Vec<(u64, Vec<Violation>)>,
     /// The seeds whose worlds ended before they had done enough, in order.
@@ -39,10 +39,10 @@ pub struct SwarmReport {
 }
 
 impl SwarmReport {
-    /// Whether all seeds passed, the runs tested enough, and the canary was caught.
+    /// Whether all seeds passed, the runs tested enough, and the self-test was caught.
     #[must_use]
     pub fn passed(&self) -> bool {
-        self.failed.is_empty() && self.inconclusive().is_none() && self.canary.caught()
+        self.failed.is_empty() && self.inconclusive().is_none() && self.self_test.caught()
     }
 
     /// Why the runs tested too little, if they did. That is a failure of the harness.
@@ -62,7 +62,7 @@ impl SwarmReport {
     }
 
     /// One more seed, and how it ended. The order in which they come does not matter.
-    fn add(&mut self, report: Report) -> Ending {
+    fn add(&mut self, report: Report) -> SeedOutcome {
         self.counts += report.counts;
         self.progress = self.progress.max(report.progress);
         let both = [report.seed.to_le_bytes(), report.trace.to_le_bytes()].concat();
@@ -70,22 +70,22 @@ impl SwarmReport {
         if !report.passed() {
             let after = self.failed.partition_point(|(seed, _)| *seed < report.seed);
             self.failed.insert(after, (report.seed, report.violations));
-            return Ending::Failed;
+            return SeedOutcome::Failed;
         }
         if report.counts.short == 0 {
-            return Ending::Well;
+            return SeedOutcome::Passed;
         }
         let after = self.short.partition_point(|seed| *seed < report.seed);
         self.short.insert(after, report.seed);
-        Ending::Short
+        SeedOutcome::Short
     }
 }
 
 /// How a seed ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ending {
+pub enum SeedOutcome {
     /// Nothing was wrong.
-    Well,
+    Passed,
     /// No violation, but too few requests or faults.
     Short,
     /// A checker found a violation.
@@ -98,7 +98,7 @@ pub struct Progress {
     /// The seed that ended just now.
     pub seed: u64,
     /// How it did.
-    pub ending: Ending,
+    pub ending: SeedOutcome,
     /// Seeds that were run.
     pub done: u64,
     /// Seeds that there are.
@@ -138,7 +138,7 @@ pub fn swarm_while(
     jobs: usize,
     on_progress: &(dyn Fn(Progress) -> bool + Sync),
 ) -> SwarmReport {
-    let canary = Canary::run_both();
+    let self_test = SelfTest::run_both();
     let before = Marks::now();
     let all = seeds.end.saturating_sub(seeds.start);
     let (next, done) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
@@ -150,7 +150,7 @@ pub fn swarm_while(
         marks: before.clone(),
         trace: 0,
         progress: RecoveryTimes::default(),
-        canary,
+        self_test,
         failed: Vec::new(),
         short: Vec::new(),
     });
@@ -195,7 +195,7 @@ impl fmt::Display for SwarmReport {
             write!(f, "seed {seed} ")?;
             write_result(f, &self.options.again(*seed), violations)?;
         }
-        writeln!(f, "canary\n{}", self.canary)?;
+        writeln!(f, "self-test\n{}", self.self_test)?;
         if let Some(why) = self.inconclusive() {
             writeln!(f, "FAILED: {why}")?;
         }

@@ -1,10 +1,10 @@
 //! Tests the harness itself with two known-bad runs. Passing seeds count only if the checkers detect both.
 
-use crate::record::Violation;
 use crate::check::etcd::evidence::Evidence;
-use crate::record::history::{Op, What};
+use crate::record::Violation;
+use crate::record::history::{Op, Operation};
 use crate::run::{Options, run};
-use crate::world::Keep;
+use crate::world::Capture;
 use base::Index;
 use core::fmt;
 
@@ -16,14 +16,14 @@ const SEEDS: u64 = 64;
 
 /// The violations found in the two known-bad runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Canary {
+pub struct SelfTest {
     /// The seed that detected disks acknowledging a sync too early, and its violation.
     pub disk: Option<(u64, Violation)>,
     /// The violation found after an acknowledged write was removed from the log of a good run.
     pub history: Option<Violation>,
 }
 
-impl Canary {
+impl SelfTest {
     /// Runs both cases.
     #[must_use]
     pub fn run_both() -> Self {
@@ -32,7 +32,7 @@ impl Canary {
             Some((seed, report.violations.into_iter().next()?))
         };
         let disk = core::iter::once(FIRST).chain(0..SEEDS).find_map(lies);
-        let keep = Keep { evidence: true, ..Keep::default() };
+        let keep = Capture { evidence: true, ..Capture::default() };
         let good = run(Options { seed: FIRST, keep, ..Options::default() });
         let history = good.evidence.and_then(|evidence| lose_a_write(evidence).into_iter().next());
         Self { disk, history }
@@ -47,27 +47,27 @@ impl Canary {
 
 /// Removes the last acknowledged write from the log and runs the checkers.
 fn lose_a_write(mut evidence: Evidence) -> Vec<Violation> {
-    let acknowledged = |op: &Op| matches!(op.what, What::Write(..)) && op.answered().is_some();
+    let acknowledged = |op: &Op| matches!(op.what, Operation::Write(..)) && op.answered().is_some();
     let asked = |body: &bytes::Bytes| {
         let (envelope, _) = kv::encode::decode(body.clone()).ok()?;
         usize::try_from(envelope.wall_ms).ok()?.checked_sub(1)
     };
     let ops = &evidence.history.ops;
-    let lost = evidence.lines.iter().rposition(|line| {
+    let lost = evidence.log.iter().rposition(|line| {
         asked(&line.entry.body).and_then(|place| ops.get(place)).is_some_and(acknowledged)
     });
     let Some(lost) = lost else { return Vec::new() };
-    let lost = evidence.lines.remove(lost);
+    let lost = evidence.log.remove(lost);
     // A retry with the same sequence number would hide the loss.
     if let Some(number) = kv::encode::number(&lost.entry.body) {
-        evidence.lines.retain(|line| kv::encode::number(&line.entry.body) != Some(number));
+        evidence.log.retain(|line| kv::encode::number(&line.entry.body) != Some(number));
     }
     // The entry count alone must not reveal the loss.
-    evidence.held.fill(Index(evidence.lines.len() as u64));
-    evidence.judge()
+    evidence.applied_indexes.fill(Index(evidence.log.len() as u64));
+    evidence.check_all()
 }
 
-impl fmt::Display for Canary {
+impl fmt::Display for SelfTest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let short = |it: &Violation| it.to_string().chars().take(90).collect::<String>();
         match &self.disk {
@@ -89,9 +89,9 @@ mod tests {
 
     #[test]
     fn it_is_caught_by_whoever_can_see() {
-        let canary = Canary::run_both();
-        assert!(canary.caught(), "{canary}");
-        let blind = Canary { history: None, ..canary };
+        let self_test = SelfTest::run_both();
+        assert!(self_test.caught(), "{self_test}");
+        let blind = SelfTest { history: None, ..self_test };
         assert!(!blind.caught() && blind.to_string().contains("WAS NOT NOTICED"));
     }
 }

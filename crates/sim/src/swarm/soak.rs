@@ -1,6 +1,6 @@
 //! Reports a long swarm run and compares its coverage with the required totals.
 
-use crate::record::counts::{Counts, FAULTS_LEAST, OPERATIONS_LEAST};
+use crate::record::counts::{Counts, FAULTS_MIN, OPERATIONS_MIN};
 use crate::run::report::VERSION;
 use crate::swarm::{Progress, SwarmReport};
 use core::fmt;
@@ -134,11 +134,11 @@ impl fmt::Display for Soak {
         row("seeds", format!("{seeds}, {from}..{to}, of trimaran {VERSION}"))?;
         row("operations checked", format!("{}", counts.operations()))?;
         let each = counts.operations() / seeds.max(1);
-        row("  per seed, on average", format!("{each} (at least {OPERATIONS_LEAST})"))?;
+        row("  per seed, on average", format!("{each} (at least {OPERATIONS_MIN})"))?;
         for outcome in ["ok", "failed", "unknown", "rejected for lack of space"] {
             row(&format!("  {outcome}"), count(counts, &[outcome]).to_string())?;
         }
-        row("faults", format!("{} (at least {FAULTS_LEAST} per seed)", counts.faults()))?;
+        row("faults", format!("{} (at least {FAULTS_MIN} per seed)", counts.faults()))?;
         for kind in FAULTS {
             let often = count(counts, &[kind]);
             row(&format!("  {kind}"), often.to_string())?;
@@ -171,7 +171,7 @@ impl fmt::Display for Soak {
         let never: Vec<String> = never.iter().map(|mark| format!("{mark:?}")).collect();
         row("marks never reached", format!("{} {}", never.len(), never.join(" ")))?;
         row("trace", format!("{:016x}", swarm.trace))?;
-        row("canary", swarm.canary.to_string().replace('\n', " · "))?;
+        row("self_test", swarm.self_test.to_string().replace('\n', " · "))?;
         for (seed, violations) in &swarm.failed {
             writeln!(
                 f,
@@ -213,7 +213,7 @@ pub fn progress(progress: &Progress, passed: Duration, most: Option<Duration>) -
 mod tests {
     use super::*;
     use crate::run::Options;
-    use crate::swarm::{Ending, swarm_with};
+    use crate::swarm::{SeedOutcome, swarm_with};
 
     fn soak(counts: Counts, seeds: u64) -> Soak {
         let options = Options { time: Some(Duration::from_millis(1)), ..Options::default() };
@@ -253,7 +253,7 @@ mod tests {
     #[test]
     fn progress_says_the_rate_and_the_time_left() {
         let counts = Counts { ok: 5_000, ..Counts::default() };
-        let (seed, ending) = (7, Ending::Well);
+        let (seed, ending) = (7, SeedOutcome::Passed);
         let now = Progress { seed, ending, done: 50, all: 200, failed: 0, counts };
         let seconds = Duration::from_secs;
         let text = progress(&now, seconds(10), None);

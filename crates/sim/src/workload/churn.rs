@@ -8,10 +8,10 @@
 //!
 //! A deletion with an unknown outcome may take effect at any later time, so its tenant switches to a new name.
 
-use crate::record::Violation;
 use crate::check::deleted::{ExpectedContents, leftovers};
-use crate::workload::generate;
+use crate::record::Violation;
 use crate::record::name;
+use crate::workload::generate;
 use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId};
@@ -78,7 +78,7 @@ struct Tenant {
 
 /// The keyspace creation and deletion workload.
 #[derive(Debug)]
-pub struct Churn {
+pub struct ChurnWorkload {
     prng: Prng,
     /// An election timeout.
     election_timeout: Duration,
@@ -96,10 +96,11 @@ pub struct Churn {
     living: BTreeSet<GroupId>,
 }
 
-impl Churn {
+impl ChurnWorkload {
     /// Creates tenants without keyspaces and schedules their first requests.
     pub fn new(shards_max: u64, election_timeout: Duration, prng: Prng, world: &mut World) -> Self {
-        (0..TENANTS).for_each(|tenant| world.set_timer(election_timeout, Timer::Churn(tenant)));
+        (0..TENANTS)
+            .for_each(|tenant| world.set_timer(election_timeout, Timer::ChurnWorkload(tenant)));
         let (tenants, waiting, abandoned, living) = Default::default();
         let (last, final_check) = (0, None);
         let mut churn = Self {
@@ -138,7 +139,7 @@ impl Churn {
     /// Starts the final checks, after healing.
     pub fn finish(&mut self, world: &mut World) {
         self.final_check = Some(ChurnCheck::Delete);
-        world.set_timer(Duration::ZERO, Timer::Churn(0));
+        world.set_timer(Duration::ZERO, Timer::ChurnWorkload(0));
     }
 
     /// Whether the final checks have passed.
@@ -214,7 +215,7 @@ impl Churn {
 
     fn schedule_next(&mut self, tenant: usize, world: &mut World) {
         let wait = self.prng.span(Duration::ZERO, self.election_timeout / 4);
-        world.set_timer(wait, Timer::Churn(tenant));
+        world.set_timer(wait, Timer::ChurnWorkload(tenant));
     }
 
     /// What a tenant asks next.
@@ -283,7 +284,7 @@ impl Churn {
             let keyspace = self.tenants.get(tenant).map(|tenant| tenant.name.as_str());
             let keyspace = keyspace.unwrap_or_default();
             let what = format!("{}, asked {keyspace} for {asked:?}: {what}", name(node));
-            world.found.push(Violation::new("deleted", what));
+            world.violations.push(Violation::new("deleted", what));
         }
         self.schedule_next(tenant, world);
         true
@@ -336,14 +337,14 @@ impl Churn {
                 let made = all.iter().find(|it| it.name == tenant.name);
                 let Some(made) = made else { return Some("it is not there".into()) };
                 tenant.shards = Some(made.shards.len());
-                self.on_made(at);
+                self.on_created(at);
             }
             (ChurnRequest::Create, Response::KeyspaceUnchanged(KeyspaceError::Exists)) => {
                 if !tenant.may_appear {
                     return Some("it was deleted".into());
                 }
                 tenant.shards = Some(0);
-                self.on_made(at);
+                self.on_created(at);
             }
             (ChurnRequest::Create, Response::KeyspaceUnchanged(_)) => {}
             (
@@ -389,10 +390,10 @@ impl Churn {
         }
     }
 
-    fn on_made(&mut self, at: usize) {
+    fn on_created(&mut self, at: usize) {
         let requests = self.prng.below(REQUESTS_MAX);
         if let Some(tenant) = self.tenants.get_mut(at) {
-            tenant.contents.on_made();
+            tenant.contents.on_created();
             tenant.requests = requests;
         }
         if self.final_check == Some(ChurnCheck::Create) {

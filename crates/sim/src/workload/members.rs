@@ -10,10 +10,10 @@
 //! Each step is retried through all faults, and a replacement in progress is completed after healing. A request whose
 //! response was lost may have succeeded; the member list then shows the new id.
 
-use crate::record::Violation;
-use crate::workload::generate;
-use crate::record::name;
 use crate::hardware::host::peer_url;
+use crate::record::Violation;
+use crate::record::name;
+use crate::workload::generate;
 use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{NodeId, RequestId};
@@ -150,12 +150,12 @@ impl MembershipWorkload {
                 (self.stage, self.stopped) = (ReplacementStage::Idle, true);
             }
             (ReplacementStage::Empty { node }, Response::Joined { node: id, members }) => {
-                self.let_in(node, *id, members, world);
+                self.join(node, *id, members, world);
             }
             (ReplacementStage::Empty { node }, Response::Members(members)) => {
                 let there = |it: &&Member| it.peer_urls.contains(&peer_url(node));
                 if let Some(id) = members.iter().find(there).map(|it| it.id) {
-                    self.let_in(node, id, members, world);
+                    self.join(node, id, members, world);
                 } else {
                     let add = MemberChange::Add { peer_urls: vec![peer_url(node)], learner: false };
                     self.ask(Some(generate::of_cluster(Body::ChangeMembers(add))), world);
@@ -168,9 +168,9 @@ impl MembershipWorkload {
         true
     }
 
-    fn let_in(&mut self, node: usize, id: NodeId, members: &[Member], world: &mut World) {
+    fn join(&mut self, node: usize, id: NodeId, members: &[Member], world: &mut World) {
         self.stage = ReplacementStage::Idle;
-        world.let_in(node, id, members);
+        world.join(node, id, members);
     }
 
     /// A node heard that it is no member any more, and stopped: its machine is empty.
@@ -178,7 +178,7 @@ impl MembershipWorkload {
         let goes = |it| matches!(it, ReplacementStage::Removing { node, .. } | ReplacementStage::RemovalRejected { node, .. } if node == at);
         if !goes(self.stage) {
             let what = format!("{} stopped like one that was removed", name(at));
-            world.found.push(Violation::new("members", what));
+            world.violations.push(Violation::new("members", what));
         }
         self.stage = ReplacementStage::Empty { node: at };
     }

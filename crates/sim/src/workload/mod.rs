@@ -1,10 +1,9 @@
-//! FIXME: what belongs here, and what it may use.
+//! The clients of a simulated cluster. Uses `world` and the folders below it.
 
 pub mod churn;
+pub mod etcd;
 pub mod generate;
 pub mod members;
 pub mod operator;
 pub mod permissions;
 pub mod shards;
-pub mod etcd;
-

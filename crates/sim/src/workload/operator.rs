@@ -70,13 +70,13 @@ impl Operator {
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         let Some((node, acknowledged)) = self.waiting.remove(&id) else { return false };
         if let Response::Snapshot(snapshot) = answer {
-            world.found.extend(backup::lacks(snapshot, acknowledged));
+            world.violations.extend(backup::lacks(snapshot, acknowledged));
             match backup::restore(snapshot.clone(), KEYSPACE) {
                 Ok(state) => {
                     world.counts.backups += 1;
                     world.compare(node, state);
                 }
-                Err(violation) => world.found.push(violation),
+                Err(violation) => world.violations.push(violation),
             }
         }
         true

@@ -2,7 +2,7 @@
 //!
 //! An administrator creates a keyspace and a user, grants the user a role with access to it, deletes the role, and
 //! grants a new one. The user sends requests all the time, permitted or not. It is the keyspace's only writer, so the
-//! expected state is simple ([`Right`]). After healing, each node must serve the user again.
+//! expected state is simple ([`ExpectedPermission`]). After healing, each node must serve the user again.
 //!
 //! ```text
 //!   a new role --> it permits the keyspace --> the user has it --> it is deleted --> the keyspace is read
@@ -16,12 +16,12 @@
 //! Once authentication is enabled, an intruder without a user sends requests of all kinds, also to nodes that have
 //! just started. The administrator and the user give their writes the same numbers.
 
+use crate::check::etcd::retries;
+use crate::check::permissions;
+use crate::check::permissions::ExpectedPermission;
 use crate::record::Violation;
-use crate::check::etcd::retries as numbers;
-use crate::check::permissions as rights;
-use crate::check::permissions::Right;
-use crate::workload::generate;
 use crate::record::name;
+use crate::workload::generate;
 use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId, Time};
@@ -62,7 +62,7 @@ enum AdminStep {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum RightsRequest {
+enum PermissionRequest {
     /// By the administrator.
     Step(AdminStep),
     /// By the user: something that it may do if it has the right.
@@ -77,20 +77,20 @@ enum RightsRequest {
 
 /// The administrator and the user.
 #[derive(Debug)]
-pub struct RightsWorkload {
+pub struct PermissionWorkload {
     prng: Prng,
     /// An election timeout.
     election_timeout: Duration,
     stage: AdminStep,
     /// The number of the role that is given or taken.
     role: u64,
-    right: Right,
+    permission: ExpectedPermission,
     /// Since when authentication is enabled.
     secured: Option<Time>,
     /// Grows with every key.
     last: u64,
     /// The node, actor, kind and start time of each pending request.
-    waiting: BTreeMap<RequestId, (usize, usize, RightsRequest, Time)>,
+    waiting: BTreeMap<RequestId, (usize, usize, PermissionRequest, Time)>,
     /// The node of each pending request of the intruder.
     intrusions: BTreeMap<RequestId, usize>,
     stopped: bool,
@@ -98,18 +98,18 @@ pub struct RightsWorkload {
     served: Option<usize>,
 }
 
-impl RightsWorkload {
+impl PermissionWorkload {
     /// Creates the workload and schedules its first requests.
     pub fn new(election_timeout: Duration, prng: Prng, world: &mut World) -> Self {
         (0..ACTORS).for_each(|actor| world.set_timer(election_timeout, Timer::Rights(actor)));
-        let (right, waiting, intrusions, secured) = Default::default();
+        let (permission, waiting, intrusions, secured) = Default::default();
         let (stage, role, last, stopped, served) = (AdminStep::Begin, 0, 0, false, None);
         Self {
             prng,
             election_timeout,
             stage,
             role,
-            right,
+            permission,
             secured,
             last,
             waiting,
@@ -187,7 +187,7 @@ impl RightsWorkload {
     }
 
     /// What the administrator asks now.
-    fn administrate(&mut self, world: &World) -> (RightsRequest, Request) {
+    fn administrate(&mut self, world: &World) -> (PermissionRequest, Request) {
         let change = |change| generate::of_cluster(Body::ChangeUsers(change));
         let request = match self.stage {
             AdminStep::Keyspace => {
@@ -220,13 +220,13 @@ impl RightsWorkload {
                 change(UsersChange::GrantPermission { role: self.role(), permission })
             }
             AdminStep::Give => {
-                self.right.on_given();
+                self.permission.on_given();
                 change(UsersChange::GrantRole { user: NAME.into(), role: self.role() })
             }
             AdminStep::Take => change(UsersChange::DeleteRole(self.role())),
             AdminStep::Look(_) => generate::keys_of(keyspace()),
         };
-        (RightsRequest::Step(self.stage), request)
+        (PermissionRequest::Step(self.stage), request)
     }
 
     /// Sends a request without a user. The intruder does not wait for responses: a node that cannot answer now is
@@ -271,7 +271,7 @@ impl RightsWorkload {
     }
 
     /// What the user asks next.
-    fn next(&mut self) -> (RightsRequest, Request) {
+    fn next(&mut self) -> (PermissionRequest, Request) {
         let caller = Caller::User { name: NAME.into(), since: u64::MAX };
         self.last += 1;
         let put = |key: String| Put {
@@ -284,22 +284,22 @@ impl RightsWorkload {
         let write = |command: Command| generate::request(keyspace(), Body::Write(command.into()));
         let drawn = if self.served.is_some() { 0 } else { self.prng.below(9) };
         let (asked, request) = match drawn {
-            0 | 1 => (RightsRequest::Use { weak: false }, write(Command::Put(own))),
+            0 | 1 => (PermissionRequest::Use { weak: false }, write(Command::Put(own))),
             2 | 3 => {
                 let sequence = Some((self.last, 1));
-                (RightsRequest::NumberedPut, Request { sequence, ..write(Command::Put(own)) })
+                (PermissionRequest::NumberedPut, Request { sequence, ..write(Command::Put(own)) })
             }
-            7 => return (RightsRequest::SameNumber, self.same_number()),
-            4 => (RightsRequest::Use { weak: false }, generate::keys_of(keyspace())),
+            7 => return (PermissionRequest::SameNumber, self.same_number()),
+            4 => (PermissionRequest::Use { weak: false }, generate::keys_of(keyspace())),
             5 | 6 => {
                 let read = generate::keys_of(keyspace()).with(Level::Serializable);
-                (RightsRequest::Use { weak: true }, read)
+                (PermissionRequest::Use { weak: true }, read)
             }
             _ => {
                 // Which branch is taken is not known when the caller's rights are looked at.
                 let (own, other) = (vec![TxnOp::Put(own)], vec![TxnOp::Put(put("other".into()))]);
                 let txn = Txn { compare: Vec::new(), success: own, failure: other };
-                (RightsRequest::Forbidden, write(Command::Txn(txn)))
+                (PermissionRequest::Forbidden, write(Command::Txn(txn)))
             }
         };
         (asked, Request { caller, ..request })
@@ -309,13 +309,13 @@ impl RightsWorkload {
     pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
         if let Some(node) = self.intrusions.remove(&id) {
             world.counts.intrusions += 1;
-            world.found.extend(rights::check_anonymous(node, answer));
+            world.violations.extend(permissions::check_anonymous(node, answer));
             return true;
         }
         let Some((node, actor, asked, at)) = self.waiting.remove(&id) else { return false };
         if let Some(what) = self.check_response((node, at), asked, answer, world) {
             let what = format!("{}, asked for {asked:?}: {}", name(node), what.what);
-            world.found.push(Violation::new("rights", what));
+            world.violations.push(Violation::new("rights", what));
         }
         self.schedule_next(actor, world);
         true
@@ -336,7 +336,7 @@ impl RightsWorkload {
     fn check_response(
         &mut self,
         (node, at): (usize, Time),
-        asked: RightsRequest,
+        asked: PermissionRequest,
         answer: &Response,
         world: &mut World,
     ) -> Option<Violation> {
@@ -347,38 +347,38 @@ impl RightsWorkload {
 
         let wrong = |what: String| Some(Violation::new("rights", what));
         match (asked, answer) {
-            (RightsRequest::Use { weak }, _) if done.is_some() => {
+            (PermissionRequest::Use { weak }, _) if done.is_some() => {
                 self.served = self.served.map(|served| served + usize::from(served == node));
-                self.right.on_served(at, weak)
+                self.permission.on_served(at, weak)
             }
-            (RightsRequest::Use { .. }, _) => None,
-            (RightsRequest::NumberedPut, _) => {
-                numbers::check_own_reply(true, done?).or_else(|| self.right.on_served(at, false))
+            (PermissionRequest::Use { .. }, _) => None,
+            (PermissionRequest::NumberedPut, _) => {
+                retries::check_own_reply(true, done?).or_else(|| self.permission.on_served(at, false))
             }
-            (RightsRequest::SameNumber, _) => numbers::check_own_reply(false, done?),
-            (RightsRequest::Forbidden, _) => done
+            (PermissionRequest::SameNumber, _) => retries::check_own_reply(false, done?),
+            (PermissionRequest::Forbidden, _) => done
                 .filter(|_| self.secured.is_some_and(|secured| at > secured))
                 .and_then(|_| wrong("one branch is not permitted".into())),
-            (RightsRequest::Step(_), Response::Error(RequestError::Denied | RequestError::Unauthenticated)) => {
+            (PermissionRequest::Step(_), Response::Error(RequestError::Denied | RequestError::Unauthenticated)) => {
                 wrong("an administrator may do everything".into())
             }
             // It may still be done.
             (_, Response::Error(_)) => None,
-            (RightsRequest::Step(AdminStep::Look(left)), _) => {
+            (PermissionRequest::Step(AdminStep::Look(left)), _) => {
                 let Some(OpReply::Range(found)) = done else { return wrong(format!("{answer:?}")) };
                 self.stage = left.checked_sub(1).map_or(AdminStep::Role, AdminStep::Look);
-                self.right.on_read(at, &generate::numbers(found))
+                self.permission.on_read(at, &generate::numbers(found))
             }
-            (RightsRequest::Step(stage), Response::Users(Ok(_)) | Response::Keyspaces(_))
+            (PermissionRequest::Step(stage), Response::Users(Ok(_)) | Response::Keyspaces(_))
             // An earlier attempt did it.
-            | (RightsRequest::Step(stage @ AdminStep::Keyspace), Response::KeyspaceUnchanged(KeyspaceError::Exists))
-            | (RightsRequest::Step(stage @ AdminStep::User), Response::Users(Err(UsersError::UserExists)))
-            | (RightsRequest::Step(stage @ AdminStep::Take), Response::Users(Err(UsersError::RoleUnknown))) => {
+            | (PermissionRequest::Step(stage @ AdminStep::Keyspace), Response::KeyspaceUnchanged(KeyspaceError::Exists))
+            | (PermissionRequest::Step(stage @ AdminStep::User), Response::Users(Err(UsersError::UserExists)))
+            | (PermissionRequest::Step(stage @ AdminStep::Take), Response::Users(Err(UsersError::RoleUnknown))) => {
                 self.on_step(stage, world);
                 None
             }
-            (RightsRequest::Step(AdminStep::Keyspace), Response::KeyspaceUnchanged(_)) => None,
-            (RightsRequest::Step(_), other) => wrong(format!("{other:?}")),
+            (PermissionRequest::Step(AdminStep::Keyspace), Response::KeyspaceUnchanged(_)) => None,
+            (PermissionRequest::Step(_), other) => wrong(format!("{other:?}")),
         }
     }
 
@@ -398,7 +398,7 @@ impl RightsWorkload {
             AdminStep::Give => AdminStep::Take,
             AdminStep::Take => {
                 world.counts.revoked += 1;
-                self.right.on_lost(world.now());
+                self.permission.on_lost(world.now());
                 AdminStep::Look(self.prng.between(1, 4))
             }
             AdminStep::Look(left) => AdminStep::Look(left),

@@ -9,8 +9,8 @@
 //! and must take effect exactly once.
 
 use crate::record::Violation;
-use crate::workload::generate;
 use crate::record::name;
+use crate::workload::generate;
 use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{KeyspaceId, NodeId, RequestId};
@@ -294,7 +294,7 @@ impl ShardWorkload {
         world.counts.shared += 1;
         if let Some(what) = self.check_response(&asked, answer, world) {
             let what = format!("{}, asked for {asked:?}: {what}", name(node));
-            world.found.push(Violation::new("shards", what));
+            world.violations.push(Violation::new("shards", what));
         }
         self.schedule_next(actor, world);
         true
@@ -388,8 +388,8 @@ impl ShardWorkload {
         if !numbers.is_sorted_by(|one, next| one < next) {
             return Some(format!("keys twice, or out of order: {numbers:?}"));
         }
-        if let Some(made_up) = numbers.last().filter(|last| **last > self.asked) {
-            return Some(format!("key {made_up}, which no client wrote"));
+        if let Some(unwritten) = numbers.last().filter(|last| **last > self.asked) {
+            return Some(format!("key {unwritten}, which no client wrote"));
         }
         let times = found.kvs.first().filter(|_| numbers.first() == Some(&COUNTED));
         let times = times.map_or(0, |kv| kv.version);

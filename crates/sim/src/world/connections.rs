@@ -2,9 +2,11 @@
 
 use super::{World, WorldEvent};
 use crate::hardware::net::FrameRoute;
+use crate::hardware::tcp::{
+    ConnectionKey, NotifiedEnds, QueueEvent, SendResult, Tcp, TcpEvent, TcpFrame,
+};
 use crate::record::timeline::FrameEvents;
 use crate::world::script::{Intervention, ScriptAction};
-use crate::hardware::tcp::{ConnectionKey, NotifiedEnds, QueueEvent, SendResult, Tcp, TcpEvent, TcpFrame};
 use base::Time;
 use base::checksum::crc32c;
 use bytes::Bytes;
@@ -18,9 +20,9 @@ impl World {
 
     pub(super) fn on_tcp_event(&mut self, wire: TcpEvent) {
         match wire {
-            TcpEvent::Free { way } => {
-                self.tcp().on_free(way);
-                self.pump(way);
+            TcpEvent::Free { route } => {
+                self.tcp().on_free(route);
+                self.pump(route);
             }
             TcpEvent::Resend { key, number, since, pause } => {
                 self.on_resend(key, number, since, pause)
@@ -38,20 +40,20 @@ impl World {
             }
             TcpEvent::Dial { key, call } => self.on_dial(key, call),
             TcpEvent::Opened { key, call } => self.on_opened(key, call),
-            TcpEvent::Standby { way, attempt } => self.on_standby_handshake(way, attempt),
+            TcpEvent::Standby { route, attempt } => self.on_standby_handshake(route, attempt),
         }
     }
 
     /// Sends a frame, or drops it if its connection is closed or full.
-    pub(super) fn send_over(&mut self, way: FrameRoute, frame: Bytes) {
-        let (from, to, sent) = (way.from, way.to, way.sent);
+    pub(super) fn send_over(&mut self, route: FrameRoute, frame: Bytes) {
+        let (from, to, sent) = (route.from, route.to, route.sent);
         self.counts.frames += 1;
         let tcp_frame =
-            TcpFrame { way, frame: frame.clone(), frame_events: FrameEvents::default() };
+            TcpFrame { route, frame: frame.clone(), frame_events: FrameEvents::default() };
         match self.tcp().push(tcp_frame) {
             SendResult::Queued => {
                 if let Some(retransmission) = &mut self.retransmission {
-                    retransmission.on_sent((from, to), way.class, &frame);
+                    retransmission.on_sent((from, to), route.class, &frame);
                 }
                 self.pump((from, to));
             }
@@ -61,40 +63,40 @@ impl World {
                     _ => &mut self.counts.lost,
                 };
                 *count += 1;
-                self.recording.sent((from, to), (sent, None), &frame);
+                self.timeline.sent((from, to), (sent, None), &frame);
             }
         }
     }
 
     /// A link takes what it can.
-    fn pump(&mut self, way: (usize, usize)) {
-        let (now, slow) = (self.now, self.net.late(way.0, way.1));
-        let (left, again) = self.tcp().pump(now, way, slow);
-        for (at, TcpFrame { way, frame, .. }) in left {
+    fn pump(&mut self, route: (usize, usize)) {
+        let (now, slow) = (self.now, self.net.late(route.0, route.1));
+        let (left, again) = self.tcp().pump(now, route, slow);
+        for (at, TcpFrame { route, frame, .. }) in left {
             let frame_events =
-                self.recording.sent((way.from, way.to), (way.sent, Some(at)), &frame);
-            self.queue_at(at, WorldEvent::Frame { way, frame, frame_events });
+                self.timeline.sent((route.from, route.to), (route.sent, Some(at)), &frame);
+            self.queue_at(at, WorldEvent::Frame { route, frame, frame_events });
         }
         if let Some(at) = again {
-            self.queue_at(at, WorldEvent::TcpEvent(TcpEvent::Free { way }));
+            self.queue_at(at, WorldEvent::TcpEvent(TcpEvent::Free { route }));
         }
         for class in Class::ALL {
-            for change in self.tcp().queue((way.0, way.1, class)) {
-                self.notify_queue((way.0, way.1, class), change);
+            for change in self.tcp().queue((route.0, route.1, class)) {
+                self.notify_queue((route.0, route.1, class), change);
             }
         }
     }
 
     /// Delivers an arriving frame, or schedules its retransmission.
     pub(super) fn on_tcp_frame(&mut self, tcp_frame: TcpFrame) {
-        let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.way;
+        let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.route;
         let (now, frame_events, pause) =
             (self.now, tcp_frame.frame_events, self.tcp().trip(from, to));
         let passes = (self.net.passes(now, from, to), self.net.passes(now, to, from));
-        let dead = !self.tcp().arrives(&tcp_frame.way);
+        let dead = !self.tcp().arrives(&tcp_frame.route);
         let (read, stalls) = self.tcp().on_arrival(tcp_frame, passes);
         if dead {
-            self.recording.lost(frame_events);
+            self.timeline.lost(frame_events);
             self.counts.lost += 1;
         }
         if stalls {
@@ -109,21 +111,21 @@ impl World {
     }
 
     /// The receiver reads a frame.
-    fn read(&mut self, TcpFrame { way, frame, frame_events }: TcpFrame) {
-        let since = self.host(way.from).since.max(self.host(way.to).since);
-        if self.host(way.to).lane.is_none() || way.sent < since {
-            return self.recording.lost(frame_events);
+    fn read(&mut self, TcpFrame { route, frame, frame_events }: TcpFrame) {
+        let since = self.host(route.from).since.max(self.host(route.to).since);
+        if self.host(route.to).lane.is_none() || route.sent < since {
+            return self.timeline.lost(frame_events);
         }
-        if way.sum.is_some_and(|sum| crc32c(&frame) != sum) {
-            self.recording.lost(frame_events);
+        if route.sum.is_some_and(|sum| crc32c(&frame) != sum) {
+            self.timeline.lost(frame_events);
             self.counts.corrupted += 1;
-            return self.end((way.from, way.to, way.class), NotifiedEnds::Both);
+            return self.end((route.from, route.to, route.class), NotifiedEnds::Both);
         }
-        if self.healed && way.sent < self.healed_at {
-            self.strays.push(self.now);
+        if self.healed && route.sent < self.healed_at {
+            self.late_arrivals.push(self.now);
         }
-        let from = self.host(way.from).id;
-        self.deliver(way.to, Event::Frame { from, frame });
+        let from = self.host(route.from).id;
+        self.deliver(route.to, Event::Frame { from, frame });
     }
 
     /// The kernel sends again what was not acknowledged, and gives up after a while.
@@ -135,7 +137,7 @@ impl World {
         if self.net.passes(now, from, to) && self.net.passes(now, to, from) {
             self.tcp().resume(key).into_iter().for_each(|tcp_frame| self.read(tcp_frame));
             self.pump((from, to));
-        } else if now.since(since) > self.tcp().patience() {
+        } else if now.since(since) > self.tcp().timeout() {
             self.counts.ended += 1;
             self.tcp().kill(key);
             self.queue(Duration::ZERO, WorldEvent::TcpEvent(TcpEvent::Closed { key, number }));
@@ -159,7 +161,7 @@ impl World {
             return;
         }
         let trace_numbers = [27, one as u64, other as u64, notified as u64];
-        self.story.add(self.now, &trace_numbers, || {
+        self.trace.add(self.now, &trace_numbers, || {
             format!("end   {one} {other} {class:?} {notified:?}")
         });
         for class in Class::ALL.into_iter().filter(|it| class.is_none_or(|class| class == *it)) {
@@ -175,7 +177,7 @@ impl World {
         self.counts.ended += 1;
         let soon = self.tcp().trip(from, to) / 2;
         // What is not acknowledged for long ends a connection too.
-        let wait = if notified.sender() { soon } else { self.tcp().patience() };
+        let wait = if notified.sender() { soon } else { self.tcp().timeout() };
         self.queue(wait, WorldEvent::TcpEvent(TcpEvent::Closed { key, number }));
         if notified.receiver() {
             self.queue(soon, WorldEvent::TcpEvent(TcpEvent::Left { key }));
@@ -185,9 +187,9 @@ impl World {
     /// The sender closes a connection, or learns that it is closed.
     fn close(&mut self, key: ConnectionKey) {
         let (from, to, class) = key;
-        for TcpFrame { way, frame, .. } in self.tcp().shut(key) {
+        for TcpFrame { route, frame, .. } in self.tcp().shut(key) {
             self.counts.lost += 1;
-            self.recording.sent((from, to), (way.sent, None), &frame);
+            self.timeline.sent((from, to), (route.sent, None), &frame);
         }
         let change = self.tcp().peer_status(from, to).outgoing(class, false);
         self.notify_link(from, to, change);
@@ -249,36 +251,36 @@ impl World {
 
     /// A node wants something done with its connections to another one.
     pub(super) fn connect(&mut self, from: usize, to: usize, wanted: Connections) {
-        let way = (from, to);
+        let route = (from, to);
         match wanted {
             Connections::DialBeside => {
-                let attempt = self.tcp().dial_standby(way);
+                let attempt = self.tcp().dial_standby(route);
                 let wait = self.tcp().trip(from, to) * 2;
-                self.queue(wait, WorldEvent::TcpEvent(TcpEvent::Standby { way, attempt }));
+                self.queue(wait, WorldEvent::TcpEvent(TcpEvent::Standby { route, attempt }));
             }
             Connections::Replace => {
-                if self.tcp().standby(way, false, true) {
-                    self.replace_connections(way);
+                if self.tcp().standby(route, false, true) {
+                    self.replace_connections(route);
                 }
             }
-            Connections::Keep => self.tcp().keep(way),
+            Connections::Keep => self.tcp().keep(route),
         }
     }
 
-    fn on_standby_handshake(&mut self, way: (usize, usize), attempt: u64) {
-        let (now, (from, to)) = (self.now, way);
-        if !self.tcp().is_dialling_standby(way, attempt) {
+    fn on_standby_handshake(&mut self, route: (usize, usize), attempt: u64) {
+        let (now, (from, to)) = (self.now, route);
+        if !self.tcp().is_dialling_standby(route, attempt) {
             return;
         }
         let passes = self.net.passes(now, from, to) && self.net.passes(now, to, from);
         if !passes || self.host(to).lane.is_none() {
             let later = self.tcp().dial_again();
-            return self.queue(later, WorldEvent::TcpEvent(TcpEvent::Standby { way, attempt }));
+            return self.queue(later, WorldEvent::TcpEvent(TcpEvent::Standby { route, attempt }));
         }
         let peer = self.host(to).id;
         self.deliver(from, Event::Greeted { peer });
-        if self.tcp().standby(way, true, false) {
-            self.replace_connections(way);
+        if self.tcp().standby(route, true, false) {
+            self.replace_connections(route);
         }
     }
 

@@ -1,14 +1,14 @@
 //! Applies faults to the world and heals them.
 
 use super::{Observed, World, WorldEvent};
-use crate::record::Violation;
+use crate::hardware::corruption::Corruption;
 use crate::hardware::disk::{Crash, DiskFault, Moment};
-use crate::params::quorums::voter;
-use crate::record::name;
 use crate::hardware::host::{Host, StartError};
 use crate::hardware::net::{Cut, FrameRoute};
-use crate::record::timeline::{Kind, Shot};
-use crate::hardware::corruption::Rot;
+use crate::params::quorums::voter;
+use crate::record::Violation;
+use crate::record::name;
+use crate::record::timeline::{EventKind, TimelineEvent};
 use crate::world::script::{Intervention, ScriptAction};
 use base::{NodeId, Time};
 use consensus::quorum::Quorum;
@@ -22,13 +22,13 @@ impl World {
     pub fn start(&mut self, node: usize, limit: Option<u64>) {
         let (now, seed) = (self.now, self.prng.next());
         let host = self.host_mut(node);
-        if host.lane.is_some() || host.vacant {
+        if host.lane.is_some() || host.wiped {
             return;
         }
         match host.boot(now, seed, limit) {
             Ok((id, report)) => {
                 let process = host.process;
-                let CrashLosses { lost, torn } = core::mem::take(&mut host.disk.toll);
+                let CrashLosses { lost, torn } = core::mem::take(&mut host.disk.crash_losses);
                 let misread = host.misread;
                 self.counts.lost_tails += u64::from(lost > 0 && torn == 0);
                 self.counts.torn_tails += u64::from(torn > 0);
@@ -38,10 +38,10 @@ impl World {
                     host.checkpoints.on_misread();
                 }
                 let found = host.checkpoints.on_start(&report).filter(|_| !misread);
-                self.found.extend(found);
+                self.violations.extend(found);
                 self.nodes.insert(id, node);
-                self.record_event(Kind::Start, node, || report.clone());
-                self.story.add(now, &[2, node as u64, process], || {
+                self.record_event(EventKind::Start, node, || report.clone());
+                self.trace.add(now, &[2, node as u64, process], || {
                     format!("start {} incarnation {process}: {report}", name(node))
                 });
                 self.sockets(node, true);
@@ -52,24 +52,26 @@ impl World {
                 let crash = if self.prng.chance(1, 2) { Crash::Kill } else { Crash::Power };
                 let mut prng = self.prng.fork();
                 self.host_mut(node).crash(crash, &mut prng);
-                self.record_event(Kind::Crash, node, || "crashes while it reads its log".into());
-                self.story
+                self.record_event(EventKind::Crash, node, || {
+                    "crashes while it reads its log".into()
+                });
+                self.trace
                     .add(now, &[3, node as u64], || format!("crash {} in recovery", name(node)));
             }
             // A later restart can read the disk.
             Err(StartError::Misread(why)) => {
                 self.counts.misreads += 1;
-                self.record_event(Kind::Disk, node, || format!("does not start: {why}"));
-                self.story.add(now, &[23, node as u64], || format!("start {node} not: {why}"));
+                self.record_event(EventKind::Disk, node, || format!("does not start: {why}"));
+                self.trace.add(now, &[23, node as u64], || format!("start {node} not: {why}"));
             }
             // A later restart succeeds once there is free space.
             Err(StartError::NoSpace(why)) => {
                 self.counts.no_start += 1;
-                self.record_event(Kind::Disk, node, || format!("does not start: {why}"));
-                self.story.add(now, &[24, node as u64], || format!("start {node} not: {why}"));
+                self.record_event(EventKind::Disk, node, || format!("does not start: {why}"));
+                self.trace.add(now, &[24, node as u64], || format!("start {node} not: {why}"));
             }
             Err(StartError::Error(why)) => {
-                self.found
+                self.violations
                     .push(Violation::new("start", format!("{} does not start: {why}", name(node))));
             }
         }
@@ -90,12 +92,17 @@ impl World {
         self.done(|| ScriptAction::Intervention(Intervention::Pause { node, span }));
         self.counts.pauses += 1;
         let (now, until) = (self.now, self.now + span);
-        self.recording.add(|| Shot {
+        self.timeline.add(|| TimelineEvent {
             end: Some(until),
-            ..Shot::new(Kind::Pause, now, Some(node), format!("is paused for {span:.1?}"))
+            ..TimelineEvent::new(
+                EventKind::Pause,
+                now,
+                Some(node),
+                format!("is paused for {span:.1?}"),
+            )
         });
         self.host_mut(node).paused = until;
-        self.story.add(self.now, &[4, node as u64, until.0], || {
+        self.trace.add(self.now, &[4, node as u64, until.0], || {
             format!("pause {} for {span:.1?}", name(node))
         });
     }
@@ -105,26 +112,33 @@ impl World {
         self.done(|| ScriptAction::Intervention(Intervention::Jump { node, span }));
         self.counts.jumps += 1;
         self.host_mut(node).jump(span);
-        self.record_event(Kind::Note, node, || format!("its clock jumps ahead by {span:.1?}"));
-        self.story.add(self.now, &[21, node as u64], || format!("jump  {node} by {span:.1?}"));
+        self.record_event(EventKind::Note, node, || format!("its clock jumps ahead by {span:.1?}"));
+        self.trace.add(self.now, &[21, node as u64], || format!("jump  {node} by {span:.1?}"));
         self.arm(node);
     }
 
     /// A node's disk is slow or hangs for a while.
-    pub fn degrade_disk(&mut self, node: usize, sick: DiskFault, span: Duration) {
-        self.done(|| ScriptAction::Intervention(Intervention::DegradeDisk { node, sick, span }));
+    pub fn degrade_disk(&mut self, node: usize, disk_fault: DiskFault, span: Duration) {
+        self.done(|| {
+            ScriptAction::Intervention(Intervention::DegradeDisk { node, disk_fault, span })
+        });
         let (now, until) = (self.now, self.now + span);
-        let (count, content) = match sick {
+        let (count, content) = match disk_fault {
             DiskFault::Slow => (&mut self.counts.slow_disks, "its disk is slow"),
             DiskFault::Hung => (&mut self.counts.hung_disks, "its disk hangs"),
         };
         *count += 1;
-        self.recording.add(|| Shot {
+        self.timeline.add(|| TimelineEvent {
             end: Some(until),
-            ..Shot::new(Kind::Disk, now, Some(node), format!("{content} for {span:.1?}"))
+            ..TimelineEvent::new(
+                EventKind::Disk,
+                now,
+                Some(node),
+                format!("{content} for {span:.1?}"),
+            )
         });
-        self.host_mut(node).disk.degrade_disk(sick, until);
-        self.story.add(now, &[22, node as u64, until.0], || format!("sick  {node} {content}"));
+        self.host_mut(node).disk.degrade_disk(disk_fault, until);
+        self.trace.add(now, &[22, node as u64, until.0], || format!("sick  {node} {content}"));
     }
 
     /// A read fails when this node starts the next time.
@@ -149,61 +163,69 @@ impl World {
         self.done(|| ScriptAction::Intervention(Intervention::Lose { node }));
         self.lost = Some(node);
         self.counts.losses += 1;
-        self.record_event(Kind::Disk, node, || "its disk is lost, with all that it held".into());
+        self.record_event(EventKind::Disk, node, || {
+            "its disk is lost, with all that it held".into()
+        });
         self.crash_now(node, Crash::Power);
         self.host_mut(node).lose_disk();
-        self.story
+        self.trace
             .add(self.now, &[18, node as u64], || format!("lose  the disk of {}", name(node)));
         true
     }
 
     /// Wipes the machine of a removed member. It stays off until a new member joins there.
-    pub(super) fn vacate(&mut self, node: usize) {
+    pub(super) fn wipe(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
         let id = self.host(node).id;
         self.nodes.remove(&id);
         let host = self.host_mut(node);
         host.lose_disk();
-        host.vacant = true;
+        host.wiped = true;
         self.counts.removals += 1;
-        self.record_event(Kind::Note, node, || {
+        self.record_event(EventKind::Note, node, || {
             "is no member any more: its machine is wiped".into()
         });
-        self.story.add(self.now, &[25, node as u64], || format!("wipe  {}", name(node)));
+        self.trace.add(self.now, &[25, node as u64], || format!("wipe  {}", name(node)));
         self.observed.push(Observed::Removed { node });
     }
 
     /// A new node starts on an empty machine, let in under this id.
-    pub fn let_in(&mut self, node: usize, id: NodeId, members: &[Member]) {
+    pub fn join(&mut self, node: usize, id: NodeId, members: &[Member]) {
         let now = self.now;
-        self.host_mut(node).let_in(now, id, members);
-        self.story.add(now, &[26, node as u64, id.0], || format!("join  {} as {id}", name(node)));
+        self.host_mut(node).join(now, id, members);
+        self.trace.add(now, &[26, node as u64, id.0], || format!("join  {} as {id}", name(node)));
         self.start(node, None);
     }
 
     /// Corrupts the disk of a node that is down.
-    pub fn rot(&mut self, node: usize, rot: Rot) {
-        self.done(|| ScriptAction::Intervention(Intervention::Rot { node, rot }));
+    pub fn corrupt(&mut self, node: usize, corruption: Corruption) {
+        self.done(|| ScriptAction::Intervention(Intervention::Corruption { node, corruption }));
         let mut prng = self.prng.fork();
-        let allowed = matches!(rot, Rot::Newest | Rot::Older) || self.may_lose_data(node);
+        let allowed = matches!(corruption, Corruption::Newest | Corruption::Older)
+            || self.may_lose_data(node);
         let host = self.host_mut(node);
         if host.lane.is_some() || !allowed {
             return;
         }
-        let what = match rot {
-            Rot::Log => host.checkpoints.rot_log(&mut host.disk, &mut prng),
-            Rot::Tail => host.checkpoints.lose_tail(&mut host.disk, &mut prng),
-            _ => host.checkpoints.rot(&mut host.disk, rot, &mut prng).map(|it| it.join(" ")),
+        let what = match corruption {
+            Corruption::Log => host.checkpoints.corrupt_log(&mut host.disk, &mut prng),
+            Corruption::Tail => host.checkpoints.lose_tail(&mut host.disk, &mut prng),
+            _ => host
+                .checkpoints
+                .corrupt(&mut host.disk, corruption, &mut prng)
+                .map(|it| it.join(" ")),
         };
         let Some(what) = what else { return };
-        *match rot {
-            Rot::Log => &mut self.counts.harms,
-            Rot::Tail => &mut self.counts.lost_ends,
-            Rot::Newest | Rot::Older | Rot::Both => &mut self.counts.rots,
+        *match corruption {
+            Corruption::Log => &mut self.counts.corrupted_logs,
+            Corruption::Tail => &mut self.counts.lost_ends,
+            Corruption::Newest | Corruption::Older | Corruption::Both => {
+                &mut self.counts.corrupted_checkpoints
+            }
         } += 1;
-        let content = || format!("rot   {} {rot:?} {what}", name(node));
-        self.record_event(Kind::Disk, node, content);
-        self.story.add(self.now, &[19, node as u64], content);
+        let content = || format!("rot   {} {corruption:?} {what}", name(node));
+        self.record_event(EventKind::Disk, node, content);
+        self.trace.add(self.now, &[19, node as u64], content);
     }
 
     /// Whether a quorum remains without this node, the nodes that lost data, and those that were never voters.
@@ -212,9 +234,9 @@ impl World {
             let Host { checkpoints, disk, .. } = self.host(*it);
             checkpoints.lost_data || checkpoints.rolled_back || !disk.votes()
         };
-        let well: Vec<NodeId> =
+        let healthy: Vec<NodeId> =
             (0..self.size()).filter(|it| *it != node && !lost_data(it)).map(voter).collect();
-        self.rotten || self.voters.are_enough(Quorum::Lead, |id| well.contains(&id))
+        self.excess_corruption || self.voters.are_enough(Quorum::Lead, |id| healthy.contains(&id))
     }
 
     /// A node's disk is full, up to so many bytes, until it is freed.
@@ -222,16 +244,16 @@ impl World {
         self.done(|| ScriptAction::Intervention(Intervention::Fill { node, rest }));
         self.counts.fills += 1;
         self.host_mut(node).disk.fill(rest);
-        self.record_event(Kind::Disk, node, || "its disk is full".into());
-        self.story.add(self.now, &[16, node as u64, rest], || format!("full  {}", name(node)));
+        self.record_event(EventKind::Disk, node, || "its disk is full".into());
+        self.trace.add(self.now, &[16, node as u64, rest], || format!("full  {}", name(node)));
     }
 
     /// Removes the space limit of a node's disk.
     pub fn free(&mut self, node: usize) {
         self.done(|| ScriptAction::Intervention(Intervention::Free { node }));
         self.host_mut(node).disk.free();
-        self.record_event(Kind::Disk, node, || "its disk has free space again".into());
-        self.story.add(self.now, &[17, node as u64], || format!("free  {}", name(node)));
+        self.record_event(EventKind::Disk, node, || "its disk has free space again".into());
+        self.trace.add(self.now, &[17, node as u64], || format!("free  {}", name(node)));
     }
 
     /// Starts a network fault and returns the id with which to end it.
@@ -244,9 +266,9 @@ impl World {
     fn cut_as(&mut self, name: u64, cut: Cut) {
         assert!(!self.healed, "a partition after the faults ended: {cut:?}");
         self.done(|| ScriptAction::Intervention(Intervention::Cut { name, cut }));
-        self.story.add(self.now, &[5, name], || format!("cut   {cut:?}"));
+        self.trace.add(self.now, &[5, name], || format!("cut   {cut:?}"));
         let now = self.now;
-        self.recording.add(|| {
+        self.timeline.add(|| {
             let (node, to, content) = match cut {
                 Cut::Isolate(node) => (node, None, "is cut off from all others".into()),
                 Cut::OneWay(from, to) => {
@@ -257,7 +279,11 @@ impl World {
                 }
                 Cut::Links(_) => (cut.nodes().first().copied().unwrap_or(0), None, cut.to_string()),
             };
-            Shot { to, term: name, ..Shot::new(Kind::Cut, now, Some(node), content) }
+            TimelineEvent {
+                to,
+                term: name,
+                ..TimelineEvent::new(EventKind::Cut, now, Some(node), content)
+            }
         });
         self.net.cut(name, cut);
     }
@@ -272,7 +298,9 @@ impl World {
             }
             Intervention::Pause { node, span } => self.pause(node, span),
             Intervention::Jump { node, span } => self.jump(node, span),
-            Intervention::DegradeDisk { node, sick, span } => self.degrade_disk(node, sick, span),
+            Intervention::DegradeDisk { node, disk_fault, span } => {
+                self.degrade_disk(node, disk_fault, span)
+            }
             Intervention::Misread { node, after } => self.misread(node, after),
             Intervention::Cut { name, cut } => {
                 self.counts.isolations += 1;
@@ -293,7 +321,7 @@ impl World {
             Intervention::RollBack { node } => {
                 self.roll_back(node);
             }
-            Intervention::Rot { node, rot } => self.rot(node, rot),
+            Intervention::Corruption { node, corruption } => self.corrupt(node, corruption),
             Intervention::Leave { node } => self.leave(node),
             Intervention::Move { .. } | Intervention::Backup { .. } => {}
         }
@@ -303,17 +331,20 @@ impl World {
     pub fn mend(&mut self, name: u64) {
         self.done(|| ScriptAction::Intervention(Intervention::Mend { name }));
         let now = self.now;
-        self.recording
-            .add(|| Shot { term: name, ..Shot::new(Kind::Cut, now, None, "mended".into()) });
+        self.timeline.add(|| TimelineEvent {
+            term: name,
+            ..TimelineEvent::new(EventKind::Cut, now, None, "mended".into())
+        });
         self.net.mend(name);
     }
 
     /// No more faults: everything runs, everything arrives.
     pub fn heal(&mut self) {
-        self.story.add(self.now, &[6], || "heal".into());
+        self.trace.add(self.now, &[6], || "heal".into());
         let now = self.now;
-        self.recording
-            .add(|| Shot::new(Kind::Note, now, None, "no more faults: recovery begins".into()));
+        self.timeline.add(|| {
+            TimelineEvent::new(EventKind::Note, now, None, "no more faults: recovery begins".into())
+        });
         self.net.heal();
         self.notice = 10_000;
         (self.healed, self.healed_at) = (true, now);
@@ -363,19 +394,19 @@ impl World {
             Crash::Power => self.counts.power_losses += 1,
         }
         let (kind, content) = match crash {
-            Crash::Kill => (Kind::Crash, "is killed: the disk keeps what was written"),
-            Crash::Power => (Kind::Power, "loses its power: what was not synced may be gone"),
+            Crash::Kill => (EventKind::Crash, "is killed: the disk keeps what was written"),
+            Crash::Power => (EventKind::Power, "loses its power: what was not synced may be gone"),
         };
         self.record_event(kind, node, || content.into());
-        self.story.add(self.now, &[13, node as u64], || format!("crash {} {crash:?}", name(node)));
+        self.trace.add(self.now, &[13, node as u64], || format!("crash {} {crash:?}", name(node)));
         self.observed.push(Observed::Gone { node });
         self.sockets(node, false);
     }
 
     /// Breaks a connection. Each end may be notified of the break and of the reconnect.
-    pub(super) fn hang_up(&mut self, way: &FrameRoute) {
-        self.net.end(self.now, way);
-        for (node, peer) in [(way.from, way.to), (way.to, way.from)] {
+    pub(super) fn hang_up(&mut self, route: &FrameRoute) {
+        self.net.end(self.now, route);
+        for (node, peer) in [(route.from, route.to), (route.to, route.from)] {
             if self.prng.chance(self.notice, 10_000) {
                 let wait = self.prng.span(Duration::ZERO, Duration::from_millis(5));
                 self.queue(wait, WorldEvent::Link { node, peer, up: false });

@@ -1,30 +1,31 @@
-//! Holds the simulated hosts, network and event queue, and advances time from event to event.
+//! The simulated cluster: it advances time from event to event, runs the nodes and applies faults. Uses `record`,
+//! `params`, `hardware` and `check`.
 
 mod connections;
+pub(crate) mod event_queue;
 mod faults;
 mod query;
 mod rollback;
-mod turns;
-pub(crate) mod event_queue;
 pub mod script;
+mod turns;
 
-use crate::record::applied_log::{AppliedEntry, AppliedLog};
-use crate::record::Violation;
-use crate::check::agree::Agree;
-use crate::check::replicas::Copies;
+use crate::check::agree::AgreementChecker;
+use crate::check::replicas::ReplicaCountChecker;
 use crate::check::retransmission::RetransmissionChecker;
-use crate::record::counts::Counts;
 use crate::hardware::disk::Crash;
-use crate::params::Draw;
-use crate::world::event_queue::EventQueue;
-use crate::record::history::At;
-use crate::record::name;
 use crate::hardware::host::Host;
 use crate::hardware::net::{FrameRoute, SimNetwork};
-use crate::record::timeline::{FrameEvents, Kind, Recording, Shot};
-use crate::world::script::{Intervention, ScriptAction, Step};
 use crate::hardware::tcp::{Tcp, TcpEvent, TcpFrame};
+use crate::params::Params;
+use crate::record::Violation;
+use crate::record::applied_log::{AppliedEntry, AppliedLog};
+use crate::record::counts::Counts;
+use crate::record::history::Timestamp;
+use crate::record::name;
+use crate::record::timeline::{EventKind, FrameEvents, Timeline, TimelineEvent};
 use crate::record::trace::Trace;
+use crate::world::event_queue::EventQueue;
+use crate::world::script::{Intervention, ScriptAction, Step};
 use base::prng::Prng;
 use base::{GroupId, Index, NodeId, RequestId, Time, WatchKey};
 use bytes::Bytes;
@@ -59,7 +60,7 @@ enum WorldEvent {
         op_id: OpId,
     },
     Frame {
-        way: FrameRoute,
+        route: FrameRoute,
         frame: Bytes,
         frame_events: FrameEvents,
     },
@@ -78,7 +79,7 @@ enum WorldEvent {
         node: usize,
         process: u64,
     },
-    Vacate {
+    Wipe {
         node: usize,
         process: u64,
     },
@@ -91,7 +92,7 @@ enum DiskIssuer {
     /// The lane's log.
     Log,
     /// The first of its jobs.
-    Work,
+    Job,
 }
 
 /// How a disk operation ends.
@@ -137,13 +138,13 @@ pub enum Timer {
     /// A disk goes back to an older copy.
     RollBack,
     /// An isolated node receives a burst of writes.
-    Flood(usize),
+    WriteBurst(usize),
     /// The step of this number of a script is due.
     Step(usize),
     /// A step of a scenario is due.
     ScenarioStep(usize),
     /// The stability check sends its next probes.
-    Settle,
+    StabilityCheck,
     /// The progress checker takes its next sample.
     SampleProgress,
     /// An actor of the shard workload is due.
@@ -151,7 +152,7 @@ pub enum Timer {
     /// The membership workload is due.
     Members,
     /// A tenant of the churn workload is due.
-    Churn(usize),
+    ChurnWorkload(usize),
     /// An actor of the permission workload is due.
     Rights(usize),
 }
@@ -209,11 +210,11 @@ pub enum Observed {
 
 /// What is kept of a run beside its counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Keep {
+pub struct Capture {
     /// Every line of what happens.
-    pub story: bool,
+    pub trace: bool,
     /// What a picture needs.
-    pub recording: bool,
+    pub timeline: bool,
     /// The faults and requests, for replay.
     pub steps: bool,
     /// The input of the checkers.
@@ -246,18 +247,18 @@ pub struct World {
     caller: Caller,
     /// No fault happens any more.
     healed: bool,
-    /// When faults were healed. `strays` has the arrival times of messages that were in flight then.
+    /// When faults were healed. `late_arrivals` has the arrival times of messages that were in flight then.
     healed_at: Time,
-    strays: Vec<Time>,
+    late_arrivals: Vec<Time>,
     /// The node that has lost a disk.
     lost: Option<usize>,
     /// Whether corruption may exceed the guarantees.
-    rotten: bool,
+    excess_corruption: bool,
     /// How the nodes vote.
     voters: Voters,
-    agree: Agree,
+    agree: AgreementChecker,
     /// Checks the replica counts of shards whose replication factor is fixed.
-    copies: Copies,
+    copies: ReplicaCountChecker,
     /// When the keyspace last had a new leader.
     led: Time,
     /// What the nodes applied.
@@ -268,78 +269,78 @@ pub struct World {
     /// Everything that was done to it before it was healed, if that is kept.
     done: Option<Vec<Step>>,
     /// The events for diagrams.
-    pub recording: Recording,
+    pub timeline: Timeline,
     /// The event trace.
-    pub story: Trace,
+    pub trace: Trace,
     /// How much happened.
     pub counts: Counts,
     /// The violations found.
-    pub found: Vec<Violation>,
+    pub violations: Vec<Violation>,
 }
 
 impl World {
     /// A world where all nodes are off.
     #[must_use]
-    pub fn new(draw: &Draw, mut prng: Prng, keep: Keep) -> Self {
+    pub fn new(params: &Params, mut prng: Prng, keep: Capture) -> Self {
         let hosts: Vec<Host> =
-            (0..draw.nodes).map(|node| Host::new(draw, node, &mut prng)).collect();
-        let tcp = |wire| Tcp::new(wire, draw.nodes, prng.clone().fork().fork());
-        let tcp = draw.wire.clone().map(tcp);
+            (0..params.nodes).map(|node| Host::new(params, node, &mut prng)).collect();
+        let tcp = |wire| Tcp::new(wire, params.nodes, prng.clone().fork().fork());
+        let tcp = params.tcp.clone().map(tcp);
         Self {
             now: Time(1),
             last: 0,
             queue: EventQueue::default(),
             hosts,
             nodes: BTreeMap::new(),
-            net: SimNetwork::new(draw.net.clone(), draw.faults.cut, prng.fork()),
+            net: SimNetwork::new(params.net.clone(), params.faults.cut, prng.fork()),
             tcp,
-            retransmission: draw.is_far().then(RetransmissionChecker::default),
+            retransmission: params.is_far().then(RetransmissionChecker::default),
             prng,
-            turn: draw.turn,
-            segment_bytes: draw.segment_bytes,
-            notice: draw.faults.notice,
-            fails: draw.disk.fails > 0,
-            changes_members: draw.faults.members > Duration::ZERO,
-            caller: if draw.has_users() {
+            turn: params.turn,
+            segment_bytes: params.segment_bytes,
+            notice: params.faults.notice,
+            fails: params.disk.fails > 0,
+            changes_members: params.faults.members > Duration::ZERO,
+            caller: if params.has_users() {
                 Caller::User { name: Bytes::from_static(ROOT), since: u64::MAX }
             } else {
                 Caller::Anonymous
             },
             healed: false,
             healed_at: Time::ZERO,
-            strays: Vec::new(),
+            late_arrivals: Vec::new(),
             lost: None,
-            rotten: draw.faults.rotten,
-            voters: draw.voters.clone(),
-            agree: Agree::default(),
-            copies: Copies::default(),
+            excess_corruption: params.faults.excess_corruption,
+            voters: params.voters.clone(),
+            agree: AgreementChecker::default(),
+            copies: ReplicaCountChecker::default(),
             led: Time::ZERO,
             applied_log: AppliedLog::default(),
             observed: Vec::new(),
             actions: Vec::new(),
             done: keep.steps.then(Vec::new),
-            recording: Recording::new(keep.recording, draw.protocol),
-            story: Trace::new(keep.story),
+            timeline: Timeline::new(keep.timeline, params.protocol),
+            trace: Trace::new(keep.trace),
             counts: Counts::default(),
-            found: Vec::new(),
+            violations: Vec::new(),
         }
     }
 
     /// Returns a timestamp that is ordered after all earlier ones.
-    pub fn at(&mut self) -> At {
-        At { time: self.now, order: self.number() }
+    pub fn at(&mut self) -> Timestamp {
+        Timestamp { time: self.now, order: self.number() }
     }
 
     /// Begins a graceful shutdown. The node reports when it may be stopped.
     pub fn leave(&mut self, node: usize) {
         self.done(|| ScriptAction::Intervention(Intervention::Leave { node }));
-        self.story.add(self.now, &[17, node as u64], || format!("leave {}", name(node)));
+        self.trace.add(self.now, &[17, node as u64], || format!("leave {}", name(node)));
         self.deliver(node, Event::Leave);
     }
 
     /// Compares a node's state hash at a log index with those of the others.
     pub fn compare(&mut self, node: usize, state: (Index, u64)) {
-        self.found.extend(self.agree.state(node, GroupId::DEFAULT, state));
+        self.violations.extend(self.agree.state(node, GroupId::DEFAULT, state));
     }
 
     /// Takes the applied log. Nothing may be applied afterwards.
@@ -360,7 +361,7 @@ impl World {
     pub fn ask_as_it_is(&mut self, node: usize, request: Request) -> Option<RequestId> {
         self.host(node).lane.as_ref()?;
         let id = RequestId(self.number());
-        self.story.add(self.now, &[1, node as u64, id.0], || {
+        self.trace.add(self.now, &[1, node as u64, id.0], || {
             format!("ask   {} {id} {request:?}", name(node))
         });
         self.deliver(node, Event::Request { id, request: request.into() });
@@ -430,12 +431,12 @@ impl World {
     /// Records an event at a node for diagrams.
     pub(crate) fn record_event(
         &mut self,
-        kind: Kind,
+        kind: EventKind,
         node: usize,
         content: impl FnOnce() -> String,
     ) {
         let now = self.now;
-        self.recording.add(|| Shot::new(kind, now, Some(node), content()));
+        self.timeline.add(|| TimelineEvent::new(kind, now, Some(node), content()));
     }
 
     /// Processes the next event. Returns `None` if there is none up to `end`, and otherwise the timer that fired, if
@@ -450,11 +451,11 @@ impl World {
                 self.on_disk(node, process, (op_id, disk_outcome, issuer), begun);
             }
             WorldEvent::Sync { node, op_id } => drop(self.host_mut(node).disk.finish(op_id)),
-            WorldEvent::Frame { way, frame, frame_events } if self.tcp.is_some() => {
-                self.on_tcp_frame(TcpFrame { way, frame, frame_events });
+            WorldEvent::Frame { route, frame, frame_events } if self.tcp.is_some() => {
+                self.on_tcp_frame(TcpFrame { route, frame, frame_events });
             }
-            WorldEvent::Frame { way, frame, frame_events } => {
-                self.on_frame(way, frame, frame_events)
+            WorldEvent::Frame { route, frame, frame_events } => {
+                self.on_frame(route, frame, frame_events)
             }
             WorldEvent::TcpEvent(wire) => self.on_tcp_event(wire),
             WorldEvent::Link { node, peer, up } => {
@@ -471,9 +472,9 @@ impl World {
                     self.replace(node);
                 }
             }
-            WorldEvent::Vacate { node, process } => {
+            WorldEvent::Wipe { node, process } => {
                 if self.host(node).process == process {
-                    self.vacate(node);
+                    self.wipe(node);
                 }
             }
             WorldEvent::Timer(timer) => return Some(Some(timer)),

@@ -1,14 +1,14 @@
 //! Read-only queries of the world's state.
 
 use super::World;
-use crate::record::applied_log::AppliedLog;
-use crate::hardware::disk::StoredGroups;
 use crate::check::progress::ClusterSample;
-use crate::params::ProgressDeadlines;
-use crate::record::name;
+use crate::hardware::disk::StoredGroups;
 use crate::hardware::host::{Host, local};
 use crate::hardware::net::Links;
 use crate::hardware::tcp::ConnectionKey;
+use crate::params::ProgressDeadlines;
+use crate::record::applied_log::AppliedLog;
+use crate::record::name;
 use base::{GroupId, Index, NodeId, Time};
 use core::time::Duration;
 use node::event::Class;
@@ -106,7 +106,7 @@ impl World {
 
     /// Whether a node is up and has no unrepaired data loss.
     #[must_use]
-    pub fn is_whole(&self, node: usize) -> bool {
+    pub fn is_repaired(&self, node: usize) -> bool {
         let host = self.host(node);
         !host.checkpoints.lost_data && host.lane.as_ref().is_some_and(|lane| !lane.is_healing())
     }
@@ -116,7 +116,7 @@ impl World {
     pub fn sample(&self) -> ClusterSample {
         let runs = |host: &Host| host.lane.is_some() && !host.halted && host.paused <= self.now;
         let votes = |host: &Host| host.lane.as_ref().is_some_and(Lane::may_vote);
-        let well = |host: &Host| runs(host) && votes(host) && !host.disk.is_degraded(self.now);
+        let healthy = |host: &Host| runs(host) && votes(host) && !host.disk.is_degraded(self.now);
         let all = || (0..self.size()).flat_map(|one| (0..self.size()).map(move |it| (one, it)));
         let passes = |one, other| {
             let carries = self.tcp.as_ref().is_none_or(|tcp| tcp.carries(one, other));
@@ -128,7 +128,7 @@ impl World {
         let late = all().filter_map(|(one, other)| self.net.late_max(one, other)).max();
         ClusterSample {
             runs: self.hosts.iter().map(runs).collect(),
-            well: self.hosts.iter().map(well).collect(),
+            healthy: self.hosts.iter().map(healthy).collect(),
             joined: joined.fold(Links::default(), |links, (one, other)| links.and(one, other)),
             leads: leads.map(|(node, _)| node).collect(),
             committed: self.applied_log.last(),
@@ -167,7 +167,7 @@ impl World {
         let half = |key: &&ConnectionKey| {
             key.2 == Class::Bulk && !dead.contains(&(key.0, key.1, Class::Urgent))
         };
-        dead.iter().find(half).map_or(Duration::ZERO, |_| tcp.patience())
+        dead.iter().find(half).map_or(Duration::ZERO, |_| tcp.timeout())
     }
 
     /// Whether a node of the keyspace needs something that another one has only in a checkpoint.
@@ -193,8 +193,8 @@ impl World {
     /// When messages came in the healed world that were sent before: a cut may have
     /// held them back.
     #[must_use]
-    pub fn strays(&self) -> Vec<Time> {
-        self.strays.clone()
+    pub fn late_arrivals(&self) -> Vec<Time> {
+        self.late_arrivals.clone()
     }
 
     /// How many terms had a leader, how many states were compared, and how many

@@ -1,10 +1,10 @@
 //! Puts an older copy of a node's disk back, where the system promises to survive that.
 
 use super::World;
-use crate::record::Violation;
 use crate::hardware::disk::Crash;
+use crate::record::Violation;
 use crate::record::name;
-use crate::record::timeline::Kind;
+use crate::record::timeline::EventKind;
 use crate::world::script::{Intervention, ScriptAction};
 use base::GroupId;
 use consensus::contract::Status;
@@ -18,7 +18,7 @@ impl World {
         }
         host.copy = Some(Box::new((host.disk.clone(), host.checkpoints.clone())));
         self.done(|| ScriptAction::Intervention(Intervention::CopyDisk { node }));
-        self.story
+        self.trace
             .add(self.now, &[40, node as u64], || format!("copy  the disk of {}", name(node)));
         true
     }
@@ -30,19 +30,19 @@ impl World {
     pub fn roll_back(&mut self, node: usize) -> bool {
         let is_settled = |group| self.is_settled(group, node);
         let allowed = [GroupId::METADATA, GroupId::DEFAULT].into_iter().all(is_settled)
-            && !self.rotten
+            && !self.excess_corruption
             && !self.host(node).disk.is_limited()
             && self.may_lose_data(node);
         let Some(copy) = self.host_mut(node).copy.take_if(|_| allowed) else { return false };
         self.done(|| ScriptAction::Intervention(Intervention::RollBack { node }));
         self.counts.rollbacks += 1;
-        self.record_event(Kind::Disk, node, || "its disk goes back to an older copy".into());
+        self.record_event(EventKind::Disk, node, || "its disk goes back to an older copy".into());
         self.crash_now(node, Crash::Kill);
         let (host, (disk, checkpoints)) = (self.host_mut(node), *copy);
         host.disk.restore(disk);
         host.checkpoints = checkpoints;
         host.checkpoints.rolled_back = true;
-        self.story
+        self.trace
             .add(self.now, &[41, node as u64], || format!("back  the disk of {}", name(node)));
         true
     }
@@ -68,7 +68,7 @@ impl World {
         known.lost_data = true;
         if !known.rolled_back {
             let what = format!("{} makes up a rollback: {why}", name(node));
-            self.found.push(Violation::new("corruption", what));
+            self.violations.push(Violation::new("corruption", what));
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Represents faults and requests as data: recorded from a run, hand-written, or produced by shrinking.
 
+use crate::hardware::corruption::Corruption;
 use crate::hardware::disk::{Crash, DiskFault, Moment};
-use crate::record::history::What;
-use crate::record::name;
 use crate::hardware::net::Cut;
-use crate::hardware::corruption::Rot;
 use crate::hardware::tcp::NotifiedEnds;
+use crate::record::history::Operation;
+use crate::record::name;
 use base::Time;
 use core::fmt;
 use core::time::Duration;
@@ -49,7 +49,7 @@ pub enum Intervention {
         /// Which node.
         node: usize,
         /// How.
-        sick: DiskFault,
+        disk_fault: DiskFault,
         /// For how long.
         span: Duration,
     },
@@ -111,11 +111,11 @@ pub enum Intervention {
         node: usize,
     },
     /// A checkpoint goes bad on the disk of a node that is down.
-    Rot {
+    Corruption {
         /// Which node.
         node: usize,
         /// Which checkpoint.
-        rot: Rot,
+        corruption: Corruption,
     },
     /// A node shuts down gracefully.
     Leave {
@@ -148,7 +148,7 @@ pub enum ScriptAction {
         /// At which node.
         node: usize,
         /// What is asked.
-        what: What,
+        what: Operation,
     },
 }
 
@@ -221,7 +221,7 @@ impl fmt::Display for Intervention {
                     Moment::Now => "",
                     Moment::InTurn => " in the middle of its next turn",
                     Moment::InSync => " during its next disk operation",
-                    Moment::InFlip => " as its next checkpoint becomes current",
+                    Moment::InCheckpointSwitch => " as its next checkpoint becomes current",
                 };
                 write!(f, "{} {how}{when}", name(*node))
             }
@@ -233,10 +233,10 @@ impl fmt::Display for Intervention {
             Self::Jump { node, span } => {
                 write!(f, "the clock of {} jumps ahead by {span:.1?}", name(*node))
             }
-            Self::DegradeDisk { node, sick: DiskFault::Slow, span } => {
+            Self::DegradeDisk { node, disk_fault: DiskFault::Slow, span } => {
                 write!(f, "the disk of {} is slow for {span:.1?}", name(*node))
             }
-            Self::DegradeDisk { node, sick: DiskFault::Hung, span } => {
+            Self::DegradeDisk { node, disk_fault: DiskFault::Hung, span } => {
                 write!(f, "the disk of {} hangs for {span:.1?}", name(*node))
             }
             Self::Misread { node, .. } => {
@@ -256,13 +256,13 @@ impl fmt::Display for Intervention {
             Self::RollBack { node } => {
                 write!(f, "the disk of {} goes back to its copy", name(*node))
             }
-            Self::Rot { node, rot } => {
-                let which = match rot {
-                    Rot::Newest => "the newest checkpoint",
-                    Rot::Older => "the older checkpoint",
-                    Rot::Both => "both checkpoints",
-                    Rot::Log => "some of the log",
-                    Rot::Tail => "the last records of the log",
+            Self::Corruption { node, corruption } => {
+                let which = match corruption {
+                    Corruption::Newest => "the newest checkpoint",
+                    Corruption::Older => "the older checkpoint",
+                    Corruption::Both => "both checkpoints",
+                    Corruption::Log => "some of the log",
+                    Corruption::Tail => "the last records of the log",
                 };
                 write!(f, "{which} on the disk of {} rot", name(*node))
             }

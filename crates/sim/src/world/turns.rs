@@ -1,12 +1,12 @@
 //! Runs the turns of simulated nodes: delivers events to lanes and performs their actions.
 
 use super::{DiskIssuer, DiskOutcome, Observed, World, WorldEvent};
-use crate::record::Violation;
 use crate::hardware::disk::{Moment, PendingDiskOp, SimDisk};
-use crate::record::name;
 use crate::hardware::host::{local, to_world_time};
 use crate::hardware::net::FrameRoute;
-use crate::record::timeline::{FrameEvents, Kind, Shot};
+use crate::record::Violation;
+use crate::record::name;
+use crate::record::timeline::{EventKind, FrameEvents, TimelineEvent};
 use base::checksum::{crc32c, hash64};
 use base::{GroupId, Index, NodeId, Time};
 use bytes::Bytes;
@@ -58,7 +58,7 @@ impl World {
         let pending_crash = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InTurn);
         self.counts.turns += 1;
         self.counts.steps += steps;
-        self.story.add(now, &[7, node as u64, actions.len() as u64], String::new);
+        self.trace.add(now, &[7, node as u64, actions.len() as u64], String::new);
         if pending_crash.is_some() {
             self.counts.mid_turn += 1;
             let kept = self.prng.below(actions.len() as u64 + 1);
@@ -80,12 +80,12 @@ impl World {
             Action::Send { to, class, frame } => self.send(node, to, class, &frame),
             Action::Reply { id, answer, .. } => {
                 let content = || format!("reply {} {id} {answer:?}", name(node));
-                self.story.add(self.now, &[8, node as u64, id.0], content);
+                self.trace.add(self.now, &[8, node as u64, id.0], content);
                 let whole = self.host(node).remembers;
                 self.observed.push(Observed::Answer { id, answer, whole });
             }
             Action::Watch { key, event, .. } => {
-                self.story.add(self.now, &[9, node as u64, key.0], || {
+                self.trace.add(self.now, &[9, node as u64, key.0], || {
                     format!("watch {} {key} {event:?}", name(node))
                 });
                 self.observed.push(Observed::Watch { key, event });
@@ -103,38 +103,39 @@ impl World {
 
     /// Handles a halted lane. Halting after a disk failure is correct, and the process is restarted after a delay.
     fn on_halt(&mut self, node: usize, process: u64, why: &Halt) {
-        self.record_event(Kind::Disk, node, || format!("stops for good: {why:?}"));
-        self.story.add(self.now, &[14, node as u64], || format!("halt  {} {why:?}", name(node)));
+        self.record_event(EventKind::Disk, node, || format!("stops for good: {why:?}"));
+        self.trace.add(self.now, &[14, node as u64], || format!("halt  {} {why:?}", name(node)));
         if *why == Halt::Removed {
             let wait = self.prng.span(Duration::ZERO, Duration::from_millis(50));
-            self.queue(wait, WorldEvent::Vacate { node, process });
+            self.queue(wait, WorldEvent::Wipe { node, process });
         } else if self.fails && matches!(why, Halt::Disk(_)) {
             self.counts.halts += 1;
             self.host_mut(node).halted = true;
             let wait = self.prng.span(Duration::ZERO, Duration::from_millis(500));
             self.queue(wait, WorldEvent::Replace { node, process });
         } else {
-            self.found.push(Violation::new("halt", format!("{} stopped: {why:?}", name(node))));
+            self.violations
+                .push(Violation::new("halt", format!("{} stopped: {why:?}", name(node))));
         }
     }
 
     /// Adds a background job to the round-robin queue.
     fn schedule_job(&mut self, node: usize, process: u64, work: Job) {
-        let works = &mut self.host_mut(node).works;
-        works.push_back(work);
-        if works.len() == 1 {
+        let jobs = &mut self.host_mut(node).jobs;
+        jobs.push_back(work);
+        if jobs.len() == 1 {
             self.work(node, process);
         }
     }
 
     /// Begins the next operation of the first job; a job that wants none is done.
     pub(super) fn work(&mut self, node: usize, process: u64) {
-        while let Some(mut job) = self.host_mut(node).works.pop_front() {
+        while let Some(mut job) = self.host_mut(node).jobs.pop_front() {
             if let Some(op) = job.next_op() {
-                self.host_mut(node).works.push_front(job);
-                return self.begin(node, process, op, DiskIssuer::Work);
+                self.host_mut(node).jobs.push_front(job);
+                return self.begin(node, process, op, DiskIssuer::Job);
             }
-            self.counts.works += 1;
+            self.counts.jobs += 1;
             self.deliver(node, Event::JobDone(job.finish()));
         }
     }
@@ -158,15 +159,16 @@ impl World {
             PendingDiskOp { .. } => DiskOutcome::Completed,
         };
         let sync = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InSync);
-        let flip =
-            host.pending_crash.take_if(|(_, moment)| *moment == Moment::InFlip && begun.flips);
+        let switch = host
+            .pending_crash
+            .take_if(|(_, moment)| *moment == Moment::InCheckpointSwitch && begun.switches);
         if let Some((crash, _)) = sync {
             self.counts.in_sync += 1;
             let soon = prng.span(Duration::ZERO, begun.answered);
             self.queue(soon, WorldEvent::Crash { node, process, crash });
         }
-        if let Some((crash, _)) = flip {
-            self.counts.in_flip += 1;
+        if let Some((crash, _)) = switch {
+            self.counts.in_checkpoint_switch += 1;
             let soon = begun.answered + prng.span(Duration::ZERO, begun.answered);
             self.queue(soon, WorldEvent::Crash { node, process, crash });
         }
@@ -185,45 +187,45 @@ impl World {
             let corrupted_frame = self.net.corrupt(frame);
             let sum = corrupted_frame.as_ref().map(|_| crc32c(frame));
             let trace_numbers = [28, from as u64, to as u64, class as u64, hash];
-            self.story.add(self.now, &trace_numbers, || {
+            self.trace.add(self.now, &trace_numbers, || {
                 format!("send  {} to {} {class:?} {} bytes", name(from), name(to), frame.len())
             });
-            let way = FrameRoute { from, to, class, sent: self.now, connection: 0, sum };
-            return self.send_over(way, corrupted_frame.unwrap_or_else(|| frame.clone()));
+            let route = FrameRoute { from, to, class, sent: self.now, connection: 0, sum };
+            return self.send_over(route, corrupted_frame.unwrap_or_else(|| frame.clone()));
         }
         let arrivals = self.net.send(self.now, (from, to, class), &mut self.counts);
         if arrivals.is_empty() {
-            self.recording.sent((from, to), (self.now, None), frame);
+            self.timeline.sent((from, to), (self.now, None), frame);
         }
         for at in arrivals {
             let corrupted_frame = self.net.corrupt(frame);
             let sum = corrupted_frame.as_ref().map(|_| crc32c(frame));
-            let way = FrameRoute { from, to, class, sent: self.now, connection: 0, sum };
-            self.story.add(self.now, &[10, from as u64, to as u64, at.0, hash], || {
+            let route = FrameRoute { from, to, class, sent: self.now, connection: 0, sum };
+            self.trace.add(self.now, &[10, from as u64, to as u64, at.0, hash], || {
                 format!("send  {} to {} {class:?} {} bytes", name(from), name(to), frame.len())
             });
-            let frame_events = self.recording.sent((from, to), (self.now, Some(at)), frame);
+            let frame_events = self.timeline.sent((from, to), (self.now, Some(at)), frame);
             let frame = corrupted_frame.unwrap_or_else(|| frame.clone());
-            self.queue_at(at, WorldEvent::Frame { way, frame, frame_events });
+            self.queue_at(at, WorldEvent::Frame { route, frame, frame_events });
         }
     }
 
     fn on_note(&mut self, node: usize, note: &Note) {
-        self.story.add(self.now, &[11, node as u64], || format!("note  {} {note:?}", name(node)));
+        self.trace.add(self.now, &[11, node as u64], || format!("note  {} {note:?}", name(node)));
         let id = self.host(node).id;
         self.record_note(node, id, note);
         match note {
             Note::Lead { group, term, leader: Some(leader) } => {
-                let spoken = self.host(node).lane.as_ref().and_then(|lane| lane.protocol(*group));
+                let protocol = self.host(node).lane.as_ref().and_then(|lane| lane.protocol(*group));
                 // Two nodes that know different members may have ballots of one round.
                 let moves = self.changes_members || *group > GroupId::DEFAULT;
-                let shared = moves && spoken == Some(ProtocolKind::Paxos);
+                let shared = moves && protocol == Some(ProtocolKind::Paxos);
                 if let Some(leader) = self.nodes.get(leader).filter(|_| !shared) {
-                    self.found.extend(self.agree.leader(node, *group, *term, *leader));
+                    self.violations.extend(self.agree.leader(node, *group, *term, *leader));
                 }
                 if *leader == id && self.host(node).checkpoints.lost_data {
                     let what = format!("{} leads {group} before its log is repaired", name(node));
-                    self.found.push(Violation::new("repair", what));
+                    self.violations.push(Violation::new("repair", what));
                 }
                 if *leader == id && *group == GroupId::DEFAULT {
                     self.led = self.now;
@@ -241,13 +243,13 @@ impl World {
                 let lane = host.lane.as_ref();
                 let hash = lane.and_then(|lane| lane.checkpoint_hash(*group));
                 let found = hash.map(|state| self.agree.checkpoint(node, *group, state));
-                self.found.extend(found.flatten());
+                self.violations.extend(found.flatten());
             }
             Note::GivenUp { node } => self.copies.on_given_up(*node),
             Note::Members { group, members } if self.changes_members => {
                 let lane = self.host(node).lane.as_ref();
                 if lane.is_some_and(|lane| lane.leads(*group)) {
-                    self.found.extend(self.copies.on_members(*group, members));
+                    self.violations.extend(self.copies.on_members(*group, members));
                 }
             }
             Note::Healed => {
@@ -258,78 +260,78 @@ impl World {
             Note::RolledBack { why } => self.on_rolled_back(node, why),
             Note::Contradicted { group, index, .. } => {
                 let what = format!("{} finds that {group} has diverged at {index}", name(node));
-                self.found.push(Violation::new("agree", what));
+                self.violations.push(Violation::new("agree", what));
             }
             Note::Behind { .. } => self.observed.push(Observed::Behind { node }),
             Note::Left => self.observed.push(Observed::Left { node }),
             Note::Unreadable { group, why } => {
                 let what = format!("{} cannot read a checkpoint of {group}: {why}", name(node));
-                self.found.push(Violation::new("checkpoint", what));
+                self.violations.push(Violation::new("checkpoint", what));
             }
             _ => {}
         }
     }
 
     fn record_note(&mut self, node: usize, id: NodeId, note: &Note) {
-        let (now, nodes, word) = (self.now, &self.nodes, self.recording.term());
+        let (now, nodes, word) = (self.now, &self.nodes, self.timeline.term());
         let known = |id: &NodeId| nodes.get(id).copied();
-        self.recording.add(|| {
-            let at = |kind, content: String| Shot::new(kind, now, Some(node), content);
+        self.timeline.add(|| {
+            let at = |kind, content: String| TimelineEvent::new(kind, now, Some(node), content);
             match note {
                 Note::Lead { group, term, leader } => {
                     let (kind, content) = match leader {
                         Some(leader) if *leader == id => {
-                            (Kind::Lead, format!("leads {word} {term}"))
+                            (EventKind::Lead, format!("leads {word} {term}"))
                         }
                         Some(leader) => {
                             let leader = known(leader).map(name);
                             let leader = leader.unwrap_or_default();
-                            (Kind::Follow, format!("follows {leader} in {word} {term}"))
+                            (EventKind::Follow, format!("follows {leader} in {word} {term}"))
                         }
-                        None => (Kind::Follow, format!("knows no leader in {word} {term}")),
+                        None => (EventKind::Follow, format!("knows no leader in {word} {term}")),
                     };
-                    Shot { group: Some(*group), term: *term, ..at(kind, content) }
+                    TimelineEvent { group: Some(*group), term: *term, ..at(kind, content) }
                 }
                 Note::Checkpoint { group, index, bytes, .. } => {
                     let content = format!("has a checkpoint of index {}, {bytes} bytes", index.0);
-                    Shot { group: Some(*group), ..at(Kind::Checkpoint, content) }
+                    TimelineEvent { group: Some(*group), ..at(EventKind::Checkpoint, content) }
                 }
                 Note::Installed { group, index, .. } => {
                     let content = format!("has installed a checkpoint of index {}", index.0);
-                    Shot { group: Some(*group), ..at(Kind::Checkpoint, content) }
+                    TimelineEvent { group: Some(*group), ..at(EventKind::Checkpoint, content) }
                 }
                 Note::Dropped { from, why } => {
                     let from = known(from).map(name).unwrap_or_default();
-                    at(Kind::Note, format!("drops a message of {from}: {why}"))
+                    at(EventKind::Note, format!("drops a message of {from}: {why}"))
                 }
                 Note::Ready => {
-                    at(Kind::Note, "every group has a leader: clients are served".into())
+                    at(EventKind::Note, "every group has a leader: clients are served".into())
                 }
-                note => at(Kind::Note, format!("{note:?}")),
+                note => at(EventKind::Note, format!("{note:?}")),
             }
         });
     }
 
     /// Receives a frame. As in the real server, a checksum mismatch drops the frame and the connection.
-    pub(super) fn on_frame(&mut self, way: FrameRoute, frame: Bytes, frame_events: FrameEvents) {
-        let FrameRoute { from, to, sum, .. } = way;
+    pub(super) fn on_frame(&mut self, route: FrameRoute, frame: Bytes, frame_events: FrameEvents) {
+        let FrameRoute { from, to, sum, .. } = route;
         if self.host(to).lane.is_none() {
-            self.recording.lost(frame_events);
+            self.timeline.lost(frame_events);
         }
         let since = self.host(from).since.max(self.host(to).since);
-        if !self.net.passes(self.now, from, to) || self.net.ended(&way) || way.sent < since {
-            self.recording.lost(frame_events);
+        if !self.net.passes(self.now, from, to) || self.net.ended(&route) || route.sent < since {
+            self.timeline.lost(frame_events);
             self.counts.lost += 1;
         } else if sum.is_some_and(|sum| crc32c(&frame) != sum) {
-            self.recording.lost(frame_events);
+            self.timeline.lost(frame_events);
             self.counts.corrupted += 1;
-            self.story.add(self.now, &[20, from as u64, to as u64], || {
+            self.trace.add(self.now, &[20, from as u64, to as u64], || {
                 format!("spoil {from} to {to}: the checksum does not fit")
             });
-            self.hang_up(&way);
+            self.hang_up(&route);
         } else {
-            if self.healed && way.sent < self.healed_at {
-                self.strays.push(self.now);
+            if self.healed && route.sent < self.healed_at {
+                self.late_arrivals.push(self.now);
             }
             let from = self.host(from).id;
             self.deliver(to, Event::Frame { from, frame });
@@ -362,15 +364,15 @@ impl World {
                 DiskOutcome::Failed => disk.fail(op_id),
             };
             if issuer == DiskIssuer::Log {
-                self.story
+                self.trace
                     .add(self.now, &[12, node as u64], || format!("disk  {} {done:?}", name(node)));
                 return self.deliver(node, Event::Disk(done));
             }
-            self.story.add(self.now, &[15, node as u64], || format!("work  {}", name(node)));
-            let works = &mut self.host_mut(node).works;
-            if let Some(mut job) = works.pop_front() {
+            self.trace.add(self.now, &[15, node as u64], || format!("work  {}", name(node)));
+            let jobs = &mut self.host_mut(node).jobs;
+            if let Some(mut job) = jobs.pop_front() {
                 job.on_done(done);
-                works.push_back(job);
+                jobs.push_back(job);
             }
             self.work(node, process);
         }
@@ -390,10 +392,10 @@ impl World {
                 DiskOutcome::Lie => "the disk acknowledges a sync that it has not done",
                 DiskOutcome::Failed => "the disk fails",
             };
-            self.recording.add(|| Shot {
+            self.timeline.add(|| TimelineEvent {
                 end: Some(now),
                 lost: disk_outcome != DiskOutcome::Completed,
-                ..Shot::new(Kind::Sync, begun, Some(node), content.into())
+                ..TimelineEvent::new(EventKind::Sync, begun, Some(node), content.into())
             });
         }
     }
@@ -430,15 +432,20 @@ impl World {
     /// Compares the entries and states that the turn produced with those of other nodes.
     fn check_state(&mut self, node: usize) {
         let at = self.at();
-        let Self { hosts, applied_log, recording, found, agree, .. } = self;
+        let Self { hosts, applied_log, timeline, violations: found, agree, .. } = self;
         let Some(host) = hosts.get_mut(node) else { return };
         let before = host.applied;
         host.applied_entries(|entry| found.extend(applied_log.record(node, entry, at)));
         let applied = host.applied;
         if applied > before {
-            recording.add(|| Shot {
+            timeline.add(|| TimelineEvent {
                 group: Some(GroupId::DEFAULT),
-                ..Shot::new(Kind::Commit, at.time, Some(node), committed(before, applied))
+                ..TimelineEvent::new(
+                    EventKind::Commit,
+                    at.time,
+                    Some(node),
+                    committed(before, applied),
+                )
             });
         }
         host.new_states(|group, state| found.extend(agree.state(node, group, state)));

@@ -1,7 +1,7 @@
 //! Checks that log time is monotonic and advances no faster than the fastest node clock.
 
-use crate::record::Violation;
 use super::replay::Replay;
+use crate::record::Violation;
 use base::Time;
 
 /// Checks the log time of every entry. `fast` is the highest clock rate, in thousandths of simulated time, which

@@ -2,11 +2,11 @@
 
 use super::lease::ExpiryBounds;
 use super::linear::Housekeeping;
+use super::linear::unversioned;
 use super::replay::Replay;
-use crate::record::Violation;
-use super::{clock, lease, linear, retries as numbers, rejections as refused, watch};
+use super::{clock, lease, linear, rejections, retries, watch};
 use crate::check::durable;
-use super::linear::unversioned as ephemeral;
+use crate::record::Violation;
 use crate::record::applied_log::AppliedEntry;
 use crate::record::history::History;
 use base::Index;
@@ -17,47 +17,50 @@ pub struct Evidence {
     /// The client requests, responses and watch events.
     pub history: History,
     /// What the nodes applied.
-    pub lines: Vec<AppliedEntry>,
+    pub log: Vec<AppliedEntry>,
     /// How far each node applied it in the end.
-    pub held: Vec<Index>,
+    pub applied_indexes: Vec<Index>,
     /// Indexes of the watch histories that must be complete up to the last revision.
-    pub whole: Vec<usize>,
+    pub complete_watches: Vec<usize>,
     /// What nodes may do by themselves.
-    pub rules: Housekeeping,
+    pub housekeeping: Housekeeping,
     /// The fastest clock, in thousandths of the world's.
-    pub fast: u64,
+    pub clock_rate_max: u64,
     /// When leases must be over.
-    pub late: ExpiryBounds,
+    pub expiry: ExpiryBounds,
     /// Whether a disk was full at some time.
-    pub filled: bool,
+    pub disk_was_full: bool,
 }
 
 impl Evidence {
     /// Replays the log and runs all checkers against it.
     #[must_use]
-    pub fn judge(&self) -> Vec<Violation> {
-        let replay = match Replay::new(&self.lines) {
+    pub fn check_all(&self) -> Vec<Violation> {
+        let replay = match Replay::new(&self.log) {
             Ok(replay) => replay,
             Err(why) => return vec![Violation::new("log", why)],
         };
         let History { ops, watch_histories } = &self.history;
-        let mut found = durable::check(Index(self.lines.len() as u64), &self.held);
-        found.extend(linear::check(ops, &replay, self.rules));
-        found.extend(ephemeral::check(ops));
-        found.extend(refused::check(ops, self.rules.quota || self.filled));
-        found.extend(lease::check(ops, &replay, self.fast));
-        found.extend(lease::late(ops, &replay, &self.late));
-        if let Some(cost) = self.late.failover {
-            found.extend(lease::late_under_new_leaders(ops, &replay, self.late.slow, cost));
+        let mut found = durable::check(Index(self.log.len() as u64), &self.applied_indexes);
+        found.extend(linear::check(ops, &replay, self.housekeeping));
+        found.extend(unversioned::check(ops));
+        found.extend(rejections::check(ops, self.housekeeping.quota || self.disk_was_full));
+        found.extend(lease::check(ops, &replay, self.clock_rate_max));
+        found.extend(lease::late(ops, &replay, &self.expiry));
+        if let Some(cost) = self.expiry.failover {
+            found.extend(lease::late_under_new_leaders(ops, &replay, self.expiry.slow, cost));
         }
         found.extend(lease::all_gone(&replay));
-        found.extend(numbers::check(ops, &replay));
-        found.extend(clock::check(&replay, self.fast));
+        found.extend(retries::check(ops, &replay));
+        found.extend(clock::check(&replay, self.clock_rate_max));
         found.extend(
             watch_histories.iter().filter_map(|watch_history| watch::check(watch_history, &replay)),
         );
-        let whole = self.whole.iter().filter_map(|place| watch_histories.get(*place));
-        found.extend(whole.filter_map(|watch_history| watch::whole(watch_history, &replay)));
+        let complete_watches =
+            self.complete_watches.iter().filter_map(|place| watch_histories.get(*place));
+        found.extend(
+            complete_watches.filter_map(|watch_history| watch::whole(watch_history, &replay)),
+        );
         found
     }
 }

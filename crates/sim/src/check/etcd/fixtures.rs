@@ -2,21 +2,21 @@
 
 use super::replay::{Replay, tag};
 use crate::record::applied_log::AppliedEntry;
-use crate::record::history::{At, Number, Op, Outcome, What};
+use crate::record::history::{Op, Operation, Outcome, SequenceNumber, Timestamp};
 use base::{Ballot, Index, KeyspaceId, NodeId, Time};
 use consensus::entry::{Entry, EntryKind};
 use kv::command::{Command, Envelope, Put};
 use node::event::Response;
 
 /// The moment of this number of milliseconds.
-pub(crate) fn at(millis: u64) -> At {
-    At { time: Time(millis * 1_000_000), order: millis }
+pub(crate) fn at(millis: u64) -> Timestamp {
+    Timestamp { time: Time(millis * 1_000_000), order: millis }
 }
 
 /// A log entry for the request at the given history index.
 pub(crate) fn line(
     asked: Option<usize>,
-    number: Number,
+    number: SequenceNumber,
     millis: u64,
     command: &Command,
 ) -> AppliedEntry {
@@ -44,16 +44,16 @@ pub(crate) fn replay(lines: &[AppliedEntry]) -> Replay {
 }
 
 /// A request that was asked and answered then.
-pub(crate) fn op(what: What, from: u64, to: u64, answer: Response) -> Op {
+pub(crate) fn op(what: Operation, from: u64, to: u64, answer: Response) -> Op {
     let (complete, outcome) = (Some(at(to)), Outcome::Ok(answer));
-    let (invoke, top) = (at(from), usize::MAX);
-    Op { client: 0, node: 0, process: None, what, invoke, complete, top, outcome }
+    let (invoke, applied_then) = (at(from), usize::MAX);
+    Op { client: 0, node: 0, process: None, what, invoke, complete, applied_then, outcome }
 }
 
 /// A request with an unknown outcome.
-pub(crate) fn unknown(what: What, from: u64) -> Op {
+pub(crate) fn unknown(what: Operation, from: u64) -> Op {
     let (invoke, outcome) = (at(from), Outcome::Unknown);
-    Op { client: 0, node: 0, process: None, what, invoke, complete: None, top: 0, outcome }
+    Op { client: 0, node: 0, process: None, what, invoke, complete: None, applied_then: 0, outcome }
 }
 
 /// A put of the key `k`.

@@ -3,9 +3,9 @@
 //! The TTL counts from when the holder sent the grant or its last acknowledged renewal. A leader with a fast clock
 //! may expire the lease earlier in simulated time, but only in proportion to its clock rate.
 
-use crate::record::Violation;
 use super::replay::{AppliedCommand, Replay};
-use crate::record::history::{At, Op, What};
+use crate::record::Violation;
+use crate::record::history::{Op, Operation, Timestamp};
 use base::Time;
 use core::time::Duration;
 use kv::command::Command;
@@ -20,10 +20,10 @@ struct LeaseTerm {
     /// Whether the grant had a sequence number. A duplicate then returns the same lease and resets its TTL.
     numbered: bool,
     /// When the grant was requested.
-    asked: At,
-    granted: At,
+    asked: Timestamp,
+    granted: Timestamp,
     /// When it ended, and whether by expiry.
-    end: Option<(At, bool)>,
+    end: Option<(Timestamp, bool)>,
 }
 
 /// Checks that no lease expired early. `fast` is the highest clock rate, in thousandths.
@@ -35,7 +35,7 @@ pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
         // A response that arrives after the id was granted again may refer to the new lease.
         let anew = terms.iter().filter(|it| it.id == term.id && it.granted >= end);
         let anew = anew.map(|it| it.granted).min();
-        let ours = |(asked, answered): &&(At, At)| {
+        let ours = |(asked, answered): &&(Timestamp, Timestamp)| {
             (term.granted..end).contains(asked) && anew.is_none_or(|anew| *answered < anew)
         };
         let renewals = renewed.get(&term.id).into_iter().flatten();
@@ -56,7 +56,7 @@ pub struct ExpiryBounds {
     /// Arrival times of messages that were sent before healing and delivered after it. A partition may delay the
     /// first attempt of a retried renewal, which then legitimately renews the lease again. So does a numbered grant,
     /// whose response reports a new lease.
-    pub strays: Vec<Time>,
+    pub late_arrivals: Vec<Time>,
     /// The slowest clock, in thousandths of the world's.
     pub slow: u64,
     /// How much later than by its time a lease may end.
@@ -80,10 +80,10 @@ pub fn late(ops: &[Op], replay: &Replay, late: &ExpiryBounds) -> Vec<Violation> 
             .map(|(_, answered)| answered.time)
             .filter(|answered| *answered <= end.time)
             .max();
-        let strays = late.strays.iter().copied();
+        let late_arrivals = late.late_arrivals.iter().copied();
         let again = term.numbered || wanted.contains(&term.id);
-        let stray = strays.filter(|at| *at <= end.time && again).max();
-        let last = last.max(stray).unwrap_or(term.granted.time);
+        let late_arrival = late_arrivals.filter(|at| *at <= end.time && again).max();
+        let last = last.max(late_arrival).unwrap_or(term.granted.time);
         let last = last.max(term.granted.time).max(late.quiet);
         let until = last + least(term.ttl_s, late.slow) + late.slack;
         let what = || format!("it ended at {}, later than {until}: {term:?}", end.time);
@@ -103,7 +103,7 @@ pub fn late_under_new_leaders(
 ) -> Vec<Violation> {
     let asked = |term: &LeaseTerm| {
         let about = ops.iter().filter(|op| match &op.what {
-            What::Lease(ask) => ask.renew && ask.id == term.id,
+            Operation::Lease(ask) => ask.renew && ask.id == term.id,
             _ => false,
         });
         about.map(|op| op.complete.unwrap_or(op.invoke).time).max().unwrap_or_default()
@@ -135,11 +135,13 @@ pub fn least(ttl_s: u64, fast: u64) -> Duration {
 }
 
 /// When acknowledged renewals were asked for, and answered.
-fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(At, At)>> {
-    let mut renewals: BTreeMap<i64, Vec<(At, At)>> = BTreeMap::new();
+fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(Timestamp, Timestamp)>> {
+    let mut renewals: BTreeMap<i64, Vec<(Timestamp, Timestamp)>> = BTreeMap::new();
     for op in ops {
-        if let (What::Lease(ask), Some((answered, Response::Service(Answer::Lease { status, .. })))) =
-            (&op.what, op.answered())
+        if let (
+            Operation::Lease(ask),
+            Some((answered, Response::Service(Answer::Lease { status, .. }))),
+        ) = (&op.what, op.answered())
             && ask.renew
             && status.ttl_s > 0
         {
@@ -152,7 +154,7 @@ fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(At, At)>> {
 /// The leases with at least one renewal attempt, whatever its outcome.
 fn wanted(ops: &[Op]) -> BTreeSet<i64> {
     let renews = |op: &Op| match &op.what {
-        What::Lease(ask) if ask.renew => Some(ask.id),
+        Operation::Lease(ask) if ask.renew => Some(ask.id),
         _ => None,
     };
     ops.iter().filter_map(renews).collect()
@@ -171,7 +173,7 @@ fn terms(ops: &[Op], replay: &Replay) -> Vec<LeaseTerm> {
         let over = |term: &&mut LeaseTerm| term.end.is_none() && !new.contains_key(&term.id);
         terms.iter_mut().filter(over).for_each(|term| term.end = Some((after.at, expired)));
         let op = asked.and_then(|place| ops.get(place));
-        let numbered = op.is_some_and(|op| matches!(op.what, What::Write(_, Some(_))));
+        let numbered = op.is_some_and(|op| matches!(op.what, Operation::Write(_, Some(_))));
         let asked = op.map_or(after.at, |op| op.invoke);
         let begun = new.iter().filter(|(id, _)| !old.contains_key(id));
         terms.extend(begun.map(|(id, ttl_s)| LeaseTerm {
@@ -214,7 +216,7 @@ mod tests {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
         let ask = LeaseQuery { id: 7, renew: true };
         op(
-            What::Lease(ask),
+            Operation::Lease(ask),
             from,
             from + 5,
             Response::Service(Answer::Lease { status, keys: Vec::new() }),
@@ -222,7 +224,7 @@ mod tests {
     }
 
     fn good(end: u64, renewals: &[Op], fast: u64) -> bool {
-        let ops = [&[unknown(What::Write(GRANT, None), 10)], renewals].concat();
+        let ops = [&[unknown(Operation::Write(GRANT, None), 10)], renewals].concat();
         check(&ops, &replay(&lines(end)), fast).is_empty()
     }
 
@@ -239,7 +241,7 @@ mod tests {
         assert!(good(1_500, &[renewal(500, 1)], 1_000));
         assert!(!good(1_499, &[renewal(500, 1)], 1_000));
         assert!(good(1_499, &[renewal(500, 0)], 1_000), "it was told that there is none");
-        let lost = unknown(What::Lease(LeaseQuery { id: 7, renew: true }), 500);
+        let lost = unknown(Operation::Lease(LeaseQuery { id: 7, renew: true }), 500);
         assert!(good(1_499, &[lost], 1_000), "nobody was promised anything");
     }
 
@@ -247,7 +249,7 @@ mod tests {
     fn what_the_next_lease_of_an_id_was_promised_is_not_the_last_one_s() {
         let mut lines = lines(1_010);
         lines.push(line(Some(0), None, 1_012, &GRANT));
-        let ops = [unknown(What::Write(GRANT, None), 10), renewal(1_009, 1)];
+        let ops = [unknown(Operation::Write(GRANT, None), 10), renewal(1_009, 1)];
         assert_eq!(check(&ops, &replay(&lines), 1_000), []);
     }
 
@@ -255,7 +257,10 @@ mod tests {
     fn whoever_revokes_need_not_wait() {
         let revoke = Command::LeaseRevoke { id: 7 };
         let lines = [line(Some(0), None, 20, &GRANT), line(Some(1), None, 30, &revoke)];
-        let ops = [unknown(What::Write(GRANT, None), 10), unknown(What::Write(revoke, None), 25)];
+        let ops = [
+            unknown(Operation::Write(GRANT, None), 10),
+            unknown(Operation::Write(revoke, None), 25),
+        ];
         assert_eq!(check(&ops, &replay(&lines), 1_000), []);
         assert_eq!(all_gone(&replay(&lines)), None);
     }
@@ -264,10 +269,10 @@ mod tests {
     fn a_lease_that_ends_too_late_is_seen() {
         let slack = Duration::from_millis(100);
         let granted = |number, end, quiet: u64, renewals: &[Op]| {
-            let ops = [&[unknown(What::Write(GRANT, number), 10)], renewals].concat();
-            let strays = vec![Time(800_000_000), Time(3_000_000_000)];
+            let ops = [&[unknown(Operation::Write(GRANT, number), 10)], renewals].concat();
+            let late_arrivals = vec![Time(800_000_000), Time(3_000_000_000)];
             let quiet = Time(quiet * 1_000_000);
-            let it = ExpiryBounds { quiet, strays, slow: 1_000, slack, failover: None };
+            let it = ExpiryBounds { quiet, late_arrivals, slow: 1_000, slack, failover: None };
             late(&ops, &replay(&lines(end)), &it).len()
         };
         let late = |end, quiet, renewals: &[Op]| granted(None, end, quiet, renewals);
@@ -289,7 +294,7 @@ mod tests {
     fn a_lease_that_new_leaders_prolong_is_seen() {
         let cost = Duration::from_millis(100);
         let late = |end, leaders: &[u64], renewals: &[Op]| {
-            let ops = [&[unknown(What::Write(GRANT, None), 10)], renewals].concat();
+            let ops = [&[unknown(Operation::Write(GRANT, None), 10)], renewals].concat();
             let mut lines = lines(end);
             leaders.iter().for_each(|at| lines.insert(lines.len() - 1, opening(*at)));
             late_under_new_leaders(&ops, &replay(&lines), 1_000, cost).len()

@@ -1,4 +1,4 @@
-//! FIXME: what belongs here, and what it may use.
+//! The checkers of etcd's data model. They compare what clients saw with a replay of the log on a reference model.
 
 pub mod backup;
 pub mod clock;
@@ -8,8 +8,7 @@ pub(crate) mod fixtures;
 pub mod lease;
 pub mod linear;
 pub mod model;
-pub mod retries;
 pub mod rejections;
 pub mod replay;
+pub mod retries;
 pub mod watch;
-

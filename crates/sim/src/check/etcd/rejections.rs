@@ -1,7 +1,7 @@
 //! Checks that every rejection of a request had a real cause.
 
 use crate::record::Violation;
-use crate::record::history::{Op, Outcome, What};
+use crate::record::history::{Op, Operation, Outcome};
 use kv::command::{Command, Put};
 use node::event::RequestError;
 
@@ -11,18 +11,20 @@ const LARGE_BYTES: usize = 100_000;
 /// Checks the failed requests. `short` is whether quota or disk space was ever short.
 #[must_use]
 pub fn check(ops: &[Op], short: bool) -> Vec<Violation> {
-    let unfounded = |op: &&Op| match op.outcome {
-        Outcome::Failed(RequestError::NoSpace) => !short || !matches!(op.what, What::Write(..)),
+    let unjustified = |op: &&Op| match op.outcome {
+        Outcome::Failed(RequestError::NoSpace) => {
+            !short || !matches!(op.what, Operation::Write(..))
+        }
         Outcome::Failed(RequestError::TooLarge) => !large(&op.what),
         Outcome::Failed(RequestError::NoSuchKeyspace) => true,
         _ => false,
     };
     let what = |op: &Op| Violation::new("refused", format!("there was no reason to: {op:?}"));
-    ops.iter().filter(unfounded).map(what).collect()
+    ops.iter().filter(unjustified).map(what).collect()
 }
 
-fn large(what: &What) -> bool {
-    let What::Write(command, _) = what else { return false };
+fn large(what: &Operation) -> bool {
+    let Operation::Write(command, _) = what else { return false };
     let put = |put: &Put| put.value.as_ref().is_some_and(|value| value.len() >= LARGE_BYTES);
     match command {
         Command::Put(it) => put(it),
@@ -37,7 +39,7 @@ mod tests {
     use super::*;
 
     fn good(why: RequestError, short: bool) -> bool {
-        let mut op = unknown(What::Write(put("a"), None), 1);
+        let mut op = unknown(Operation::Write(put("a"), None), 1);
         op.outcome = Outcome::Failed(why);
         check(&[op], short).is_empty()
     }

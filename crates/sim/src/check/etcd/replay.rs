@@ -2,7 +2,7 @@
 
 use super::model::{Model, Unversioned};
 use crate::record::applied_log::AppliedEntry;
-use crate::record::history::{At, Number};
+use crate::record::history::{SequenceNumber, Timestamp};
 use base::Revision;
 use consensus::entry::EntryKind;
 use kv::command::{Command, KvError, Reply};
@@ -12,7 +12,7 @@ use std::rc::Rc;
 #[derive(Clone, Debug)]
 pub struct ReplayStep {
     /// When the entry was first applied.
-    pub at: At,
+    pub at: Timestamp,
     /// The entry's log time, in milliseconds.
     pub clock: u64,
     /// The command and its expected reply; `None` if the entry is not a command.
@@ -31,7 +31,7 @@ pub struct AppliedCommand {
     /// The history index of its request; `None` if a node proposed it on its own.
     pub asked: Option<usize>,
     /// Its number.
-    pub number: Number,
+    pub number: SequenceNumber,
     /// The command.
     pub command: Command,
     /// The expected reply.
@@ -52,7 +52,7 @@ impl Replay {
     pub fn new(lines: &[AppliedEntry]) -> Result<Self, String> {
         let mut model = Model::default();
         let first = ReplayStep {
-            at: At::default(),
+            at: Timestamp::default(),
             clock: 0,
             done: None,
             opens: false,

@@ -1,8 +1,8 @@
 //! Checks that a retry with the same sequence number gets the original response, and that no other user does.
 
-use crate::record::Violation;
 use super::replay::{AppliedCommand, Replay};
-use crate::record::history::{Op, What};
+use crate::record::Violation;
+use crate::record::history::{Op, Operation};
 use kv::command::{KvError, OpReply, Reply};
 use node::event::{Answer, Response};
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
         });
     }
     for op in ops {
-        let What::Write(_, Some(number)) = &op.what else { continue };
+        let Operation::Write(_, Some(number)) = &op.what else { continue };
         if op.answered().is_none_or(|(_, answer)| is_attempt_specific(answer)) {
             continue;
         }
@@ -68,7 +68,7 @@ mod tests {
 
     fn answered(revision: u64, result: Result<OpReply, KvError>) -> Op {
         let reply = Reply { revision: Revision(revision), result };
-        op(What::Write(put("a"), Some(ONE)), 1, 9, Response::Service(Answer::Kv(reply)))
+        op(Operation::Write(put("a"), Some(ONE)), 1, 9, Response::Service(Answer::Kv(reply)))
     }
 
     fn good(ops: &[Op]) -> bool {
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn a_retry_hears_what_the_first_one_heard() {
         let first = answered(2, Ok(OpReply::Put { previous: None }));
-        let lost = unknown(What::Write(put("a"), Some(ONE)), 1);
+        let lost = unknown(Operation::Write(put("a"), Some(ONE)), 1);
         assert!(good(&[lost, first.clone()]));
         assert!(good(&[first.clone(), first.clone()]));
         assert!(good(&[first.clone(), answered(3, Err(KvError::SequenceOld { last: 1 }))]));

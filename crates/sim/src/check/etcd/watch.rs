@@ -1,8 +1,8 @@
 //! Checks that watchers receive whole revisions, in order, exactly once and without gaps.
 
-use crate::record::Violation;
 use super::model::inside;
 use super::replay::Replay;
+use crate::record::Violation;
 use crate::record::history::{Batch, WatchHistory};
 use base::Revision;
 use kv::command::Change;
@@ -100,9 +100,9 @@ fn check_compacted(
     replay: &Replay,
     from: Revision,
 ) -> Option<Violation> {
-    let (oldest, top) = watch_history.compacted?;
+    let (oldest, applied_then) = watch_history.compacted?;
     let next = watch_history.resume().unwrap_or(from);
-    let true_then = replay.compactions().any(|(place, at)| at == oldest && place <= top);
+    let true_then = replay.compactions().any(|(place, at)| at == oldest && place <= applied_then);
     let what = || format!("reported as compacted at {oldest}, wanted {next}");
     (!true_then || next >= oldest).then(|| wrong(watch_history, what())).flatten()
 }
@@ -165,41 +165,41 @@ mod tests {
         WatchHistory { want_previous: false, batches, ..watch_history }
     }
 
-    fn judge(batches: Vec<Batch>) -> bool {
+    fn check_all(batches: Vec<Batch>) -> bool {
         check(&watch_history(batches), &history(false)).is_none()
     }
 
     #[test]
     fn a_true_watch_history_passes() {
-        assert!(judge(vec![]));
-        assert!(judge(vec![batch(2, &["a"]), batch(3, &["a"])]));
-        assert!(judge(vec![batch(2, &["a"]), batch(3, &["a"]), batch(5, &["a"])]));
+        assert!(check_all(vec![]));
+        assert!(check_all(vec![batch(2, &["a"]), batch(3, &["a"])]));
+        assert!(check_all(vec![batch(2, &["a"]), batch(3, &["a"]), batch(5, &["a"])]));
     }
 
     #[test]
     fn a_gap_is_seen() {
-        assert!(!judge(vec![batch(3, &["a"])]));
-        assert!(!judge(vec![batch(2, &["a"]), batch(5, &["a"])]));
+        assert!(!check_all(vec![batch(3, &["a"])]));
+        assert!(!check_all(vec![batch(2, &["a"]), batch(5, &["a"])]));
     }
 
     #[test]
     fn a_repetition_is_seen() {
-        assert!(!judge(vec![batch(2, &["a"]), batch(2, &["a"]), batch(3, &["a"])]));
+        assert!(!check_all(vec![batch(2, &["a"]), batch(2, &["a"]), batch(3, &["a"])]));
     }
 
     #[test]
     fn a_wrong_order_is_seen() {
-        assert!(!judge(vec![batch(3, &["a"]), batch(2, &["a"])]));
+        assert!(!check_all(vec![batch(3, &["a"]), batch(2, &["a"])]));
     }
 
     #[test]
     fn a_change_of_another_key_is_seen() {
-        assert!(!judge(vec![batch(2, &["a"]), batch(3, &["a", "b"])]));
+        assert!(!check_all(vec![batch(2, &["a"]), batch(3, &["a", "b"])]));
     }
 
     #[test]
     fn a_change_that_never_was_is_seen() {
-        assert!(!judge(vec![batch(2, &["a"]), batch(3, &["a"]), batch(9, &["a"])]));
+        assert!(!check_all(vec![batch(2, &["a"]), batch(3, &["a"]), batch(9, &["a"])]));
     }
 
     #[test]

@@ -14,7 +14,7 @@ const SECTORS_MAX: u64 = 8;
 
 /// What happens to the bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum How {
+enum Pattern {
     /// One bit is flipped.
     Bit,
     /// Whole sectors are zeros.
@@ -33,25 +33,25 @@ pub(super) fn corrupt(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
     }
     let pieces = memory.pieces(0);
     let piece = prng.pick(&pieces)?;
-    let how = [How::Bit, How::Bit, How::Zeros, How::Misplaced];
-    let how = prng.pick(&how).copied().unwrap_or(How::Bit);
+    let how = [Pattern::Bit, Pattern::Bit, Pattern::Zeros, Pattern::Misplaced];
+    let how = prng.pick(&how).copied().unwrap_or(Pattern::Bit);
     let mut content = memory.content(&piece.file)?.to_vec();
     let (begin, end) = range(piece, how, prng);
     let end = end.min(content.len());
     let other = memory.content(&prng.pick(&pieces)?.file)?.to_vec();
-    let spoiled = content.get_mut(begin..end)?;
-    let before = spoiled.to_vec();
+    let target = content.get_mut(begin..end)?;
+    let before = target.to_vec();
     match how {
-        How::Bit => spoiled.iter_mut().for_each(|byte| *byte ^= 1 << prng.below(8)),
-        How::Zeros => spoiled.fill(0),
-        How::Misplaced => {
+        Pattern::Bit => target.iter_mut().for_each(|byte| *byte ^= 1 << prng.below(8)),
+        Pattern::Zeros => target.fill(0),
+        Pattern::Misplaced => {
             let sectors = other.len() / SECTOR_BYTES as usize;
             let from = prng.below(sectors as u64) as usize * SECTOR_BYTES as usize;
-            let from = other.get(from..from + spoiled.len())?;
-            spoiled.copy_from_slice(from);
+            let from = other.get(from..from + target.len())?;
+            target.copy_from_slice(from);
         }
     }
-    let sound = before == *spoiled;
+    let sound = before == *target;
     let file = piece.file.clone();
     let was = memory.content(&file)?.to_vec();
     memory.put(&file, &content);
@@ -84,14 +84,14 @@ pub(super) fn lose_tail(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
 }
 
 /// Which bytes go bad, of this piece or from its first sector on.
-fn range(piece: &LogExtent, how: How, prng: &mut Prng) -> (usize, usize) {
+fn range(piece: &LogExtent, how: Pattern, prng: &mut Prng) -> (usize, usize) {
     let sector = SECTOR_BYTES as usize;
     match how {
-        How::Bit => {
+        Pattern::Bit => {
             let at = prng.between(piece.begin as u64, piece.end as u64 - 1) as usize;
             (at, at + 1)
         }
-        How::Zeros | How::Misplaced => {
+        Pattern::Zeros | Pattern::Misplaced => {
             let begin = piece.begin / sector * sector;
             (begin, begin + prng.between(1, SECTORS_MAX) as usize * sector)
         }

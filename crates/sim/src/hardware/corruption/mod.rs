@@ -3,15 +3,15 @@
 
 mod log;
 
+use crate::hardware::disk::{CheckpointSwitch, SimDisk};
 use crate::record::Violation;
-use crate::hardware::disk::{Flip, SimDisk};
 use base::prng::Prng;
 use base::{GroupId, Index};
 use std::collections::BTreeMap;
 
 /// What is corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Rot {
+pub enum Corruption {
     /// The newest checkpoint. The node must fall back to the older one and report that.
     Newest,
     /// The older checkpoint, which is not needed.
@@ -27,7 +27,7 @@ pub enum Rot {
 /// What is known of the checkpoints on one disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoints {
-    groups: BTreeMap<GroupId, Group>,
+    groups: BTreeMap<GroupId, GroupCheckpoints>,
     /// Acknowledged data may be lost, and no repair has been reported yet.
     pub(crate) lost_data: bool,
     /// The disk went back to an older copy, so a leader may send the node into repair at any time.
@@ -37,20 +37,20 @@ pub(crate) struct Checkpoints {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Group {
+struct GroupCheckpoints {
     /// The manifest of the newest.
-    newest: Option<Flip>,
-    /// The index of the newest checkpoint. `twins` is set if the other one has the same index, so that either will
+    newest: Option<CheckpointSwitch>,
+    /// The index of the newest checkpoint. `same_index` is set if the other one has the same index, so that either will
     /// do.
     index: Index,
-    twins: bool,
+    same_index: bool,
     /// The log reaches back to the other one, and nothing of it is damaged.
     spare: bool,
     /// Corruption by slot file prefix. A new checkpoint clears only that of its own slot.
     damaged: BTreeMap<String, Damaged>,
 }
 
-impl Group {
+impl GroupCheckpoints {
     fn damaged(&self, slot: &str) -> Damaged {
         self.damaged.get(slot).copied().unwrap_or_default()
     }
@@ -70,41 +70,42 @@ enum Damaged {
 impl Checkpoints {
     /// Records a new current checkpoint, written locally or installed from a peer. No log precedes an installed one.
     pub(crate) fn on_current(&mut self, group: GroupId, index: Index, own: bool, disk: &SimDisk) {
-        let newest = disk.flipped(group).cloned();
+        let newest = disk.switched(group).cloned();
         let before = self.groups.remove(&group);
-        let twins = before.as_ref().is_some_and(|before| before.index == index);
+        let same_index = before.as_ref().is_some_and(|before| before.index == index);
         let mut damaged = before.map(|before| before.damaged).unwrap_or_default();
         if let Some(slot) = newest.as_ref().and_then(slot_of) {
             damaged.remove(slot);
         }
-        self.groups.insert(group, Group { newest, index, twins, spare: own, damaged });
+        self.groups
+            .insert(group, GroupCheckpoints { newest, index, same_index, spare: own, damaged });
     }
 
     /// Corrupts checkpoints and returns the affected files. Does nothing if the node could not know what it lost.
-    pub(crate) fn rot(
+    pub(crate) fn corrupt(
         &mut self,
         disk: &mut SimDisk,
-        rot: Rot,
+        corruption: Corruption,
         prng: &mut Prng,
     ) -> Option<Vec<String>> {
-        let whole = |(group, it): &(&GroupId, &mut Group)| {
-            it.spare && it.newest.as_ref() == disk.flipped(**group)
+        let whole = |(group, it): &(&GroupId, &mut GroupCheckpoints)| {
+            it.spare && it.newest.as_ref() == disk.switched(**group)
         };
         let mut groups: Vec<_> = self.groups.iter_mut().filter(whole).collect();
         let place = prng.below(groups.len().max(1) as u64) as usize;
         let (_, group) = groups.get_mut(place)?;
         let newest = group.newest.as_ref().and_then(slot_of)?.to_owned();
         let older = other_slot(&newest)?;
-        let slots: &[&String] = match rot {
-            Rot::Newest | Rot::Log | Rot::Tail => &[&newest],
-            Rot::Older => &[&older],
-            Rot::Both => &[&newest, &older],
+        let slots: &[&String] = match corruption {
+            Corruption::Newest | Corruption::Log | Corruption::Tail => &[&newest],
+            Corruption::Older => &[&older],
+            Corruption::Both => &[&newest, &older],
         };
         let mut files = Vec::new();
         for slot in slots {
             let Some(file) = disk.corrupt(slot, prng) else { continue };
             files.push(file);
-            let reported = **slot == newest && !group.twins;
+            let reported = **slot == newest && !group.same_index;
             let damaged = if reported { Damaged::Observed } else { Damaged::Perhaps };
             group.damaged.insert((*slot).clone(), damaged);
         }
@@ -112,12 +113,12 @@ impl Checkpoints {
             return None;
         }
         group.spare = false;
-        self.lost_data |= rot == Rot::Both;
+        self.lost_data |= corruption == Corruption::Both;
         Some(files)
     }
 
     /// Something durable in the log changes; says what.
-    pub(crate) fn rot_log(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
+    pub(crate) fn corrupt_log(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
         let what = log::corrupt(disk, prng)?;
         (self.lost_data, self.reported) = (true, true);
         Some(what)
@@ -142,15 +143,15 @@ impl Checkpoints {
         let heals = report.contains("will be repaired from peers");
         let noticed = report.contains("the log was damaged") || heals;
         let blind = core::mem::take(&mut self.reported) && !noticed;
-        // Two faults, one per slot, can do what `Rot::Both` does at once.
+        // Two faults, one per slot, can do what `Corruption::Both` does at once.
         self.lost_data |= noticed && self.groups.values().any(|group| group.damaged.len() == 2);
-        let made_up = noticed && !self.lost_data;
+        let unwritten = noticed && !self.lost_data;
         self.lost_data &= heals;
         if heals {
             // The rebuilt log reaches back only to each group's newest checkpoint.
             self.groups.values_mut().for_each(|group| group.spare = false);
         }
-        if blind || made_up {
+        if blind || unwritten {
             let what = if blind { "is not noticed" } else { "is made up" };
             return Some(Violation::new("corruption", format!("damage {what}: {report}")));
         }
@@ -172,7 +173,7 @@ impl Checkpoints {
 }
 
 /// Checks a startup report for missed or falsely reported corruption.
-fn wrong(known: &Group, group: GroupId, report: &str) -> Option<Violation> {
+fn wrong(known: &GroupCheckpoints, group: GroupId, report: &str) -> Option<Violation> {
     let prefix = format!("a damaged checkpoint of {group} was passed over, ");
     let named: Vec<&str> = report.split("; ").filter_map(|it| it.strip_prefix(&prefix)).collect();
     let slots = ["a", "b"].map(|suffix| format!("state-{}-{suffix}", group.0));
@@ -203,8 +204,8 @@ fn place(report: &str, group: GroupId) -> Option<Index> {
 }
 
 /// The beginning of the names of the files in a manifest's slot.
-fn slot_of(flip: &Flip) -> Option<&str> {
-    flip.file.strip_suffix(".manifest")
+fn slot_of(switch: &CheckpointSwitch) -> Option<&str> {
+    switch.file.strip_suffix(".manifest")
 }
 
 /// The beginning of the names of the files in a group's other slot.
@@ -218,7 +219,7 @@ fn other_slot(begin: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::params::Draw;
+    use crate::params::Params;
     use base::Time;
     use journal::disk::DiskOp;
 
@@ -226,12 +227,12 @@ mod tests {
 
     fn known(damaged: Damaged) -> Checkpoints {
         let damaged = BTreeMap::from([("state-0-b".to_owned(), damaged)]);
-        let group = Group { damaged, ..Group::default() };
+        let group = GroupCheckpoints { damaged, ..GroupCheckpoints::default() };
         Checkpoints { groups: BTreeMap::from([(G0, group)]), ..Checkpoints::default() }
     }
 
     fn disk() -> SimDisk {
-        SimDisk::new(Draw::new(&mut Prng::new(1), None, false).disk)
+        SimDisk::new(Params::new(&mut Prng::new(1), None, false).disk)
     }
 
     fn write(disk: &mut SimDisk, slot: &str) {
@@ -270,7 +271,10 @@ mod tests {
             write(&mut disk, slot);
             known.on_current(G0, Index(index), true, &disk);
         }
-        assert_eq!(known.rot(&mut disk, Rot::Both, &mut prng).map(|files| files.len()), Some(2));
+        assert_eq!(
+            known.corrupt(&mut disk, Corruption::Both, &mut prng).map(|files| files.len()),
+            Some(2)
+        );
         let reported = |slots: &[&str]| {
             let heals = "; the log was damaged; it will be repaired from peers";
             passed_over(slots) + heals
@@ -298,11 +302,11 @@ mod tests {
         write(&mut disk, "a");
         known.on_current(G0, Index(5), true, &disk);
         let mut other = (known.clone(), disk.clone());
-        assert!(other.0.rot(&mut other.1, Rot::Newest, &mut prng).is_some());
+        assert!(other.0.corrupt(&mut other.1, Corruption::Newest, &mut prng).is_some());
         write(&mut disk, "b");
-        assert_eq!(known.rot(&mut disk, Rot::Newest, &mut prng), None);
+        assert_eq!(known.corrupt(&mut disk, Corruption::Newest, &mut prng), None);
         write(&mut disk, "a");
-        assert_eq!(known.rot(&mut disk, Rot::Newest, &mut prng), None);
+        assert_eq!(known.corrupt(&mut disk, Corruption::Newest, &mut prng), None);
     }
 
     #[test]

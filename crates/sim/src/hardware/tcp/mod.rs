@@ -6,8 +6,8 @@
 
 mod peer_status;
 
-use crate::params::WireDraw;
 use crate::hardware::net::FrameRoute;
+use crate::params::TcpParams;
 use crate::record::timeline::FrameEvents;
 use base::Time;
 use base::prng::Prng;
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Debug)]
 pub(crate) enum TcpEvent {
     /// What waits for a link may be sent.
-    Free { way: (usize, usize) },
+    Free { route: (usize, usize) },
     /// What was lost is sent again, if packets arrive by now.
     Resend { key: ConnectionKey, number: u64, since: Time, pause: Duration },
     /// The sender learns that its connection has ended.
@@ -33,7 +33,7 @@ pub(crate) enum TcpEvent {
     /// The handshake completes.
     Opened { key: ConnectionKey, call: u64 },
     /// The handshake of standby connections completes.
-    Standby { way: (usize, usize), attempt: u64 },
+    Standby { route: (usize, usize), attempt: u64 },
 }
 
 /// What a connection may send before it is another one's turn: at least so much, and what
@@ -78,7 +78,7 @@ impl NotifiedEnds {
 /// A frame that waits or is on its way.
 #[derive(Clone, Debug)]
 pub(crate) struct TcpFrame {
-    pub(crate) way: FrameRoute,
+    pub(crate) route: FrameRoute,
     pub(crate) frame: Bytes,
     pub(crate) frame_events: FrameEvents,
 }
@@ -152,7 +152,7 @@ struct SharedLink {
 /// All connections.
 #[derive(Debug)]
 pub(crate) struct Tcp {
-    draw: WireDraw,
+    params: TcpParams,
     prng: Prng,
     nodes: usize,
     links: BTreeMap<(usize, usize), SharedLink>,
@@ -176,18 +176,18 @@ struct Standby {
 
 impl Tcp {
     /// No connection is open.
-    pub(crate) fn new(draw: WireDraw, nodes: usize, mut prng: Prng) -> Self {
+    pub(crate) fn new(params: TcpParams, nodes: usize, mut prng: Prng) -> Self {
         let mut links = BTreeMap::new();
         for (one, other) in (0..nodes).flat_map(|it| (0..it).map(move |other| (it, other))) {
-            let delay = prng.span(draw.trip / 4, draw.trip / 2);
-            for way in [(one, other), (other, one)] {
-                links.insert(way, SharedLink { delay, free: Time::ZERO, armed: false, turn: 0 });
+            let delay = prng.span(params.trip / 4, params.trip / 2);
+            for route in [(one, other), (other, one)] {
+                links.insert(route, SharedLink { delay, free: Time::ZERO, armed: false, turn: 0 });
             }
         }
         let connections =
             (0..nodes * nodes * Class::COUNT).map(|_| TcpConnection::default()).collect();
         let (peer_status, standby) = (BTreeMap::new(), BTreeMap::new());
-        Self { draw, prng, nodes, links, connections, peer_status, standby, attempts: 0 }
+        Self { params, prng, nodes, links, connections, peer_status, standby, attempts: 0 }
     }
 
     const fn place(&self, (from, to, class): ConnectionKey) -> usize {
@@ -205,8 +205,8 @@ impl Tcp {
 
     /// The connections of which this is true.
     fn which(&self, is: impl Fn(&TcpConnection) -> bool) -> Vec<ConnectionKey> {
-        let ways = (0..self.nodes).flat_map(|from| (0..self.nodes).map(move |to| (from, to)));
-        let keys = ways.flat_map(|(from, to)| Class::ALL.map(|class| (from, to, class)));
+        let routes = (0..self.nodes).flat_map(|from| (0..self.nodes).map(move |to| (from, to)));
+        let keys = routes.flat_map(|(from, to)| Class::ALL.map(|class| (from, to, class)));
         keys.filter(|key| is(self.connection(*key))).collect()
     }
 
@@ -217,62 +217,62 @@ impl Tcp {
 
     /// How long a link needs for so many bytes.
     pub(crate) fn takes(&self, bytes: u64) -> Duration {
-        took(usize::try_from(bytes).unwrap_or(usize::MAX), self.draw.rate.max(1))
+        took(usize::try_from(bytes).unwrap_or(usize::MAX), self.params.rate.max(1))
     }
 
     /// The first pause after which the kernel sends again what was not acknowledged.
     pub(crate) fn resend_after(&self) -> Duration {
-        self.draw.unit / 5
+        self.params.unit / 5
     }
 
     /// The longest pause between two attempts to open a connection.
     pub(crate) fn dial_again(&self) -> Duration {
-        self.draw.unit / 2
+        self.params.unit / 2
     }
 
     /// How soon a connection that broke is dialled again.
     pub(crate) fn dial_soon(&self) -> Duration {
-        self.draw.unit / 50
+        self.params.unit / 50
     }
 
     /// New connections are dialled beside the old ones; returns the number of this attempt.
-    pub(crate) fn dial_standby(&mut self, way: (usize, usize)) -> u64 {
+    pub(crate) fn dial_standby(&mut self, route: (usize, usize)) -> u64 {
         self.attempts += 1;
-        self.standby.insert(way, Standby { attempt: self.attempts, ..Standby::default() });
+        self.standby.insert(route, Standby { attempt: self.attempts, ..Standby::default() });
         self.attempts
     }
 
     /// Cancels the standby connections, because the current ones are alive.
-    pub(crate) fn keep(&mut self, way: (usize, usize)) {
-        self.standby.remove(&way);
+    pub(crate) fn keep(&mut self, route: (usize, usize)) {
+        self.standby.remove(&route);
     }
 
     /// Whether this attempt to dial beside the old connections goes on.
-    pub(crate) fn is_dialling_standby(&self, way: (usize, usize), attempt: u64) -> bool {
-        self.standby.get(&way).is_some_and(|it| it.attempt == attempt && !it.greeted)
+    pub(crate) fn is_dialling_standby(&self, route: (usize, usize), attempt: u64) -> bool {
+        self.standby.get(&route).is_some_and(|it| it.attempt == attempt && !it.greeted)
     }
 
     /// Records a completed handshake or a replacement request. Returns `true` once both have happened.
-    pub(crate) fn standby(&mut self, way: (usize, usize), greeted: bool, replaces: bool) -> bool {
-        let Some(standby) = self.standby.get_mut(&way) else { return false };
+    pub(crate) fn standby(&mut self, route: (usize, usize), greeted: bool, replaces: bool) -> bool {
+        let Some(standby) = self.standby.get_mut(&route) else { return false };
         standby.greeted |= greeted;
         standby.replaces |= replaces;
         let now = standby.greeted && standby.replaces;
         if now {
-            self.standby.remove(&way);
+            self.standby.remove(&route);
         }
         now
     }
 
     /// How long a connection goes on though nothing that it sends is acknowledged.
-    pub(crate) const fn patience(&self) -> Duration {
-        self.draw.patience
+    pub(crate) const fn timeout(&self) -> Duration {
+        self.params.timeout
     }
 
     /// A frame is to be sent.
     pub(crate) fn push(&mut self, mut tcp_frame: TcpFrame) -> SendResult {
-        let FrameRoute { from, to, class, .. } = tcp_frame.way;
-        let queue_bytes = self.draw.queue_bytes;
+        let FrameRoute { from, to, class, .. } = tcp_frame.route;
+        let queue_bytes = self.params.queue_bytes;
         let connection = self.connection_mut((from, to, class));
         if !connection.open {
             return SendResult::NotConnected;
@@ -281,7 +281,7 @@ impl Tcp {
             connection.gap = true;
             return SendResult::Full;
         }
-        tcp_frame.way.connection = connection.number;
+        tcp_frame.route.connection = connection.number;
         connection.bytes += tcp_frame.frame.len();
         connection.waits.push_back(tcp_frame);
         SendResult::Queued
@@ -292,14 +292,14 @@ impl Tcp {
     pub(crate) fn pump(
         &mut self,
         now: Time,
-        way: (usize, usize),
+        route: (usize, usize),
         slow: Duration,
     ) -> (Vec<(Time, TcpFrame)>, Option<Time>) {
         let mut left = Vec::new();
-        let place = self.place((way.0, way.1, Class::Urgent));
+        let place = self.place((route.0, route.1, Class::Urgent));
         let connections = self.connections.get_mut(place..place + Class::COUNT).unwrap_or_default();
-        let Some(link) = self.links.get_mut(&way) else { return (left, None) };
-        let rate = self.draw.rate.max(1);
+        let Some(link) = self.links.get_mut(&route) else { return (left, None) };
+        let rate = self.params.rate.max(1);
         while link.free <= now {
             let mut turns = (1..=Class::COUNT).map(|it| (link.turn + it) % Class::COUNT);
             let sends = |turn: &usize| connections.get(*turn).is_some_and(TcpConnection::sends);
@@ -319,8 +319,9 @@ impl Tcp {
                 let Some(tcp_frame) = connection.waits.pop_front() else { break };
                 (connection.sent, connection.bytes) = (0, connection.bytes - tcp_frame.frame.len());
                 let leaves = now + took(bytes, rate);
-                let late = self.prng.chance(self.draw.late, 10_000);
-                let late = if late { self.draw.unit / 5 + link.delay * 2 } else { Duration::ZERO };
+                let late = self.prng.chance(self.params.late, 10_000);
+                let late =
+                    if late { self.params.unit / 5 + link.delay * 2 } else { Duration::ZERO };
                 connection.last = (connection.last + Duration::from_nanos(1))
                     .max(leaves + link.delay + late + slow);
                 left.push((connection.last, tcp_frame));
@@ -334,8 +335,8 @@ impl Tcp {
     }
 
     /// Handles the event scheduled for when the link is free.
-    pub(crate) fn on_free(&mut self, way: (usize, usize)) {
-        self.links.get_mut(&way).into_iter().for_each(|link| link.armed = false);
+    pub(crate) fn on_free(&mut self, route: (usize, usize)) {
+        self.links.get_mut(&route).into_iter().for_each(|link| link.armed = false);
     }
 
     /// What is new about the queue of a connection, in its order.
@@ -360,7 +361,7 @@ impl Tcp {
         tcp_frame: TcpFrame,
         (there, back): (bool, bool),
     ) -> (Option<TcpFrame>, bool) {
-        let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.way;
+        let FrameRoute { from, to, class, connection: number, .. } = tcp_frame.route;
         let connection = self.connection_mut((from, to, class));
         if connection.dead || connection.number != number {
             return (None, false);
@@ -376,9 +377,9 @@ impl Tcp {
     }
 
     /// Whether what was sent over its connection then still arrives.
-    pub(crate) fn arrives(&self, way: &FrameRoute) -> bool {
-        let connection = self.connection((way.from, way.to, way.class));
-        !connection.dead && connection.number == way.connection
+    pub(crate) fn arrives(&self, route: &FrameRoute) -> bool {
+        let connection = self.connection((route.from, route.to, route.class));
+        !connection.dead && connection.number == route.connection
     }
 
     /// The number of the newest connection.
@@ -470,8 +471,8 @@ impl Tcp {
         let flows = |connection: &TcpConnection| {
             connection.open && !connection.dead && connection.stalled.is_empty()
         };
-        let ways = [(one, other), (other, one)];
-        ways.iter().all(|(from, to)| {
+        let routes = [(one, other), (other, one)];
+        routes.iter().all(|(from, to)| {
             [Class::Urgent, Class::Bulk]
                 .iter()
                 .all(|class| flows(self.connection((*from, *to, *class))))
@@ -487,7 +488,7 @@ fn took(bytes: usize, rate: u64) -> Duration {
 mod tests {
     use super::*;
 
-    const WAY: (usize, usize) = (0, 1);
+    const ROUTE: (usize, usize) = (0, 1);
     const BULK: ConnectionKey = (0, 1, Class::Bulk);
     const URGENT: ConnectionKey = (0, 1, Class::Urgent);
 
@@ -496,25 +497,25 @@ mod tests {
         let second = Duration::from_secs(1);
         let trip = Duration::from_millis(100);
         let (rate, queue_bytes) = (1_000_000, 2 << 20);
-        let draw = WireDraw { trip, rate, queue_bytes, late: 0, patience: second, unit: second };
-        let mut tcp = Tcp::new(draw, 2, Prng::new(1));
+        let params = TcpParams { trip, rate, queue_bytes, late: 0, timeout: second, unit: second };
+        let mut tcp = Tcp::new(params, 2, Prng::new(1));
         [BULK, URGENT].into_iter().for_each(|key| tcp.open(key));
         tcp
     }
 
     fn tcp_frame((from, to, class): ConnectionKey, bytes: usize) -> TcpFrame {
-        let way = FrameRoute { from, to, class, sent: Time::ZERO, connection: 0, sum: None };
-        TcpFrame { way, frame: Bytes::from(vec![0; bytes]), frame_events: FrameEvents::default() }
+        let route = FrameRoute { from, to, class, sent: Time::ZERO, connection: 0, sum: None };
+        TcpFrame { route, frame: Bytes::from(vec![0; bytes]), frame_events: FrameEvents::default() }
     }
 
     /// Everything that waits is sent; when each frame arrives.
     fn drain(tcp: &mut Tcp) -> Vec<(Class, Duration)> {
         let (mut now, mut all) = (Time::ZERO, Vec::new());
         loop {
-            let (left, again) = tcp.pump(now, WAY, Duration::ZERO);
-            all.extend(left.into_iter().map(|(at, it)| (it.way.class, at.since(Time::ZERO))));
+            let (left, again) = tcp.pump(now, ROUTE, Duration::ZERO);
+            all.extend(left.into_iter().map(|(at, it)| (it.route.class, at.since(Time::ZERO))));
             let Some(at) = again else { return all };
-            tcp.on_free(WAY);
+            tcp.on_free(ROUTE);
             now = at;
         }
     }
@@ -573,7 +574,7 @@ mod tests {
         let mut tcp = tcp();
         let arrives = |tcp: &mut Tcp, bytes, passes| {
             let mut tcp_frame = tcp_frame(BULK, bytes);
-            tcp_frame.way.connection = 1;
+            tcp_frame.route.connection = 1;
             let (read, stalls) = tcp.on_arrival(tcp_frame, passes);
             (read.map(|it| it.frame.len()), stalls)
         };

@@ -17,11 +17,11 @@ macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident $word:literal,)+) => {
         /// The kind of a recorded event.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-        pub enum Kind {
+        pub enum EventKind {
             $($(#[$doc])* $name,)+
         }
 
-        impl Kind {
+        impl EventKind {
             /// Every kind, in order.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
 
@@ -81,9 +81,9 @@ kinds! {
 
 /// One recorded event.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Shot {
+pub struct TimelineEvent {
     /// What it is.
-    pub kind: Kind,
+    pub kind: EventKind,
     /// When it was or began.
     pub at: Time,
     /// When it ended or arrived; `None`: at once, or never.
@@ -106,10 +106,10 @@ pub struct Shot {
     pub content: String,
 }
 
-impl Shot {
+impl TimelineEvent {
     /// Something at a node.
     #[must_use]
-    pub const fn new(kind: Kind, at: Time, node: Option<usize>, content: String) -> Self {
+    pub const fn new(kind: EventKind, at: Time, node: Option<usize>, content: String) -> Self {
         Self {
             kind,
             at,
@@ -127,7 +127,7 @@ impl Shot {
 
     /// Whether it is of the keyspace, or of no group.
     #[must_use]
-    pub fn is_ours(&self) -> bool {
+    pub fn is_of_default_group(&self) -> bool {
         self.group.is_none_or(|group| group == GroupId::DEFAULT)
     }
 }
@@ -147,17 +147,33 @@ pub struct Leadership {
 
 /// The keyspace's leaderships, ordered by start time.
 #[must_use]
-pub fn leaderships(recording: &[Shot]) -> Vec<Leadership> {
-    let ours = recording.iter().enumerate().filter(|(_, it)| it.kind == Kind::Lead && it.is_ours());
-    let led = ours.filter_map(|(at, shot)| {
-        let ends = |it: &&Shot| {
-            let over = matches!(it.kind, Kind::Lead | Kind::Follow | Kind::Crash | Kind::Power);
-            over && it.node == shot.node && it.is_ours()
+pub fn leaderships(timeline: &[TimelineEvent]) -> Vec<Leadership> {
+    let ours = timeline
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| it.kind == EventKind::Lead && it.is_of_default_group());
+    let led = ours.filter_map(|(at, event)| {
+        let ends = |it: &&TimelineEvent| {
+            let over = matches!(
+                it.kind,
+                EventKind::Lead | EventKind::Follow | EventKind::Crash | EventKind::Power
+            );
+            over && it.node == event.node && it.is_of_default_group()
         };
-        let to = recording.iter().skip(at + 1).find(ends).map(|it| it.at);
-        Some(Leadership { node: shot.node?, term: shot.term, from: shot.at, to })
+        let to = timeline.iter().skip(at + 1).find(ends).map(|it| it.at);
+        Some(Leadership { node: event.node?, term: event.term, from: event.at, to })
     });
     led.collect()
+}
+
+/// A protocol's word for the number of a leadership.
+#[must_use]
+pub const fn term_word(protocol: ProtocolKind) -> &'static str {
+    match protocol {
+        ProtocolKind::Raft => "term",
+        ProtocolKind::Paxos => "ballot",
+        ProtocolKind::Zab => "epoch",
+    }
 }
 
 /// The range of events recorded for one frame, used to mark them as lost.
@@ -169,28 +185,28 @@ pub struct FrameEvents {
 
 /// The recording of a run, if one is made.
 #[derive(Clone, Debug, Default)]
-pub struct Recording {
-    shots: Option<Vec<Shot>>,
+pub struct Timeline {
+    events: Option<Vec<TimelineEvent>>,
     protocol: ProtocolKind,
 }
 
-impl Recording {
+impl Timeline {
     /// Creates a recording, which stores events only if `enabled`.
     #[must_use]
     pub fn new(enabled: bool, protocol: ProtocolKind) -> Self {
-        Self { shots: enabled.then(Vec::new), protocol }
+        Self { events: enabled.then(Vec::new), protocol }
     }
 
     /// What a leadership's number is called.
     #[must_use]
     pub const fn term(&self) -> &'static str {
-        words::term(self.protocol)
+        term_word(self.protocol)
     }
 
     /// Records an event.
-    pub fn add(&mut self, shot: impl FnOnce() -> Shot) {
-        if let Some(shots) = &mut self.shots {
-            shots.push(shot());
+    pub fn add(&mut self, event: impl FnOnce() -> TimelineEvent) {
+        if let Some(events) = &mut self.events {
+            events.push(event());
         }
     }
 
@@ -201,35 +217,35 @@ impl Recording {
         (at, arrives): (Time, Option<Time>),
         frame: &Bytes,
     ) -> FrameEvents {
-        let Some(shots) = &mut self.shots else { return FrameEvents::default() };
-        let begin = shots.len();
-        shots.extend(frame_summary(frame).into_iter().map(|it| {
+        let Some(events) = &mut self.events else { return FrameEvents::default() };
+        let begin = events.len();
+        events.extend(frame_summary(frame).into_iter().map(|it| {
             let (kind, term, content) = described(&it);
-            Shot {
+            TimelineEvent {
                 end: arrives,
                 lost: arrives.is_none(),
                 to: Some(to),
                 group: Some(it.group),
                 term,
                 bytes: it.bytes,
-                ..Shot::new(kind, at, Some(from), content)
+                ..TimelineEvent::new(kind, at, Some(from), content)
             }
         }));
-        FrameEvents { from: begin, to: shots.len() }
+        FrameEvents { from: begin, to: events.len() }
     }
 
     /// A frame is lost on its way.
     pub fn lost(&mut self, frame_events: FrameEvents) {
-        let shots =
-            self.shots.iter_mut().flat_map(|all| all.get_mut(frame_events.from..frame_events.to));
-        shots.flatten().for_each(|shot| shot.lost = true);
+        let events =
+            self.events.iter_mut().flat_map(|all| all.get_mut(frame_events.from..frame_events.to));
+        events.flatten().for_each(|event| event.lost = true);
     }
 
     /// Returns all events, including client requests, in time order.
     #[must_use]
-    pub fn into_events(self, history: &History) -> Vec<Shot> {
-        let Some(mut shots) = self.shots else { return Vec::new() };
-        shots.extend(history.ops.iter().map(|op| {
+    pub fn into_events(self, history: &History) -> Vec<TimelineEvent> {
+        let Some(mut events) = self.events else { return Vec::new() };
+        events.extend(history.ops.iter().map(|op| {
             let (lost, came) = match &op.outcome {
                 Outcome::Ok(Response::Service(Answer::Kv(reply))) => match &reply.result {
                     Ok(_) => (false, format!("done, revision {}", reply.revision.0)),
@@ -243,52 +259,54 @@ impl Recording {
                 usize::MAX => format!("{} → {came}", op.what),
                 client => format!("caller {}: {} → {came}", client + 1, op.what),
             };
-            Shot {
+            TimelineEvent {
                 end: op.complete.map(|at| at.time),
                 lost,
                 group: Some(GroupId::DEFAULT),
-                wrote: !lost && matches!(op.what, history::What::Write(..)),
-                ..Shot::new(Kind::Call, op.invoke.time, Some(op.node), content)
+                wrote: !lost && matches!(op.what, history::Operation::Write(..)),
+                ..TimelineEvent::new(EventKind::Call, op.invoke.time, Some(op.node), content)
             }
         }));
-        shots.sort_by_key(|shot| shot.at);
-        shots
+        events.sort_by_key(|event| event.at);
+        events
     }
 }
 
-fn described(frame_summary: &MessageSummary) -> (Kind, u64, String) {
+fn described(frame_summary: &MessageSummary) -> (EventKind, u64, String) {
     match &frame_summary.what {
         What::ProtocolMessage(ProtocolMessage::Raft(message)) => raft::message(message),
         What::ProtocolMessage(ProtocolMessage::Paxos(message)) => paxos::message(message),
         What::ProtocolMessage(ProtocolMessage::Zab(message)) => zab::message(message),
         What::Forward { bytes } => {
-            (Kind::Forward, 0, format!("a client's command for the leader, {bytes} bytes"))
+            (EventKind::Forward, 0, format!("a client's command for the leader, {bytes} bytes"))
         }
         What::Forwarded(Some(index)) => {
-            (Kind::Forward, 0, format!("the command is at index {}", index.0))
+            (EventKind::Forward, 0, format!("the command is at index {}", index.0))
         }
         What::Forwarded(None) => {
-            (Kind::Forward, 0, "this message did not get the command proposed".into())
+            (EventKind::Forward, 0, "this message did not get the command proposed".into())
         }
         What::NotProposed => {
-            (Kind::Forward, 0, "the command is not proposed and never will be".into())
+            (EventKind::Forward, 0, "the command is not proposed and never will be".into())
         }
-        What::Lease => (Kind::Forward, 0, "about a lease".into()),
+        What::Lease => (EventKind::Forward, 0, "about a lease".into()),
         What::Offer(index) => {
-            (Kind::Transfer, 0, format!("take my checkpoint of index {}", index.0))
+            (EventKind::Transfer, 0, format!("take my checkpoint of index {}", index.0))
         }
-        What::Want => (Kind::Transfer, 0, "send me a part of the checkpoint".into()),
+        What::Want => (EventKind::Transfer, 0, "send me a part of the checkpoint".into()),
         What::Part { bytes } => {
-            (Kind::Transfer, 0, format!("a part of the checkpoint, {bytes} bytes"))
+            (EventKind::Transfer, 0, format!("a part of the checkpoint, {bytes} bytes"))
         }
-        What::Gone => (Kind::Transfer, 0, "that part is not here any more".into()),
-        What::Heartbeat => (Kind::Heartbeat, 0, "heartbeat: whom I hear, and whom I follow".into()),
-        What::Healing => (Kind::Other, 0, "how far are you?".into()),
-        What::Eligibility => (Kind::Other, 0, "whose disk is this?".into()),
+        What::Gone => (EventKind::Transfer, 0, "that part is not here any more".into()),
+        What::Heartbeat => {
+            (EventKind::Heartbeat, 0, "heartbeat: whom I hear, and whom I follow".into())
+        }
+        What::Healing => (EventKind::Other, 0, "how far are you?".into()),
+        What::Eligibility => (EventKind::Other, 0, "whose disk is this?".into()),
         What::RemoteRequest { bytes } => {
-            (Kind::Other, 0, format!("for a client elsewhere, {bytes} bytes"))
+            (EventKind::Other, 0, format!("for a client elsewhere, {bytes} bytes"))
         }
-        What::Membership => (Kind::Other, 0, "about who belongs to the cluster".into()),
+        What::Membership => (EventKind::Other, 0, "about who belongs to the cluster".into()),
     }
 }
 
@@ -302,9 +320,9 @@ mod tests {
 
     #[test]
     fn no_recording_no_shots() {
-        let mut recording = Recording::default();
-        recording.add(|| unreachable!("nobody looks"));
-        assert!(recording.into_events(&History::default()).is_empty());
+        let mut timeline = Timeline::default();
+        timeline.add(|| unreachable!("nobody looks"));
+        assert!(timeline.into_events(&History::default()).is_empty());
     }
 
     #[test]
@@ -312,7 +330,7 @@ mod tests {
         let place = Place { index: Index(7), ..Place::default() };
         let content = |content| message(&Message { term: 3, non_voting: false, content });
         let (kind, term, text) = content(Content::Vote { last: place });
-        assert_eq!((kind, term), (Kind::Vote, 3));
+        assert_eq!((kind, term), (EventKind::Vote, 3));
         assert_eq!(text, "RequestVote: my log ends at 7 (term 0)");
         let append = Content::Append { prev: place, commit: Index(6), entries: Vec::new() };
         assert_eq!(content(append).2, "AppendEntries: no entries behind 7 (term 0), commit 6");
@@ -320,13 +338,14 @@ mod tests {
 
     #[test]
     fn what_is_lost_on_its_way_is_marked() {
-        let mut recording = Recording::new(true, ProtocolKind::Raft);
-        let shot = |content: &str| Shot::new(Kind::Note, Time(1), Some(0), content.into());
-        recording.add(|| shot("a"));
-        recording.add(|| shot("b"));
-        recording.lost(FrameEvents { from: 1, to: 2 });
+        let mut timeline = Timeline::new(true, ProtocolKind::Raft);
+        let event =
+            |content: &str| TimelineEvent::new(EventKind::Note, Time(1), Some(0), content.into());
+        timeline.add(|| event("a"));
+        timeline.add(|| event("b"));
+        timeline.lost(FrameEvents { from: 1, to: 2 });
         let lost: Vec<bool> =
-            recording.into_events(&History::default()).iter().map(|shot| shot.lost).collect();
+            timeline.into_events(&History::default()).iter().map(|event| event.lost).collect();
         assert_eq!(lost, [false, true]);
     }
 }

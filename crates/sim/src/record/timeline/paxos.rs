@@ -1,29 +1,32 @@
 //! Describes Multi-Paxos messages for diagrams.
 
-use super::Kind;
+use super::EventKind;
 use consensus::paxos::message::{Content, Message};
 
 /// What it is, in which round, and its words.
-pub(super) fn message(message: &Message) -> (Kind, u64, String) {
+pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
     let Message { ballot, non_voting, content } = message;
     let (kind, text) = match content {
-        Content::Canvass { commit } => {
-            (Kind::Vote, format!("canvass: would you promise? I know {} to be chosen", commit.0))
+        Content::Canvass { commit } => (
+            EventKind::Vote,
+            format!("canvass: would you promise? I know {} to be chosen", commit.0),
+        ),
+        Content::CanvassAnswer { granted: true } => {
+            (EventKind::Vote, "canvass reply: I would".into())
         }
-        Content::CanvassAnswer { granted: true } => (Kind::Vote, "canvass reply: I would".into()),
-        Content::CanvassAnswer { .. } => (Kind::Vote, "canvass reply: I would not".into()),
+        Content::CanvassAnswer { .. } => (EventKind::Vote, "canvass reply: I would not".into()),
         Content::Prepare { from, forced } => {
             let why = if *forced { ", leadership transfer" } else { "" };
-            (Kind::Vote, format!("prepare: from {} on{why}", from.0))
+            (EventKind::Vote, format!("prepare: from {} on{why}", from.0))
         }
         Content::Promise { from, slots, .. } if slots.is_empty() => {
-            (Kind::Vote, format!("promise: I have accepted nothing from {} on", from.0))
+            (EventKind::Vote, format!("promise: I have accepted nothing from {} on", from.0))
         }
         Content::Promise { from, upto, last, slots, .. } => {
             let (count, from, upto, last) = (slots.len(), from.0, upto.0, last.0);
-            (Kind::Vote, format!("promise: {count} accepted from {from} to {upto} of {last}"))
+            (EventKind::Vote, format!("promise: {count} accepted from {from} to {upto} of {last}"))
         }
-        Content::Nack => (Kind::Other, "nack: I have promised a higher ballot".into()),
+        Content::Nack => (EventKind::Other, "nack: I have promised a higher ballot".into()),
         Content::Accept { prev, commit, entries } => {
             let what = match (entries.first(), entries.last()) {
                 (Some(first), Some(last)) if first.index == last.index => {
@@ -34,25 +37,28 @@ pub(super) fn message(message: &Message) -> (Kind, u64, String) {
                 }
                 _ => format!("no entries behind {}", prev.0),
             };
-            (Kind::Append, format!("accept: {what}, chosen up to {}", commit.0))
+            (EventKind::Append, format!("accept: {what}, chosen up to {}", commit.0))
         }
-        Content::Commit { commit } => (Kind::Append, format!("chosen up to {}", commit.0)),
+        Content::Commit { commit } => (EventKind::Append, format!("chosen up to {}", commit.0)),
         Content::Accepted { matched, after_gap, .. } => {
             let gap = if after_gap.is_empty() { "" } else { " and more beyond a gap" };
-            (Kind::Append, format!("accepted: on my disk up to {}{gap}", matched.0))
+            (EventKind::Append, format!("accepted: on my disk up to {}{gap}", matched.0))
         }
         Content::Learn { commit, .. } => {
-            (Kind::Heartbeat, format!("learn: chosen up to {}", commit.0))
+            (EventKind::Heartbeat, format!("learn: chosen up to {}", commit.0))
         }
         Content::LearnAnswer { held, matched, .. } => {
             let (held, matched) = (held.0, matched.0);
-            (Kind::Heartbeat, format!("learn reply: I hold up to {held}, on disk up to {matched}"))
+            (
+                EventKind::Heartbeat,
+                format!("learn reply: I hold up to {held}, on disk up to {matched}"),
+            )
         }
-        Content::ReadAsk { .. } => (Kind::Read, "read: from which index on may I?".into()),
+        Content::ReadAsk { .. } => (EventKind::Read, "read: from which index on may I?".into()),
         Content::ReadAnswer { index, .. } => {
-            (Kind::Read, format!("read reply: from index {}", index.0))
+            (EventKind::Read, format!("read reply: from index {}", index.0))
         }
-        Content::TakeOver => (Kind::Vote, "take over: prepare at once".into()),
+        Content::TakeOver => (EventKind::Vote, "take over: prepare at once".into()),
     };
     let non_voting = if *non_voting { " (from a node without a vote)" } else { "" };
     (kind, ballot.round, format!("{text}{non_voting}"))

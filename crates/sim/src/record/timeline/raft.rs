@@ -1,70 +1,72 @@
 //! Describes Raft messages for diagrams, with their names from the paper.
 
-use super::Kind;
+use super::EventKind;
 use consensus::entry::{Entry, Place};
 use consensus::raft::message::{Content, Message};
 
 /// What kind of message it is, its term, and what it says.
-pub(super) fn message(message: &Message) -> (Kind, u64, String) {
+pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
     let Message { term, non_voting, content } = message;
     let (kind, text) = match content {
         Content::PreVote { last } => {
-            (Kind::Vote, format!("PreVote: would you vote for me? My log {}", ends(*last)))
+            (EventKind::Vote, format!("PreVote: would you vote for me? My log {}", ends(*last)))
         }
         Content::PreVoteAnswer { granted, last } => {
-            (Kind::Vote, format!("PreVote reply: {}; my log {}", yes(*granted), ends(*last)))
+            (EventKind::Vote, format!("PreVote reply: {}; my log {}", yes(*granted), ends(*last)))
         }
-        Content::Vote { last } => (Kind::Vote, format!("RequestVote: my log {}", ends(*last))),
+        Content::Vote { last } => (EventKind::Vote, format!("RequestVote: my log {}", ends(*last))),
         Content::VoteForced { last } => {
-            (Kind::Vote, format!("RequestVote: leadership transfer, my log {}", ends(*last)))
+            (EventKind::Vote, format!("RequestVote: leadership transfer, my log {}", ends(*last)))
         }
-        Content::VoteAnswer { granted, last } => {
-            (Kind::Vote, format!("RequestVote reply: {}; my log {}", yes(*granted), ends(*last)))
-        }
+        Content::VoteAnswer { granted, last } => (
+            EventKind::Vote,
+            format!("RequestVote reply: {}; my log {}", yes(*granted), ends(*last)),
+        ),
         Content::Append { prev, commit, entries } => {
             let what = which(entries);
             let (index, round) = (prev.index.0, prev.ballot.round);
             (
-                Kind::Append,
+                EventKind::Append,
                 format!("AppendEntries: {what} behind {index} (term {round}), commit {}", commit.0),
             )
         }
         Content::Commit { place } => {
-            (Kind::Append, format!("AppendEntries: only commit {}", place.index.0))
+            (EventKind::Append, format!("AppendEntries: only commit {}", place.index.0))
         }
-        Content::AppendAnswer { matched } => {
-            (Kind::Append, format!("AppendEntries reply: success, on my disk up to {}", matched.0))
-        }
+        Content::AppendAnswer { matched } => (
+            EventKind::Append,
+            format!("AppendEntries reply: success, on my disk up to {}", matched.0),
+        ),
         Content::Reject { tried, near } => (
-            Kind::Append,
+            EventKind::Append,
             format!(
                 "AppendEntries reply: no entry like yours at {}, try {}",
                 tried.0, near.index.0
             ),
         ),
         Content::Heartbeat { commit, .. } => (
-            Kind::Heartbeat,
+            EventKind::Heartbeat,
             format!("heartbeat: AppendEntries without entries, commit {}", commit.0),
         ),
         Content::HeartbeatAnswer { held, matched, .. } => (
-            Kind::Heartbeat,
+            EventKind::Heartbeat,
             format!("heartbeat reply: I hold up to {}, on disk up to {}", held.0, matched.0),
         ),
         Content::ReadAsk { .. } => {
-            (Kind::Read, "ReadIndex: from which index on may I read?".into())
+            (EventKind::Read, "ReadIndex: from which index on may I read?".into())
         }
         Content::ReadAnswer { index, .. } => {
-            (Kind::Read, format!("ReadIndex reply: from index {}", index.0))
+            (EventKind::Read, format!("ReadIndex reply: from index {}", index.0))
         }
         Content::Pull { near } => {
-            (Kind::Vote, format!("Pull: what do you have behind {}?", near.index.0))
+            (EventKind::Vote, format!("Pull: what do you have behind {}?", near.index.0))
         }
         Content::Pulled { prev, entries, .. } => {
             let (count, index) = (entries.len(), prev.index.0);
-            (Kind::Append, format!("Pull reply: {count} entries behind {index}"))
+            (EventKind::Append, format!("Pull reply: {count} entries behind {index}"))
         }
-        Content::TermOver => (Kind::Other, "TermOver: mine is newer".into()),
-        Content::TimeoutNow => (Kind::Vote, "TimeoutNow: campaign at once".into()),
+        Content::TermOver => (EventKind::Other, "TermOver: mine is newer".into()),
+        Content::TimeoutNow => (EventKind::Vote, "TimeoutNow: campaign at once".into()),
     };
     let non_voting = if *non_voting { " (from a node without a vote)" } else { "" };
     (kind, *term, format!("{text}{non_voting}"))

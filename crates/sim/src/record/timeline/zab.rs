@@ -1,65 +1,71 @@
 //! Describes Zab messages for diagrams, with their names from the paper.
 
-use super::Kind;
+use super::EventKind;
 use consensus::entry::{Entry, Place};
 use consensus::zab::message::{Content, Message};
 
 /// What kind of message it is, its epoch, and what it says.
-pub(super) fn message(message: &Message) -> (Kind, u64, String) {
+pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
     let Message { ballot, non_voting, content } = message;
     let (kind, text) = match content {
         Content::Claim { history } => {
-            (Kind::Vote, format!("Claim: who would follow me? My log {}", ends(history.last)))
+            (EventKind::Vote, format!("Claim: who would follow me? My log {}", ends(history.last)))
         }
-        Content::CEpoch => (Kind::Vote, format!("CEPOCH: I promised epoch {}", ballot.round)),
-        Content::NewEpoch { forced: false } => (Kind::Vote, "NEWEPOCH".into()),
-        Content::NewEpoch { forced: true } => (Kind::Vote, "NEWEPOCH: leadership transfer".into()),
+        Content::CEpoch => (EventKind::Vote, format!("CEPOCH: I promised epoch {}", ballot.round)),
+        Content::NewEpoch { forced: false } => (EventKind::Vote, "NEWEPOCH".into()),
+        Content::NewEpoch { forced: true } => {
+            (EventKind::Vote, "NEWEPOCH: leadership transfer".into())
+        }
         Content::AckEpoch { history } => {
             let (epoch, last) = (history.accepted.round, ends(history.last));
-            (Kind::Vote, format!("ACKEPOCH: my log {last}, accepted in epoch {epoch}"))
+            (EventKind::Vote, format!("ACKEPOCH: my log {last}, accepted in epoch {epoch}"))
         }
         Content::Pull { near } => {
-            (Kind::Vote, format!("Pull: what do you have behind {}?", near.index.0))
+            (EventKind::Vote, format!("Pull: what do you have behind {}?", near.index.0))
         }
         Content::Pulled { prev, entries, .. } => {
-            (Kind::Append, format!("Pull reply: {}", behind(*prev, entries)))
+            (EventKind::Append, format!("Pull reply: {}", behind(*prev, entries)))
         }
         Content::Diff { prev, entries } => {
-            (Kind::Append, format!("DIFF: {}", behind(*prev, entries)))
+            (EventKind::Append, format!("DIFF: {}", behind(*prev, entries)))
         }
-        Content::NewLeader { history } => {
-            (Kind::Append, format!("NEWLEADER: my history {}, cut what follows", ends(*history)))
-        }
+        Content::NewLeader { history } => (
+            EventKind::Append,
+            format!("NEWLEADER: my history {}, cut what follows", ends(*history)),
+        ),
         Content::AckNewLeader { matched } => {
-            (Kind::Append, format!("ACK of NEWLEADER: on my disk up to {}", matched.0))
+            (EventKind::Append, format!("ACK of NEWLEADER: on my disk up to {}", matched.0))
         }
-        Content::Proposal { prev, commit, entries } => {
-            (Kind::Append, format!("PROPOSAL: {}, commit {}", behind(*prev, entries), commit.0))
-        }
+        Content::Proposal { prev, commit, entries } => (
+            EventKind::Append,
+            format!("PROPOSAL: {}, commit {}", behind(*prev, entries), commit.0),
+        ),
         Content::Inform { prev, commit, entries } => {
-            (Kind::Append, format!("INFORM: {}, commit {}", behind(*prev, entries), commit.0))
+            (EventKind::Append, format!("INFORM: {}, commit {}", behind(*prev, entries), commit.0))
         }
-        Content::Commit { commit } => (Kind::Append, format!("COMMIT: up to {}", commit.0)),
-        Content::Ack { matched } => (Kind::Append, format!("ACK: on my disk up to {}", matched.0)),
+        Content::Commit { commit } => (EventKind::Append, format!("COMMIT: up to {}", commit.0)),
+        Content::Ack { matched } => {
+            (EventKind::Append, format!("ACK: on my disk up to {}", matched.0))
+        }
         Content::Reject { tried, near } => (
-            Kind::Append,
+            EventKind::Append,
             format!("Reject: no entry like yours at {}, try {}", tried.0, near.index.0),
         ),
-        Content::Ping => (Kind::Heartbeat, "PING: I lead this epoch".into()),
+        Content::Ping => (EventKind::Heartbeat, "PING: I lead this epoch".into()),
         Content::UpToDate { commit, .. } => {
-            (Kind::Heartbeat, format!("UPTODATE: commit {}", commit.0))
+            (EventKind::Heartbeat, format!("UPTODATE: commit {}", commit.0))
         }
         Content::Pong { held, matched, .. } => (
-            Kind::Heartbeat,
+            EventKind::Heartbeat,
             format!("PING reply: I hold up to {}, on disk up to {}", held.0, matched.0),
         ),
-        Content::ReadAsk { .. } => (Kind::Read, "read: from which index on may I?".into()),
+        Content::ReadAsk { .. } => (EventKind::Read, "read: from which index on may I?".into()),
         Content::ReadAnswer { index, .. } => {
-            (Kind::Read, format!("read reply: from index {}", index.0))
+            (EventKind::Read, format!("read reply: from index {}", index.0))
         }
-        Content::HandOver => (Kind::Vote, "HandOver: claim the next epoch at once".into()),
+        Content::HandOver => (EventKind::Vote, "HandOver: claim the next epoch at once".into()),
         Content::EpochOver => {
-            (Kind::Other, format!("EpochOver: I promised epoch {}", ballot.round))
+            (EventKind::Other, format!("EpochOver: I promised epoch {}", ballot.round))
         }
     };
     let non_voting = if *non_voting { " (from a node without a vote)" } else { "" };

@@ -3,9 +3,9 @@
 //! Ordinary clients read and write. Lease holders create a lease, attach a key, renew it for a while and let it end.
 //! A client that numbers its writes retries with the same sequence number until it knows the outcome.
 
-use crate::params::CallerDraw;
+use crate::params::LoadParams;
+use crate::record::history::{Op, Operation, Outcome, SequenceNumber};
 use crate::workload::generate;
-use crate::record::history::{Number, Op, Outcome, What};
 use base::Revision;
 use base::prng::Prng;
 use core::time::Duration;
@@ -21,7 +21,7 @@ const LEASES_KNOWN: usize = 6;
 /// The state shared by all clients.
 #[derive(Debug)]
 pub(crate) struct SharedClientState {
-    pub(crate) draw: CallerDraw,
+    pub(crate) params: LoadParams,
     pub(crate) prng: Prng,
     /// The newest revision in any response.
     pub(crate) known: Revision,
@@ -47,23 +47,23 @@ struct HeldLease {
 #[derive(Debug)]
 pub(crate) struct ClientModel {
     /// The number of its last write, if it numbers them.
-    number: Number,
+    number: SequenceNumber,
     /// The write to retry, because its outcome is unknown.
-    retry: Option<What>,
+    retry: Option<Operation>,
     holder: bool,
     held: Option<HeldLease>,
 }
 
 impl SharedClientState {
-    pub(crate) const fn new(draw: CallerDraw, prng: Prng, quota: bool) -> Self {
+    pub(crate) const fn new(params: LoadParams, prng: Prng, quota: bool) -> Self {
         let known = Revision(1);
-        Self { draw, prng, known, quota, leases: Vec::new(), alarms: Vec::new(), values: 0 }
+        Self { params, prng, known, quota, leases: Vec::new(), alarms: Vec::new(), values: 0 }
     }
 
     pub(crate) fn value(&mut self) -> String {
         self.values += 1;
-        let large = self.prng.chance(self.draw.large, 10_000);
-        let length = match self.draw.bytes {
+        let large = self.prng.chance(self.params.large, 10_000);
+        let length = match self.params.bytes {
             _ if large => self.prng.between(300_000, 700_000),
             0 => 0,
             most => self.prng.below(most),
@@ -87,8 +87,8 @@ impl SharedClientState {
     }
 
     fn write(&mut self) -> Command {
-        let Self { prng, draw, known, .. } = self;
-        if prng.chance(draw.compactions, 10_000) {
+        let Self { prng, params, known, .. } = self;
+        if prng.chance(params.compactions, 10_000) {
             let oldest = known.0.saturating_sub(20);
             let near = Revision(prng.between(oldest, known.0));
             let odd = prng.pick(&[Revision(0), Revision(known.0 + 9)]).copied();
@@ -98,7 +98,7 @@ impl SharedClientState {
         if self.quota && self.prng.chance(1, 12) {
             return self.reclaim_space();
         }
-        if self.draw.holders > 0 && self.prng.chance(1, 20) {
+        if self.params.holders > 0 && self.prng.chance(1, 20) {
             let id = self.some_lease();
             return match self.prng.below(3) {
                 0 => Command::LeaseGrant(LeaseGrant { id, ttl_s: 1 }),
@@ -106,7 +106,7 @@ impl SharedClientState {
             };
         }
         let value = self.value();
-        let command = generate::command(&mut self.prng, self.draw.keys, &value, &self.leases);
+        let command = generate::command(&mut self.prng, self.params.keys, &value, &self.leases);
         if self.quota { generate::maybe_swap_branches(&self.prng, command) } else { command }
     }
 
@@ -126,29 +126,29 @@ impl SharedClientState {
         self.prng.pick(&self.leases).copied().unwrap_or(404)
     }
 
-    fn next_read(&mut self) -> What {
-        if self.draw.holders > 0 && self.prng.chance(1, 10) {
+    fn next_read(&mut self) -> Operation {
+        if self.params.holders > 0 && self.prng.chance(1, 10) {
             let id = self.some_lease();
             return match self.prng.below(3) {
-                0 => What::Leases,
-                1 => What::Lease(LeaseQuery { id, renew: true }),
-                _ => What::Lease(LeaseQuery { id, renew: false }),
+                0 => Operation::Leases,
+                1 => Operation::Lease(LeaseQuery { id, renew: true }),
+                _ => Operation::Lease(LeaseQuery { id, renew: false }),
             };
         }
         if self.quota && self.prng.chance(1, 10) {
-            return What::Alarms;
+            return Operation::Alarms;
         }
-        let query = generate::query(&mut self.prng, self.draw.keys, self.known);
+        let query = generate::query(&mut self.prng, self.params.keys, self.known);
         let weak = self.prng.chance(1, 3);
-        What::Read(query, if weak { Level::Serializable } else { Level::Linearizable })
+        Operation::Read(query, if weak { Level::Serializable } else { Level::Linearizable })
     }
 }
 
 impl ClientModel {
     pub(crate) fn new(caller: usize, common: &mut SharedClientState) -> Self {
-        let numbers = common.prng.chance(common.draw.numbered, 10_000);
+        let numbers = common.prng.chance(common.params.numbered, 10_000);
         let number = numbers.then_some((caller as u64 + 1, 0));
-        Self { number, retry: None, holder: caller >= common.draw.callers, held: None }
+        Self { number, retry: None, holder: caller >= common.params.clients, held: None }
     }
 
     /// Whether a numbered write still needs a definite outcome.
@@ -156,21 +156,21 @@ impl ClientModel {
         self.retry.is_some()
     }
 
-    pub(crate) fn next_request(&mut self, common: &mut SharedClientState) -> What {
+    pub(crate) fn next_request(&mut self, common: &mut SharedClientState) -> Operation {
         if let Some(retry) = &self.retry {
             return retry.clone();
         }
         let what = if self.holder {
             self.next_lease_request(common)
         } else if common.prng.chance(3, 5) {
-            What::Write(common.write(), None)
+            Operation::Write(common.write(), None)
         } else {
             common.next_read()
         };
         match (what, &mut self.number) {
-            (What::Write(command, _), Some((client, last))) => {
+            (Operation::Write(command, _), Some((client, last))) => {
                 *last += 1;
-                let what = What::Write(command, Some((*client, *last)));
+                let what = Operation::Write(command, Some((*client, *last)));
                 self.retry = Some(what.clone());
                 what
             }
@@ -178,32 +178,32 @@ impl ClientModel {
         }
     }
 
-    fn next_lease_request(&mut self, common: &mut SharedClientState) -> What {
+    fn next_lease_request(&mut self, common: &mut SharedClientState) -> Operation {
         let Some(held) = &mut self.held else {
             let (id, ttl_s) = (0, common.prng.between(1, TTL_S_MAX));
-            return What::Write(Command::LeaseGrant(LeaseGrant { id, ttl_s }), None);
+            return Operation::Write(Command::LeaseGrant(LeaseGrant { id, ttl_s }), None);
         };
         let id = held.id;
         if !core::mem::replace(&mut held.key_attached, true) {
-            let key = format!("k{}", common.prng.below(common.draw.keys)).into();
+            let key = format!("k{}", common.prng.below(common.params.keys)).into();
             let value = common.value();
             let put = generate::put(&mut common.prng, key, &value);
-            return What::Write(Command::Put(Put { lease: Some(id), ..put }), None);
+            return Operation::Write(Command::Put(Put { lease: Some(id), ..put }), None);
         }
         if held.renewals > 0 {
             held.renewals -= 1;
-            return What::Lease(LeaseQuery { id, renew: true });
+            return Operation::Lease(LeaseQuery { id, renew: true });
         }
         self.held = None;
         match common.prng.below(3) {
-            0 => What::Write(Command::LeaseRevoke { id }, None),
-            _ => What::Lease(LeaseQuery { id, renew: false }),
+            0 => Operation::Write(Command::LeaseRevoke { id }, None),
+            _ => Operation::Lease(LeaseQuery { id, renew: false }),
         }
     }
 
     /// How long it waits before it asks again.
     pub(crate) fn pause(&self, common: &mut SharedClientState) -> Duration {
-        let SharedClientState { prng, draw, .. } = common;
+        let SharedClientState { prng, params, .. } = common;
         match &self.held {
             Some(held) if held.key_attached && self.retry.is_none() => {
                 // Some are late, and find their lease gone or almost.
@@ -215,7 +215,7 @@ impl ClientModel {
                 };
                 prng.span(low, high)
             }
-            _ => prng.span(Duration::ZERO, draw.think),
+            _ => prng.span(Duration::ZERO, params.think_time),
         }
     }
 
@@ -231,7 +231,7 @@ impl ClientModel {
         // A write rejected because permissions changed does not consume its sequence number.
         let late = Err(KvError::RightsChanged);
         let late = matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result == late);
-        if matches!(&op.what, What::Write(_, Some(_))) && !late {
+        if matches!(&op.what, Operation::Write(_, Some(_))) && !late {
             self.retry = None;
         }
         match answer {

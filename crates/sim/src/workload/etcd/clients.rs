@@ -1,14 +1,14 @@
 //! Drives the simulated clients. Each sends one request at a time to a random node, and records the outcome in the
 //! history.
 
-use crate::record::Violation;
 use crate::check::etcd::replay;
+use crate::params::LoadParams;
+use crate::record::Violation;
+use crate::record::history::{History, Op, Operation, Outcome};
 use crate::workload::etcd::client_model::{ClientModel, SharedClientState};
-use crate::params::CallerDraw;
-use crate::workload::etcd::wire as etcd_api;
+use crate::workload::etcd::wire;
 use crate::workload::etcd::wire::connection::ClientConnection;
 use crate::workload::generate;
-use crate::record::history::{History, Op, Outcome, What};
 use crate::world::script::ScriptAction;
 use crate::world::{Timer, World};
 use base::RequestId;
@@ -24,7 +24,7 @@ pub struct SimClients {
     common: SharedClientState,
     clients: Vec<ClientModel>,
     connection: ClientConnection,
-    patience: Duration,
+    timeout: Duration,
     /// The history index of each pending request.
     waiting: BTreeMap<RequestId, usize>,
     /// Whether clients have stopped starting new operations.
@@ -33,16 +33,16 @@ pub struct SimClients {
 
 impl SimClients {
     /// Creates the clients and schedules their first requests.
-    pub fn new(draw: CallerDraw, quota: bool, prng: Prng, world: &mut World) -> Self {
-        let (count, patience) = (draw.callers + draw.holders, draw.patience);
-        let mut common = SharedClientState::new(draw, prng, quota);
+    pub fn new(params: LoadParams, quota: bool, prng: Prng, world: &mut World) -> Self {
+        let (count, timeout) = (params.clients + params.holders, params.timeout);
+        let mut common = SharedClientState::new(params, prng, quota);
         let clients: Vec<ClientModel> =
             (0..count).map(|it| ClientModel::new(it, &mut common)).collect();
         for (caller, client_model) in clients.iter().enumerate() {
             world.set_timer(client_model.pause(&mut common), Timer::Caller(caller));
         }
         let (connection, waiting) = (ClientConnection::new(), BTreeMap::new());
-        Self { common, clients, connection, patience, waiting, stopped: false }
+        Self { common, clients, connection, timeout, waiting, stopped: false }
     }
 
     /// Stops starting new operations. Pending ones run to completion.
@@ -97,7 +97,7 @@ impl SimClients {
             let value = self.common.value();
             Command::Put(generate::put(&mut self.common.prng, key, &value))
         };
-        self.ask(caller, node, What::Write(command, None), world, history)
+        self.ask(caller, node, Operation::Write(command, None), world, history)
     }
 
     /// Asks a node for a write of several kilobytes.
@@ -110,7 +110,7 @@ impl SimClients {
         let value = self.common.value() + &"-".repeat(5_000);
         let (key, lease) = ("k0".into(), Some(0));
         let put = Put { key, value: Some(value.into()), lease, want_previous: false };
-        self.ask(usize::MAX, node, What::Write(Command::Put(put), None), world, history)
+        self.ask(usize::MAX, node, Operation::Write(Command::Put(put), None), world, history)
     }
 
     /// Handles a response and returns the history index of its request.
@@ -125,7 +125,7 @@ impl SimClients {
         let op = history.ops.get_mut(place)?;
         op.process = op.process.filter(|_| !whole);
         let outcome =
-            etcd_api::translate_response(&mut self.connection, &op.what, answer, world.id(op.node));
+            wire::translate_response(&mut self.connection, &op.what, answer, world.id(op.node));
         let client = op.client;
         if self.record_outcome(place, outcome, world, history) {
             self.schedule_with_backoff(client, world)
@@ -145,7 +145,7 @@ impl SimClients {
     ) -> bool {
         let Some(op) = history.ops.get_mut(place) else { return false };
         op.outcome = outcome.unwrap_or_else(|what| {
-            world.found.push(Violation::new("api", what));
+            world.violations.push(Violation::new("api", what));
             Outcome::Unknown
         });
         match &op.outcome {
@@ -156,7 +156,7 @@ impl SimClients {
         }
         if op.outcome != Outcome::Unknown {
             op.complete = Some(world.at());
-            op.top = world.applied();
+            op.applied_then = world.applied();
         }
         if let Some(client_model) = self.clients.get_mut(op.client) {
             client_model.on_outcome(op, &mut self.common);
@@ -200,7 +200,7 @@ impl SimClients {
     /// Adds a backoff, so that immediate errors do not cause a busy loop.
     fn schedule_with_backoff(&mut self, caller: usize, world: &mut World) {
         if let Some(client_model) = self.clients.get(caller) {
-            let longer = self.common.prng.span(Duration::ZERO, self.patience / 8);
+            let longer = self.common.prng.span(Duration::ZERO, self.timeout / 8);
             world.set_timer(client_model.pause(&mut self.common) + longer, Timer::Caller(caller));
         }
     }
@@ -210,25 +210,34 @@ impl SimClients {
         &mut self,
         client: usize,
         node: usize,
-        what: What,
+        what: Operation,
         world: &mut World,
         history: &mut History,
     ) -> Option<RequestId> {
         let place = history.ops.len();
-        let asked = etcd_api::translate_request(&mut self.connection, &what, replay::tag(place));
+        let asked = wire::translate_request(&mut self.connection, &what, replay::tag(place));
         let (invoke, process, outcome) = (world.at(), Some(world.process(node)), Outcome::Unknown);
-        let op = |what| Op { client, node, process, what, invoke, complete: None, top: 0, outcome };
+        let op = |what| Op {
+            client,
+            node,
+            process,
+            what,
+            invoke,
+            complete: None,
+            applied_then: 0,
+            outcome,
+        };
         let request = match asked {
             Ok(request) => request,
             Err(why) => {
                 history.ops.push(op(what));
-                self.record_outcome(place, etcd_api::refused(&why), world, history);
+                self.record_outcome(place, wire::refused(&why), world, history);
                 return None;
             }
         };
         let id = world.ask(node, request)?;
         world.done(|| ScriptAction::Call { client, node, what: what.clone() });
-        world.set_timer(self.patience, Timer::ClientTimeout(id));
+        world.set_timer(self.timeout, Timer::ClientTimeout(id));
         self.waiting.insert(id, place);
         history.ops.push(op(what));
         Some(id)

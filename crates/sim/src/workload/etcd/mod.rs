@@ -1,8 +1,7 @@
-//! FIXME: what belongs here, and what it may use.
+//! Clients and watchers that use the default keyspace through etcd's API.
 
-pub mod clients;
 pub(crate) mod client_model;
-pub(crate) mod wire;
+pub mod clients;
 pub mod settle;
 pub mod watchers;
-
+pub(crate) mod wire;

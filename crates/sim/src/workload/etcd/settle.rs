@@ -3,10 +3,10 @@
 //! The check is for partial partitions. A write sent after the last cut must be acknowledged within the given number
 //! of election timeouts. After that the leader must not change, and writes must still succeed at the end.
 
-use crate::workload::etcd::clients::SimClients;
+use crate::faults::scenario::Scenario;
 use crate::record::Violation;
 use crate::record::history::{History, Outcome};
-use crate::faults::scenario::Scenario;
+use crate::workload::etcd::clients::SimClients;
 use crate::world::{Timer, World};
 use base::{RequestId, Time};
 use core::time::Duration;
@@ -18,7 +18,7 @@ const PROBES_PER_ELECTION: u32 = 4;
 
 /// Probes the cluster with writes and tracks leader changes.
 #[derive(Debug)]
-pub struct Settle {
+pub struct StabilityCheck {
     cut: Time,
     election: Duration,
     elections: u32,
@@ -34,11 +34,11 @@ pub struct Settle {
     over: bool,
 }
 
-impl Settle {
+impl StabilityCheck {
     /// Returns `None` unless the scenario requires the check and contains a cut.
     pub fn new(scenario: &Scenario, election: Duration, world: &mut World) -> Option<Self> {
         let (elections, cut) = (scenario.settle?, Time::ZERO + scenario.last_cut()?);
-        world.set_timer_at(cut, Timer::Settle);
+        world.set_timer_at(cut, Timer::StabilityCheck);
         let asked = BTreeMap::new();
         let (first, last, led, over) = (None, None, None, false);
         Some(Self { cut, election, elections, asked, first, last, led, over })
@@ -53,7 +53,7 @@ impl Settle {
             let asked = callers.send_probe(usize::MAX, node, world, history);
             self.asked.extend(asked.map(|id| (id, world.now())));
         }
-        world.set_timer(self.election / PROBES_PER_ELECTION, Timer::Settle);
+        world.set_timer(self.election / PROBES_PER_ELECTION, Timer::StabilityCheck);
     }
 
     /// An answer came.
@@ -114,7 +114,7 @@ mod tests {
     }
 
     fn settle(first: Option<u64>, last: u64, led: u64) -> Option<String> {
-        let settle = Settle {
+        let settle = StabilityCheck {
             cut: at(1_000),
             election: Duration::from_millis(100),
             elections: 4,

@@ -1,12 +1,12 @@
 //! Simulates watch clients. Each follows a key range across crashes, and resumes after the last revision that it
 //! received.
 
+use crate::params::LoadParams;
 use crate::record::Violation;
-use crate::params::CallerDraw;
+use crate::record::history::{History, WatchHistory};
 use crate::workload::etcd::wire::connection::ClientConnection;
 use crate::workload::etcd::wire::stream::{WatchClient, WatchMessage};
 use crate::workload::generate;
-use crate::record::history::{History, WatchHistory};
 use crate::world::{Timer, World};
 use base::prng::Prng;
 use base::{Revision, WatchKey};
@@ -48,17 +48,17 @@ pub struct Watchers {
 impl Watchers {
     /// Creates the watchers and schedules their first actions.
     pub fn new(
-        draw: &CallerDraw,
+        params: &LoadParams,
         mut prng: Prng,
         world: &mut World,
         history: &mut History,
     ) -> Self {
-        for watcher in 0..draw.watchers {
-            history.watch_histories.push(watch_history(watcher, draw.keys, &mut prng));
+        for watcher in 0..params.watchers {
+            history.watch_histories.push(watch_history(watcher, params.keys, &mut prng));
             world.set_timer(prng.span(Duration::ZERO, ROUND), Timer::Watcher(watcher));
         }
-        let watch_histories = (0..draw.watchers).collect();
-        let open = (0..draw.watchers).map(|_| None).collect();
+        let watch_histories = (0..params.watchers).collect();
+        let open = (0..params.watchers).map(|_| None).collect();
         Self { prng, connection: ClientConnection::new(), open, watch_histories, draining: false }
     }
 
@@ -158,7 +158,7 @@ impl Watchers {
             Ok(received) => {
                 received.into_iter().for_each(|it| self.on_message(watcher, it, world, history))
             }
-            Err(what) => world.found.push(Violation::new("api", what)),
+            Err(what) => world.violations.push(Violation::new("api", what)),
         }
     }
 
@@ -188,7 +188,7 @@ impl Watchers {
                 if open.caught_up {
                     let what =
                         format!("watcher {watcher} was caught up, and compacted at {oldest}");
-                    world.found.push(Violation::new("watch", what));
+                    world.violations.push(Violation::new("watch", what));
                 }
                 watch_history.compacted = Some((oldest, world.applied()));
                 let next = watch_history.after(oldest);
@@ -247,7 +247,7 @@ fn open(
             Some(OpenWatch { node, key, stream, owed: 0, caught_up: false })
         }
         Err(what) => {
-            world.found.push(Violation::new("api", what));
+            world.violations.push(Violation::new("api", what));
             None
         }
     }

@@ -8,16 +8,16 @@
 //! Retries with the same sequence number are one operation, which begins with the first attempt. Any entry with that
 //! number may supply the response.
 
-pub mod unversioned;
 pub mod order;
+pub mod unversioned;
 
-use crate::record::Violation;
 use super::model::needs_space;
-use order::RealTimeBound;
 use super::replay::{AppliedCommand, Replay, ReplayStep};
-use crate::record::history::{Op, Outcome, What};
+use crate::record::Violation;
+use crate::record::history::{Op, Operation, Outcome};
 use kv::command::{Command, KvError, Reply};
 use node::event::{Answer, Level, Response};
+use order::RealTimeBound;
 use std::collections::BTreeMap;
 
 /// What nodes may do by themselves.
@@ -33,10 +33,10 @@ pub struct Housekeeping {
 #[must_use]
 pub fn check(ops: &[Op], replay: &Replay, rules: Housekeeping) -> Vec<Violation> {
     let (places, numbered) = (BTreeMap::new(), BTreeMap::new());
-    let mut judge = LinearChecker { ops, replay, rules, places, numbered, found: Vec::new() };
-    judge.log();
-    judge.answers();
-    judge.found
+    let mut check_all = LinearChecker { ops, replay, rules, places, numbered, found: Vec::new() };
+    check_all.log();
+    check_all.answers();
+    check_all.found
 }
 
 struct LinearChecker<'a> {
@@ -102,7 +102,7 @@ impl<'a> LinearChecker<'a> {
         let mut begun: Vec<(usize, &'a Op)> = self.ops.iter().enumerate().collect();
         begun.sort_by_key(|(_, op)| op.invoke);
         for (place, op) in begun {
-            if let What::Write(_, Some(number)) = &op.what {
+            if let Operation::Write(_, Some(number)) = &op.what {
                 self.numbered.entry(*number).or_insert(all.at(op.invoke));
             }
             let Some((complete, answer)) = op.answered() else { continue };
@@ -112,7 +112,7 @@ impl<'a> LinearChecker<'a> {
                 Ok(Some(seen)) => {
                     all.add(complete, seen);
                     // The leader serves lease requests, whichever node received them.
-                    if !matches!(op.what, What::Lease(_)) {
+                    if !matches!(op.what, Operation::Lease(_)) {
                         member.add(complete, seen);
                     }
                 }
@@ -130,17 +130,17 @@ impl<'a> LinearChecker<'a> {
         answer: &Response,
         floor: usize,
     ) -> Result<Option<usize>, String> {
-        if let What::Write(command, number) = &asked.what {
+        if let Operation::Write(command, number) = &asked.what {
             // A sequence number is consumed by a log entry, even if the command is rejected.
             let off_log = number.is_none() && self.lacks_space(command, answer);
             return self.write(op, asked, answer, floor, off_log);
         }
-        let right = |place: &usize| self.answers_at(*place, asked, answer);
-        let range = self.range(answer, asked.top);
+        let permission = |place: &usize| self.answers_at(*place, asked, answer);
+        let range = self.range(answer, asked.applied_then);
         let from = range.start.max(floor);
-        match (from..range.end).find(right) {
+        match (from..range.end).find(permission) {
             Some(place) => Ok(Some(place)),
-            None if range.clone().any(|place| right(&place)) => {
+            None if range.clone().any(|place| permission(&place)) => {
                 Err(format!("place {floor} was seen before, yet stale"))
             }
             None => Err("no state gives this answer".into()),
@@ -175,7 +175,7 @@ impl<'a> LinearChecker<'a> {
         if wanted.as_ref() != Some(answer) {
             return Err(format!("{place} should have been answered {wanted:?}"));
         }
-        if place > asked.top {
+        if place > asked.applied_then {
             return Err(format!("{place} was answered before anybody applied it"));
         }
         if place <= floor {
@@ -186,21 +186,21 @@ impl<'a> LinearChecker<'a> {
 
     /// The position of another attempt of a numbered write that gives this response.
     fn copy(&self, asked: &Op, answer: &Response) -> Option<usize> {
-        let What::Write(_, Some(number)) = &asked.what else { return None };
+        let Operation::Write(_, Some(number)) = &asked.what else { return None };
         let from = self.numbered.get(number)? + 1;
-        let right = |place: &usize| {
+        let permission = |place: &usize| {
             let done = self.replay.steps.get(*place).and_then(|step| step.done.as_ref());
             done.is_some_and(|it| {
                 matches_request(asked, it)
                     && Response::Service(Answer::Kv(it.reply.clone())) == *answer
             })
         };
-        (from..=asked.top.min(self.replay.steps.len())).find(right)
+        (from..=asked.applied_then.min(self.replay.steps.len())).find(permission)
     }
 
-    /// The candidate positions of a read: those with the response's revision, up to `top`.
-    fn range(&self, answer: &Response, top: usize) -> core::ops::Range<usize> {
-        let steps = self.replay.steps.get(..=top).unwrap_or(&self.replay.steps);
+    /// The candidate positions of a read: those with the response's revision, up to `applied_then`.
+    fn range(&self, answer: &Response, applied_then: usize) -> core::ops::Range<usize> {
+        let steps = self.replay.steps.get(..=applied_then).unwrap_or(&self.replay.steps);
         let Response::Service(Answer::Kv(reply)) = answer else { return 0..steps.len() };
         let start = steps.partition_point(|step| step.revision < reply.revision);
         start..steps.partition_point(|step| step.revision <= reply.revision)
@@ -209,10 +209,10 @@ impl<'a> LinearChecker<'a> {
     fn answers_at(&self, place: usize, op: &Op, answer: &Response) -> bool {
         let Some(step) = self.replay.steps.get(place) else { return false };
         match (&op.what, answer) {
-            (What::Read(query, _), Response::Service(Answer::Kv(reply))) => {
+            (Operation::Read(query, _), Response::Service(Answer::Kv(reply))) => {
                 self.replay.model.read(step.revision, &step.unversioned, query) == *reply
             }
-            (What::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
+            (Operation::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
                 let ttl = step.unversioned.leases.get(&ask.id).copied().unwrap_or(0);
                 let full = status.remaining_ms == ttl * 1_000;
                 let time = if ask.renew { full } else { status.remaining_ms <= ttl * 1_000 };
@@ -222,7 +222,7 @@ impl<'a> LinearChecker<'a> {
                     let keys = hung.then(|| self.replay.model.attached_keys(step.revision, ask.id));
                     keys.unwrap_or_default()
                 };
-                let later = self.replay.steps.get(place..=op.top).unwrap_or_default();
+                let later = self.replay.steps.get(place..=op.applied_then).unwrap_or_default();
                 let listed = ask.renew || ttl == 0;
                 status.ttl_s == ttl
                     && time
@@ -232,10 +232,10 @@ impl<'a> LinearChecker<'a> {
                         later.iter().any(|it| hung(it) == *keys)
                     }
             }
-            (What::Leases, Response::Service(Answer::Leases(ids))) => {
+            (Operation::Leases, Response::Service(Answer::Leases(ids))) => {
                 step.unversioned.leases.keys().eq(ids)
             }
-            (What::Alarms, Response::Service(Answer::Alarms(alarms))) => {
+            (Operation::Alarms, Response::Service(Answer::Alarms(alarms))) => {
                 step.unversioned.alarms.iter().eq(alarms)
             }
             _ => false,
@@ -246,7 +246,7 @@ impl<'a> LinearChecker<'a> {
 /// Whether the logged command matches the request. The receiving node assigns missing lease ids and raises TTLs that
 /// are too short.
 fn matches_request(op: &Op, done: &AppliedCommand) -> bool {
-    let What::Write(command, number) = &op.what else { return false };
+    let Operation::Write(command, number) = &op.what else { return false };
     if *number != done.number {
         return false;
     }
@@ -259,7 +259,7 @@ fn matches_request(op: &Op, done: &AppliedCommand) -> bool {
 }
 
 const fn weak(op: &Op) -> bool {
-    matches!(op.what, What::Read(_, Level::Serializable))
+    matches!(op.what, Operation::Read(_, Level::Serializable))
 }
 
 #[cfg(test)]
@@ -275,7 +275,7 @@ mod tests {
     fn wrote(value: &'static str, from: u64, to: u64, revision: u64) -> Op {
         let result = Ok(OpReply::Put { previous: None });
         let reply = Reply { revision: Revision(revision), result };
-        op(What::Write(put(value), None), from, to, Response::Service(Answer::Kv(reply)))
+        op(Operation::Write(put(value), None), from, to, Response::Service(Answer::Kv(reply)))
     }
 
     fn log(entries: &[(usize, u64, &'static str)]) -> Vec<AppliedEntry> {
@@ -297,7 +297,7 @@ mod tests {
         let step = &replay.steps[place];
         let reply = replay.model.read(step.revision, &step.unversioned, &query(old));
         op(
-            What::Read(query(old), Level::Linearizable),
+            Operation::Read(query(old), Level::Linearizable),
             from,
             to,
             Response::Service(Answer::Kv(reply)),
@@ -310,7 +310,7 @@ mod tests {
     }
 
     fn weak(mut op: Op) -> Op {
-        if let What::Read(_, level) = &mut op.what {
+        if let Operation::Read(_, level) = &mut op.what {
             *level = Level::Serializable;
         }
         op
@@ -323,10 +323,10 @@ mod tests {
         failed.outcome = Outcome::Failed(RequestError::NoLeader);
         let ops = [
             wrote("a", 1, 3, 2),
-            unknown(What::Write(put("b"), None), 3),
+            unknown(Operation::Write(put("b"), None), 3),
             read(&lines, 2, 5, 9, None),
             wrote("c", 6, 8, 4),
-            unknown(What::Write(put("never"), None), 6),
+            unknown(Operation::Write(put("never"), None), 6),
             failed,
         ];
         assert_eq!(says(&ops, &lines), "");
@@ -342,17 +342,17 @@ mod tests {
     fn a_numbered_write_is_answered_by_any_copy_of_it() {
         let numbered = |from, to, revision| {
             let wrote = wrote("a", from, to, revision);
-            Op { what: What::Write(put("a"), Some((9, 1))), ..wrote }
+            Op { what: Operation::Write(put("a"), Some((9, 1))), ..wrote }
         };
-        let first = unknown(What::Write(put("a"), Some((9, 1))), 1);
+        let first = unknown(Operation::Write(put("a"), Some((9, 1))), 1);
         let lines = [line(Some(0), Some((9, 1)), 4, &put("a")), line(Some(2), None, 6, &put("b"))];
         let ops = [first.clone(), numbered(3, 5, 2), wrote("b", 5, 7, 3)];
         assert_eq!(says(&ops, &lines), "");
         let wrong = [first.clone(), numbered(3, 5, 3), wrote("b", 5, 7, 3)];
         assert!(says(&wrong, &lines).contains("not in the log"));
-        let other = Op { what: What::Write(put("a"), Some((9, 2))), ..numbered(3, 5, 2) };
+        let other = Op { what: Operation::Write(put("a"), Some((9, 2))), ..numbered(3, 5, 2) };
         assert!(says(&[first, other, wrote("b", 5, 7, 3)], &lines).contains("not in the log"));
-        let stale = unknown(What::Write(put("a"), Some((9, 1))), 8);
+        let stale = unknown(Operation::Write(put("a"), Some((9, 1))), 8);
         let lines = [line(Some(1), None, 2, &put("b")), line(Some(0), Some((9, 1)), 9, &put("a"))];
         assert!(says(&[stale, wrote("b", 1, 3, 2), numbered(8, 9, 2)], &lines).contains("not in"));
     }
@@ -363,7 +363,7 @@ mod tests {
         assert!(says(&ops, &log(&[(0, 2, "b")])).contains("no client requested"));
         assert!(says(&ops, &[line(None, None, 2, &put("a"))]).contains("no client requested"));
         assert!(says(&ops, &log(&[(0, 2, "a"), (7, 3, "x")])).contains("no client requested"));
-        let early = [unknown(What::Write(put("a"), None), 5)];
+        let early = [unknown(Operation::Write(put("a"), None), 5)];
         assert!(says(&early, &log(&[(0, 2, "a")])).contains("no client requested"));
     }
 
@@ -402,7 +402,7 @@ mod tests {
     fn nothing_is_read_before_it_is() {
         let lines = log(&[(0, 9, "a")]);
         let mut early = read(&lines, 1, 2, 3, None);
-        early.top = 0;
+        early.applied_then = 0;
         assert!(says(&[wrote("a", 1, 10, 2), early], &lines).contains("no state gives"));
     }
 
@@ -435,7 +435,8 @@ mod tests {
         lines.push(line(Some(2), None, 6, &compact));
         let result = Ok(OpReply::Compact);
         let reply = Reply { revision: Revision(3), result };
-        let compacted = op(What::Write(compact, None), 5, 7, Response::Service(Answer::Kv(reply)));
+        let compacted =
+            op(Operation::Write(compact, None), 5, 7, Response::Service(Answer::Kv(reply)));
         let writes = [wrote("a", 1, 3, 2), wrote("b", 3, 5, 3), compacted];
         let with = |read: Op| [&writes[..], &[read]].concat();
         assert_eq!(says(&with(read(&lines, 3, 8, 9, Some(2))), &lines), "");
@@ -450,7 +451,7 @@ mod tests {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
         let ask = LeaseQuery { id: 7, renew: true };
         op(
-            What::Lease(ask),
+            Operation::Lease(ask),
             from,
             to,
             Response::Service(Answer::Lease { status, keys: Vec::new() }),
@@ -462,20 +463,20 @@ mod tests {
         let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
         let expire = Command::LeaseExpire { ids: vec![7] };
         let lines = vec![line(Some(0), None, 2, &grant), line(None, None, 6, &expire)];
-        (unknown(What::Write(grant, None), 1), lines)
+        (unknown(Operation::Write(grant, None), 1), lines)
     }
 
     #[test]
     fn who_is_told_that_a_lease_was_renewed_has_one() {
         let (grant, lines) = leased();
-        let gone = op(What::Leases, 7, 8, Response::Service(Answer::Leases(Vec::new())));
+        let gone = op(Operation::Leases, 7, 8, Response::Service(Answer::Leases(Vec::new())));
         assert_eq!(says(&[grant.clone(), renewal(1, 3, 4), gone.clone()], &lines), "");
         assert!(says(&[grant.clone(), renewal(2, 3, 4)], &lines).contains("no state"));
-        let alive = op(What::Leases, 3, 4, Response::Service(Answer::Leases(vec![7])));
+        let alive = op(Operation::Leases, 3, 4, Response::Service(Answer::Leases(vec![7])));
         let late = [grant.clone(), alive.clone(), gone, renewal(1, 9, 10)];
         assert!(says(&late, &lines).contains("stale"));
         let mut lost = renewal(0, 5, 5);
-        lost.top = 1;
+        lost.applied_then = 1;
         assert!(says(&[grant, alive, lost], &lines).contains("stale"));
     }
 

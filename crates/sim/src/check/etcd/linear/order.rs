@@ -1,23 +1,23 @@
 //! Tracks the lowest log position that real-time order allows a new request to observe.
 
-use crate::record::history::At;
+use crate::record::history::Timestamp;
 use std::collections::BTreeSet;
 
 /// Responses by completion time, and the highest position among those already completed.
 #[derive(Clone, Debug, Default)]
 pub struct RealTimeBound {
-    ends: BTreeSet<(At, usize)>,
+    ends: BTreeSet<(Timestamp, usize)>,
     floor: usize,
 }
 
 impl RealTimeBound {
     /// Records a response at time `at` that reflects at least this log position.
-    pub fn add(&mut self, at: At, place: usize) {
+    pub fn add(&mut self, at: Timestamp, place: usize) {
         self.ends.insert((at, place));
     }
 
     /// The position that a request starting at `begin` must observe. Call it in order of start time.
-    pub fn at(&mut self, begin: At) -> usize {
+    pub fn at(&mut self, begin: Timestamp) -> usize {
         while let Some((_, place)) = self.ends.first().copied().filter(|(at, _)| *at < begin) {
             self.floor = self.floor.max(place);
             self.ends.pop_first();
@@ -33,7 +33,7 @@ mod tests {
 
     #[test]
     fn only_what_is_over_counts() {
-        let at = |order| At { time: Time(order), order };
+        let at = |order| Timestamp { time: Time(order), order };
         let mut floor = RealTimeBound::default();
         floor.add(at(5), 7);
         floor.add(at(3), 9);

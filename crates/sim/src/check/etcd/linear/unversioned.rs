@@ -1,8 +1,8 @@
 //! Checks linearizability of leases and alarms, which have no revision. It uses only the client history, not the log.
 
-use crate::record::Violation;
 use crate::check::register::{RegisterCall, RegisterOp, first_non_linearizable};
-use crate::record::history::{At, Op, What};
+use crate::record::Violation;
+use crate::record::history::{Op, Operation, Timestamp};
 use kv::command::{Alarm, Command, KvError, OpReply};
 use node::event::{Answer, Response};
 use std::collections::BTreeMap;
@@ -39,15 +39,15 @@ pub fn check(ops: &[Op]) -> Vec<Violation> {
 }
 
 /// The numbered requests that were asked more than once, with the time of the first.
-fn retried(ops: &[Op]) -> BTreeMap<usize, At> {
-    let mut places: BTreeMap<(u64, u64), Vec<(usize, At)>> = BTreeMap::new();
+fn retried(ops: &[Op]) -> BTreeMap<usize, Timestamp> {
+    let mut places: BTreeMap<(u64, u64), Vec<(usize, Timestamp)>> = BTreeMap::new();
     for (place, op) in ops.iter().enumerate() {
-        if let What::Write(_, Some(number)) = &op.what {
+        if let Operation::Write(_, Some(number)) = &op.what {
             places.entry(*number).or_default().push((place, op.invoke));
         }
     }
     let twice = places.into_values().filter(|places| places.len() > 1);
-    let begun = |places: Vec<(usize, At)>| {
+    let begun = |places: Vec<(usize, Timestamp)>| {
         let first = places.iter().map(|(_, at)| *at).min().unwrap_or_default();
         places.into_iter().map(move |(place, _)| (place, first))
     };
@@ -55,9 +55,9 @@ fn retried(ops: &[Op]) -> BTreeMap<usize, At> {
 }
 
 /// Weakens a retried call. Without the log, it is only known to take effect after the first attempt began.
-fn once(call: RegisterCall, begin: At) -> Option<RegisterCall> {
+fn once(call: RegisterCall, begin: Timestamp) -> Option<RegisterCall> {
     let act = match call.act {
-        RegisterOp::Flip { from } => RegisterOp::MaybeWrite { to: !from },
+        RegisterOp::CheckpointSwitch { from } => RegisterOp::MaybeWrite { to: !from },
         RegisterOp::MaybeWrite { to } => RegisterOp::MaybeWrite { to },
         RegisterOp::Read(_) => return None,
     };
@@ -68,8 +68,8 @@ fn once(call: RegisterCall, begin: At) -> Option<RegisterCall> {
 fn acts(op: &Op) -> Vec<(Subject, RegisterOp)> {
     let answer = op.answered().map(|(_, answer)| answer);
     match (&op.what, answer) {
-        (What::Write(command, _), answer) => write(command, answer),
-        (What::Lease(ask), Some(Response::Service(Answer::Lease { status, .. }))) => {
+        (Operation::Write(command, _), answer) => write(command, answer),
+        (Operation::Lease(ask), Some(Response::Service(Answer::Lease { status, .. }))) => {
             vec![(Subject::Lease(ask.id), RegisterOp::Read(status.ttl_s > 0))]
         }
         _ => Vec::new(),
@@ -83,7 +83,7 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, Register
     };
     let act = match (command, result) {
         (Command::LeaseGrant(_), Some(Ok(OpReply::LeaseGrant { id, .. }))) => {
-            Some((Subject::Lease(*id), RegisterOp::Flip { from: false }))
+            Some((Subject::Lease(*id), RegisterOp::CheckpointSwitch { from: false }))
         }
         (Command::LeaseGrant(it), Some(Err(KvError::LeaseExists))) if it.id != 0 => {
             Some((Subject::Lease(it.id), RegisterOp::Read(true)))
@@ -92,7 +92,7 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, Register
             Some((Subject::Lease(it.id), RegisterOp::MaybeWrite { to: true }))
         }
         (Command::LeaseRevoke { id }, Some(Ok(_))) => {
-            Some((Subject::Lease(*id), RegisterOp::Flip { from: true }))
+            Some((Subject::Lease(*id), RegisterOp::CheckpointSwitch { from: true }))
         }
         (Command::LeaseRevoke { id }, Some(Err(KvError::LeaseNotFound))) => {
             Some((Subject::Lease(*id), RegisterOp::Read(false)))
@@ -109,7 +109,7 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, Register
             let act = if done.is_empty() {
                 RegisterOp::Read(false)
             } else {
-                RegisterOp::Flip { from: true }
+                RegisterOp::CheckpointSwitch { from: true }
             };
             Some((Subject::Alarm(it.alarm), act))
         }
@@ -143,8 +143,8 @@ fn lists(ops: &[Op], subjects: &mut BTreeMap<Subject, Vec<RegisterCall>>) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixtures::{op, unknown};
     use super::*;
+    use crate::check::etcd::fixtures::{op, unknown};
     use base::Revision;
     use kv::command::LeaseStatus;
     use kv::command::{AlarmChange, AlarmKind, LeaseGrant, Reply};
@@ -154,7 +154,7 @@ mod tests {
 
     fn wrote(command: Command, from: u64, to: u64, result: Result<OpReply, KvError>) -> Op {
         let answer = Response::Service(Answer::Kv(Reply { revision: Revision(1), result }));
-        op(What::Write(command, None), from, to, answer)
+        op(Operation::Write(command, None), from, to, answer)
     }
 
     fn grant(id: i64) -> Command {
@@ -168,7 +168,7 @@ mod tests {
     fn renewed(ttl_s: u64, from: u64, to: u64) -> Op {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
         op(
-            What::Lease(LeaseQuery { id: 7, renew: true }),
+            Operation::Lease(LeaseQuery { id: 7, renew: true }),
             from,
             to,
             Response::Service(Answer::Lease { status, keys: vec![] }),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     fn listed(ids: Vec<i64>, from: u64, to: u64) -> Op {
-        op(What::Leases, from, to, Response::Service(Answer::Leases(ids)))
+        op(Operation::Leases, from, to, Response::Service(Answer::Leases(ids)))
     }
 
     fn good(ops: &[Op]) -> bool {
@@ -189,7 +189,7 @@ mod tests {
         assert!(!good(&[granted(1, 2), listed(vec![], 5, 6), renewed(1, 7, 8)]));
         assert!(!good(&[granted(1, 2), renewed(0, 3, 4), listed(vec![7], 5, 6)]));
         assert!(!good(&[renewed(1, 1, 2), granted(3, 4)]), "not yet");
-        let lost = unknown(What::Write(grant(7), None), 3);
+        let lost = unknown(Operation::Write(grant(7), None), 3);
         assert!(good(&[granted(1, 2), listed(vec![], 5, 6), lost, renewed(1, 7, 8)]));
     }
 
@@ -206,7 +206,7 @@ mod tests {
         let off = AlarmChange { alarm: ALARM, raise: false };
         let off = wrote(Command::Alarm(off), 3, 4, Ok(OpReply::Alarm(vec![ALARM])));
         let has_alarm = |alarms, from, to| {
-            op(What::Alarms, from, to, Response::Service(Answer::Alarms(alarms)))
+            op(Operation::Alarms, from, to, Response::Service(Answer::Alarms(alarms)))
         };
         assert!(good(&[off.clone(), has_alarm(vec![ALARM], 1, 2), has_alarm(vec![], 5, 6)]));
         let later = has_alarm(vec![], 7, 8);

@@ -6,7 +6,7 @@ mod select;
 mod space;
 mod unversioned;
 
-use crate::record::history::{Batch, Number};
+use crate::record::history::{Batch, SequenceNumber};
 use base::Revision;
 use base::limits::SEQUENCE_REPLY_BYTES_MAX;
 use bytes::Bytes;
@@ -73,7 +73,7 @@ impl Model {
     }
 
     /// Applies a command, unless its sequence number marks it as a duplicate.
-    pub fn apply(&mut self, number: Number, clock: u64, command: &Command) -> Reply {
+    pub fn apply(&mut self, number: SequenceNumber, clock: u64, command: &Command) -> Reply {
         let Some((client, number)) = number else { return self.run(clock, command) };
         let (last, kept) = self.last.get(&client).cloned().unwrap_or_default();
         if number == last + 1 {

@@ -11,17 +11,17 @@ use node::event::{Answer, Response};
 
 /// What a text means.
 #[derive(Clone, Copy)]
-enum Meaning {
+enum ErrorClass {
     /// The keyspace looked at the request and changed nothing.
     Keyspace(KvError),
     /// The node has no answer of the keyspace.
     Node(RequestError),
 }
 
-use Meaning::{Keyspace, Node};
+use ErrorClass::{Keyspace, Node};
 
 /// The error texts that etcd clients recognize. They carry no numeric details.
-const TEXTS: &[(&str, Meaning)] = &[
+const TEXTS: &[(&str, ErrorClass)] = &[
     ("key is not provided", Keyspace(KvError::EmptyKey)),
     ("key not found", Keyspace(KvError::KeyNotFound)),
     ("requested lease not found", Keyspace(KvError::LeaseNotFound)),

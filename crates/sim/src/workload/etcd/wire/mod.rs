@@ -13,7 +13,7 @@ mod read;
 mod requests;
 pub(crate) mod stream;
 
-use crate::record::history::{Outcome, What};
+use crate::record::history::{Operation, Outcome};
 use ::kv::command::{AlarmChange, AlarmKind, Command, Level, Query, Reply, RequestError};
 use api::etcd::error::Status;
 use api::etcd::header::{Header, signed};
@@ -38,16 +38,18 @@ const NO_MIN_TTL_S: u64 = 0;
 /// Translates a client operation into a lane request through the API layer. `tag` is logged with a write.
 pub(crate) fn translate_request(
     connection: &mut ClientConnection,
-    what: &What,
+    what: &Operation,
     tag: u64,
 ) -> Result<Request, Status> {
     let read = |query| request(Body::Read(query));
     Ok(match what {
-        What::Write(command, sequence) => lane_request(write(connection, command)?, tag, *sequence),
-        What::Read(query, level) if is_etcd_extension(query, *level) => {
+        Operation::Write(command, sequence) => {
+            lane_request(write(connection, command)?, tag, *sequence)
+        }
+        Operation::Read(query, level) if is_etcd_extension(query, *level) => {
             read(StateQuery::Service(event::Query::Kv(query.clone()))).with(*level)
         }
-        What::Read(query, level) => {
+        Operation::Read(query, level) => {
             let serializable = *level == Level::Serializable;
             let ask = match query {
                 Query::Range(it) => {
@@ -57,22 +59,23 @@ pub(crate) fn translate_request(
             };
             lane_request(ask?, tag, None)
         }
-        What::Lease(LeaseQuery { id, renew: true }) => {
+        Operation::Lease(LeaseQuery { id, renew: true }) => {
             let request = connection.transmit(wire::LeaseKeepAliveRequest { id: *id });
             read(StateQuery::Service(event::Query::Lease(LeaseQuery {
                 id: request.id,
                 renew: true,
             })))
         }
-        What::Lease(LeaseQuery { id, renew: false }) => {
+        Operation::Lease(LeaseQuery { id, renew: false }) => {
             let request = connection.transmit(time_to_live_request(*id));
             read(StateQuery::Service(event::Query::Lease(LeaseQuery {
                 id: request.id,
                 renew: false,
             })))
         }
-        What::Leases => read(StateQuery::Service(event::Query::Leases)),
-        What::Alarms => match alarm::alarm(connection.transmit(wire::AlarmRequest::default())) {
+        Operation::Leases => read(StateQuery::Service(event::Query::Leases)),
+        Operation::Alarms => match alarm::alarm(connection.transmit(wire::AlarmRequest::default()))
+        {
             alarm::AlarmOperation::List(None) => read(StateQuery::Service(event::Query::Alarms)),
             _ => return Err(Status::WRONG_ANSWER),
         },
@@ -136,11 +139,11 @@ fn lane_request(ask: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) 
 /// Translates a response from `node` into the client's outcome. Fails if the wire message is malformed.
 pub(crate) fn translate_response(
     connection: &mut ClientConnection,
-    what: &What,
+    what: &Operation,
     answer: Response,
     node: NodeId,
 ) -> Read<Outcome> {
-    if matches!(what, What::Read(query, level) if is_etcd_extension(query, *level)) {
+    if matches!(what, Operation::Read(query, level) if is_etcd_extension(query, *level)) {
         return Ok(direct_outcome(answer));
     }
     let lane_error = LaneError::of(&answer);
@@ -158,27 +161,27 @@ const fn response_header(member_id: NodeId) -> Header {
 /// The lane's answer as the API translates it and as a client reads it.
 fn round_trip_response(
     connection: &mut ClientConnection,
-    what: &What,
+    what: &Operation,
     answer: Response,
     from: Header,
 ) -> Result<Read<Response>, Status> {
     Ok(match (what, answer) {
         (_, Response::Error(why)) => return Err(why.into()),
-        (What::Write(command, _), Response::Service(Answer::Kv(reply))) => {
+        (Operation::Write(command, _), Response::Service(Answer::Kv(reply))) => {
             return round_trip_write_reply(connection, command, reply, from);
         }
-        (What::Read(Query::Range(_), _), Response::Service(Answer::Kv(reply))) => {
+        (Operation::Read(Query::Range(_), _), Response::Service(Answer::Kv(reply))) => {
             let mut it = connection.transmit(response::range(reply, from)?);
             read::reply(it.header.take(), from, read::range(it))
         }
-        (What::Read(Query::Txn(_), _), Response::Service(Answer::Kv(reply))) => {
+        (Operation::Read(Query::Txn(_), _), Response::Service(Answer::Kv(reply))) => {
             read::txn(connection.transmit(response::txn(reply, from)?), from)
         }
-        (What::Lease(ask), Response::Service(Answer::Lease { status, .. })) if ask.renew => {
+        (Operation::Lease(ask), Response::Service(Answer::Lease { status, .. })) if ask.renew => {
             let it = connection.transmit(lease::kept_alive(ask.id, signed(status.ttl_s), from));
             read::head(it.header, from).map(|_| read::kept_alive(&it))
         }
-        (What::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
+        (Operation::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
             let it = connection.transmit(lease::time_to_live(
                 time_to_live_request(ask.id),
                 status,
@@ -187,12 +190,12 @@ fn round_trip_response(
             ));
             read::head(it.header, from).map(|_| read::time_to_live(it))
         }
-        (What::Leases, Response::Service(Answer::Leases(ids))) => {
+        (Operation::Leases, Response::Service(Answer::Leases(ids))) => {
             let it = connection.transmit(lease::leases(ids, from));
             let ids = it.leases.iter().map(|it| it.id).collect();
             read::head(it.header, from).map(|_| Response::Service(Answer::Leases(ids)))
         }
-        (What::Alarms, Response::Service(Answer::Alarms(alarms))) => {
+        (Operation::Alarms, Response::Service(Answer::Alarms(alarms))) => {
             let it = connection.transmit(alarm::listed(&alarms, None, from));
             read::head(it.header, from)
                 .and_then(|_| read::alarms(it))

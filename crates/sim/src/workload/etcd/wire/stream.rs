@@ -3,8 +3,8 @@
 use super::connection::ClientConnection;
 use super::read::{self, Read, head};
 use super::{requests, response_header};
-use crate::workload::etcd::wire::KEYSPACE;
 use crate::record::history::{Batch, WatchHistory};
+use crate::workload::etcd::wire::KEYSPACE;
 use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{self, StreamOut, WatchStream, end_of_stream};
 use base::{NodeId, Revision, WatchKey};

@@ -2,9 +2,9 @@
 
 use core::fmt;
 use sim::Options;
-use sim::params::{Network, ProtocolKind, Theme};
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
+use sim::params::{Network, ProtocolKind, Theme};
 
 /// Seeds that a bug may survive in each kind of world.
 const SEEDS: u64 = 300;
@@ -13,7 +13,7 @@ const NEAR: u64 = 6000;
 
 /// A world, written `raft/checkpoints/177`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Lair<'a> {
+pub(crate) struct RunId<'a> {
     protocol: ProtocolKind,
     /// A theme, `any` if the seed chooses it, or a scenario if what the bug breaks is
     /// demanded only there.
@@ -22,21 +22,21 @@ pub(crate) struct Lair<'a> {
 }
 
 /// Each bug that worlds catch, and where.
-pub(crate) fn table() -> impl Iterator<Item = (&'static str, Lair<'static>)> {
+pub(crate) fn table() -> impl Iterator<Item = (&'static str, RunId<'static>)> {
     let lines = include_str!("../../mutants.txt").lines().filter(|line| !line.starts_with('#'));
     lines.map(|line| {
         let mut words = line.split([' ', ':']);
-        let read = (words.next(), words.next().and_then(Lair::read));
-        let (Some(name), Some(lair)) = read else { panic!("mutants.txt: {line}") };
-        (name, lair)
+        let read = (words.next(), words.next().and_then(RunId::read));
+        let (Some(name), Some(run_id)) = read else { panic!("mutants.txt: {line}") };
+        (name, run_id)
     })
 }
 
-impl Lair<'static> {
+impl RunId<'static> {
     /// Every place where a bug may be, the likeliest first: where it died last, worlds
     /// of the same kind, and then all kinds.
     pub(crate) fn all(name: &str) -> impl Iterator<Item = Self> {
-        let last = table().find(|(known, _)| *known == name).map(|(_, lair)| lair);
+        let last = table().find(|(known, _)| *known == name).map(|(_, run_id)| run_id);
         let near =
             last.into_iter().flat_map(|last| (0..NEAR).map(move |seed| Self { seed, ..last }));
         last.into_iter().chain(near).chain((0..SEEDS).flat_map(Self::kinds))
@@ -58,7 +58,7 @@ fn scenario(name: &str) -> Option<Scenario> {
     Some(Scenario::parse(scenario::text(name)?).expect("a scenario that can be read"))
 }
 
-impl<'a> Lair<'a> {
+impl<'a> RunId<'a> {
     fn read(text: &'a str) -> Option<Self> {
         let mut words = text.split('/');
         let (protocol, about) = (ProtocolKind::named(words.next()?)?, words.next()?);
@@ -80,7 +80,7 @@ impl<'a> Lair<'a> {
     }
 }
 
-impl fmt::Display for Lair<'_> {
+impl fmt::Display for RunId<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}/{}", self.protocol.name(), self.about, self.seed)
     }

@@ -53,7 +53,7 @@ fn options(
         nodes: world.nodes,
         time: world.time,
         lying_disk: world.lying_disk,
-        rotten_disk: false,
+        excess_corruption: false,
         scenario: scenario.map(read).transpose()?,
         keep,
     })

@@ -323,7 +323,7 @@ pub struct Stable {
     /// crash between a checkpoint and its [`Write::Restore`]. The first step writes that record.
     pub stale: Option<Index>,
     /// The entries after `base`, in ascending order. Contiguous unless the protocol allows gaps (see
-    /// [`crate::kind::ProtocolKind::has_gaps`]).
+    /// [`crate::message::kind::ProtocolKind::has_gaps`]).
     pub entries: Vec<Entry>,
     /// The last accepted ballot of each entry. Empty unless the protocol accepts entries more than once.
     pub accepted: Vec<Ballot>,

@@ -6,28 +6,19 @@
 
 extern crate alloc;
 
-mod backoff;
-mod chain;
 pub mod contract;
-pub mod coordinator;
-mod encode;
+mod election;
 pub mod entry;
-mod handover;
-pub mod heal;
-pub mod kind;
-mod leader;
 pub mod log;
 pub mod members;
 pub mod message;
-mod open;
 pub mod paxos;
-mod peer_map;
-mod probe_timer;
-pub mod progress;
 pub mod protocol;
-pub mod quorum;
 pub mod raft;
-mod read_index;
 mod replica;
-mod trim;
 pub mod zab;
+
+pub use election::{coordinator, heal};
+pub use members::quorum;
+pub use message::kind;
+pub use replica::progress;

@@ -1,14 +1,14 @@
 //! Dispatches calls to the protocol that a replica was opened with.
 
-pub use crate::kind::ProtocolKind;
+pub use crate::message::kind::ProtocolKind;
 
 use crate::contract::{Input, Outbox, Setup, Stable, Status};
 use crate::entry::{Entry, Place};
 use crate::members::{Change, ChangeError, Roster};
-pub use crate::open::OpenError;
 use crate::paxos::Paxos;
 use crate::raft::Raft;
 use crate::replica::Replica;
+pub use crate::replica::open::OpenError;
 use crate::zab::Zab;
 use alloc::vec::Vec;
 use base::codec::CodecError;

@@ -9,22 +9,8 @@
 //! Two techniques keep this feasible: parts of states are interned (`intern`), and the transitions of a replica are
 //! memoized (`kernel`).
 
-pub mod action;
-pub mod class;
-pub mod disk;
-pub mod dispatch;
-pub mod ghost;
-pub mod intern;
-pub mod kernel;
-pub mod net;
-pub mod node;
-pub mod paxos;
-pub mod quorums;
-pub mod raft;
+pub mod model;
 pub mod rules;
-pub mod scope;
 pub mod search;
 pub mod trace;
-pub mod words;
 pub mod worlds;
-pub mod zab;

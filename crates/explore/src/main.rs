@@ -1,8 +1,8 @@
 //! `cargo xtask explore`: checks all worlds, or the named ones.
 
 use consensus::protocol::ProtocolKind;
+use explore::model::scope::Scope;
 use explore::rules::{self, RULES};
-use explore::scope::Scope;
 use explore::search::{Search, SearchReport};
 use explore::{trace, worlds};
 use std::io::Write as _;

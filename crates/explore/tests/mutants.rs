@@ -6,7 +6,7 @@
 //! `TRIMARAN_MUTANT=Name,Name` hunts those alone.
 
 use base::mutant::Mutant;
-use explore::scope::Scope;
+use explore::model::scope::Scope;
 use explore::search::{Search, SearchReport};
 use explore::{trace, worlds};
 use std::io::Write;

@@ -6,27 +6,15 @@
 
 extern crate alloc;
 
-mod buffer;
 pub mod checkpoint;
-mod cut;
+mod directory;
 pub mod disk;
-pub mod disk_view;
-mod durable_position;
-mod files;
-mod floor;
-pub mod history;
-pub mod identity;
-pub mod lost;
-mod lost_tail;
-mod maintenance;
+mod format;
 pub mod memory;
-pub mod names;
-mod options;
-pub mod record;
 pub mod recover;
-pub mod reserved;
-pub mod segment;
-mod segment_index;
-pub mod slot;
 pub mod wal;
-mod window;
+
+pub use directory::{identity, lost, names};
+pub use disk::view as disk_view;
+pub use format::{record, reserved, segment, slot};
+pub use recover::history;

@@ -1,6 +1,6 @@
 //! Issues certificates, for clusters without a certificate authority and for tests.
 
-use crate::revocations::Revocations;
+use crate::certificate::revocations::Revocations;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,

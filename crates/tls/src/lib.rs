@@ -4,27 +4,18 @@
 //! also be plaintext, so callers need only one code path. [`issue`] creates certificates for clusters without a CA.
 
 mod certificate;
+mod config;
+mod connection;
 mod error;
-mod files;
 pub mod issue;
-mod one_way;
-mod options;
-mod plaintext;
-mod revocations;
-mod rules;
-mod security;
-mod stream;
-mod target;
-mod unverified;
-mod verifier;
 
 pub use certificate::Certificate;
+pub use config::files::{Files, KeyPair};
+pub use config::options::{Options, Role};
+pub use config::rules::Rules;
+pub use connection::one_way::{Receiving, Sending};
+pub use connection::plaintext::needs_tls;
+pub use connection::security::{Security, accept, dial, dial_target};
+pub use connection::stream::{Peer, Stream};
+pub use connection::target::{DnsFailure, Target};
 pub use error::{Error, TlsFailure};
-pub use files::{Files, KeyPair};
-pub use one_way::{Receiving, Sending};
-pub use options::{Options, Role};
-pub use plaintext::needs_tls;
-pub use rules::Rules;
-pub use security::{Security, accept, dial, dial_target};
-pub use stream::{Peer, Stream};
-pub use target::{DnsFailure, Target};

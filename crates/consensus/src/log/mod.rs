@@ -8,7 +8,10 @@
 //!
 //! Entries up to `base` are not in memory. Either a checkpoint covers them, or they are on disk after one and all
 //! members are known to have them.
+//!
+//! May use `contract`, `entry` and `members`.
 
+pub(crate) mod chain;
 mod front;
 
 use crate::contract::{Input, Outbox, Write};

@@ -1,7 +1,7 @@
 //! Validates a membership change, computes its result and determines its follow-up step.
 
 use super::set::Members;
-use crate::quorum::{Quorum, Voters};
+use crate::members::quorum::{Quorum, Voters};
 use alloc::vec::Vec;
 use base::limits::{LEARNERS_MAX, VOTE_LAG_MAX, VOTERS_MAX};
 use base::{Index, NodeId};

@@ -1,8 +1,8 @@
 //! Encodes and decodes the body of a membership entry.
 
 use super::set::Members;
-use crate::encode::{invalid, read_number};
-use crate::quorum::Voters;
+use crate::entry::encode::{invalid, read_number};
+use crate::members::quorum::Voters;
 use alloc::vec::Vec;
 use base::NodeId;
 use base::codec::{CodecError, Reader, Writer};

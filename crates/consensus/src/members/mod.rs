@@ -8,9 +8,12 @@
 //! Voters change by joint consensus (Ongaro's dissertation, 4.3): for a time both sets must agree, so two disjoint
 //! quorums can never decide, whichever entries a replica has. A membership takes effect when it is appended,
 //! committed or not.
+//!
+//! `quorum` counts their votes. May use `entry`.
 
 mod change;
 mod encode;
+pub mod quorum;
 mod roster;
 mod set;
 

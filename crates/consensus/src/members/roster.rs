@@ -1,7 +1,7 @@
 //! Tracks the memberships in a log, from the perspective of one replica.
 
 use super::set::Members;
-use crate::quorum::Voters;
+use crate::members::quorum::Voters;
 use alloc::vec::Vec;
 use base::{Index, NodeId};
 
@@ -156,8 +156,8 @@ impl Roster {
 mod tests {
     use super::*;
     use crate::members::Change;
+    use crate::members::quorum::Quorum;
     use crate::members::set::tests::members;
-    use crate::quorum::Quorum;
 
     /// A node leaves, comes back with nothing, and reads in the log that it had a vote once.
     #[test]

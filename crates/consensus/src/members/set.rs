@@ -1,6 +1,6 @@
 //! Defines a membership and its quorum checks.
 
-use crate::quorum::{Quorum, Tally, VoteResult, Voters};
+use crate::members::quorum::{Quorum, Tally, VoteResult, Voters};
 use alloc::vec::Vec;
 use base::NodeId;
 use base::limits::VOTERS_MAX;

@@ -2,14 +2,14 @@
 //! M5; Ongaro's dissertation, 9.6). Promises are handled in `prepare`.
 
 use super::Paxos;
-use super::message::Content;
 use super::state::{Canvasser, Follower, Leader, Proposer, Role};
 use crate::contract::Outbox;
-use crate::handover;
-use crate::leader::ReplicaCore;
-use crate::quorum::{Quorum, Tally, VoteResult};
-use crate::read_index::ReadRequests;
+use crate::members::quorum::{Quorum, Tally, VoteResult};
+use crate::message::paxos::Content;
 use crate::replica::Replica;
+use crate::replica::handover;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::read_index::ReadRequests;
 use base::{Ballot, Index, Lsn, NodeId, Time, sometimes};
 use core::time::Duration;
 

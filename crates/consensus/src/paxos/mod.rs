@@ -15,7 +15,6 @@
 
 mod elect;
 mod inherited;
-pub mod message;
 mod prepare;
 pub(crate) mod recover;
 mod replicate;
@@ -24,14 +23,16 @@ mod state;
 mod timeless;
 mod window;
 
+pub use crate::message::paxos as message;
+
 use crate::contract::{Input, Lead, Outbox, Status};
 use crate::entry::{Entry, Place};
 use crate::members::{Roster, Viewer};
+use crate::message::paxos::{Content, Message};
 use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
 use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
 use bytes::Bytes;
-use message::{Content, Message};
 use state::{Core, PromisePart, Role};
 
 /// A Multi-Paxos replica.

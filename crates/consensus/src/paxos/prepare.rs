@@ -3,17 +3,17 @@
 
 use super::Paxos;
 use super::inherited::Inherited;
-use super::message::{Accepted, Content};
 use super::state::{Core, Leader, Peer, PromisePart, PromiseProgress, Proposer, Role};
 use super::window::AcceptedSlot;
 use crate::contract::Outbox;
 use crate::entry::Place;
 use crate::entry::{Entry, EntryKind};
-use crate::leader::ReplicaCore;
 use crate::members::Members;
-use crate::progress::Progress;
-use crate::quorum::Quorum;
+use crate::members::quorum::Quorum;
+use crate::message::paxos::{Accepted, Content};
 use crate::replica::Replica;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::progress::Progress;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::limits::{

@@ -3,13 +3,13 @@
 use super::Paxos;
 use super::state::{Core, Follower, PROMISE_VERSION, Role, promise_body};
 use super::window::{AcceptedSlot, SlotWindow};
-use crate::backoff::ElectionBackoff;
 use crate::contract::{Outbox, Setup, Stable};
-use crate::kind::ProtocolKind;
+use crate::election::backoff::ElectionBackoff;
 use crate::log::Log;
-use crate::open::{OpenError, check_voters};
-use crate::read_index::ReadRequests;
-use crate::trim::Trim;
+use crate::message::kind::ProtocolKind;
+use crate::replica::open::{OpenError, check_voters};
+use crate::replica::read_index::ReadRequests;
+use crate::replica::trim::Trim;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;

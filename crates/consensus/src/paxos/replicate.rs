@@ -2,18 +2,18 @@
 //! protocols: M3-M5).
 
 use super::Paxos;
-use super::message::Content;
 use super::state::{Core, Leader, Peer, Role};
-use crate::backoff::confirm;
 use crate::contract::Outbox;
+use crate::election::backoff::confirm;
 use crate::entry::{Entry, EntryKind};
-use crate::leader::ReplicaCore;
 use crate::log::fitting;
+use crate::members::quorum::Quorum;
 use crate::message::Responder;
-use crate::progress::Progress;
-use crate::quorum::Quorum;
-use crate::read_index::ReadRequests;
+use crate::message::paxos::Content;
 use crate::replica::Replica;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::progress::Progress;
+use crate::replica::read_index::ReadRequests;
 use alloc::vec::Vec;
 use base::limits::{MESSAGE_ENTRIES_MAX, WINDOW_SLOTS_MAX};
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};

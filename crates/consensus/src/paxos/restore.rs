@@ -1,11 +1,11 @@
 //! Replaces the chosen prefix of the log with a checkpoint.
 
 use super::Paxos;
-use super::message::Content;
 use super::state::{Core, Role};
 use crate::contract::Outbox;
 use crate::entry::Place;
 use crate::members::Members;
+use crate::message::paxos::Content;
 use base::{Time, sometimes};
 
 impl Paxos {

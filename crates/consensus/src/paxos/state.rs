@@ -1,21 +1,21 @@
 //! Defines a replica's state: acceptor and learner state in every role, proposer state only in some.
 
 use super::inherited::Inherited;
-use super::message::{Accepted, Content, Message};
 use super::window::{AcceptedSlot, SlotWindow};
-use crate::backoff::ElectionBackoff;
 use crate::contract::{Outbox, Timing, Write};
+use crate::election::backoff::ElectionBackoff;
 use crate::entry::{Entry, Place};
-use crate::leader::CommonMessage;
-use crate::leader::ReplicaCore;
 use crate::log::Log;
+use crate::members::quorum::Tally;
 use crate::members::{LatestMembers, Members};
 use crate::message::ProtocolMessage;
-use crate::progress::Progress;
-use crate::quorum::Tally;
-use crate::read_index::ReadRequests;
-use crate::read_index::next_ctx;
-use crate::trim::Trim;
+use crate::message::paxos::{Accepted, Content, Message};
+use crate::replica::leader::CommonMessage;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::progress::Progress;
+use crate::replica::read_index::ReadRequests;
+use crate::replica::read_index::next_ctx;
+use crate::replica::trim::Trim;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
@@ -136,7 +136,7 @@ pub(super) struct PromisePart {
 }
 
 /// A leader. Its first entry follows all inherited ones, so they are chosen once it is.
-pub(super) type Leader = crate::leader::Leader<Peer>;
+pub(super) type Leader = crate::replica::leader::Leader<Peer>;
 
 /// A leader's state for one acceptor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -164,7 +164,7 @@ impl AsMut<Progress> for Peer {
     }
 }
 
-impl crate::leader::PeerState for Peer {}
+impl crate::replica::leader::PeerState for Peer {}
 
 impl ReplicaCore for Core {
     fn me(&self) -> NodeId {

@@ -2,7 +2,7 @@
 
 use super::Paxos;
 use super::state::{Core, Role};
-use crate::backoff::ElectionBackoff;
+use crate::election::backoff::ElectionBackoff;
 use base::prng::Prng;
 use base::{Lsn, Time};
 

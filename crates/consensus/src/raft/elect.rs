@@ -2,16 +2,16 @@
 //! check-quorum are always on.
 
 use super::Raft;
-use super::message::Content;
 use super::state::{Candidate, Core, Follower, Leader, PreCandidate, Role};
 use crate::contract::Outbox;
 use crate::entry::{EntryKind, Place};
-use crate::handover;
-use crate::leader::ReplicaCore;
-use crate::progress::Progress;
-use crate::quorum::{Quorum, Tally, VoteResult};
-use crate::read_index::ReadRequests;
+use crate::members::quorum::{Quorum, Tally, VoteResult};
+use crate::message::raft::Content;
 use crate::replica::Replica;
+use crate::replica::handover;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::progress::Progress;
+use crate::replica::read_index::ReadRequests;
 use base::Ballot;
 use base::{Lsn, NodeId, Time, invariant, mutant, sometimes};
 use core::time::Duration;

@@ -10,7 +10,6 @@
 //! ```
 
 mod elect;
-pub mod message;
 mod pull;
 pub mod recover;
 mod replicate;
@@ -18,15 +17,17 @@ mod restore;
 mod state;
 mod timeless;
 
-use crate::chain::PulledEntries;
+pub use crate::message::raft as message;
+
 use crate::contract::{Input, Lead, Outbox, Status};
 use crate::entry::{Entry, Place};
+use crate::log::chain::PulledEntries;
 use crate::members::{Roster, Viewer};
+use crate::message::raft::{Content, Message};
 use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
 use base::{Ballot, Index, NodeId, Time, mutant};
 use bytes::Bytes;
-use message::{Content, Message};
 use state::{Core, Role};
 
 /// A Raft replica.

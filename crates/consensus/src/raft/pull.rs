@@ -11,11 +11,11 @@
 //! restored as usual and removes nothing committed. The rest is then pulled.
 
 use super::Raft;
-use super::message::Content;
 use super::state::{CatchingUp, Core, PreCandidate, Role};
-use crate::chain::{PulledEntries, after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::{Entry, Place};
+use crate::log::chain::{PulledEntries, after_base, check_entries};
+use crate::message::raft::Content;
 use alloc::vec::Vec;
 use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};

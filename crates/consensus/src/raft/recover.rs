@@ -2,14 +2,14 @@
 
 use super::Raft;
 use super::state::{Core, Follower, Role, VOTE_VERSION, vote_body};
-use crate::backoff::ElectionBackoff;
 use crate::contract::{Setup, Stable};
+use crate::election::backoff::ElectionBackoff;
 use crate::entry::Place;
-use crate::kind::ProtocolKind;
 use crate::log::Log;
-use crate::open::{OpenError, check_voters};
-use crate::read_index::ReadRequests;
-use crate::trim::Trim;
+use crate::message::kind::ProtocolKind;
+use crate::replica::open::{OpenError, check_voters};
+use crate::replica::read_index::ReadRequests;
+use crate::replica::trim::Trim;
 use base::codec::{CodecError, Reader};
 use base::prng::Prng;
 use base::{Ballot, Lsn, NodeId};

@@ -1,19 +1,19 @@
 //! Replicates the leader's log and advances the commit index (Raft, 5.3 and 5.4.2).
 
 use super::Raft;
-use super::message::Content;
 use super::state::{Core, Follower, Leader, Role};
-use crate::backoff::confirm;
-use crate::chain::{after_base, check_entries};
 use crate::contract::Outbox;
+use crate::election::backoff::confirm;
 use crate::entry::{Entry, EntryKind, Place};
-use crate::leader::ReplicaCore;
 use crate::log::Log;
+use crate::log::chain::{after_base, check_entries};
+use crate::members::quorum::Quorum;
 use crate::message::Responder;
-use crate::progress::Progress;
-use crate::quorum::Quorum;
-use crate::read_index::ReadRequests;
+use crate::message::raft::Content;
 use crate::replica::Replica;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::progress::Progress;
+use crate::replica::read_index::ReadRequests;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};

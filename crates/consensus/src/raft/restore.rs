@@ -1,11 +1,11 @@
 //! Replaces the log with a checkpoint (Raft, 7). The checkpoint itself is transferred outside this crate.
 
 use super::Raft;
-use super::message::Content;
 use super::state::Role;
 use crate::contract::Outbox;
 use crate::entry::Place;
 use crate::members::Members;
+use crate::message::raft::Content;
 use base::{Time, invariant, sometimes};
 
 impl Raft {

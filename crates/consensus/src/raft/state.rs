@@ -1,18 +1,18 @@
 //! Defines a replica's state: the part common to all roles, and that of each role.
 
-use super::message::{Content, Message};
-use crate::backoff::ElectionBackoff;
 use crate::contract::{Outbox, Timing, Write};
+use crate::election::backoff::ElectionBackoff;
 use crate::entry::Place;
-use crate::leader::CommonMessage;
-use crate::leader::ReplicaCore;
 use crate::log::Log;
+use crate::members::quorum::Tally;
 use crate::message::ProtocolMessage;
-use crate::progress::Progress;
-use crate::quorum::Tally;
-use crate::read_index::ReadRequests;
-use crate::read_index::next_ctx;
-use crate::trim::Trim;
+use crate::message::raft::{Content, Message};
+use crate::replica::leader::CommonMessage;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::progress::Progress;
+use crate::replica::read_index::ReadRequests;
+use crate::replica::read_index::next_ctx;
+use crate::replica::trim::Trim;
 use alloc::vec::Vec;
 use base::codec::Writer;
 use base::prng::Prng;
@@ -111,9 +111,9 @@ pub(super) struct CatchingUp {
 }
 
 /// A leader, whose first entry is the no-op that makes it serve (Raft, 8).
-pub(super) type Leader = crate::leader::Leader<Progress>;
+pub(super) type Leader = crate::replica::leader::Leader<Progress>;
 
-impl crate::leader::PeerState for Progress {}
+impl crate::replica::leader::PeerState for Progress {}
 
 impl ReplicaCore for Core {
     fn me(&self) -> NodeId {

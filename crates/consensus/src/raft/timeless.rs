@@ -2,8 +2,8 @@
 
 use super::Raft;
 use super::state::{Core, Role};
-use crate::backoff::ElectionBackoff;
-use crate::quorum::Tally;
+use crate::election::backoff::ElectionBackoff;
+use crate::members::quorum::Tally;
 use base::prng::Prng;
 use base::{Lsn, Time};
 

@@ -9,16 +9,16 @@
 //! the same epoch.
 
 use super::Zab;
-use super::message::{Content, History};
 use super::state::{Candidate, Claimed, Core, Follower, Leader, Phase, Role};
 use crate::contract::Outbox;
-use crate::handover;
-use crate::leader::ReplicaCore;
+use crate::members::quorum::{Quorum, Tally, VoteResult};
 use crate::message::Responder;
-use crate::progress::Progress;
-use crate::quorum::{Quorum, Tally, VoteResult};
-use crate::read_index::ReadRequests;
+use crate::message::zab::{Content, History};
 use crate::replica::Replica;
+use crate::replica::handover;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::progress::Progress;
+use crate::replica::read_index::ReadRequests;
 use alloc::collections::BTreeMap;
 use base::{Ballot, Lsn, NodeId, Time, mutant, sometimes};
 use core::cmp::Reverse;

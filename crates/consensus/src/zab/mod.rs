@@ -12,7 +12,6 @@
 //! log (see `Core::accepted`).
 
 mod elect;
-pub mod message;
 mod pull;
 pub mod recover;
 mod replicate;
@@ -21,14 +20,16 @@ mod state;
 mod synchronize;
 mod timeless;
 
-use crate::chain::PulledEntries;
+pub use crate::message::zab as message;
+
 use crate::contract::{Input, Lead, Outbox, Status};
 use crate::entry::{Entry, Place};
+use crate::log::chain::PulledEntries;
 use crate::members::{Roster, Viewer};
+use crate::message::zab::{Content, Message};
 use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
 use base::{Ballot, Index, Lsn, NodeId, Time};
-use message::{Content, Message};
 use state::{Core, Follower, Role, SyncStage};
 
 /// A Zab replica.

@@ -2,11 +2,11 @@
 //! transferred (DSN 2011, step l.1.2).
 
 use super::Zab;
-use super::message::{Content, History};
 use super::state::{Candidate, Phase, Role};
-use crate::chain::{PulledEntries, after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::Place;
+use crate::log::chain::{PulledEntries, after_base, check_entries};
+use crate::message::zab::{Content, History};
 use alloc::collections::BTreeMap;
 use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{Ballot, NodeId, Time, mutant, sometimes};

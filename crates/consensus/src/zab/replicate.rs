@@ -5,18 +5,18 @@
 //! commit.
 
 use super::Zab;
-use super::message::Content;
 use super::state::{Core, Leader, Peer, Role, SyncStage};
 use super::synchronize::send_history;
-use crate::chain::{after_base, check_entries};
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
-use crate::leader::ReplicaCore;
+use crate::log::chain::{after_base, check_entries};
+use crate::members::quorum::Quorum;
 use crate::message::Responder;
-use crate::progress::Progress;
-use crate::quorum::Quorum;
-use crate::read_index::ReadRequests;
+use crate::message::zab::Content;
 use crate::replica::Replica;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::progress::Progress;
+use crate::replica::read_index::ReadRequests;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};

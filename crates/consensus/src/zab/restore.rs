@@ -1,11 +1,11 @@
 //! Replaces the log with a checkpoint (SNAP). The checkpoint itself is transferred outside this crate.
 
 use super::Zab;
-use super::message::Content;
 use super::state::{Candidate, Phase, Role};
 use crate::contract::Outbox;
 use crate::entry::Place;
 use crate::members::Members;
+use crate::message::zab::Content;
 use base::{Time, sometimes};
 
 impl Zab {

@@ -1,19 +1,19 @@
 //! Defines a replica's state: the part common to all roles, and that of each role.
 
-use super::message::{Content, History, Message};
-use crate::backoff::ElectionBackoff;
 use crate::contract::{Outbox, Timing, Write};
+use crate::election::backoff::ElectionBackoff;
 use crate::entry::Place;
-use crate::leader::CommonMessage;
-use crate::leader::ReplicaCore;
 use crate::log::Log;
+use crate::members::quorum::Tally;
 use crate::message::ProtocolMessage;
-use crate::probe_timer::ProbeTimer;
-use crate::progress::Progress;
-use crate::quorum::Tally;
-use crate::read_index::ReadRequests;
-use crate::read_index::next_ctx;
-use crate::trim::Trim;
+use crate::message::zab::{Content, History, Message};
+use crate::replica::leader::CommonMessage;
+use crate::replica::leader::ReplicaCore;
+use crate::replica::probe_timer::ProbeTimer;
+use crate::replica::progress::Progress;
+use crate::replica::read_index::ReadRequests;
+use crate::replica::read_index::next_ctx;
+use crate::replica::trim::Trim;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
@@ -125,7 +125,7 @@ pub(super) struct Claimed {
 /// The leader of an epoch: a quorum has promised it, and the log is the history with which the
 /// epoch begins, up to its `opening`. It is `established` when a quorum has accepted that history
 /// (DSN 2011, phase 3).
-pub(super) type Leader = crate::leader::Leader<Peer>;
+pub(super) type Leader = crate::replica::leader::Leader<Peer>;
 
 /// A leader's state for one follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -9,15 +9,15 @@
 //! that includes their common prefix. Every committed entry is in both, so the log remains valid for its old epoch.
 
 use super::Zab;
-use super::message::{Content, History};
 use super::state::{Core, Leader, Peer, Role, SyncStage};
-use crate::chain::{after_base, check_entries};
 use crate::contract::{Outbox, Timing};
 use crate::entry::{Entry, Place};
-use crate::leader::ReplicaCore;
+use crate::log::chain::{after_base, check_entries};
+use crate::members::quorum::Quorum;
 use crate::message::Responder;
-use crate::probe_timer::ProbeTimer;
-use crate::quorum::Quorum;
+use crate::message::zab::{Content, History};
+use crate::replica::leader::ReplicaCore;
+use crate::replica::probe_timer::ProbeTimer;
 use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
@@ -108,7 +108,7 @@ impl Core {
     }
 }
 
-impl crate::leader::PeerState for Peer {
+impl crate::replica::leader::PeerState for Peer {
     fn is_in_sync(&self) -> bool {
         self.stage == SyncStage::Synced
     }

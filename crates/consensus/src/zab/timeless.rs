@@ -2,7 +2,7 @@
 
 use super::Zab;
 use super::state::{Core, Phase, Role};
-use crate::backoff::ElectionBackoff;
+use crate::election::backoff::ElectionBackoff;
 use base::prng::Prng;
 use base::{Lsn, Time};
 

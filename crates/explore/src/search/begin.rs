@@ -2,15 +2,15 @@
 
 use super::moves::pending;
 use super::{GlobalState, Move, Search};
-use crate::action::Action;
-use crate::class::MessageClass;
-use crate::dispatch;
-use crate::ghost::Ghost;
-use crate::intern::Set;
-use crate::net::MessageSet;
-use crate::node::ModelNode;
-use crate::quorums::NODES;
-use crate::scope::Start;
+use crate::model::action::Action;
+use crate::model::class::MessageClass;
+use crate::model::ghost::Ghost;
+use crate::model::intern::Set;
+use crate::model::messages;
+use crate::model::net::MessageSet;
+use crate::model::node::ModelNode;
+use crate::model::quorums::NODES;
+use crate::model::scope::Start;
 use base::Index;
 
 impl Search<'_> {
@@ -99,7 +99,7 @@ impl Search<'_> {
         loop {
             let next = self.moves(*state).into_iter().find(|step| match step.action {
                 Action::ProtocolMessage { message, .. } => {
-                    let class = dispatch::class(&self.kernel.messages.get(message).message);
+                    let class = messages::class(&self.kernel.messages.get(message).message);
                     gets(step.at, class) && !done.contains(&(step.at, step.action))
                 }
                 Action::Sync(_) => true,

@@ -1,16 +1,19 @@
 //! Searches the state space breadth first, so that the first counterexample is a shortest one.
+//!
+//! May use `model` and `rules`.
 
 mod begin;
+pub mod kernel;
 mod moves;
 
-use crate::action::Action;
-use crate::ghost::Ghost;
-use crate::intern::{Interner, Map, Set};
-use crate::kernel::{Kernel, Transition};
-use crate::net::{MessageSet, SentMessage};
-use crate::node::ModelNode;
+use crate::model::action::Action;
+use crate::model::ghost::Ghost;
+use crate::model::intern::{Interner, Map, Set};
+use crate::model::net::{MessageSet, SentMessage};
+use crate::model::node::ModelNode;
+use crate::model::scope::Scope;
 use crate::rules;
-use crate::scope::Scope;
+use crate::search::kernel::{Kernel, Transition};
 use consensus::protocol::ProtocolKind;
 use consensus::quorum::Quorum;
 use std::rc::Rc;
@@ -341,7 +344,7 @@ impl<'a> Search<'a> {
         spend_budget(&mut ghost, action);
         if let Action::Read(number) = action {
             let least = ghost.committed.len() as u64;
-            ghost.reads.push((crate::node::read_id(number).0, least));
+            ghost.reads.push((crate::model::node::read_id(number).0, least));
         }
         let all = next.nodes.map(|node| Rc::clone(self.kernel.nodes.get(node)));
         let [a, b, c] = &all;

@@ -1,12 +1,12 @@
 //! Enumerates the enabled steps: message deliveries, disk syncs and actions within the remaining budget.
 
 use super::{GlobalState, Move, Search};
-use crate::action::Action;
-use crate::class::MessageClass;
-use crate::dispatch;
-use crate::net::{MessageSet, SentMessage};
-use crate::node::ModelNode;
-use crate::quorums::NODES;
+use crate::model::action::Action;
+use crate::model::class::MessageClass;
+use crate::model::messages;
+use crate::model::net::{MessageSet, SentMessage};
+use crate::model::node::ModelNode;
+use crate::model::quorums::NODES;
 use consensus::heal::{Healing, SoFar};
 use consensus::members::Members;
 use consensus::message::ProtocolMessage;
@@ -38,10 +38,10 @@ impl Search<'_> {
     /// Every redelivered read request starts another heartbeat round. To keep the search finite, a leader that has
     /// started enough rounds receives no more.
     fn asked_often(&self, net: &MessageSet, sent: &SentMessage) -> bool {
-        let MessageClass::Read(term) = dispatch::class(&sent.message) else { return false };
+        let MessageClass::Read(term) = messages::class(&sent.message) else { return false };
         let round = |number| {
             let other = self.kernel.messages.get(number);
-            match dispatch::class(&other.message) {
+            match messages::class(&other.message) {
                 MessageClass::Tick(then, round) if other.from == sent.to && then == term => round,
                 _ => 0,
             }
@@ -54,7 +54,7 @@ impl Search<'_> {
         let (scope, ghost) = (self.scope, self.ghosts.get(state.ghost));
         let (left, all) = (ghost.left, scope.budget);
         let (status, pending) = (node.replica.status(), pending(node));
-        let least = if scope.sync == crate::scope::Sync::Each { 1 } else { pending };
+        let least = if scope.sync == crate::model::scope::Sync::Each { 1 } else { pending };
         (least.max(1)..=pending).for_each(|count| push(Action::Sync(count)));
         let stands = scope.candidates.contains(&node.id.0) && left.stands > 0;
         if stands && !node.leads() || status.transfer.is_some() {
@@ -138,7 +138,7 @@ pub(super) fn pending(node: &ModelNode) -> u8 {
 /// A campaign is ignored while a leader is heard, so only its late delivery matters. A rejected pre-vote gets a
 /// response.
 const fn lateness(message: &ProtocolMessage) -> &'static [bool] {
-    match dispatch::class(message) {
+    match messages::class(message) {
         MessageClass::Claim => &[true],
         MessageClass::PreVote => &[false, true],
         _ => &[false],

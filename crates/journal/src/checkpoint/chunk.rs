@@ -4,8 +4,8 @@
 use super::contents::Chunk;
 use super::slot::Slot;
 use crate::disk::DiskOp;
-use crate::record::Owner;
-use crate::reserved::{put_reserved, take_newer};
+use crate::format::record::Owner;
+use crate::format::reserved::{put_reserved, take_newer};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -6,7 +6,7 @@ use super::manifest::{self, DecodedManifest, manifest_name, manifest_of};
 use super::slot::Slot;
 
 use crate::disk::{Disk, DiskError, DiskOp};
-use crate::record::Owner;
+use crate::format::record::Owner;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;

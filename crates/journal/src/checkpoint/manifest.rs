@@ -3,8 +3,8 @@
 use super::contents::Contents;
 use super::slot::Slot;
 use crate::disk::DiskOp;
-use crate::record::Owner;
-use crate::reserved::{CheckedFile, open, put_owner, take_owner};
+use crate::format::record::Owner;
+use crate::format::reserved::{CheckedFile, open, put_owner, take_owner};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -3,6 +3,8 @@
 //!
 //! Two checkpoints are kept, in slots that share no file, so corruption of one costs a longer replay but no data. A
 //! chunk names its cluster and group but no node: it is identical on every replica and can be fetched from any.
+//!
+//! May use `disk` and `format`.
 
 mod chunk;
 mod contents;

@@ -3,6 +3,8 @@
 //!
 //! Beginning and finishing an operation are separate steps, so that a simulation can crash between them. Readers see
 //! begun writes at once, as through a page cache; only [`MemoryDisk::crash`] distinguishes them from synced ones.
+//!
+//! May use every other folder; only tests and the simulator use this one.
 
 mod content;
 mod effect;
@@ -11,7 +13,7 @@ mod torn_write;
 
 use crate::checkpoint;
 use crate::disk::{Disk, DiskDone, DiskError, DiskOp};
-use crate::durable_position;
+use crate::wal::durable_position;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,9 +1,11 @@
 //! Locates the segment heads and records of a log, so that simulations can inject silent corruption.
 
 use super::content::FileContent;
-use crate::floor::{self, DecodedFloor, Floor};
-use crate::record::{Found, Seal, decode};
-use crate::segment::{self, FoundHead, HEAD_BYTES};
+use crate::format::floor;
+use crate::format::floor::{DecodedFloor, Floor};
+use crate::format::record::{Found, Seal, decode};
+use crate::format::segment;
+use crate::format::segment::{FoundHead, HEAD_BYTES};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;

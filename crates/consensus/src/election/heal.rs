@@ -1,0 +1,182 @@
+//! Decides when a replica that lost part of its log may vote again. See docs/decisions/0015.
+//!
+//! While it is non-voting, the group sees it as a node that stopped when its disk failed. It may vote again once it
+//! is in a state that an ordinary follower with its promises could be in. That takes three conditions. First, every
+//! other replica has reported its term since this one started. Any candidate that this replica voted for persisted
+//! the term first, so no lost promise is above the highest reported term. Second, it follows the leader of that term
+//! or a later one. Third, it has that leader's log on disk, up to the end that the leader reported. That covers
+//! everything committed before the term and everything this replica can have acknowledged in it.
+//!
+//! Zab's elections compare the epoch in which a log was accepted, not its entries. So there the third condition also
+//! needs the leader's history to be accepted, even if the replica already has every entry of it.
+
+use crate::contract::Status;
+use crate::members::Members;
+use crate::members::quorum::Quorum;
+use alloc::collections::BTreeMap;
+use base::{Index, NodeId, mutant};
+
+/// A peer's report of its term and log end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SoFar {
+    /// The id of the request.
+    pub ctx: u64,
+    /// Its term.
+    pub term: u64,
+    /// The peer has lost its promises, so its term proves nothing.
+    pub non_voting: bool,
+    /// It leads that term.
+    pub leads: bool,
+    /// Where its log ends.
+    pub last: Index,
+}
+
+impl SoFar {
+    /// Builds the report for a replica with this status.
+    #[must_use]
+    pub const fn new(ctx: u64, status: &Status) -> Self {
+        let Status { ballot, non_voting, leads, last, .. } = *status;
+        Self { ctx, term: ballot.round, non_voting, leads, last }
+    }
+}
+
+/// The repair state of a non-voting replica.
+#[derive(Clone, Debug)]
+pub struct Healing {
+    /// Identifies this incarnation's requests. Responses to earlier incarnations are ignored.
+    ctx: u64,
+    me: NodeId,
+    members: Members,
+    heard: BTreeMap<NodeId, SoFar>,
+    whole: bool,
+}
+
+impl Healing {
+    /// Starts a repair with no reports yet.
+    #[must_use]
+    pub const fn new(ctx: u64, me: NodeId, members: Members) -> Self {
+        Self { ctx, me, members, heard: BTreeMap::new(), whole: false }
+    }
+
+    /// Updates the membership.
+    pub fn on_members(&mut self, members: &Members) {
+        self.members = members.clone();
+    }
+
+    /// The id of its requests.
+    #[must_use]
+    pub const fn ctx(&self) -> u64 {
+        self.ctx
+    }
+
+    /// Records a peer's report. Only a leader's first report in a term counts: it covers everything this replica can
+    /// have acknowledged, and a growing log would be a moving target.
+    pub fn on_answer(&mut self, from: NodeId, report: SoFar) {
+        let before = self.heard.get(&from);
+        let known = before.is_some_and(|it| report.leads && it.leads && it.term == report.term);
+        if report.ctx == self.ctx && !known {
+            self.heard.insert(from, report);
+        }
+    }
+
+    /// Whether the repair is complete. Once true, it stays true.
+    pub fn is_whole(&mut self, status: &Status) -> bool {
+        self.whole |=
+            mutant!(RepairEndsBeforeCatchUp, self.is_caught_up(status), status.leader.is_some());
+        self.whole
+    }
+
+    fn is_caught_up(&self, status: &Status) -> bool {
+        // A commit quorum without this replica intersects every past election quorum.
+        let is_voting = |id| self.heard.get(&id).is_some_and(|report| !report.non_voting);
+        let enough = self.members.are_enough(Quorum::Commit, is_voting);
+        let all = {
+            let voters = self.members.voters();
+            voters.iter().all(|id| *id == self.me || self.heard.contains_key(id))
+        };
+        let voting = self.heard.values().filter(|report| !report.non_voting);
+        let newest = voting.map(|report| report.term).max().unwrap_or(u64::MAX);
+        let term = status.ballot.round;
+        let leader = status.leader.and_then(|leader| self.heard.get(&leader));
+        let leader = leader.filter(|report| report.leads && report.term == term);
+        let bar = mutant!(RepairEndsInOldTerm, newest <= term, true);
+        let has_log = leader.is_some_and(|report| report.last <= status.confirmed);
+        enough && all && bar && has_log && !status.synchronizing
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::members::quorum::Voters;
+    use base::Ballot;
+
+    const L: NodeId = NodeId(1);
+
+    fn report(term: u64) -> SoFar {
+        SoFar { ctx: 9, term, non_voting: false, leads: false, last: Index(99) }
+    }
+
+    fn status(term: u64, confirmed: u64) -> Status {
+        Status {
+            ballot: Ballot::new(term, L),
+            leader: Some(L),
+            leads: false,
+            serves: false,
+            non_voting: true,
+            transfer: None,
+            first: Index(1),
+            last: Index(50),
+            commit: Index(1),
+            confirmed: Index(confirmed),
+            synchronizing: false,
+        }
+    }
+
+    fn healing(heard: &[(u64, SoFar)]) -> Healing {
+        let mut healing =
+            Healing::new(9, NodeId(2), Members::new(Voters::majority([1, 2, 3].map(NodeId))));
+        heard.iter().for_each(|(from, report)| healing.on_answer(NodeId(*from), *report));
+        healing
+    }
+
+    #[test]
+    fn the_leaders_log_and_no_later_term_anywhere() {
+        let leader = SoFar { leads: true, last: Index(7), ..report(4) };
+        let whole = |heard: &[(u64, SoFar)], term, confirmed| {
+            healing(heard).is_whole(&status(term, confirmed))
+        };
+        assert!(whole(&[(1, leader), (3, report(3))], 4, 7));
+        assert!(!whole(&[(1, leader), (3, report(3))], 4, 6), "it lacks an entry");
+        assert!(!whole(&[(1, leader)], 4, 7), "a vote for the silent one may be lost");
+        assert!(!whole(&[(1, leader), (3, report(5))], 4, 7), "a later term");
+        assert!(!whole(&[(1, leader), (3, report(3))], 5, 7), "the log of an earlier leader");
+        let other = SoFar { ctx: 8, ..report(3) };
+        assert!(!whole(&[(1, leader), (3, other)], 4, 7), "said to an earlier life");
+        let non_voting = SoFar { non_voting: true, ..report(3) };
+        assert!(!whole(&[(1, leader), (3, non_voting)], 4, 7), "two of three have forgotten");
+    }
+
+    #[test]
+    fn what_its_leader_writes_later_is_not_waited_for() {
+        let leader = |last| SoFar { leads: true, last: Index(last), ..report(4) };
+        let all = [(1, leader(7)), (3, report(3)), (1, leader(9))];
+        assert!(healing(&all).is_whole(&status(4, 7)));
+        let again = SoFar { term: 6, ..leader(9) };
+        assert!(!healing(&[(1, leader(7)), (3, report(3)), (1, again)]).is_whole(&status(6, 7)));
+    }
+
+    #[test]
+    fn of_five_one_other_may_be_non_voting() {
+        let mut healing =
+            Healing::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
+        let leader = SoFar { leads: true, last: Index(7), ..report(4) };
+        let all = [leader, report(1), report(4), SoFar { non_voting: true, ..report(0) }];
+        for (from, report) in (1..).zip(all) {
+            assert!(!healing.is_whole(&status(4, 7)));
+            healing.on_answer(NodeId(from), report);
+        }
+        assert!(healing.is_whole(&status(4, 7)));
+        assert!(healing.is_whole(&status(9, 0)), "for good");
+    }
+}

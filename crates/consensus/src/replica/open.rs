@@ -1,0 +1,49 @@
+//! Defines the startup checks and errors that all protocols share.
+
+use crate::contract::Setup;
+use crate::message::kind::ProtocolKind;
+use base::codec::CodecError;
+use base::{Index, NodeId};
+use core::fmt;
+
+/// Why a replica cannot start. Nothing was changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OpenError {
+    /// The voters are not ascending, or too many.
+    Voters,
+    /// Quorums other than majorities, which this protocol does not allow.
+    Quorums,
+    /// The vote record cannot be read.
+    Vote(CodecError),
+    /// The entry at this index is inconsistent with the rest of the log.
+    Entry(Index),
+    /// A log or checkpoint exists, but the vote record is missing or from an earlier term. Promises were lost, so the
+    /// replica could vote twice in a term.
+    Amnesia,
+}
+
+impl fmt::Display for OpenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Voters => f.write_str("the voters must be ascending and few"),
+            Self::Quorums => f.write_str("only majorities can decide in this protocol"),
+            Self::Vote(error) => write!(f, "the vote record is damaged: {error}"),
+            Self::Entry(index) => write!(f, "the log is damaged at {index}"),
+            Self::Amnesia => f.write_str("the vote record is older than the log"),
+        }
+    }
+}
+
+impl core::error::Error for OpenError {}
+
+/// Checks the number and order of voters. Requires majority quorums in protocols that rely on their intersection for
+/// one leader per term.
+pub(crate) fn check_voters(kind: ProtocolKind, setup: &Setup) -> Result<(), OpenError> {
+    let members = &setup.members;
+    let voters = members.voters();
+    let named = voters.iter().all(|voter| *voter > NodeId::ZERO) && setup.me > NodeId::ZERO;
+    if !named || !members.is_ordered() {
+        return Err(OpenError::Voters);
+    }
+    if members.is_majority() || kind.takes_any_quorums() { Ok(()) } else { Err(OpenError::Quorums) }
+}

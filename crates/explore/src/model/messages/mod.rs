@@ -1,0 +1,43 @@
+//! Dispatches operations on messages to the module of their protocol.
+
+pub mod paxos;
+pub mod raft;
+pub mod zab;
+
+use crate::model::class::MessageClass;
+use crate::model::disk::DurableState;
+use crate::model::net::SentMessage;
+use base::Index;
+use consensus::message::ProtocolMessage;
+
+/// The class of a message.
+#[must_use]
+pub const fn class(message: &ProtocolMessage) -> MessageClass {
+    match message {
+        ProtocolMessage::Raft(message) => raft::class(message),
+        ProtocolMessage::Paxos(message) => paxos::class(message),
+        ProtocolMessage::Zab(message) => zab::class(message),
+    }
+}
+
+/// A response that grants the pre-vote. `named` is the sender's promised round, if the protocol reports it.
+#[must_use]
+pub fn grant_pre_vote(question: &ProtocolMessage, named: u64) -> ProtocolMessage {
+    match question {
+        ProtocolMessage::Raft(message) => ProtocolMessage::Raft(raft::grant_pre_vote(message)),
+        ProtocolMessage::Paxos(message) => ProtocolMessage::Paxos(paxos::grant_pre_vote(message)),
+        ProtocolMessage::Zab(_) => ProtocolMessage::Zab(zab::grant_pre_vote(named)),
+    }
+}
+
+/// Reports a violation if a message asserts state that is not on its sender's disk. `chosen` is the sender's commit
+/// index.
+#[must_use]
+pub fn check_durability(sent: &SentMessage, disk: &DurableState, chosen: Index) -> Option<String> {
+    let SentMessage { from, to, message } = sent;
+    match message {
+        ProtocolMessage::Raft(message) => raft::check_durability(*from, disk, *to, message),
+        ProtocolMessage::Paxos(message) => paxos::check_durability(*from, disk, chosen, message),
+        ProtocolMessage::Zab(message) => zab::check_durability(*from, disk, message),
+    }
+}

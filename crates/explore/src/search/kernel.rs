@@ -1,0 +1,91 @@
+//! Memoizes node transitions, so that each (node state, action) pair runs only once.
+
+use crate::model::action::Action;
+use crate::model::intern::{Interner, Map};
+use crate::model::net::SentMessage;
+use crate::model::node::{ModelNode, TurnEffects};
+use crate::model::scope::Scope;
+use crate::rules;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+
+/// The result of applying an action to a node.
+#[derive(Debug)]
+pub struct Transition {
+    /// The number of the resulting node state.
+    pub node: u32,
+    /// The effects of the turn.
+    pub turn: TurnEffects,
+    /// Whether what a recovery would find changed.
+    pub disk: bool,
+    /// Whether the ghost state must be updated.
+    pub news: bool,
+    /// Whether the node came to lead.
+    pub leads: bool,
+}
+
+/// All node states and messages seen so far, and the cached transitions.
+#[derive(Debug, Default)]
+pub struct Kernel {
+    /// The nodes.
+    pub nodes: Interner<ModelNode>,
+    /// The messages.
+    pub messages: Interner<SentMessage>,
+    outcomes: Map<(u32, Action), Rc<Transition>>,
+}
+
+impl Kernel {
+    /// The transition of `node` under `action`.
+    pub fn outcome(&mut self, node: u32, action: Action, scope: &Scope) -> Rc<Transition> {
+        if let Some(outcome) = self.outcomes.get(&(node, action)) {
+            return Rc::clone(outcome);
+        }
+        let outcome = Rc::new(self.run(node, action, scope));
+        self.outcomes.insert((node, action), Rc::clone(&outcome));
+        outcome
+    }
+
+    /// How often the production code was run.
+    #[must_use]
+    pub fn runs(&self) -> usize {
+        self.outcomes.len()
+    }
+
+    fn run(&mut self, number: u32, action: Action, scope: &Scope) -> Transition {
+        let before = Rc::clone(self.nodes.get(number));
+        let messages = &mut self.messages;
+        let act = AssertUnwindSafe(|| {
+            let mut after = before.as_ref().clone();
+            let turn = after.act(&action, scope, messages);
+            (after, turn)
+        });
+        let (after, mut turn) = match catch_unwind(act) {
+            Ok(done) => done,
+            Err(panic) => {
+                let fault = text(panic.as_ref());
+                let turn = TurnEffects::broken(fault);
+                return Transition { node: number, turn, disk: false, news: false, leads: false };
+            }
+        };
+        let asked = match action {
+            Action::ProtocolMessage { message, .. } => Some(self.messages.get(message).as_ref()),
+            _ => None,
+        };
+        let fault = rules::of_step(&before, &after, asked, &turn);
+        turn.fault = turn.fault.take().or(fault);
+        let (old, new) = (before.replica.status(), after.replica.status());
+        let leads = after.leads() && (!before.leads() || old.ballot != new.ballot);
+        let serves = new.leads && !old.leads;
+        let news = !turn.committed.is_empty() || turn.restored.is_some();
+        let news = leads || serves || news || !turn.answers.is_empty();
+        let disk = before.disk != after.disk || before.lost != after.lost;
+        Transition { node: self.nodes.number(after), turn, disk, news, leads }
+    }
+}
+
+/// The message of a panic: usually an invariant's name and text.
+fn text(panic: &(dyn std::any::Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    text.unwrap_or("a panic without words").to_owned()
+}

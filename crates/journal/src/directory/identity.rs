@@ -1,0 +1,342 @@
+//! The identity file `node.id`, which records the node that owns a data directory.
+//!
+//! It is written once, after the log is created and before the node participates in any group. A directory with an
+//! identity but no log has therefore lost its log.
+
+use crate::disk::{Disk, DiskError, DiskOp};
+use crate::format::record::Owner;
+use crate::format::reserved::{put_featured_owner, take_features, take_owner};
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::NodeId;
+use base::checksum::crc32c;
+use base::codec::{CodecError, Reader, Writer};
+use base::limits::DISK_OP_BYTES_MAX;
+use bytes::Bytes;
+use core::fmt;
+
+/// The name of the file.
+pub const FILE: &str = "node.id";
+
+/// The marker file that exists while the node may not vote: its data directory is new, and the node had, or may have
+/// had, an earlier one.
+pub const NON_VOTING_FILE: &str = "node.mute";
+
+const MAGIC: &[u8; 8] = b"TRIMARAN";
+
+/// Feature bit: the cluster uses non-majority quorums, which are encoded after the members.
+const QUORUMS: u64 = 1;
+
+/// Feature bit: the node joined an existing cluster. The members are those at that time, not the initial ones.
+const JOINED: u64 = 2;
+
+/// The owner of a data directory and the initial configuration of its cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Identity {
+    /// The cluster, the node, and the incarnation of its data directory.
+    pub owner: Owner,
+    /// The node's human-readable name.
+    pub name: String,
+    /// The initial cluster configuration.
+    pub bootstrap: Bootstrap,
+}
+
+/// The configuration given to every initial member, from which it computes the first era.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Bootstrap {
+    /// Tells clusters with the same members apart.
+    pub token: Bytes,
+    /// The number of the first era's protocol.
+    pub protocol: u8,
+    /// The first members, in ascending order of their ids.
+    pub members: Vec<Member>,
+    /// The quorums, unless they are majorities of equal votes.
+    pub quorums: Option<Quorums>,
+    /// Whether the node joined later. If so, `members` are the members at that time.
+    pub joined: bool,
+}
+
+/// Weighted quorums for elections and commits.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Quorums {
+    /// The minimum total weight that elects a leader.
+    pub claim: u32,
+    /// The minimum total weight that commits an entry.
+    pub commit: u32,
+    /// The weight of each member's vote, in member order.
+    pub votes: Vec<u32>,
+}
+
+/// One of the first members.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Member {
+    /// The node.
+    pub node: NodeId,
+    /// Its name.
+    pub name: String,
+    /// Where the other nodes reach it.
+    pub peer_urls: Vec<String>,
+}
+
+/// Why the identity cannot be used. Nothing was changed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum IdentityError {
+    /// The disk failed.
+    Disk(DiskError),
+    /// The file has the wrong magic number.
+    NotOurs,
+    /// A newer build wrote it.
+    Newer {
+        /// The name of the unsupported field.
+        what: &'static str,
+        /// Its value.
+        got: u64,
+    },
+    /// The checksum does not match, or a field is invalid.
+    Damaged(CodecError),
+}
+
+impl From<DiskError> for IdentityError {
+    fn from(error: DiskError) -> Self {
+        Self::Disk(error)
+    }
+}
+
+impl From<CodecError> for IdentityError {
+    fn from(error: CodecError) -> Self {
+        Self::Damaged(error)
+    }
+}
+
+impl fmt::Display for IdentityError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Disk(error) => error.fmt(f),
+            Self::NotOurs => write!(f, "{FILE} is not of this program: choose another directory"),
+            Self::Newer { what, got } => write!(
+                f,
+                "{FILE} was written by a newer version ({what} {got}); start that version or a \
+                 later one"
+            ),
+            Self::Damaged(why) => write!(
+                f,
+                "{FILE} is damaged ({why}): restore it, or let this node join again as a new \
+                 replica with an empty data directory"
+            ),
+        }
+    }
+}
+
+impl core::error::Error for IdentityError {}
+
+/// Marks the node as non-voting. Called before its identity is stored.
+pub fn mark_non_voting(disk: &mut dyn Disk, owner: &Owner) -> Result<(), IdentityError> {
+    let content = Bytes::from(owner.incarnation.0.to_le_bytes().to_vec());
+    Ok(disk.sync(DiskOp::Replace { file: NON_VOTING_FILE.into(), content })?)
+}
+
+/// Whether the non-voting marker file exists. Its content is ignored.
+pub fn is_non_voting(disk: &mut dyn Disk) -> Result<bool, IdentityError> {
+    Ok(disk.list()?.iter().any(|(name, _)| name == NON_VOTING_FILE))
+}
+
+/// The identity of the directory; `None` if it has none yet.
+pub fn load(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
+    if !disk.list()?.iter().any(|(name, _)| name == FILE) {
+        return Ok(None);
+    }
+    decode(&disk.read(FILE, DISK_OP_BYTES_MAX as u64)?).map(Some)
+}
+
+/// Writes the identity file.
+pub fn store(disk: &mut dyn Disk, identity: &Identity) -> Result<(), IdentityError> {
+    let content = encode(identity);
+    Ok(disk.sync(DiskOp::Replace { file: FILE.into(), content })?)
+}
+
+/// Encodes an identity file.
+#[must_use]
+pub fn encode(identity: &Identity) -> Bytes {
+    let Identity { owner, name, bootstrap } = identity;
+    let mut out = Vec::new();
+    let counted = if bootstrap.quorums.is_some() { QUORUMS } else { 0 };
+    let features = counted | if bootstrap.joined { JOINED } else { 0 };
+    put_featured_owner(MAGIC, features, owner, &mut out);
+    out.put_bytes(name.as_bytes());
+    out.put_bytes(&bootstrap.token);
+    out.put_u8(bootstrap.protocol);
+    out.put_varint(bootstrap.members.len() as u64);
+    for member in &bootstrap.members {
+        out.put_u64(member.node.0);
+        out.put_bytes(member.name.as_bytes());
+        out.put_varint(member.peer_urls.len() as u64);
+        member.peer_urls.iter().for_each(|url| out.put_bytes(url.as_bytes()));
+    }
+    if let Some(Quorums { claim, commit, votes }) = &bootstrap.quorums {
+        out.put_u32(*claim);
+        out.put_u32(*commit);
+        votes.iter().for_each(|weight| out.put_u32(*weight));
+    }
+    out.put_u32(crc32c(&out));
+    out.into()
+}
+
+/// Decodes an identity file. Never panics.
+pub fn decode(content: &Bytes) -> Result<Identity, IdentityError> {
+    let mut reader = Reader::new(content.clone());
+    if reader.take(MAGIC.len()).is_ok_and(|magic| magic != MAGIC[..]) {
+        return Err(IdentityError::NotOurs);
+    }
+    let (fields, crc) = content
+        .split_last_chunk::<4>()
+        .filter(|(fields, _)| fields.len() >= MAGIC.len())
+        .ok_or(CodecError::Short { wanted: MAGIC.len() + 4, left: content.len() })?;
+    let crc = u32::from_le_bytes(*crc);
+    if crc32c(fields) != crc {
+        return Err(CodecError::Invalid { what: "checksum", got: u64::from(crc) }.into());
+    }
+    let mut reader = Reader::new(content.slice_ref(fields));
+    reader.take(MAGIC.len())?;
+    let features = take_features(&mut reader, QUORUMS | JOINED)?
+        .map_err(|(what, got)| IdentityError::Newer { what, got })?;
+    let identity = parse(&mut reader, features)?;
+    reader.finish()?;
+    Ok(identity)
+}
+
+fn parse(reader: &mut Reader, features: u64) -> Result<Identity, CodecError> {
+    let owner = take_owner(reader)?;
+    let name = text(reader)?;
+    let token = reader.bytes()?;
+    let protocol = reader.u8()?;
+    let count = reader.varint()?;
+    let mut members: Vec<Member> = Vec::new();
+    for _ in 0..count {
+        let member = member(reader)?;
+        if members.last().is_some_and(|last| last.node >= member.node) {
+            return Err(CodecError::Invalid { what: "member order", got: member.node.0 });
+        }
+        members.push(member);
+    }
+    let quorums = (features & QUORUMS != 0).then(|| quorums(reader, members.len())).transpose()?;
+    let joined = features & JOINED != 0;
+    let bootstrap = Bootstrap { token, protocol, members, quorums, joined };
+    Ok(Identity { owner, name, bootstrap })
+}
+
+fn quorums(reader: &mut Reader, members: usize) -> Result<Quorums, CodecError> {
+    let (claim, commit) = (reader.u32()?, reader.u32()?);
+    let mut votes = Vec::new();
+    for _ in 0..members {
+        votes.push(reader.u32()?);
+    }
+    Ok(Quorums { claim, commit, votes })
+}
+
+fn member(reader: &mut Reader) -> Result<Member, CodecError> {
+    let node = NodeId(reader.u64()?);
+    let name = text(reader)?;
+    let count = reader.varint()?;
+    let mut peer_urls = Vec::new();
+    for _ in 0..count {
+        peer_urls.push(text(reader)?);
+    }
+    Ok(Member { node, name, peer_urls })
+}
+
+fn text(reader: &mut Reader) -> Result<String, CodecError> {
+    let bytes = reader.bytes()?;
+    let got = bytes.len() as u64;
+    String::from_utf8(bytes.into()).map_err(|_| CodecError::Invalid { what: "text length", got })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::MemoryDisk;
+    use base::{ClusterId, Incarnation};
+
+    fn identity() -> Identity {
+        let member = |node, name: &str| Member {
+            node: NodeId(node),
+            name: name.into(),
+            peer_urls: vec![format!("http://{name}:2380")],
+        };
+        Identity {
+            owner: Owner { cluster: ClusterId(1), node: NodeId(2), incarnation: Incarnation(3) },
+            name: "n2".into(),
+            bootstrap: Bootstrap {
+                token: Bytes::from("etcd-cluster"),
+                protocol: 1,
+                members: vec![member(1, "n1"), member(2, "n2"), member(3, "n3")],
+                quorums: None,
+                joined: false,
+            },
+        }
+    }
+
+    #[test]
+    fn what_is_stored_is_loaded() {
+        let mut disk = MemoryDisk::new();
+        assert_eq!(load(&mut disk), Ok(None));
+        store(&mut disk, &identity()).unwrap();
+        assert_eq!(load(&mut disk), Ok(Some(identity())));
+    }
+
+    #[test]
+    fn quorums_are_kept_and_a_majority_takes_no_room() {
+        let mut flexible = identity();
+        let quorums = Quorums { claim: 1, commit: 3, votes: vec![1, 1, 1] };
+        flexible.bootstrap.quorums = Some(quorums);
+        let bytes = encode(&flexible);
+        assert_eq!(decode(&bytes), Ok(flexible));
+        assert_eq!(bytes.len(), encode(&identity()).len() + 20);
+    }
+
+    #[test]
+    fn who_came_later_is_known_as_such() {
+        let mut joined = identity();
+        joined.bootstrap.joined = true;
+        assert_eq!(decode(&encode(&joined)), Ok(joined));
+    }
+
+    #[test]
+    fn every_flipped_byte_and_every_shortening_is_refused() {
+        let whole = encode(&identity());
+        for at in 0..whole.len() {
+            let mut bytes = whole.to_vec();
+            bytes[at] ^= 0x10;
+            let expected_foreign = at < MAGIC.len();
+            match decode(&bytes.into()) {
+                Err(IdentityError::NotOurs) => assert!(expected_foreign, "at {at}"),
+                Err(IdentityError::Damaged(_)) => assert!(!expected_foreign, "at {at}"),
+                other => panic!("at {at}: {other:?}"),
+            }
+            let cut = decode(&whole.slice(..at));
+            assert!(matches!(cut, Err(IdentityError::Damaged(_))), "cut at {at}: {cut:?}");
+        }
+    }
+
+    #[test]
+    fn a_newer_one_says_what_to_do() {
+        for (at, what) in [(10, "format"), (16, "feature bits"), (24, "cipher"), (32, "key id")] {
+            let mut bytes = encode(&identity()).to_vec();
+            bytes[at] = 9;
+            let end = bytes.len() - 4;
+            let crc = crc32c(&bytes[..end]).to_le_bytes();
+            bytes[end..].copy_from_slice(&crc);
+            let error = decode(&bytes.into()).unwrap_err();
+            assert_eq!(error, IdentityError::Newer { what, got: 9 });
+            assert!(error.to_string().contains("start that version or a later one"));
+        }
+    }
+
+    #[test]
+    fn members_stand_in_order_and_once() {
+        let mut twice = identity();
+        twice.bootstrap.members[2].node = NodeId(2);
+        let error = decode(&encode(&twice)).unwrap_err();
+        let why = CodecError::Invalid { what: "member order", got: 2 };
+        assert_eq!(error, IdentityError::Damaged(why));
+    }
+}

@@ -1,0 +1,41 @@
+//! Tells the files that a node makes from everything else in its data directory. Only the former may be removed.
+
+use crate::checkpoint;
+use crate::directory::{identity, lost};
+
+/// Whether a node makes files of exactly this name.
+#[must_use]
+pub fn is_own(name: &str) -> bool {
+    [identity::FILE, identity::NON_VOTING_FILE, lost::MARK_FILE, lost::DIVERGED_FILE]
+        .contains(&name)
+        || lost::is_log(name)
+        || lost::is_quarantined(name)
+        || checkpoint::group_of(name).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checkpoint::Slot;
+    use crate::format::{floor, segment};
+    use crate::wal::durable_position;
+    use base::{ChunkId, GroupId};
+
+    #[test]
+    fn a_name_that_only_resembles_ours_is_not_ours() {
+        let log = [segment::file_name(0, 26), floor::file_name(3), durable_position::file_name(0)];
+        let quarantined = log.clone().map(|name| format!("lost-{name}"));
+        let others = [
+            checkpoint::chunk_name(GroupId(7), Slot::A, ChunkId([0xab; 32])),
+            checkpoint::manifest_name(GroupId(7), Slot::B),
+            identity::FILE.into(),
+        ];
+        for name in log.iter().chain(&quarantined).chain(&others) {
+            assert!(is_own(name), "{name}");
+            assert!(!is_own(&format!("{name}.bak")) && !is_own(&format!("old-{name}")), "{name}");
+        }
+        for name in ["lost-keys.txt", "state-2024-01.json", "state-7-a-copy.chunk", "wal-0", ""] {
+            assert!(!is_own(name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The bytes of the log's files, and the header that all other files share (docs/formats.md). Uses no other folder.
+
+pub(crate) mod floor;
+pub mod record;
+pub mod reserved;
+pub mod segment;
+pub mod slot;

@@ -1,0 +1,101 @@
+//! Encodes the entries of a log that is filled in any order and in which an entry may be accepted under several
+//! ballots (Multi-Paxos).
+//!
+//! A value is identified by the ballot under which it was first proposed. That usually equals the accepted ballot and
+//! is then stored once; otherwise it is stored as a prefix of the body.
+
+use crate::format::record::{ORIGIN_BYTES, RecordKind};
+use alloc::vec::Vec;
+use base::codec::{Reader, Writer};
+use base::{Ballot, Index, NodeId};
+use bytes::Bytes;
+
+/// An entry accepted at one index.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Slot {
+    /// Its position in the group's log.
+    pub index: Index,
+    /// The ballot under which it was first proposed.
+    pub ballot: Ballot,
+    /// The ballot under which it was accepted.
+    pub accepted: Ballot,
+    /// The entry kind, as numbered by the protocol.
+    pub entry_kind: u8,
+    /// The leader's clock when it was first proposed.
+    pub clock: u64,
+    /// The entries on this disk are known to be committed up to this index.
+    pub chosen: Index,
+    /// The payload, opaque to the log.
+    pub body: Bytes,
+}
+
+impl Slot {
+    /// The kind and the body of its record.
+    #[must_use]
+    pub fn record(self) -> (RecordKind, Bytes) {
+        let Self { index, ballot, accepted, entry_kind, clock, chosen, body } = self;
+        let inherited = ballot != accepted;
+        let distance = distance(index, chosen);
+        let kind = RecordKind::Slot { index, accepted, entry_kind, clock, distance, inherited };
+        if !inherited {
+            return (kind, body);
+        }
+        let mut long = Vec::with_capacity(ORIGIN_BYTES + body.len());
+        long.put_u64(ballot.round);
+        long.put_u64(ballot.node.0);
+        long.extend_from_slice(&body);
+        (kind, long.into())
+    }
+}
+
+/// Returns the record kind that accepts the entries `first..=last` again.
+#[must_use]
+pub fn again((first, last): (Index, Index), accepted: Ballot, chosen: Index) -> RecordKind {
+    RecordKind::Again { first, last, accepted, distance: distance(last, chosen) }
+}
+
+/// The distance from `index` down to the commit index, or 0 if it does not fit its field.
+#[must_use]
+pub fn distance(index: Index, chosen: Index) -> u32 {
+    u32::try_from(index.0.saturating_sub(chosen.0)).unwrap_or(0)
+}
+
+/// Splits an inherited entry into its original ballot and its body. The record decoder rejects shorter bodies.
+pub(crate) fn open(body: &Bytes) -> (Ballot, Bytes) {
+    let mut reader = Reader::new(body.clone());
+    let (round, node) = (reader.u64().unwrap_or_default(), reader.u64().unwrap_or_default());
+    (Ballot::new(round, NodeId(node)), reader.rest())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slot(ballot: u64, chosen: u64) -> Slot {
+        let (index, accepted) = (Index(1 << 40), Ballot::new(7, NodeId(3)));
+        let (ballot, chosen) = (Ballot::new(ballot, NodeId(3)), Index(chosen));
+        let body = Bytes::from_static(b"what was decided");
+        Slot { index, ballot, accepted, entry_kind: 1, clock: 8, chosen, body }
+    }
+
+    #[test]
+    fn only_an_inherited_entry_says_its_first_ballot() {
+        let (kind, body) = slot(7, 0).record();
+        assert!(matches!(kind, RecordKind::Slot { inherited: false, distance: 0, .. }));
+        assert_eq!(body, slot(7, 0).body);
+        let (kind, body) = slot(4, (1 << 40) - 9).record();
+        assert!(matches!(kind, RecordKind::Slot { inherited: true, distance: 9, .. }));
+        assert_eq!(open(&body), (Ballot::new(4, NodeId(3)), slot(4, 0).body));
+    }
+
+    #[test]
+    fn what_is_chosen_is_near_or_unknown() {
+        let chosen = |last, distance| {
+            let (first, last, accepted) = (Index(1), Index(last), Ballot::ZERO);
+            RecordKind::Again { first, last, accepted, distance }.committed()
+        };
+        assert_eq!(chosen(9, 4), Index(5));
+        assert_eq!(chosen(9, 0), Index(0));
+        assert_eq!(chosen(3, 4), Index(0));
+    }
+}

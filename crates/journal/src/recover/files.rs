@@ -1,0 +1,54 @@
+//! Lists and syncs the log files of a lane for recovery.
+
+use crate::disk::{Disk, DiskError, DiskOp};
+use crate::format::floor;
+use crate::format::segment;
+use crate::wal::Segment;
+use alloc::string::String;
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+pub(crate) struct SegmentFile {
+    pub(crate) name: String,
+    pub(crate) number: u64,
+    pub(crate) size: u64,
+}
+
+/// Where the readable log ends.
+pub(crate) struct LogEnd {
+    pub(crate) file: String,
+    /// The usable size of the file.
+    pub(crate) size: u64,
+    pub(crate) segment: Segment,
+}
+
+/// The log files of a lane, all synced.
+pub(crate) struct LogFiles {
+    /// The content of the floor file, if it exists.
+    pub(crate) floor: Option<Bytes>,
+    /// The segment files, sorted by number.
+    pub(crate) segments: Vec<SegmentFile>,
+}
+
+/// Lists the lane's files and syncs each. A crashed process may have left data in the page cache only, and recovery
+/// must not take that for durable.
+pub(crate) fn list_and_sync(disk: &mut dyn Disk, lane: u16) -> Result<LogFiles, DiskError> {
+    let listed = disk.list()?;
+    let mut segments: Vec<SegmentFile> = listed
+        .iter()
+        .filter_map(|(name, size)| {
+            let number = segment::number_of(lane, name)?;
+            Some(SegmentFile { name: name.clone(), number, size: *size })
+        })
+        .collect();
+    segments.sort_by_key(|file| file.number);
+    let floor = floor::file_name(lane);
+    let floor_bytes = listed.iter().find(|(name, _)| *name == floor).map(|(_, size)| *size);
+    let names = segments.iter().map(|file| file.name.clone());
+    for file in names.chain(floor_bytes.map(|_| floor.clone())) {
+        let sync = DiskOp::Write { file, offset: 0, parts: Vec::new() };
+        base::mutant!(RecoveryDoesNotSync, disk.sync(sync)?, ());
+    }
+    let floor = floor_bytes.map(|bytes| disk.read(&floor, bytes)).transpose()?;
+    Ok(LogFiles { floor, segments })
+}

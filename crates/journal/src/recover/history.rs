@@ -1,0 +1,226 @@
+//! Log replay: computes each group's latest vote and its latest entry at each index.
+
+use crate::disk::DiskError;
+use crate::format::floor::{Floor, GroupSummary};
+use crate::format::record::{Found, Link, Record, RecordKind, Seal, decode};
+use crate::format::slot;
+use crate::recover::window::WindowReader;
+use crate::wal::buffer::Tail;
+use crate::wal::segment_index::SegmentIndex;
+use alloc::collections::BTreeMap;
+use base::{Ballot, Era, GroupId, Incarnation, Index, Lsn};
+use bytes::Bytes;
+
+/// An entry read from the log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RecoveredEntry {
+    /// The ballot under which it was first proposed.
+    pub ballot: Ballot,
+    /// The ballot under which it was accepted; equal to `ballot` unless a record states another.
+    pub accepted: Ballot,
+    /// The entry kind, as numbered by the protocol.
+    pub entry_kind: u8,
+    /// The leader's clock when it was proposed.
+    pub clock: u64,
+    /// The era that was in force when it was written.
+    pub era: Era,
+    /// The payload, opaque to the log.
+    pub body: Bytes,
+    /// Its position in the lane's log.
+    pub lsn: Lsn,
+}
+
+/// The recovered log state of one group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupRecovered {
+    /// The replica's incarnation. Records of earlier incarnations are discarded.
+    pub incarnation: Incarnation,
+    /// The era of the newest record.
+    pub era: Era,
+    /// The newest promise.
+    pub vote: Option<(Ballot, Bytes)>,
+    /// The position after which the group's log begins, from the latest [`RecordKind::Restore`].
+    pub base: Option<(Index, Ballot)>,
+    /// Entries up to this index were discarded. The group needs a checkpoint at this index or later.
+    pub released: Index,
+    /// The lowest and highest index of the entries that were skipped because a checkpoint covers them.
+    pub below: Option<(Index, Index)>,
+    /// The entries in this log are known to be committed up to this index.
+    pub chosen: Index,
+    /// The latest entry at each index, from the requested index on. There may be gaps, which the protocol interprets.
+    pub entries: BTreeMap<Index, RecoveredEntry>,
+}
+
+impl GroupRecovered {
+    const fn new(incarnation: Incarnation, era: Era) -> Self {
+        let (vote, base, released, below) = (None, None, Index::ZERO, None);
+        let chosen = Index::ZERO;
+        Self { incarnation, era, vote, base, released, below, chosen, entries: BTreeMap::new() }
+    }
+
+    /// The lowest index of an entry in the log, including skipped entries.
+    #[must_use]
+    pub fn first(&self) -> Option<Index> {
+        self.below.map(|(first, _)| first).or_else(|| self.entries.keys().next().copied())
+    }
+
+    /// Discards the entries from `index` on.
+    fn cut(&mut self, index: Index) {
+        self.entries.split_off(&index);
+        let below = self.below.filter(|(first, _)| *first < index);
+        self.below = below.map(|(first, last)| (first, last.min(index.prev())));
+    }
+
+    /// Discards the entries up to `index`, or all entries unless `keep` is set.
+    fn restore(&mut self, index: Index, ballot: Ballot, keep: bool) {
+        self.base = Some((index, ballot));
+        if !keep {
+            self.cut(Index::ZERO);
+            return;
+        }
+        self.entries = self.entries.split_off(&index);
+        self.entries.remove(&index);
+        let below = self.below.filter(|(_, last)| *last > index);
+        self.below = below.map(|(first, last)| (first.max(index.next()), last));
+    }
+
+    /// Stores an entry, unless it is below the checkpoint index `checkpointed`.
+    fn put(&mut self, index: Index, entry: RecoveredEntry, checkpointed: Option<&Index>) {
+        if checkpointed.is_some_and(|checkpointed| index < *checkpointed) {
+            return self.skip(index);
+        }
+        self.entries.insert(index, entry);
+    }
+
+    /// Updates the accepted ballot of a range of entries. Skipped entries need none.
+    fn accept_again(&mut self, (first, last): (Index, Index), accepted: Ballot) {
+        if first <= last {
+            self.entries.range_mut(first..=last).for_each(|(_, entry)| entry.accepted = accepted);
+        }
+    }
+
+    fn skip(&mut self, index: Index) {
+        let (first, last) = self.below.unwrap_or((index, index));
+        self.below = Some((first.min(index), last.max(index)));
+    }
+}
+
+impl From<&GroupSummary> for GroupRecovered {
+    fn from(summary: &GroupSummary) -> Self {
+        let GroupSummary { incarnation, era, vote, base, released } = summary.clone();
+        Self { vote, base, released, ..Self::new(incarnation, era) }
+    }
+}
+
+/// The state accumulated by replaying the log up to some position.
+#[derive(Debug)]
+pub(crate) struct History {
+    /// The last replayed record.
+    pub(crate) tail: Tail,
+    /// The highest `durable` of any record or segment head.
+    pub(crate) recorded: Lsn,
+    /// The highest LSN of a record other than a watermark record.
+    pub(crate) last_data: Lsn,
+    pub(crate) groups: BTreeMap<GroupId, GroupRecovered>,
+    /// What each segment holds.
+    pub(crate) segment_index: SegmentIndex,
+    /// Each group's checkpoint index. Entries below it are not returned.
+    checkpointed: BTreeMap<GroupId, Index>,
+}
+
+/// A record that this version does not understand and must not skip.
+pub(crate) struct Unknown {
+    pub(crate) offset: usize,
+    pub(crate) what: &'static str,
+    pub(crate) got: u64,
+}
+
+impl History {
+    /// The state before the first record after the floor.
+    pub(crate) fn new(floor: Floor, checkpointed: &BTreeMap<GroupId, Index>) -> Self {
+        let of = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.into());
+        Self {
+            tail: Tail { lsn: floor.first.prev(), hash: floor.prev_hash },
+            recorded: floor.durable,
+            last_data: Lsn::ZERO,
+            groups: floor.groups.iter().map(of).collect(),
+            checkpointed: checkpointed.clone(),
+            segment_index: SegmentIndex::new(floor),
+        }
+    }
+
+    /// Replays the records of a file from `offset` for as long as each is chained to the previous one. Returns the
+    /// offset after the last of them.
+    pub(crate) fn replay(
+        &mut self,
+        file: &mut WindowReader<'_>,
+        seal: &Seal,
+        mut offset: usize,
+    ) -> Result<Result<usize, Unknown>, DiskError> {
+        loop {
+            match decode(&file.from(offset)?, seal) {
+                Found::Good { link, record, hash, stored } if self.follows(&link) => {
+                    self.tail = Tail { lsn: link.lsn, hash };
+                    self.add(link, record);
+                    offset += stored;
+                }
+                Found::Unknown { what, got } => return Ok(Err(Unknown { offset, what, got })),
+                _ => return Ok(Ok(offset)),
+            }
+        }
+    }
+
+    fn follows(&self, link: &Link) -> bool {
+        link.lsn == self.tail.lsn.next()
+            && link.prev_hash == self.tail.hash
+            && link.durable < link.lsn
+    }
+
+    fn add(&mut self, link: Link, record: Record) {
+        self.recorded = self.recorded.max(link.durable);
+        self.segment_index.note(&record);
+        let Record { group, incarnation, era, kind, body } = record;
+        if kind.is_watermark() {
+            let of_it = self.groups.get_mut(&group).filter(|it| it.incarnation == incarnation);
+            of_it.into_iter().for_each(|state| state.chosen = state.chosen.max(kind.committed()));
+            return;
+        }
+        self.last_data = link.lsn;
+        let fresh = || GroupRecovered::new(incarnation, era);
+        let state = self.groups.entry(group).or_insert_with(fresh);
+        if state.incarnation != incarnation {
+            *state = fresh();
+        }
+        state.era = era;
+        state.chosen = state.chosen.max(kind.committed());
+        match kind {
+            RecordKind::Entry { index, ballot, entry_kind, clock, cut, .. } => {
+                if cut {
+                    state.cut(index);
+                }
+                let (body, accepted, lsn) = (own_copy(&body), ballot, link.lsn);
+                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
+                state.put(index, entry, self.checkpointed.get(&group));
+            }
+            RecordKind::Slot { index, accepted, entry_kind, clock, inherited, .. } => {
+                let body = own_copy(&body);
+                let (ballot, body) = if inherited { slot::open(&body) } else { (accepted, body) };
+                let lsn = link.lsn;
+                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
+                state.put(index, entry, self.checkpointed.get(&group));
+            }
+            RecordKind::Again { first, last, accepted, .. } => {
+                state.accept_again((first, last), accepted);
+            }
+            RecordKind::Vote { ballot } => state.vote = Some((ballot, own_copy(&body))),
+            RecordKind::Restore { index, ballot, keep } => state.restore(index, ballot, keep),
+            RecordKind::Cut { index } => state.cut(index),
+            RecordKind::Witness | RecordKind::Committed { .. } => {}
+        }
+    }
+}
+
+/// A slice would keep the whole segment in memory.
+fn own_copy(body: &Bytes) -> Bytes {
+    Bytes::copy_from_slice(body)
+}

@@ -1,0 +1,162 @@
+//! Lost-tail detection: searches past the end of the readable log for proof that durable records are missing.
+
+use crate::disk::{Disk, DiskError};
+use crate::format::record::{ALIGN, Found, Link, Seal, decode, may_begin};
+use crate::format::segment;
+use crate::format::segment::{FoundHead, HEAD_BYTES, Head};
+use crate::recover::files::{LogEnd, SegmentFile};
+use crate::recover::history::History;
+use crate::recover::window::WindowReader;
+use crate::wal::options::Options;
+use alloc::string::String;
+use base::Lsn;
+
+/// Records that were durable and cannot be read.
+pub(crate) struct MissingRecords {
+    /// The segment's file.
+    pub(crate) file: String,
+    /// The offset at which the first missing record should begin.
+    pub(crate) offset: u64,
+    /// The first missing LSN.
+    pub(crate) from: Lsn,
+    /// The last LSN that is known to have been durable.
+    pub(crate) to: Lsn,
+}
+
+/// Returns the missing records, if the durable watermark lies past the end of the readable log. `position` is what
+/// the file of the durable position says.
+pub(crate) fn find_missing(
+    disk: &mut dyn Disk,
+    options: &Options,
+    history: &History,
+    position: Lsn,
+    end: Option<&LogEnd>,
+    later: &[SegmentFile],
+) -> Result<Option<MissingRecords>, DiskError> {
+    let floor = history.segment_index.floor();
+    let newest = end.map_or((floor.number, floor.generation), |end| {
+        (end.segment.number, end.segment.seal.generation())
+    });
+    let watermark = history.recorded.max(position);
+    let mut scan = TailScan { watermark, headless: None, newest, floor: floor.number };
+    if let Some(end) = end {
+        let offset = end.segment.offset as usize;
+        let file = WindowReader::new(disk, &end.file, end.size);
+        each_valid_link(file, &end.segment.seal, offset, |link| {
+            scan.watermark = scan.watermark.max(link.durable);
+        })?;
+    }
+    for file in later {
+        scan.scan_file(disk, options, history, file)?;
+    }
+    let begun = options.must_exist && !later.is_empty() || floor.number > 1;
+    if end.is_none() && begun {
+        // The first segment head was durable before the identity file was written, and the head at the floor was
+        // durable before the floor file was written.
+        scan.watermark = scan.watermark.max(floor.first);
+    }
+    if scan.watermark <= history.tail.lsn {
+        return Ok(None);
+    }
+    let (file, offset) = match (scan.headless, end) {
+        (Some(file), _) => (file, 0),
+        (None, Some(end)) => (end.file.clone(), end.segment.offset),
+        (None, None) => (segment::file_name(options.lane, floor.number), 0),
+    };
+    let (from, to) = (history.tail.lsn.next(), scan.watermark);
+    Ok(Some(MissingRecords { file, offset, from, to }))
+}
+
+/// The result of scanning past the end of the readable log.
+struct TailScan {
+    /// The durable watermark: the highest LSN that is proven to have been durable.
+    watermark: Lsn,
+    /// The file whose records continue the log but whose head is missing.
+    headless: Option<String>,
+    /// Number and generation of the newest segment that is known.
+    newest: (u64, u64),
+    /// The number of the first segment.
+    floor: u64,
+}
+
+impl TailScan {
+    /// Each segment's generation is one more than that of the one before.
+    const fn expected(&self, number: u64) -> u64 {
+        let (newest, generation) = self.newest;
+        generation.saturating_add(number.saturating_sub(newest))
+    }
+
+    /// Whether the head is left over from an earlier use of a recycled file: that segment is below the floor, and
+    /// this one was never opened.
+    const fn is_reused(&self, head: &Head, number: u64) -> bool {
+        head.number < self.floor && head.generation < self.expected(number)
+    }
+
+    /// Scans a segment file that replay did not reach. A head is written only after everything before it is durable,
+    /// and a record only after its segment's head is durable. A record without a head therefore proves corruption,
+    /// whatever its `durable` field holds.
+    fn scan_file(
+        &mut self,
+        disk: &mut dyn Disk,
+        options: &Options,
+        history: &History,
+        file: &SegmentFile,
+    ) -> Result<(), DiskError> {
+        let block = disk.read(&file.name, HEAD_BYTES as u64)?;
+        let generation = match segment::decode(&block) {
+            FoundHead::Good(head) if self.is_reused(&head, file.number) => {
+                self.expected(file.number)
+            }
+            FoundHead::Good(head) => {
+                // The head is intact but does not continue the replayed log.
+                let last = history.tail.lsn.next().max(head.first.prev());
+                self.watermark = self.watermark.max(last);
+                head.generation
+            }
+            _ => self.expected(file.number),
+        };
+        let seal = Seal::new(&options.owner, options.lane, generation);
+        let records = WindowReader::new(disk, &file.name, file.size);
+        each_valid_link(records, &seal, HEAD_BYTES, |link| {
+            if link.lsn == history.tail.lsn.next() {
+                self.headless = Some(file.name.clone());
+            }
+            self.watermark = self.watermark.max(link.lsn);
+        })
+    }
+}
+
+/// Visits the valid headers at all aligned offsets from `offset` on. A record's body is skipped only if it is intact:
+/// the length field alone is not trusted.
+fn each_valid_link(
+    mut file: WindowReader<'_>,
+    seal: &Seal,
+    offset: usize,
+    mut visit: impl FnMut(Link),
+) -> Result<(), DiskError> {
+    let mut at = offset;
+    loop {
+        let (begin, window) = (at, file.from(at)?);
+        if window.is_empty() {
+            return Ok(());
+        }
+        while at < file.reach() {
+            let here = at - begin;
+            at += ALIGN;
+            if !window.get(here..).is_some_and(|rest| may_begin(rest, seal)) {
+                continue;
+            }
+            let link = match decode(&window.slice(here..), seal) {
+                Found::Good { link, stored, .. } => {
+                    at = begin + here + stored;
+                    link
+                }
+                Found::BadBody { link, .. } => link,
+                _ => continue,
+            };
+            if link.durable < link.lsn {
+                visit(link);
+            }
+        }
+    }
+}

@@ -1,0 +1,359 @@
+//! Log recovery: replays a lane's files, finds the end of the log, and distinguishes a torn write from corruption.
+//!
+//! The durable watermark is the highest `durable` of any valid record or segment head, at any offset, or the
+//! durable position, which has a file of its own. A record missing at or below it is corruption: recovery reports it
+//! and changes nothing. Invalid data above it was never known to be durable: it is a torn write and is erased before
+//! the log resumes.
+//!
+//! May use `disk`, `format` and `wal`.
+
+mod cut;
+mod files;
+pub mod history;
+mod lost_tail;
+mod window;
+
+use crate::disk::{Disk, DiskError, DiskOp};
+use crate::format::floor;
+use crate::format::floor::{DecodedFloor, Floor};
+use crate::format::record::{Found, Owner, decode};
+use crate::format::segment;
+use crate::format::segment::{FoundHead, HEAD_BYTES, Head, RetiredSegment};
+use crate::recover::cut::cut;
+use crate::recover::files::{LogEnd, SegmentFile, list_and_sync};
+use crate::recover::history::{GroupRecovered, History};
+use crate::recover::lost_tail::{MissingRecords, find_missing};
+use crate::recover::window::WindowReader;
+use crate::wal::durable_position::DurablePosition;
+use crate::wal::maintenance::Maintenance;
+use crate::wal::options::Options;
+use crate::wal::{InitialState, Segment, Wal, Watermark};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use base::codec::CodecError;
+use base::{GroupId, Index, Lsn, Time, sometimes};
+use bytes::Bytes;
+use core::fmt;
+
+/// What recovery found.
+#[derive(Debug)]
+pub struct Recovered {
+    /// The log, ready for appends. Everything in it is durable.
+    pub wal: Wal,
+    /// The recovered state of each group.
+    pub groups: BTreeMap<GroupId, GroupRecovered>,
+    /// Statistics for operators and tests.
+    pub report: RecoveryReport,
+}
+
+/// What recovery did.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RecoveryReport {
+    /// Segments that were read.
+    pub segments: u64,
+    /// Records in them.
+    pub records: u64,
+    /// The durable watermark: the highest LSN that a record or segment head proves durable.
+    pub watermark: Lsn,
+    /// The number of bytes zeroed after the end of the log.
+    pub cut_bytes: u64,
+    /// Whether a new log was created.
+    pub fresh: bool,
+    /// The number of the segment that the log begins with.
+    pub floor: u64,
+}
+
+/// Why the log cannot be used. Nothing on disk was changed, unless the disk failed while a torn write was erased.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RecoverError {
+    /// The disk failed.
+    Disk(DiskError),
+    /// Records that were durable are gone or changed.
+    Damage {
+        /// The segment's file.
+        file: String,
+        /// The offset at which the first missing record should begin.
+        offset: u64,
+        /// The first LSN that is missing.
+        from: Lsn,
+        /// The last LSN that is known to have been durable.
+        to: Lsn,
+    },
+    /// The log has a different owner.
+    Foreign {
+        /// The segment's file.
+        file: String,
+        /// The field that differs: `cluster id`, `node id`, `incarnation` or `lane`.
+        what: &'static str,
+        /// The expected value.
+        expected: u64,
+        /// The value in the file.
+        got: u64,
+    },
+    /// A newer build wrote this.
+    Newer {
+        /// The segment's file.
+        file: String,
+        /// The offset in the file.
+        offset: u64,
+        /// The name of the unsupported field.
+        what: &'static str,
+        /// Its value.
+        got: u64,
+    },
+    /// The floor file, which records the log start offset, is corrupt.
+    Floor {
+        /// The file.
+        file: String,
+        /// What is wrong with it.
+        why: CodecError,
+    },
+    /// The directory had a log, and has none now.
+    Gone,
+}
+
+impl From<DiskError> for RecoverError {
+    fn from(error: DiskError) -> Self {
+        Self::Disk(error)
+    }
+}
+
+impl From<MissingRecords> for RecoverError {
+    fn from(missing: MissingRecords) -> Self {
+        let MissingRecords { file, offset, from, to } = missing;
+        Self::Damage { file, offset, from, to }
+    }
+}
+
+impl fmt::Display for RecoverError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Disk(error) => error.fmt(f),
+            Self::Damage { file, offset, from, to } => write!(
+                f,
+                "{file} is damaged at byte {offset}: records {from} to {to} were durable and \
+                 cannot be read; restore the file, or let this node join again as a new replica \
+                 with an empty data directory"
+            ),
+            Self::Foreign { file, what, expected, got } => write!(
+                f,
+                "{file} belongs to another owner: its {what} is {got}, this node's is {expected}; \
+                 start with the data directory of this node"
+            ),
+            Self::Newer { file, offset, what, got } => write!(
+                f,
+                "{file} was written by a newer version ({what} {got} at byte {offset}); start \
+                 that version or a later one"
+            ),
+            Self::Floor { file, why } => write!(
+                f,
+                "{file}, which says where the log begins, is damaged ({why}); restore the file, or \
+                 let this node join again as a new replica with an empty data directory"
+            ),
+            Self::Gone => write!(
+                f,
+                "the data directory has an identity but no log: the log was lost; restore it, or \
+                 let this node join again as a new replica with an empty data directory"
+            ),
+        }
+    }
+}
+
+impl core::error::Error for RecoverError {}
+
+/// Replays a lane's log, erases a torn tail, and returns the log ready for appends. A torn write never causes an
+/// error. `checkpointed` has each group's checkpoint index: entries below it are read but not returned.
+pub fn recover(
+    disk: &mut dyn Disk,
+    options: &Options,
+    checkpointed: &BTreeMap<GroupId, Index>,
+) -> Result<Recovered, RecoverError> {
+    let synced = list_and_sync(disk, options.lane)?;
+    let floor = synced.floor.as_ref().map(|content| read_floor(content, options)).transpose()?;
+    let floor = floor.unwrap_or_default();
+    let (below, files): (Vec<SegmentFile>, Vec<SegmentFile>) =
+        synced.segments.into_iter().partition(|file| file.number < floor.number);
+    let mut history = History::new(floor, checkpointed);
+    let mut end: Option<LogEnd> = None;
+    let mut read = 0;
+    while let Some(file) = files.get(read)
+        && let Some(head) = next_head(disk, file, options, end.as_ref(), &history)?
+    {
+        end = Some(replay(disk, file, &head, &mut history)?);
+        read += 1;
+    }
+    let later = files.get(read..).unwrap_or_default();
+    let position = DurablePosition::read(disk, options)?;
+    let vouched = base::mutant!(DurablePositionIgnored, position, None).unwrap_or_default().stored;
+    if let Some(missing) = find_missing(disk, options, &history, vouched, end.as_ref(), later)?
+        && base::mutant!(CorruptionTakenForTornWrite, true, false)
+    {
+        return Err(missing.into());
+    }
+    if end.is_none() && files.is_empty() && options.must_exist {
+        return Err(RecoverError::Gone);
+    }
+    let position = position.map_or_else(|| DurablePosition::create(disk, options), Ok)?;
+    match end {
+        Some(end) => {
+            let retired =
+                |file: SegmentFile| RetiredSegment { number: file.number, size: file.size };
+            let below = below.into_iter().map(retired).collect();
+            let next = later.iter().find(|file| file.number == end.segment.number + 1);
+            let maintenance =
+                Maintenance::new(options, next.map(|file| file.size), below, position);
+            finish(disk, options, history, &end, maintenance)
+        }
+        None => begin(disk, options, history),
+    }
+}
+
+fn read_floor(content: &Bytes, options: &Options) -> Result<Floor, RecoverError> {
+    let file = floor::file_name(options.lane);
+    match floor::decode(content) {
+        DecodedFloor::Good { owner, lane, floor } => {
+            check_owner(&file, &owner, lane, options)?;
+            Ok(floor)
+        }
+        DecodedFloor::Newer { what, got } => {
+            Err(RecoverError::Newer { file, offset: 0, what, got })
+        }
+        DecodedFloor::Bad(why) => Err(RecoverError::Floor { file, why }),
+    }
+}
+
+/// The head of `file`, if that segment continues the log.
+fn next_head(
+    disk: &mut dyn Disk,
+    file: &SegmentFile,
+    options: &Options,
+    end: Option<&LogEnd>,
+    history: &History,
+) -> Result<Option<Head>, RecoverError> {
+    let head = match segment::decode(&disk.read(&file.name, HEAD_BYTES as u64)?) {
+        FoundHead::Good(head) => head,
+        FoundHead::Newer { what, got } => {
+            return Err(RecoverError::Newer { file: file.name.clone(), offset: 0, what, got });
+        }
+        FoundHead::Nothing | FoundHead::Bad => return Ok(None),
+    };
+    let floor = history.segment_index.floor();
+    if head.number >= floor.number {
+        check_owner(&file.name, &head.owner, head.lane, options)?;
+    }
+    let (number, generation) = end.map_or((floor.number, floor.generation), |end| {
+        (end.segment.number + 1, end.segment.seal.generation() + 1)
+    });
+    let fits = file.number == number
+        && head.number == number
+        && head.generation == generation
+        && head.first == history.tail.lsn.next()
+        && head.prev_hash == history.tail.hash;
+    Ok(fits.then_some(head))
+}
+
+fn check_owner(
+    file: &str,
+    owner: &Owner,
+    lane: u16,
+    options: &Options,
+) -> Result<(), RecoverError> {
+    let lanes = (options.lane != lane).then_some(("lane", options.lane.into(), lane.into()));
+    match options.owner.differs(owner).or(lanes) {
+        None => Ok(()),
+        Some((what, expected, got)) => {
+            Err(RecoverError::Foreign { file: String::from(file), what, expected, got })
+        }
+    }
+}
+
+fn replay(
+    disk: &mut dyn Disk,
+    file: &SegmentFile,
+    head: &Head,
+    history: &mut History,
+) -> Result<LogEnd, RecoverError> {
+    let size = file.size.min(head.size);
+    let mut segment = Segment::new(head);
+    history.recorded = history.recorded.max(head.first.prev());
+    history.segment_index.open(head);
+    let mut records = WindowReader::new(disk, &file.name, size);
+    let read = history.replay(&mut records, &segment.seal, HEAD_BYTES)?;
+    let offset = read.map_err(|unknown| {
+        let (file, offset) = (file.name.clone(), unknown.offset as u64);
+        RecoverError::Newer { file, offset, what: unknown.what, got: unknown.got }
+    })?;
+    segment.offset = offset as u64;
+    Ok(LogEnd { file: file.name.clone(), size, segment })
+}
+
+/// Erases a torn tail and returns the log.
+fn finish(
+    disk: &mut dyn Disk,
+    options: &Options,
+    history: History,
+    end: &LogEnd,
+    maintenance: Maintenance,
+) -> Result<Recovered, RecoverError> {
+    let offset = end.segment.offset as usize;
+    let rest = WindowReader::new(disk, &end.file, end.size).from(offset)?;
+    let cut_bytes = cut(disk, &end.file, &rest, offset, &end.segment.seal)?;
+    if cut_bytes > 0 {
+        match decode(&rest, &end.segment.seal) {
+            Found::Nothing => sometimes!(StaleTail),
+            _ => sometimes!(TornTail),
+        }
+    }
+    let floor = history.segment_index.floor();
+    let report = RecoveryReport {
+        segments: end.segment.number - floor.number + 1,
+        records: history.tail.lsn.next().0 - floor.first.0,
+        watermark: history.recorded,
+        cut_bytes,
+        fresh: false,
+        floor: floor.number,
+    };
+    Ok(recovered(options, history, end.segment, maintenance, report))
+}
+
+/// Creates a log if there was none, or if its first head was never written.
+fn begin(
+    disk: &mut dyn Disk,
+    options: &Options,
+    mut history: History,
+) -> Result<Recovered, RecoverError> {
+    let head = Head {
+        owner: options.owner,
+        lane: options.lane,
+        number: 1,
+        generation: 1,
+        size: options.segment_bytes.max(HEAD_BYTES as u64),
+        first: Lsn(1),
+        prev_hash: 0,
+    };
+    let file = segment::file_name(head.lane, head.number);
+    disk.sync(DiskOp::Create { file: file.clone(), size: head.size })?;
+    disk.sync(DiskOp::Write { file, offset: 0, parts: vec![segment::encode(&head)] })?;
+    let report = RecoveryReport { fresh: true, segments: 1, floor: 1, ..RecoveryReport::default() };
+    history.segment_index.open(&head);
+    Ok(recovered(options, history, Segment::new(&head), Maintenance::default(), report))
+}
+
+fn recovered(
+    options: &Options,
+    history: History,
+    segment: Segment,
+    mut maintenance: Maintenance,
+    report: RecoveryReport,
+) -> Recovered {
+    let History { tail, recorded, last_data, groups, segment_index, .. } = history;
+    // The replayed records are durable, but no watermark on disk may record that yet.
+    let due = (last_data > recorded).then_some(Time::ZERO);
+    maintenance.position.wanted = last_data;
+    let watermark = Watermark { last_data, recorded, due };
+    let wal =
+        Wal::new(*options, InitialState { segment, segment_index, maintenance, tail, watermark });
+    Recovered { wal, groups, report }
+}

@@ -1,0 +1,78 @@
+//! Reads a segment file through a sliding window. A segment is often larger than the state, and recovery must not
+//! need much more memory than normal operation.
+
+use crate::disk::{Disk, DiskError};
+use crate::format::record::{ORIGIN_BYTES, stored_bytes};
+use alloc::string::String;
+use base::limits::{DISK_OP_BYTES_MAX, ENTRY_BYTES_MAX};
+use bytes::Bytes;
+
+const _: () = assert!(
+    stored_bytes(ORIGIN_BYTES + ENTRY_BYTES_MAX) <= DISK_OP_BYTES_MAX,
+    "whoever sees a whole write sees a whole record"
+);
+
+const WINDOW_BYTES: usize = 2 * DISK_OP_BYTES_MAX;
+
+/// A file and the window of it that is in memory.
+pub(crate) struct WindowReader<'a> {
+    disk: &'a mut dyn Disk,
+    file: String,
+    /// The end of the file, or of the requested range.
+    end: usize,
+    /// The offset of the window.
+    start: usize,
+    bytes: Bytes,
+}
+
+impl<'a> WindowReader<'a> {
+    /// The first `size` bytes of a file.
+    pub(crate) fn new(disk: &'a mut dyn Disk, file: &str, size: u64) -> Self {
+        let end = usize::try_from(size).unwrap_or(usize::MAX);
+        Self { disk, file: file.into(), end, start: 0, bytes: Bytes::new() }
+    }
+
+    /// Returns the content from `offset`: at least the size of the largest write, or the rest of the file.
+    pub(crate) fn from(&mut self, offset: usize) -> Result<Bytes, DiskError> {
+        let read = self.start + self.bytes.len();
+        if offset < self.start || offset >= self.reach().min(read) {
+            let length = self.end.saturating_sub(offset).min(WINDOW_BYTES);
+            self.bytes = self.disk.read_from(&self.file, offset as u64, length)?;
+            self.start = offset;
+            if self.bytes.len() < length {
+                self.end = offset + self.bytes.len();
+            }
+        }
+        Ok(self.bytes.slice(offset - self.start..))
+    }
+
+    /// Any write that begins in the window before this offset lies completely in it, unless the file ends first.
+    pub(crate) fn reach(&self) -> usize {
+        let read = self.start + self.bytes.len();
+        if read >= self.end { self.end } else { (read + 1).saturating_sub(DISK_OP_BYTES_MAX) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::DiskOp;
+    use crate::memory::MemoryDisk;
+
+    #[test]
+    fn a_record_is_whole_wherever_it_begins() {
+        let mut disk = MemoryDisk::new();
+        let (size, file) = (WINDOW_BYTES * 2 + 77, String::from("f"));
+        disk.sync(DiskOp::Create { file: file.clone(), size: size as u64 }).expect("room");
+        let parts = vec![Bytes::from_static(b"end")];
+        let offset = size as u64 - 3;
+        disk.sync(DiskOp::Write { file: file.clone(), offset, parts }).expect("a write");
+        let mut stretches = WindowReader::new(&mut disk, &file, size as u64 + 9);
+        for offset in (0..size).step_by(100_003).chain([size - 3, size - 4, 8, size]) {
+            let rest = stretches.from(offset).expect("a read");
+            assert!(rest.len() >= DISK_OP_BYTES_MAX.min(size - offset), "at {offset}");
+            assert!(rest.len() <= WINDOW_BYTES && (stretches.reach() > offset || offset == size));
+            assert_eq!(rest.ends_with(b"end"), offset + rest.len() == size && offset + 3 <= size);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The write buffer for group commit: records that arrive while the disk is busy form the next write.
+
+use crate::format::record::{ALIGN, Link, Record, Seal, encode_header};
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use base::Lsn;
+use base::limits::DISK_OP_BYTES_MAX;
+use bytes::Bytes;
+
+/// A body up to this size is copied next to its header: one long part costs the kernel less than two short ones.
+const COPY_BYTES_MAX: usize = 512;
+
+/// The most that is preallocated for headers and copied bodies: the size of a busy group's write.
+const SCRATCH_BYTES: usize = 64 << 10;
+
+static ZEROS: [u8; ALIGN] = [0; ALIGN];
+
+/// Records that wait for the disk, in LSN order.
+#[derive(Debug, Default)]
+pub(crate) struct Buffer {
+    queue: VecDeque<Record>,
+    bytes: usize,
+}
+
+impl Buffer {
+    pub(crate) fn push(&mut self, record: Record) {
+        self.bytes += record.stored_bytes();
+        self.queue.push_back(record);
+    }
+
+    /// The encoded size of all records.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The encoded size of the oldest record.
+    pub(crate) fn next_bytes(&self) -> Option<usize> {
+        self.queue.front().map(Record::stored_bytes)
+    }
+
+    /// Removes the oldest record if it fits into `free_bytes` bytes.
+    fn pop_within(&mut self, free_bytes: usize) -> Option<Record> {
+        self.next_bytes().filter(|bytes| *bytes <= free_bytes)?;
+        let record = self.queue.pop_front()?;
+        self.bytes -= record.stored_bytes();
+        Some(record)
+    }
+}
+
+/// The end of the log, to which the next record is chained.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Tail {
+    /// The newest record that was encoded.
+    pub(crate) lsn: Lsn,
+    /// The hash of its header.
+    pub(crate) hash: u64,
+}
+
+/// Encoded records that one operation writes.
+#[derive(Debug, Default)]
+pub(crate) struct WriteBatch {
+    /// The buffers to write, in order.
+    pub(crate) parts: Vec<Bytes>,
+    /// The total size of `parts`.
+    pub(crate) bytes: usize,
+    /// The highest LSN in the batch.
+    pub(crate) last: Lsn,
+    /// The highest LSN of a record other than a watermark record, if any.
+    pub(crate) last_data: Option<Lsn>,
+    /// The `durable` that its records carry.
+    pub(crate) durable: Lsn,
+}
+
+impl WriteBatch {
+    /// Encodes as many records from `buffer` as fit into one disk operation and into `free_bytes` bytes, and calls `note`
+    /// for each. Headers are encoded once, at this last moment, so that they carry the newest `durable`.
+    pub(crate) fn fill(
+        buffer: &mut Buffer,
+        tail: &mut Tail,
+        durable: Lsn,
+        seal: &Seal,
+        free_bytes: usize,
+        note: &mut dyn FnMut(&Record),
+    ) -> Self {
+        let mut batch = Self { durable, last: tail.lsn, ..Self::default() };
+        // Most bodies are small and are copied into this one allocation.
+        let mut scratch = Vec::with_capacity(buffer.bytes.min(free_bytes).min(SCRATCH_BYTES));
+        let free_bytes = free_bytes.min(DISK_OP_BYTES_MAX);
+        while let Some(record) = buffer.pop_within(free_bytes - batch.bytes) {
+            let durable = base::mutant!(TornWriteTakenForCorruption, durable, tail.lsn);
+            let link = Link { lsn: tail.lsn.next(), durable, prev_hash: tail.hash };
+            tail.hash = encode_header(&record, &link, seal, &mut scratch);
+            tail.lsn = link.lsn;
+            batch.last = link.lsn;
+            note(&record);
+            if !record.kind.is_watermark() {
+                batch.last_data = Some(link.lsn);
+            }
+            batch.bytes += record.stored_bytes();
+            batch.push_body(record.body, &mut scratch);
+        }
+        batch.push_part(scratch.into());
+        batch
+    }
+
+    fn push_body(&mut self, body: Bytes, scratch: &mut Vec<u8>) {
+        let padding = body.len().next_multiple_of(ALIGN) - body.len();
+        if body.len() <= COPY_BYTES_MAX {
+            scratch.extend_from_slice(&body);
+        } else {
+            self.push_part(core::mem::take(scratch).into());
+            self.push_part(body);
+        }
+        scratch.extend_from_slice(ZEROS.get(..padding).unwrap_or_default());
+    }
+
+    fn push_part(&mut self, part: Bytes) {
+        if !part.is_empty() {
+            self.parts.push(part);
+        }
+    }
+}

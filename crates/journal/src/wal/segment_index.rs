@@ -1,0 +1,278 @@
+//! Decides which segments the log still needs, by tracking each group's records per segment and how far checkpoints
+//! cover them.
+
+use crate::format::floor::{Floor, GroupSummary};
+use crate::format::record::{Record, RecordKind};
+use crate::format::segment::{Head, RetiredSegment};
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use base::{GroupId, Incarnation, Index, Lsn, invariant};
+use bytes::Bytes;
+
+/// The segments of the log, oldest first; records go to the last.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SegmentIndex {
+    /// The floor that is on disk.
+    floor: Floor,
+    segments: VecDeque<LiveSegment>,
+    /// Checkpoints hold the entries up to here.
+    released: BTreeMap<GroupId, Index>,
+    /// Releases that take effect once the log is durable up to an LSN. I150: the entry at the index of an installed
+    /// checkpoint is kept until the restore record is durable, because only that entry shows that the entries after
+    /// it are invalid.
+    releasing: BTreeMap<GroupId, (Lsn, Index)>,
+    /// The latest incarnation of each replica, to which `released` refers.
+    incarnations: BTreeMap<GroupId, Incarnation>,
+    /// Deleted groups, each with the last LSN at the time of deletion. They are left out of the next floor, and
+    /// removed from this map once no segment has a record of them.
+    deleted: BTreeMap<GroupId, Lsn>,
+    /// Caches that no segment can be discarded, until something changes.
+    settled: bool,
+}
+
+#[derive(Clone, Debug)]
+struct LiveSegment {
+    head: Head,
+    groups: BTreeMap<GroupId, GroupUsage>,
+}
+
+/// A summary of one group's records in one segment.
+#[derive(Clone, Debug)]
+struct GroupUsage {
+    summary: GroupSummary,
+    /// The highest index of an entry.
+    highest: Option<Index>,
+    /// Entries in older segments are invalid from here on.
+    voids: Option<Index>,
+}
+
+/// The effect of newer segments on the entries of an older one.
+#[derive(Clone, Copy)]
+struct Invalidation {
+    incarnation: Incarnation,
+    voids: Option<Index>,
+}
+
+impl SegmentIndex {
+    pub(crate) fn new(floor: Floor) -> Self {
+        let of = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.released);
+        let released = floor.groups.iter().map(of).collect();
+        let incarnation =
+            |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.incarnation);
+        let incarnations = floor.groups.iter().map(incarnation).collect();
+        let (segments, releasing, deleted) = Default::default();
+        Self { floor, segments, released, releasing, incarnations, deleted, settled: false }
+    }
+
+    pub(crate) const fn floor(&self) -> &Floor {
+        &self.floor
+    }
+
+    /// Bytes of all segments' files.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.segments.iter().map(|live| live.head.size).sum()
+    }
+
+    /// Adds a new active segment.
+    pub(crate) fn open(&mut self, head: &Head) {
+        self.settled = false;
+        self.segments.push_back(LiveSegment { head: *head, groups: BTreeMap::new() });
+    }
+
+    /// Accounts for a record in the active segment.
+    pub(crate) fn note(&mut self, record: &Record) {
+        if record.kind.is_watermark() {
+            return;
+        }
+        let incarnation = self.incarnations.insert(record.group, record.incarnation);
+        if incarnation.is_some_and(|incarnation| incarnation != record.incarnation) {
+            self.settled = false;
+            self.released.remove(&record.group);
+            self.releasing.remove(&record.group);
+        }
+        if let Some(live) = self.segments.back_mut() {
+            let fresh = || GroupUsage::new(record, None);
+            live.groups.entry(record.group).or_insert_with(fresh).note(record);
+        }
+    }
+
+    /// Allows the entries of `group` up to `index` to be discarded. The released index never decreases.
+    pub(crate) fn release(&mut self, group: GroupId, index: Index) {
+        let released = self.released.entry(group).or_default();
+        self.settled &= index <= *released;
+        *released = index.max(*released);
+    }
+
+    /// Like [`Self::release`], once the log is durable up to `last`.
+    pub(crate) fn release_behind(&mut self, group: GroupId, index: Index, last: Lsn) {
+        self.releasing.insert(group, (last, index));
+    }
+
+    /// Releases all current entries of a group that has no checkpoint on this node. Later entries may be needed.
+    pub(crate) fn release_held(&mut self, group: GroupId) {
+        let usages = self.segments.iter().filter_map(|live| live.groups.get(&group));
+        let highest = usages.filter_map(|usage| usage.highest).max();
+        highest.into_iter().for_each(|index| self.release(group, index));
+    }
+
+    /// Marks `group` as permanently deleted: it has no record after `last`, and its earlier ones are not needed.
+    pub(crate) fn delete(&mut self, group: GroupId, last: Lsn) {
+        self.deleted.insert(group, last);
+        self.settled = false;
+    }
+
+    fn apply_due_releases(&mut self, durable: Lsn) {
+        let due = self.releasing.iter().filter(|(_, (last, _))| *last <= durable);
+        let due: Vec<(GroupId, Index)> = due.map(|(group, (_, index))| (*group, *index)).collect();
+        for (group, index) in due {
+            self.releasing.remove(&group);
+            self.release(group, index);
+        }
+    }
+
+    /// Returns a higher floor if the oldest segments are not needed. A segment's truncations and votes count only
+    /// once the next segment is open, because then they are durable.
+    pub(crate) fn next_floor(&mut self, durable: Lsn) -> Option<Floor> {
+        self.apply_due_releases(durable);
+        if self.settled {
+            return None;
+        }
+        let count = self.unneeded();
+        self.settled = count == 0;
+        let head = self.segments.get(count).filter(|_| count > 0)?.head;
+        invariant!(I100, head.number > self.floor.number, "the log begins later, never earlier");
+        invariant!(I101, head.first.prev() <= durable, "what the floor sums up is durable");
+        let mut groups = self.floor.groups.clone();
+        for live in self.segments.iter().take(count) {
+            for (group, usage) in &live.groups {
+                let gone = usage.highest.unwrap_or_default().min(self.released_of(*group));
+                let later = GroupSummary { released: gone, ..usage.summary.clone() };
+                groups.entry(*group).or_insert_with(|| later.clone()).add(&later);
+            }
+        }
+        let is_deleted = |group: &GroupId| self.deleted.contains_key(group);
+        groups.retain(|group, _| !is_deleted(group));
+        let Head { number, generation, first, prev_hash, .. } = head;
+        Some(Floor { number, generation, first, prev_hash, durable, groups })
+    }
+
+    /// Adopts a floor that has become durable, and returns the segments below it.
+    pub(crate) fn raise(&mut self, floor: Floor) -> Vec<RetiredSegment> {
+        let below = |live: &&LiveSegment| live.head.number < floor.number;
+        let retired =
+            |live: &LiveSegment| RetiredSegment { number: live.head.number, size: live.head.size };
+        let gone = self.segments.iter().filter(below).map(retired).collect();
+        self.segments.retain(|live| live.head.number >= floor.number);
+        (self.floor, self.settled) = (floor, false);
+        self.forget_deleted();
+        gone
+    }
+
+    /// Forgets the deleted groups that no longer appear in the floor or in any segment.
+    fn forget_deleted(&mut self) {
+        let Self { floor, segments, released, incarnations, deleted, .. } = self;
+        deleted.retain(|group, last| {
+            let stays = *last > floor.durable
+                || floor.groups.contains_key(group)
+                || segments.iter().any(|live| live.groups.contains_key(group));
+            if !stays {
+                released.remove(group);
+                incarnations.remove(group);
+            }
+            stays
+        });
+    }
+
+    /// How many of the oldest segments hold no entry that is needed.
+    fn unneeded(&self) -> usize {
+        let mut later: BTreeMap<GroupId, Invalidation> = BTreeMap::new();
+        let mut unneeded = 0;
+        for live in self.segments.iter().rev().skip(1) {
+            let needed = live.groups.iter().any(|(group, usage)| {
+                let released = self.released_of(*group);
+                usage.highest_valid(later.get(group)).is_some_and(|highest| highest > released)
+            });
+            unneeded = if needed { 0 } else { unneeded + 1 };
+            for (group, usage) in &live.groups {
+                let newest = later.get(group).copied();
+                later.insert(*group, usage.and_later(newest));
+            }
+        }
+        unneeded
+    }
+
+    fn released_of(&self, group: GroupId) -> Index {
+        if self.deleted.contains_key(&group) {
+            return Index(u64::MAX);
+        }
+        self.released.get(&group).copied().unwrap_or_default()
+    }
+}
+
+impl GroupUsage {
+    const fn new(record: &Record, voids: Option<Index>) -> Self {
+        let summary = GroupSummary::new(record.incarnation, record.era);
+        Self { summary, highest: None, voids }
+    }
+
+    fn note(&mut self, record: &Record) {
+        if self.summary.incarnation != record.incarnation {
+            *self = Self::new(record, Some(Index::ZERO));
+        }
+        self.summary.era = record.era;
+        match record.kind {
+            RecordKind::Entry { index, cut, .. } => {
+                self.highest = self.highest.max(Some(index));
+                if cut {
+                    self.void(index);
+                }
+            }
+            RecordKind::Slot { index, .. } => self.highest = self.highest.max(Some(index)),
+            RecordKind::Vote { ballot } => {
+                self.summary.vote = Some((ballot, Bytes::copy_from_slice(&record.body)));
+            }
+            RecordKind::Restore { index, ballot, keep } => {
+                self.summary.base = Some((index, ballot));
+                if base::mutant!(RestoreReleasesKeptLog, !keep, true) {
+                    self.void(Index::ZERO);
+                }
+            }
+            RecordKind::Cut { index } => self.void(index),
+            // `Again` has no effect without the slot records that it refers to, and those are older.
+            RecordKind::Again { .. } | RecordKind::Witness | RecordKind::Committed { .. } => {}
+        }
+    }
+
+    fn void(&mut self, from: Index) {
+        self.voids = Some(self.voids.map_or(from, |voids| voids.min(from)));
+    }
+
+    /// The highest index of an entry that newer segments have not invalidated.
+    fn highest_valid(&self, later: Option<&Invalidation>) -> Option<Index> {
+        let Some(later) = later else { return self.highest };
+        if later.incarnation != self.summary.incarnation || later.voids == Some(Index::ZERO) {
+            return None;
+        }
+        let bound = later.voids.map_or(Index(u64::MAX), Index::prev);
+        self.highest.map(|highest| highest.min(bound))
+    }
+
+    /// The combined effect of this segment and the newer ones on older segments.
+    fn and_later(&self, later: Option<Invalidation>) -> Invalidation {
+        let incarnation = self.summary.incarnation;
+        match later {
+            None => Invalidation { incarnation, voids: self.voids },
+            // A newer incarnation invalidates all older entries.
+            Some(later) if later.incarnation != incarnation => {
+                Invalidation { incarnation: later.incarnation, voids: Some(Index::ZERO) }
+            }
+            Some(later) => {
+                let voids = match (later.voids, self.voids) {
+                    (Some(one), Some(other)) => Some(one.min(other)),
+                    (one, other) => one.or(other),
+                };
+                Invalidation { incarnation, voids }
+            }
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Verifies the certificates of servers and clients.
+//!
+//! The library verifies chains and the signature of the handshake. [`Verifier`] adds revocation, and accepts a
+//! certificate that is itself in the trusted file, as Go does: `openssl req -x509` marks its certificates as those of
+//! a CA, which the library never accepts at the end of a chain.
+
+use crate::certificate::Certificate;
+use crate::certificate::revocations::Revocations;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What the files say about the certificates of the other side.
+#[derive(Debug, Default)]
+pub(crate) struct Trust {
+    /// The trusted certificates.
+    pub(crate) authorities: Vec<CertificateDer<'static>>,
+    /// The last list that could be loaded.
+    pub(crate) revocations: Revocations,
+    /// The present list cannot be loaded, so any certificate may be revoked.
+    pub(crate) is_list_unusable: bool,
+}
+
+impl Trust {
+    /// Checks that the certificate is not revoked, nor an intermediate one that came with it.
+    fn check_revocation(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+    ) -> Result<(), CertificateError> {
+        if others.iter().chain([own]).any(|it| self.revocations.contains(it)) {
+            return Err(CertificateError::Revoked);
+        }
+        // No other failure sends this error's alert, so the other side can name the cause.
+        if self.is_list_unusable {
+            return Err(CertificateError::ApplicationVerificationFailure);
+        }
+        Ok(())
+    }
+
+    fn has(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.authorities.iter().any(|trusted| trusted[..] == certificate[..])
+    }
+}
+
+/// Checks the dates and the purpose of a certificate that is trusted as itself.
+fn check_trusted(
+    certificate: &CertificateDer<'_>,
+    time: UnixTime,
+    has_purpose: fn(&Certificate) -> bool,
+) -> Result<(), CertificateError> {
+    let read = Certificate::read(certificate).ok_or(CertificateError::BadEncoding)?;
+    let [not_before, not_after] = [read.not_before, read.not_after].map(|seconds| {
+        UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
+    });
+    if time < not_before {
+        Err(CertificateError::NotValidYetContext { time, not_before })
+    } else if time > not_after {
+        Err(CertificateError::ExpiredContext { time, not_after })
+    } else if has_purpose(&read) {
+        Ok(())
+    } else {
+        Err(CertificateError::InvalidPurpose)
+    }
+}
+
+/// The library's verifier of chains, with the rules of this module.
+#[derive(Debug)]
+pub(crate) struct Verifier<V: ?Sized> {
+    pub(crate) trust: Arc<Trust>,
+    pub(crate) chains: Arc<V>,
+}
+
+/// The methods that both kinds of verifier leave to the library.
+macro_rules! verify_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            self.chains.verify_tls12_signature(message, certificate, signature)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            self.chains.verify_tls13_signature(message, certificate, signature)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.chains.supported_verify_schemes()
+        }
+    };
+}
+
+impl<V: ServerCertVerifier + ?Sized> ServerCertVerifier for Verifier<V> {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if self.trust.has(own) {
+            check_trusted(own, now, |it| it.is_for_servers)?;
+            rustls::client::verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+        } else {
+            self.chains.verify_server_cert(own, others, name, ocsp, now)?;
+        }
+        self.trust.check_revocation(own, others)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    verify_signatures!();
+}
+
+impl<V: ClientCertVerifier + ?Sized> ClientCertVerifier for Verifier<V> {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.chains.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        if self.trust.has(own) {
+            check_trusted(own, now, |it| it.is_for_clients)?;
+        } else {
+            self.chains.verify_client_cert(own, others, now)?;
+        }
+        self.trust.check_revocation(own, others)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    verify_signatures!();
+}

@@ -1,0 +1,139 @@
+//! Reads certificates, keys and certificate revocation lists (CRLs) from files.
+
+use crate::certificate::revocations::Revocations;
+use crate::error::Error;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The paths of the TLS files.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Files {
+    /// The certificate and key that this side presents.
+    pub own: Option<KeyPair>,
+    /// The trusted CA certificates.
+    pub authorities: Option<PathBuf>,
+    /// The certificate revocation lists.
+    pub revoked: Option<PathBuf>,
+}
+
+/// A certificate and its key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KeyPair {
+    /// The certificate, followed by any intermediate certificates.
+    pub certificate: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+}
+
+/// The contents of the files. They are compared to detect changes, because modification times are unreliable when a
+/// whole directory is swapped. Never print this: it contains a private key.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct FileContents {
+    own: Option<(Vec<u8>, Vec<u8>)>,
+    pub(crate) authorities: Option<Vec<u8>>,
+    revoked: Option<Vec<u8>>,
+}
+
+/// The files that are reloaded together.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FilePart {
+    Own,
+    Revocations,
+    Authorities,
+}
+
+impl FilePart {
+    /// In the order of reloading.
+    pub(crate) const ALL: [Self; 3] = [Self::Own, Self::Revocations, Self::Authorities];
+
+    /// Its name in logs and metrics.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Own => "certificate",
+            Self::Revocations => "crl",
+            Self::Authorities => "ca",
+        }
+    }
+}
+
+impl Files {
+    pub(crate) fn read(&self) -> Result<FileContents, Error> {
+        let read = |contents, part| self.read_part(part, contents);
+        FilePart::ALL.into_iter().try_fold(FileContents::default(), read)
+    }
+
+    /// `contents`, with one part read again.
+    pub(crate) fn read_part(
+        &self,
+        part: FilePart,
+        mut contents: FileContents,
+    ) -> Result<FileContents, Error> {
+        let optional = |path: &Option<PathBuf>| path.as_deref().map(read).transpose();
+        let pair = |own: &KeyPair| Ok((read(&own.certificate)?, read(&own.key)?));
+        match part {
+            FilePart::Own => contents.own = self.own.as_ref().map(pair).transpose()?,
+            FilePart::Revocations => contents.revoked = optional(&self.revoked)?,
+            FilePart::Authorities => contents.authorities = optional(&self.authorities)?,
+        }
+        Ok(contents)
+    }
+
+    /// The certificate chain and key that this side presents.
+    pub(crate) fn own(
+        &self,
+        contents: &FileContents,
+    ) -> Result<Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>, Error> {
+        let (Some(files), Some((chain, key))) = (&self.own, &contents.own) else {
+            return Ok(None);
+        };
+        let chain = certificates(&files.certificate, chain)?;
+        let why = match String::from_utf8_lossy(key).contains("ENCRYPTED") {
+            true => "the key is encrypted; decrypt it with `openssl pkey -in FILE -out NEW`",
+            false => "it holds no private key in PEM",
+        };
+        let key =
+            PrivateKeyDer::from_pem_slice(key).map_err(|_| Error::content(&files.key, why))?;
+        Ok(Some((chain, key)))
+    }
+
+    /// The trusted certificates, if a file names them.
+    pub(crate) fn authorities(
+        &self,
+        contents: &FileContents,
+    ) -> Result<Option<Vec<CertificateDer<'static>>>, Error> {
+        let (Some(path), Some(text)) = (&self.authorities, &contents.authorities) else {
+            return Ok(None);
+        };
+        let all = certificates(path, text)?;
+        if all.iter().any(|it| webpki::anchor_from_trusted_cert(it).is_err()) {
+            let why = "a certificate in it is malformed; `openssl storeutl -text FILE` shows which";
+            return Err(Error::content(path, why));
+        }
+        Ok(Some(all))
+    }
+
+    /// The entries of all revocation lists.
+    pub(crate) fn revoked(&self, contents: &FileContents) -> Result<Revocations, Error> {
+        let (Some(path), Some(text)) = (&self.revoked, &contents.revoked) else {
+            return Ok(Revocations::default());
+        };
+        Revocations::read(text).map_err(|why| Error::content(path, why))
+    }
+}
+
+/// All certificates in a file.
+pub(crate) fn certificates(
+    path: &Path,
+    text: &[u8],
+) -> Result<Vec<CertificateDer<'static>>, Error> {
+    match CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>() {
+        Ok(all) if !all.is_empty() => Ok(all),
+        _ => Err(Error::content(path, "it holds no certificate in PEM")),
+    }
+}
+
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
+    fs::read(path).map_err(|why| Error::Read { path: path.into(), why })
+}

@@ -1,0 +1,5 @@
+//! Turns files and flags into the configurations of rustls. May use `certificate` and `error`.
+
+pub(crate) mod files;
+pub(crate) mod options;
+pub(crate) mod rules;

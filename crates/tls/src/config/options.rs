@@ -1,0 +1,206 @@
+//! Builds rustls configurations from TLS options.
+
+use crate::certificate::Certificate;
+use crate::certificate::unverified::Unverified;
+use crate::certificate::verifier::{Trust, Verifier};
+use crate::config::files::{FileContents, Files};
+use crate::config::rules::Rules;
+use crate::error::{Error, explain};
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use std::sync::Arc;
+use tracing::warn;
+
+/// The ALPN protocols, by preference. A proxy offers both, and only HTTP/2 carries gRPC as well as pages.
+const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+
+/// Loading a certificate that expires sooner than this logs a warning.
+const DAYS_LEFT_MIN: i64 = 14;
+
+const UNSUPPORTED_KEY: &str = "this kind of key is not supported; there are RSA with 2048 bits or more, \
+    ECDSA with P-256, P-384 or P-521, and Ed25519. `openssl genpkey -algorithm EC -pkeyopt \
+    ec_paramgen_curve:P-256` makes one";
+
+/// The TLS configuration of one endpoint.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Options {
+    /// Certificates and keys.
+    pub files: Files,
+    /// Versions and cipher suites.
+    pub rules: Rules,
+    /// What the certificates are for.
+    pub role: Role,
+}
+
+impl Default for Options {
+    /// A client that trusts the system's CAs.
+    fn default() -> Self {
+        let (files, rules) = (Files::default(), Rules::default());
+        Self { files, rules, role: Role::Client { verify: true } }
+    }
+}
+
+/// Determines which certificates are presented and verified.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Role {
+    /// Accepts clients and presents its certificate.
+    Server {
+        /// Whether clients must present a certificate.
+        client_certificates: bool,
+    },
+    /// Accepts and dials, with mutual TLS.
+    Peer,
+    /// Dials, and presents a certificate if it has one.
+    Client {
+        /// Whether to verify the server's certificate.
+        verify: bool,
+    },
+}
+
+/// The rustls configurations built from the files.
+#[derive(Debug)]
+pub(crate) struct Loaded {
+    pub(crate) accepts: Option<Arc<ServerConfig>>,
+    pub(crate) dials: Option<Arc<ClientConfig>>,
+    pub(crate) trust: Arc<Trust>,
+    /// Whether open connections end while the revocation list is unusable. Those between nodes stay, or one bad file
+    /// on all nodes would stop replication.
+    pub(crate) closes_unchecked: bool,
+}
+
+impl Options {
+    /// `is_list_unusable`: the revocation list in `contents` is not the present one, which cannot be loaded.
+    pub(crate) fn load(
+        &self,
+        contents: &FileContents,
+        is_list_unusable: bool,
+    ) -> Result<Loaded, Error> {
+        let authorities = match (self.files.authorities(contents)?, self.role) {
+            (Some(all), _) => all,
+            (None, Role::Client { verify: true }) => rustls_native_certs::load_native_certs().certs,
+            (None, _) => Vec::new(),
+        };
+        let revocations = self.files.revoked(contents)?;
+        let trust = Arc::new(Trust { authorities, revocations, is_list_unusable });
+        let accepts = match self.role {
+            Role::Server { client_certificates: false } => {
+                Some(WebPkiClientVerifier::no_client_auth())
+            }
+            Role::Server { .. } | Role::Peer => Some(self.client_verifier(&trust)?),
+            Role::Client { .. } => None,
+        };
+        let dials = match self.role {
+            Role::Server { .. } => None,
+            Role::Client { verify: false } => {
+                Some(Arc::new(Unverified(self.rules.provider())) as Arc<dyn ServerCertVerifier>)
+            }
+            Role::Peer | Role::Client { .. } => Some(self.server_verifier(&trust)?),
+        };
+        self.warn_of_expiry(contents)?;
+        Ok(Loaded {
+            accepts: accepts.map(|verifier| self.server(contents, verifier)).transpose()?,
+            dials: dials.map(|verifier| self.client(contents, verifier)).transpose()?,
+            trust,
+            closes_unchecked: self.role != Role::Peer,
+        })
+    }
+
+    fn client_verifier(&self, trust: &Arc<Trust>) -> Result<Arc<dyn ClientCertVerifier>, Error> {
+        let why = "certificates of clients need a file of trusted authorities";
+        let builder =
+            WebPkiClientVerifier::builder_with_provider(roots(trust), self.rules.provider());
+        let chains = builder.build().map_err(|_| Error::Options(why.into()))?;
+        Ok(Arc::new(Verifier { trust: Arc::clone(trust), chains }))
+    }
+
+    fn server_verifier(&self, trust: &Arc<Trust>) -> Result<Arc<dyn ServerCertVerifier>, Error> {
+        let why = "this machine has no trusted authorities; name a file of them with --cacert";
+        let builder =
+            WebPkiServerVerifier::builder_with_provider(roots(trust), self.rules.provider());
+        let chains = builder.build().map_err(|_| Error::Options(why.into()))?;
+        Ok(Arc::new(Verifier { trust: Arc::clone(trust), chains }))
+    }
+
+    fn server(
+        &self,
+        contents: &FileContents,
+        verifier: Arc<dyn ClientCertVerifier>,
+    ) -> Result<Arc<ServerConfig>, Error> {
+        let own = self.files.own(contents)?;
+        let (chain, key) = own.ok_or_else(|| {
+            Error::Options(
+                "to accept connections with TLS, a certificate and its key are needed".into(),
+            )
+        })?;
+        let mut config = ServerConfig::builder_with_provider(self.rules.provider())
+            .with_protocol_versions(&self.rules.versions())
+            .map_err(|why| Error::Options(why.to_string()))?
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(chain, key)
+            .map_err(|why| self.key_pair_error(&why))?;
+        config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+        // A resumed session would skip the check of its certificate, which may no longer be valid.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(Arc::new(config))
+    }
+
+    fn client(
+        &self,
+        contents: &FileContents,
+        verifier: Arc<dyn ServerCertVerifier>,
+    ) -> Result<Arc<ClientConfig>, Error> {
+        let builder = ClientConfig::builder_with_provider(self.rules.provider())
+            .with_protocol_versions(&self.rules.versions())
+            .map_err(|why| Error::Options(why.to_string()))?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        let mut config = match self.files.own(contents)? {
+            Some((chain, key)) => builder
+                .with_client_auth_cert(chain, key)
+                .map_err(|why| self.key_pair_error(&why))?,
+            None => builder.with_no_client_auth(),
+        };
+        config.resumption = rustls::client::Resumption::disabled();
+        if self.role != Role::Peer {
+            config.alpn_protocols = vec![b"h2".to_vec()];
+        }
+        Ok(Arc::new(config))
+    }
+
+    fn key_pair_error(&self, why: &rustls::Error) -> Error {
+        match (&self.files.own, why) {
+            (Some(own), rustls::Error::InconsistentKeys(_)) => {
+                let certificate = own.certificate.display();
+                Error::content(&own.key, format!("it is not the key of {certificate}"))
+            }
+            (Some(own), rustls::Error::InvalidCertificate(_)) => {
+                Error::content(&own.certificate, explain(why))
+            }
+            (Some(own), _) => Error::content(&own.key, UNSUPPORTED_KEY),
+            (None, why) => Error::Options(explain(why)),
+        }
+    }
+
+    /// Warns if this side's certificate has expired or expires soon.
+    fn warn_of_expiry(&self, contents: &FileContents) -> Result<(), Error> {
+        let own = self.files.own(contents)?;
+        let first = own.as_ref().and_then(|(chain, _)| Certificate::read(chain.first()?));
+        if let (Some(files), Some(days)) = (&self.files.own, first.map(|first| first.days_left()))
+            && days < DAYS_LEFT_MIN
+        {
+            let file = files.certificate.display();
+            warn!(%file, days, "a certificate expires soon or has expired: replace the file");
+        }
+        Ok(())
+    }
+}
+
+fn roots(trust: &Trust) -> Arc<RootCertStore> {
+    let mut store = RootCertStore::empty();
+    store.add_parsable_certificates(trust.authorities.iter().cloned());
+    Arc::new(store)
+}

@@ -1,0 +1,7 @@
+//! Accepts and dials connections, with or without TLS. May use `config`, `certificate` and `error`.
+
+pub(crate) mod one_way;
+pub(crate) mod plaintext;
+pub(crate) mod security;
+pub(crate) mod stream;
+pub(crate) mod target;

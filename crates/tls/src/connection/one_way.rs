@@ -1,0 +1,158 @@
+//! Splits a connection on which only the dialling side sends. Any thread can write to the sending half without
+//! blocking, while a task waits on the receiving half for the connection to close.
+
+use crate::connection::stream::Stream;
+use crate::error::explained;
+use rustls::Connection;
+use std::io::{self, IoSlice, Read, Write};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio_rustls::TlsStream;
+
+type Session = Arc<Mutex<Connection>>;
+
+/// The sending half.
+#[derive(Debug)]
+pub struct Sending {
+    socket: OwnedWriteHalf,
+    session: Option<Session>,
+}
+
+/// The receiving half, which only detects that the connection has closed.
+#[derive(Debug)]
+pub struct Receiving {
+    socket: OwnedReadHalf,
+    session: Option<Session>,
+}
+
+impl Stream {
+    /// Splits a connection whose peer sends no more data.
+    #[must_use]
+    pub fn one_way(self) -> (Receiving, Sending) {
+        let (socket, session) = match self {
+            Self::Plain(socket) => (socket, None),
+            Self::Secure(stream, _) => {
+                let (socket, session) = match *stream {
+                    TlsStream::Client(stream) => {
+                        let (socket, session) = stream.into_inner();
+                        (socket, Connection::Client(session))
+                    }
+                    TlsStream::Server(stream) => {
+                        let (socket, session) = stream.into_inner();
+                        (socket, Connection::Server(session))
+                    }
+                };
+                (socket, Some(Arc::new(Mutex::new(session))))
+            }
+        };
+        let (reading, writing) = socket.into_split();
+        (
+            Receiving { socket: reading, session: session.clone() },
+            Sending { socket: writing, session },
+        )
+    }
+}
+
+impl Sending {
+    /// Writes as much as possible without blocking. With TLS some of it may stay buffered: see [`Self::try_flush`].
+    pub fn try_write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        let Some(session) = &self.session else { return self.socket.try_write_vectored(parts) };
+        let mut session = lock(session);
+        self.send(&mut session)?;
+        let taken = session.writer().write_vectored(parts)?;
+        match self.send(&mut session) {
+            Err(why) if why.kind() != io::ErrorKind::WouldBlock => Err(why),
+            _ => Ok(taken),
+        }
+    }
+
+    /// Writes buffered data to the socket. Fails with `WouldBlock` if some remains.
+    pub fn try_flush(&self) -> io::Result<()> {
+        self.session.as_ref().map_or(Ok(()), |session| self.send(&mut lock(session)))
+    }
+
+    /// Waits until the socket is writable.
+    pub async fn writable(&self) -> io::Result<()> {
+        self.socket.writable().await
+    }
+
+    /// The socket, for its options.
+    #[must_use]
+    pub fn socket(&self) -> &TcpStream {
+        self.socket.as_ref()
+    }
+
+    fn send(&self, session: &mut Connection) -> io::Result<()> {
+        while session.wants_write() {
+            session.write_tls(&mut SocketWriter(&self.socket))?;
+        }
+        Ok(())
+    }
+}
+
+impl Receiving {
+    /// Waits until the connection closes, and returns the reason.
+    pub async fn end(&mut self) -> io::Error {
+        loop {
+            match self.received().await {
+                Ok(()) => {}
+                Err(why) if why.kind() == io::ErrorKind::WouldBlock => {}
+                Err(why) => return explained(why),
+            }
+        }
+    }
+
+    /// Processes incoming bytes, which with TLS may be a key update or `close_notify`.
+    async fn received(&self) -> io::Result<()> {
+        let unexpected_data =
+            || io::Error::new(io::ErrorKind::InvalidData, "the peer talks on a one-way line");
+        self.socket.readable().await?;
+        let Some(session) = &self.session else {
+            return match self.socket.try_read(&mut [0])? {
+                0 => Err(io::ErrorKind::UnexpectedEof.into()),
+                _ => Err(unexpected_data()),
+            };
+        };
+        let mut session = lock(session);
+        if session.read_tls(&mut SocketReader(&self.socket))? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let state = session.process_new_packets().map_err(io::Error::other)?;
+        if state.plaintext_bytes_to_read() > 0 {
+            return Err(unexpected_data());
+        }
+        if state.peer_has_closed() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(())
+    }
+}
+
+fn lock(session: &Session) -> MutexGuard<'_, Connection> {
+    session.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+struct SocketWriter<'a>(&'a OwnedWriteHalf);
+
+impl Write for SocketWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.try_write(bytes)
+    }
+
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.0.try_write_vectored(parts)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct SocketReader<'a>(&'a OwnedReadHalf);
+
+impl Read for SocketReader<'_> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.0.try_read(bytes)
+    }
+}

@@ -1,0 +1,198 @@
+//! Accepts and dials connections, and reloads certificates when their files change.
+
+use crate::certificate::{Certificate, server_name};
+use crate::config::files::{FileContents, FilePart};
+use crate::config::options::{Loaded, Options, Role};
+use crate::connection::plaintext;
+use crate::connection::stream::Stream;
+use crate::connection::target::Target;
+use crate::error::{Error, TlsFailure, explained};
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tracing::{error, info, warn};
+
+/// How often the files are checked for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// After so many reloads in a row without a usable revocation list, no certificate is accepted. A file that is only
+/// being copied is complete before that.
+const LIST_FAILURES_MAX: u32 = 3;
+
+/// The active TLS configuration.
+#[derive(Debug)]
+pub struct Security {
+    options: Options,
+    read: Mutex<ReloadState>,
+    loaded: watch::Sender<Arc<Loaded>>,
+    /// Whether [`Self::keep_fresh`] runs. A dial then reads no file, because a hung disk would block its thread.
+    kept_fresh: AtomicBool,
+}
+
+/// The last usable file contents, and the errors of the last reload.
+struct ReloadState {
+    contents: FileContents,
+    errors: Vec<(FilePart, String)>,
+    /// Reloads in a row that found no usable revocation list.
+    list_failures: u32,
+}
+
+impl std::fmt::Debug for ReloadState {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("ReloadState").finish_non_exhaustive()
+    }
+}
+
+/// Accepts a connection, with TLS if `security` is given. The caller must enforce a handshake timeout.
+pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::Result<Stream> {
+    let Some(security) = security else { return Ok(Stream::Plain(socket)) };
+    plaintext::check(&mut socket).await?;
+    let mut receiver = security.loaded.subscribe();
+    let loaded = Arc::clone(&receiver.borrow_and_update());
+    let Some(config) = &loaded.accepts else {
+        return Err(io::Error::other(TlsFailure("there is no certificate to accept with".into())));
+    };
+    match TlsAcceptor::from(Arc::clone(config)).accept(socket).into_fallible().await {
+        Ok(stream) => Ok(Stream::secure(TlsStream::Server(stream), receiver)),
+        Err((why, mut socket)) => {
+            // Under TLS 1.3 the client sends its first request before it learns that it is rejected.
+            plaintext::close_gracefully(&mut socket).await;
+            Err(explained(why))
+        }
+    }
+}
+
+/// Dials `http://host:port` or `https://host:port`, the latter with TLS.
+pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> {
+    dial_target(security, &Target::new(url)).await
+}
+
+/// Like [`dial`], for a URL that is dialled more than once. The caller must enforce a timeout.
+pub async fn dial_target(security: Option<&Security>, target: &Target) -> io::Result<Stream> {
+    let fault = |text: &str| io::Error::other(TlsFailure(text.into()));
+    let socket = target.connect().await?;
+    socket.set_nodelay(true)?;
+    if !target.url().starts_with("https://") {
+        return Ok(Stream::Plain(socket));
+    }
+    let security =
+        security.ok_or_else(|| fault("it needs TLS, and there are no certificates for it"))?;
+    if !security.kept_fresh.load(Ordering::Relaxed) {
+        security.refresh();
+    }
+    let mut receiver = security.loaded.subscribe();
+    let loaded = Arc::clone(&receiver.borrow_and_update());
+    let name =
+        server_name(target.host()).ok_or_else(|| fault("its host is no name and no address"))?;
+    let Some(config) = &loaded.dials else {
+        return Err(fault("there are no authorities to check its certificate with"));
+    };
+    let dialled = TlsConnector::from(Arc::clone(config)).connect(name, socket);
+    let stream = dialled.await.map_err(|why| match why.kind() {
+        io::ErrorKind::UnexpectedEof => fault("it hung up on TLS: is it listened on with http://?"),
+        _ => explained(why),
+    })?;
+    Ok(Stream::secure(TlsStream::Client(stream), receiver))
+}
+
+impl Security {
+    /// Loads all files, so that errors surface now instead of at the first connection.
+    pub fn new(options: Options) -> Result<Arc<Self>, Error> {
+        let contents = options.files.read()?;
+        let loaded = watch::Sender::new(Arc::new(options.load(&contents, false)?));
+        let read = Mutex::new(ReloadState { contents, errors: Vec::new(), list_failures: 0 });
+        Ok(Arc::new(Self { options, read, loaded, kept_fresh: AtomicBool::new(false) }))
+    }
+
+    /// The authorities that are trusted, if a file names them.
+    #[must_use]
+    pub fn authorities(&self) -> Vec<Certificate> {
+        let read = self.state();
+        read.contents.authorities.as_deref().map(Certificate::read_pem).unwrap_or_default()
+    }
+
+    /// The earliest expiry in this side's certificate chain, in seconds since 1970.
+    #[must_use]
+    pub fn expires(&self) -> Option<i64> {
+        let read = self.state();
+        let (chain, _) = self.options.files.own(&read.contents).ok()??;
+        chain.iter().filter_map(|it| Some(Certificate::read(it)?.not_after)).min()
+    }
+
+    /// For the files `certificate`, `crl` and `ca`: whether their last reload failed.
+    #[must_use]
+    pub fn reload_failures(&self) -> [(&'static str, bool); 3] {
+        let state = self.state();
+        FilePart::ALL.map(|part| (part.name(), state.errors.iter().any(|(it, _)| *it == part)))
+    }
+
+    /// Reads the files again whenever they change.
+    pub async fn keep_fresh(self: Arc<Self>) {
+        self.kept_fresh.store(true, Ordering::Relaxed);
+        loop {
+            tokio::time::sleep(RELOAD_INTERVAL).await;
+            let security = Arc::clone(&self);
+            let _ = tokio::task::spawn_blocking(move || security.refresh()).await;
+        }
+    }
+
+    /// Reloads each part by itself. An unusable one keeps its previous contents, so it does not hold back a
+    /// revocation. No lock is held while a file is read.
+    fn refresh(&self) {
+        let (before, failures_before) = {
+            let state = self.state();
+            (state.contents.clone(), state.list_failures)
+        };
+        let (mut contents, mut loaded, mut errors) = (before.clone(), None, Vec::new());
+        let mut list_failures = 0;
+        for part in FilePart::ALL {
+            let reloaded = self.options.files.read_part(part, contents.clone()).and_then(|next| {
+                if next != contents {
+                    (loaded, contents) = (Some(self.options.load(&next, false)?), next);
+                }
+                Ok(())
+            });
+            let Err(why) = reloaded else { continue };
+            errors.push((part, why.to_string()));
+            if part == FilePart::Revocations {
+                list_failures = failures_before.saturating_add(1);
+                // A new CA without its list would accept revoked certificates.
+                break;
+            }
+        }
+        let is_unusable = list_failures >= LIST_FAILURES_MAX;
+        let has_flipped = is_unusable != (failures_before >= LIST_FAILURES_MAX);
+        if has_flipped || is_unusable && loaded.is_some() {
+            // These contents have been loaded before.
+            loaded = self.options.load(&contents, is_unusable).ok();
+        }
+        let mut state = self.state();
+        if state.contents != before {
+            // A concurrent reload was faster.
+            return;
+        }
+        for (part, why) in errors.iter().filter(|error| !state.errors.contains(error)) {
+            warn!(file = part.name(), %why, "cannot load a changed TLS file; keeping the previous one");
+        }
+        *state = ReloadState { contents, errors, list_failures };
+        let Some(loaded) = loaded else { return };
+        self.loaded.send_replace(Arc::new(loaded));
+        let of = if self.options.role == Role::Peer { "peers" } else { "clients" };
+        if is_unusable {
+            error!(
+                of,
+                "the revocation list cannot be loaded: all certificates are refused until it is replaced"
+            );
+        } else {
+            info!(of, "reloaded the changed certificates");
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, ReloadState> {
+        self.read.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

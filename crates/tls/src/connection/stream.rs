@@ -1,0 +1,163 @@
+//! Provides one stream type for plaintext and TLS connections.
+
+use crate::certificate::{self, Certificate};
+use crate::config::options::Loaded;
+use crate::error::explained;
+use rustls::pki_types::CertificateDer;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio_rustls::TlsStream;
+
+/// A connection.
+#[derive(Debug)]
+pub enum Stream {
+    /// Without TLS.
+    Plain(TcpStream),
+    /// With TLS, and the peer's identity if it presented a certificate.
+    Secure(Box<TlsStream<TcpStream>>, Option<Peer>),
+}
+
+/// The identity of the remote side, from its verified certificate.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    pub(crate) chain: Vec<CertificateDer<'static>>,
+    pub(crate) loaded: watch::Receiver<Arc<Loaded>>,
+}
+
+impl Stream {
+    /// Wraps a TLS stream.
+    pub(crate) fn secure(
+        stream: TlsStream<TcpStream>,
+        loaded: watch::Receiver<Arc<Loaded>>,
+    ) -> Self {
+        let chain = stream.get_ref().1.peer_certificates().map(<[_]>::to_vec);
+        let peer = chain.map(|chain| Peer { chain, loaded });
+        Self::Secure(Box::new(stream), peer)
+    }
+
+    /// The socket, for its options and addresses.
+    #[must_use]
+    pub fn socket(&self) -> &TcpStream {
+        match self {
+            Self::Plain(socket) => socket,
+            Self::Secure(stream, _) => stream.get_ref().0,
+        }
+    }
+
+    /// The peer's identity, if it presented a certificate.
+    #[must_use]
+    pub const fn peer(&self) -> Option<&Peer> {
+        match self {
+            Self::Plain(_) => None,
+            Self::Secure(_, peer) => peer.as_ref(),
+        }
+    }
+
+    /// Whether it is encrypted.
+    #[must_use]
+    pub const fn is_secure(&self) -> bool {
+        matches!(self, Self::Secure(..))
+    }
+}
+
+impl Peer {
+    /// The peer's parsed certificate.
+    #[must_use]
+    pub fn certificate(&self) -> Option<Certificate> {
+        Certificate::read(self.chain.first()?)
+    }
+
+    /// Whether its certificate is for this host, a name or an address.
+    #[must_use]
+    pub fn covers(&self, host: &str) -> bool {
+        self.chain.first().is_some_and(|own| certificate::covers(own, host))
+    }
+
+    /// Whether it may act as a server: no certificate of its chain is restricted to other purposes.
+    #[must_use]
+    pub fn is_for_servers(&self) -> bool {
+        self.chain.iter().all(|it| Certificate::read(it).is_some_and(|it| it.is_for_servers))
+    }
+
+    /// Waits until a reloaded CRL revokes the peer's certificate or, for a client, cannot be loaded.
+    pub async fn revoked(mut self) {
+        while self.loaded.changed().await.is_ok() {
+            let Loaded { trust, closes_unchecked, .. } = &**self.loaded.borrow_and_update();
+            if trust.is_list_unusable && *closes_unchecked
+                || self.chain.iter().any(|it| trust.revocations.contains(it))
+            {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
+            Self::Secure(stream, _) => {
+                Pin::new(stream).poll_read(context, buffer).map_err(explained)
+            }
+        }
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_write(context, bytes),
+            Self::Secure(stream, _) => {
+                Pin::new(stream).poll_write(context, bytes).map_err(explained)
+            }
+        }
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_write_vectored(context, parts),
+            Self::Secure(stream, _) => {
+                Pin::new(stream).poll_write_vectored(context, parts).map_err(explained)
+            }
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        match self {
+            Self::Plain(socket) => socket.is_write_vectored(),
+            Self::Secure(stream, _) => stream.is_write_vectored(),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_flush(context),
+            Self::Secure(stream, _) => Pin::new(stream).poll_flush(context).map_err(explained),
+        }
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_shutdown(context),
+            Self::Secure(stream, _) => Pin::new(stream).poll_shutdown(context).map_err(explained),
+        }
+    }
+}
